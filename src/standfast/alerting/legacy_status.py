@@ -10,9 +10,9 @@ from collections.abc import Iterator
 
 from msgspec.structs import replace
 
+from standfast.alerting.legacy_failures import find_failure_cause
 from standfast.alerting.node_problems import build_device_problem
 from standfast.alerting.problem_builder import build_warning
-from standfast.alerting.problem_causes import find_failure_cause
 from standfast.alerting.service_problems import build_unstable_service_problem
 from standfast.wire.boot_receipt import RAM_ONLY
 from standfast.wire.control import NodeStatus, ServiceStatus, Status

@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from standfast.cluster import entry as entries
 from standfast.cluster import leaving, membership
 from standfast.cluster import proposal as cluster_proposal
+from standfast.cluster.agent_failures import record_agent_failure
 from standfast.cluster.attributes.facts import AttributesWritten, apply_attribute_writes
 from standfast.cluster.configuration import activation, staging
 from standfast.cluster.health_entries import HealthReported, LinksAndMountsReported
@@ -388,7 +389,7 @@ def _apply_service_report(state: ClusterState, fact: ServiceFact, sender: NodeId
         changed = transitions.update_state_dependent_fields(record, changed)
         if isinstance(fact, service_proposal.StatusCheckFailed) and changed.generation != record.generation:
             changed = apply_on_fail(changed, state.config, fact.text)
-    return _replace_service(state, record, changed)
+    return _replace_service(state, record, record_agent_failure(record, changed, fact, state.protocol))
 
 
 def _replace_service(

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from standfast.cluster import decide as policy
 from standfast.cluster import node_work, pending_requests
 from standfast.cluster import participant_events as events
+from standfast.cluster.agent_failures import remember_agent_failure
 from standfast.cluster.attributes.write_queue import WriteQueue, enqueue_write, report_pending_writes
 from standfast.cluster.configuration import startup_offer
 from standfast.cluster.configuration.startup_offer import OFFER_RETRY_MS
@@ -513,6 +514,8 @@ def _send_reports(node: Participant, entries: tuple[Entry, ...], effects: list[E
 
 def apply_work_event(own_work: NodeWork, event: WorkEvent, local_ms: int) -> NodeWork:
     """Return this node's local work with an event applied."""
+    if isinstance(event, events.WorkEnded | events.CheckFailed | events.PartStopped):
+        own_work = remember_agent_failure(own_work, event)
     match event:
         case events.WorkEnded():
             return node_work.record_work_result(

@@ -17,6 +17,7 @@ from standfast.ids import NodeId, ServiceName
 from standfast.membership.view import View
 from standfast.wire.attributes import NodeAttribute
 from standfast.wire.fencing import AgentRun
+from standfast.wire.health import AgentFailure
 from standfast.wire.storage import StorageItem
 
 
@@ -66,6 +67,7 @@ class WorkEnded(Struct, frozen=True, tag=True, kw_only=True):
     took_ms: int = 0  # 0: not measured
     runs: bool = False  # the service is running here after a migration or a probe
     unchanged: bool = False  # a change was skipped because the new definition cannot be loaded here
+    agent_failure: AgentFailure | None = None  # the call that `text` quotes
 
 
 class WorkDelayed(Struct, frozen=True, tag=True):
@@ -87,6 +89,7 @@ class CheckFailed(Struct, frozen=True, tag=True):
     service: ServiceName
     text: str
     unseen_ms: int = 0
+    agent_failure: AgentFailure | None = None  # the call that `text` quotes
 
 
 class NotifyEnded(Struct, frozen=True, tag=True):
@@ -101,6 +104,7 @@ class PartStopped(Struct, frozen=True, tag=True):
 
     service: ServiceName
     text: str
+    agent_failure: AgentFailure | None = None  # the call that `text` quotes
 
 
 class FenceAttemptEnded(Struct, frozen=True, tag="AttemptEnded"):

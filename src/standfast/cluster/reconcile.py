@@ -9,6 +9,7 @@ from heapq import nsmallest
 from msgspec import Struct
 from msgspec.structs import replace
 
+from standfast.cluster.agent_failures import attach_agent_failure
 from standfast.cluster.configuration.staging import get_next_staging_action, get_target_config
 from standfast.cluster.configuration.startup_offer import get_due_config_offer, has_offer_failed
 from standfast.cluster.dlm_use import may_hold_dlm_locks
@@ -72,7 +73,7 @@ from standfast.services.instance_index import (
     index_instances,
 )
 from standfast.services.placement import get_placement_order
-from standfast.services.proposal import PartiallyStopped, ServiceFact
+from standfast.services.proposal import FailureReport, PartiallyStopped, ServiceFact
 from standfast.services.record import ServiceRecord, ServiceState, get_migration_target
 from standfast.services.tasks import (
     ChangeService,
@@ -477,7 +478,9 @@ def _reconcile_services(
         if isinstance(step, ServiceTask):
             due.append(step)
         elif step is not None and _get_report_min_protocol(step) <= protocol:
-            facts.append(step)
+            facts.append(
+                attach_agent_failure(step, work, protocol) if isinstance(step, FailureReport) else step
+            )
     if len(due) > 1:
         configured = index_instances(state.config)
         due.sort(key=lambda task: get_placement_order(task.service, configured))

@@ -92,7 +92,7 @@ class PasswordMasker:
             case str():
                 return (
                     self._mask_in_sentence(part)
-                    if " " in part
+                    if " " in part or key == "agent_message"  # that is a part of a sentence
                     else self._mask_in_word(self.renamed.get(part, part))
                 )
             case _:

@@ -181,10 +181,16 @@ def describe_exit(
     timed_out_after_s: int | None = None,
 ) -> str:
     """Return the log message for the result of calling agent `kind` on resource `name`."""
+    resource = f'{kind} "{name}"' if timed_out_after_s is None else f"{kind}:{name}"
+    return f"{operation} on {resource} {describe_result(kind, exit_code, timed_out_after_s)}"
+
+
+def describe_result(kind: str, exit_code: int | None, timed_out_after_s: int | None) -> str:
+    """Return how a call of agent `kind` ended, such as "returned 7 (not running)"."""
     if timed_out_after_s is not None:
-        return f"{operation} on {kind}:{name} timed out after {timed_out_after_s} seconds"
+        return f"timed out after {timed_out_after_s} seconds"
     if exit_code is None:
-        return f'{operation} on {kind} "{name}" was ended by a signal'
+        return "was ended by a signal"
     is_failed_primary = exit_code == FAILED_PROMOTED and kind.startswith(PREFIX)
     meaning = "failed as primary" if is_failed_primary else describe_exit_code(exit_code)
-    return f'{operation} on {kind} "{name}" returned {exit_code} ({meaning})'
+    return f"returned {exit_code} ({meaning})"

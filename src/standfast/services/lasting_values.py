@@ -11,6 +11,7 @@ from standfast.services.instance_index import index_instances
 from standfast.services.record import Goal, Intent, ServiceRecord, ServiceState
 from standfast.services.targets import has_failed_in_place
 from standfast.services.transitions import is_restarting_for_change
+from standfast.wire.health import AgentFailure
 from standfast.wire.reasons import Reason
 
 _RECOVERY_STATES = (ServiceState.RECOVERABLE, ServiceState.RECOVERING)
@@ -38,6 +39,11 @@ def select_reason(record: ServiceRecord, _: Cluster) -> Reason | None:
         record.parked or record.retry_at_ms is not None or (record.failed_on and record.owner is None)
     )
     return record.because if is_waiting or _has_open_failure(record) else None
+
+
+def select_agent_failure(record: ServiceRecord, config: Cluster) -> AgentFailure | None:
+    """Select the latest failed agent call whenever the reason, which may quote it, is stored."""
+    return record.agent_failure if record.agent_failure and select_reason(record, config) else None
 
 
 def select_last_owner(record: ServiceRecord, config: Cluster) -> NodeId | None:

@@ -7,6 +7,7 @@ from msgspec import Struct
 
 from standfast.ids import NodeId, ServiceName
 from standfast.services.record import Goal, Intent, ServiceState
+from standfast.wire.health import AgentFailure
 from standfast.wire.operations import Code, Operation
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 
@@ -213,6 +214,7 @@ class StartStopFinished(Struct, frozen=True, tag="Ran", kw_only=True):
     ok: bool
     text: str = ""
     took_ms: int = 0  # 0: not measured
+    agent_failure: AgentFailure | None = None  # the call that `text` quotes
 
 
 class DefinitionApplied(Struct, frozen=True, tag="Changed", kw_only=True):
@@ -230,6 +232,7 @@ class StatusCheckFailed(Struct, frozen=True, tag="Failed", kw_only=True):
     generation: int
     text: str = ""
     unseen_ms: int = 0
+    agent_failure: AgentFailure | None = None  # the call that `text` quotes
 
 
 class ServiceMissing(Struct, frozen=True, tag="Gone", kw_only=True):
@@ -238,6 +241,7 @@ class ServiceMissing(Struct, frozen=True, tag="Gone", kw_only=True):
     service: ServiceName
     generation: int
     text: str = ""
+    agent_failure: AgentFailure | None = None  # the call that `text` quotes
 
 
 class FoundRunning(Struct, frozen=True, tag="Found", kw_only=True):
@@ -260,6 +264,7 @@ class CleanupFailed(Struct, frozen=True, tag="Stuck", kw_only=True):
     service: ServiceName
     generation: int
     text: str = ""
+    agent_failure: AgentFailure | None = None  # the call that `text` quotes
 
 
 class PartiallyStopped(Struct, frozen=True, tag="Reduced", kw_only=True):
@@ -268,6 +273,7 @@ class PartiallyStopped(Struct, frozen=True, tag="Reduced", kw_only=True):
     service: ServiceName
     generation: int
     text: str = ""
+    agent_failure: AgentFailure | None = None  # the call that `text` quotes
 
 
 class RepairFinished(Struct, frozen=True, tag="Repaired", kw_only=True):
@@ -277,6 +283,7 @@ class RepairFinished(Struct, frozen=True, tag="Repaired", kw_only=True):
     generation: int
     ok: bool
     text: str = ""
+    agent_failure: AgentFailure | None = None  # the call that `text` quotes
 
 
 class LeftoversStopped(Struct, frozen=True, tag=True, kw_only=True):
@@ -302,6 +309,11 @@ class ProbeDelayed(Struct, frozen=True, tag="Delayed", kw_only=True):
     generation: int
     text: str
 
+
+FailureReport = (
+    StartStopFinished | StatusCheckFailed | ServiceMissing | CleanupFailed | PartiallyStopped | RepairFinished
+)
+"""The reports that can be about a failed agent call."""
 
 ServiceFact = (
     StartStopFinished

@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from standfast.conf.policy_model import Amounts
 from standfast.conf.resource_identity import Identifier
 from standfast.ids import NodeId, ServiceName
+from standfast.wire.health import AgentFailure
 from standfast.wire.reasons import NO_REASON, Reason
 
 
@@ -128,6 +129,7 @@ class ServiceRecord(Struct, frozen=True, kw_only=True):
     removed: bool = False  # no longer configured; the record is dropped once the service stops
     last_demand: Amounts = ()  # of a removed service, which uses it until it has stopped
     because: Reason = NO_REASON
+    agent_failure: AgentFailure | None = None  # the latest that `because` has quoted; only displayed
     sought: int = -1
     takes_from: tuple[ServiceName, ...] = ()
     leftovers: tuple[Identifier, ...] = ()

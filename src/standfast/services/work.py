@@ -48,6 +48,7 @@ from standfast.services.tasks import (
     StartService,
     StopService,
 )
+from standfast.wire.health import AgentFailure
 from standfast.wire.reason_encoding import to_legacy_text
 
 _phase = attrgetter("phase")
@@ -106,6 +107,7 @@ class ServiceWork(Struct, frozen=True, kw_only=True):
     notified: str = ""  # the key of the last notification that began
     notifying: bool = False
     withdrawn: str = ""  # the key of the last phase of a notification barrier that this node withdrew from
+    agent_failure: AgentFailure | None = None  # the latest that `text`, `failure` or `reduced` has quoted
 
 
 def reconcile_service(

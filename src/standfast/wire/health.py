@@ -114,6 +114,28 @@ class Cause(Struct, frozen=True, kw_only=True, omit_defaults=True):
     resource: str = ""
 
 
+class AgentFailure(Struct, frozen=True, kw_only=True):
+    """The failed agent call that a node's report about a service is about."""
+
+    text: str  # of that report; the fields apply to any reason that quotes it
+    action: str
+    resource_type: str
+    resource: str
+    result: str  # such as "returned 1 (generic error)"
+    agent_message: str  # and what the node has added, such as how a process ended; may be ""
+
+    def to_cause(self, node: str) -> Cause:
+        """Return this failure on `node` as a cause, with the agent's message or else the result of the call."""
+        return Cause(
+            kind=CauseKind.FAILURE.value,
+            text=self.agent_message or f"{self.action} of the {self.resource_type} resource {self.result}",
+            node=node,
+            action=self.action,
+            resource_type=self.resource_type,
+            resource=self.resource,
+        )
+
+
 class FencingPhase(StrEnum):
     """How far the fencing of a lost node has come."""
 

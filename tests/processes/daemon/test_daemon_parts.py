@@ -85,6 +85,24 @@ def test_what_is_killed_for_a_restart_in_place_is_told() -> None:
         assert "stop.warning" in history(owner, "web")
 
 
+def test_cause_of_a_failed_stop_has_the_whole_message_of_the_agent() -> None:
+    message = "busy; fix the cause in the application"  # resembles the advice in a legacy text
+    with town("vapp1") as cluster:
+        script = cluster.nodes[0].root / "app"
+        script.write_text(
+            f"#!/bin/sh\ncase $1 in start) touch $0.up;; status) test -e $0.up;;\n"
+            f'stop) if test -e $0.up; then echo "{message}"; exit 1; fi;; esac\n'
+        )
+        script.chmod(0o755)
+        cluster.start(cluster.conf(f'<service name="web"><script name="app" file="{script}"/></service>'))
+        owner = cluster.owner("web")
+        operate(owner, Operation.DISABLE, "web")
+        cause = owner.service("web").cause
+        script.with_suffix(".up").unlink()
+        assert (cause.action, cause.resource_type, cause.resource) == ("stop", "script", "app")
+        assert message in cause.text
+
+
 def test_warning_of_a_start_is_in_history_and_status_until_the_stop() -> None:
     with town("vapp1") as cluster:
         (cluster.nodes[0].run_dir / "output/process%3Anap").mkdir(parents=True)

@@ -1,6 +1,6 @@
 """The fields of a service's status that say why it is not running, and whether an operator intends that."""
 
-from standfast.alerting.problem_causes import find_failure_cause
+from standfast.alerting.legacy_failures import find_failure_cause
 from standfast.cluster.state import ClusterState
 from standfast.conf.instances import is_copy, is_primary, make_primary_name
 from standfast.services.operator_advice import explain_blocked_start
@@ -8,7 +8,7 @@ from standfast.services.placement import find_unmet_dependency
 from standfast.services.primaries import find_promotion_obstacle
 from standfast.services.record import Goal, ServiceRecord, ServiceState
 from standfast.services.scheduler_context import SchedulerContext
-from standfast.wire.health import Cause, CauseKind
+from standfast.wire.health import AgentFailure, Cause, CauseKind
 from standfast.wire.reasons import Reason, ReasonCode
 
 _PLANNED_GOALS = frozenset({Goal.FAILBACK, Goal.RECONFIGURE, Goal.REMOVE})
@@ -56,19 +56,25 @@ def find_service_cause(
     nodeid = (
         record.last_owner if record.owner is None or record.state is ServiceState.STARTING else record.owner
     )
-    cause = convert_reason_to_cause(record.because, "" if nodeid is None else state.name_of(nodeid))
+    cause = convert_reason_to_cause(
+        record.because, "" if nodeid is None else state.name_of(nodeid), record.agent_failure
+    )
     if cause.kind == CauseKind.FAILURE or record.is_partial:
         return cause
     # The explanation begins with how the service came to stop, and ends with the present obstacle.
     return Cause(kind=CauseKind.OTHER.value, text=because.removeprefix(f"{record.because}; "))
 
 
-def convert_reason_to_cause(reason: Reason, node: str) -> Cause:
-    """Return the failure on `node` that a reason contains, or else the reason's text."""
+def convert_reason_to_cause(reason: Reason, node: str, failure: AgentFailure | None) -> Cause:
+    """Return the failure on `node` that a reason contains, or else the reason's text.
+
+    `failure` is the service's latest. It is used if the reason quotes it.
+    """
     inner: Reason | str | None = reason
     while isinstance(inner, Reason):
         text = str(inner.arguments.get("text", ""))
-        # Every release must replicate the same reason, so the agent's result stays a sentence within it.
+        if failure is not None and failure.text in text:
+            return failure.to_cause(node)
         if cause := find_failure_cause(text, node):
             return cause
         if action := _FAILED_ACTIONS.get(inner.code):

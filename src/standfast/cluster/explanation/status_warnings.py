@@ -198,7 +198,8 @@ def _list_repeated_failures(
         ):
             text = f"{fail_count.service}: {_describe_repeated_failure(fail_count, state, time_s)}"
             node = "" if fail_count.nodeid is None else state.name_of(fail_count.nodeid)
-            cause, name = convert_reason_to_cause(fail_count.text, node), get_configured_name(record.name)
+            cause = convert_reason_to_cause(fail_count.text, node, record.agent_failure)
+            name = get_configured_name(record.name)
             problem = build_unstable_service_problem(name, fail_count.times, cause, text)
             yield replace(problem, since_s=fail_count.since_s)
 

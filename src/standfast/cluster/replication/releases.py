@@ -42,6 +42,7 @@ REASONS_SINCE = 3  # reasons are encoded as codes instead of English strings
 STORAGE_SINCE = 3  # DLM, shared LVM, the quorum disk and fencing by disk
 STORE_SINCE = 3  # the durable store
 TWO_NODE_TIMERS_SINCE = 3  # a short consensus timeout for two nodes
+AGENT_FAILURE_SINCE = 4  # a failed agent call is reported as fields beside its text
 CONFIRMED_STOP_SINCE = 4  # an operator confirms a stop, and a service causes at most one fencing
 DEFINITION_SINCE = 4  # a copy's definition includes the settings of its clone
 NODE_REMOVAL_SINCE = 4  # a removed node takes its records with it, and a renamed service keeps its decisions
@@ -140,6 +141,13 @@ FIELDS_SINCE: dict[str, int] = {
     "Evaluated.awaited_nodes": 4,
     "Evaluated.attempt_on": 4,
     "Remark.fields": 4,
+    "ServiceRecord.agent_failure": 4,
+    "Ran.agent_failure": 4,
+    "Failed.agent_failure": 4,
+    "Gone.agent_failure": 4,
+    "Stuck.agent_failure": 4,
+    "Reduced.agent_failure": 4,
+    "Repaired.agent_failure": 4,
 }
 """The version that added a field to an existing record, by the encoded names of both. Each such field has a default."""
 
@@ -242,6 +250,7 @@ KINDS_SINCE: dict[str, int] = {
     "ConfirmStop": 4,
     "PendingChange": 4,
     "WarningFields": 4,
+    "AgentFailure": 4,
     "Operation.confirm-stopped": 4,
 }
 """The version that added a record type, an enumeration or one of its values ("ServiceState.paused").

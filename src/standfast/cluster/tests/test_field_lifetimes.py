@@ -11,6 +11,7 @@ from standfast.cluster.store.field_lifetimes import LIFETIMES, Stored, Unit
 from standfast.cluster.store.stored_fields import encode_fields, restore_fields
 from standfast.cluster.tests.constrained_cluster import ConstrainedCluster
 from standfast.services.record import Goal, Intent, ServiceRecord, ServiceState
+from standfast.wire.health import AgentFailure
 from standfast.wire.reasons import ReasonCode
 
 TYPES = {field.name: field.type for field in inspect.type_info(ServiceRecord).fields}
@@ -24,6 +25,17 @@ RECOVERY = {
 # A field with a `select` function is stored only in certain situations.
 SITUATIONS = {
     **dict.fromkeys(RECOVERY, RECOVERY),
+    "agent_failure": {
+        **RECOVERY,
+        "agent_failure": AgentFailure(
+            text="no answer",
+            action="status",
+            resource_type="ip",
+            resource="a",
+            result="failed",
+            agent_message="",
+        ),
+    },
     "last_owner": {"state": ServiceState.FAILED, "last_owner": 2},
     "evaluate": {"owner": 1, "home": 2, "evaluate": 1},
 }

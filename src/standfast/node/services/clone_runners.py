@@ -82,7 +82,9 @@ class CopyRunner(ServiceRunner):
                 return walked.ok, walked.text
             await self._monitor.stop()
             ok, text = await self._stop_resources(cancel)
-            self._context.dispatch(CheckFailed(self.service, walked.text))
+            self._context.dispatch(
+                CheckFailed(self.service, walked.text, agent_failure=self.find_failure(walked.text))
+            )
             return ok, f"{walked.text}; {'the copy was stopped instead' if ok else text}"
 
     async def forget_role(self, primary: ServiceName) -> None:

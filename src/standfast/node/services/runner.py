@@ -45,6 +45,7 @@ from standfast.resources.walk import (
 )
 from standfast.services.clone_plan import ClonePlan
 from standfast.services.record import is_guest
+from standfast.wire.health import AgentFailure
 from standfast.wire.ledger import PARTS_RUN, PARTS_STOP
 
 DELAY_S = 5.0  # a probe or stop that takes longer is reported, and other services no longer wait for it
@@ -264,7 +265,13 @@ class ServiceRunner:
         if runs is not False:
             self._context.mark_initialized([self.service])
         self._context.dispatch(
-            WorkEnded(service=self.service, ok=runs is not False, text=text, runs=runs is True)
+            WorkEnded(
+                service=self.service,
+                ok=runs is not False,
+                text=text,
+                runs=runs is True,
+                agent_failure=self.find_failure(text),
+            )
         )
         if runs:
             self.resume_checks()
@@ -283,6 +290,10 @@ class ServiceRunner:
         self._cancel = self._loop.create_future()
         ok, _ = await self._stop()
         return ok
+
+    def find_failure(self, text: str) -> AgentFailure | None:
+        """Return the failed agent call that a report about this service quotes, if any."""
+        return self._context.walker.failed_calls.find_quoted(self.service, text)
 
     def check_now(self, matches: Callable[[ResourceNode], bool]) -> None:
         """Immediately check the resources for which `matches` returns True, regardless of their intervals."""
@@ -313,11 +324,21 @@ class ServiceRunner:
         took_ms = max(1, self._now_ms() - began_ms)
         runs, unchanged = self.tree.root is not None, self._reload is not None
         self._context.dispatch(
-            WorkEnded(service=self.service, ok=ok, text=text, took_ms=took_ms, runs=runs, unchanged=unchanged)
+            WorkEnded(
+                service=self.service,
+                ok=ok,
+                text=text,
+                took_ms=took_ms,
+                runs=runs,
+                unchanged=unchanged,
+                agent_failure=self.find_failure(text),
+            )
         )
         if failure and keeps_running and ok:
             self.tree.set_phase(TreePhase.FAILED)
-            self._context.dispatch(CheckFailed(self.service, failure))
+            self._context.dispatch(
+                CheckFailed(self.service, failure, agent_failure=self.find_failure(failure))
+            )
 
     async def _start(self, load: LoadTree) -> tuple[bool, str]:
         root, why = await load()

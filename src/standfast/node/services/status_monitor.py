@@ -231,11 +231,9 @@ class StatusMonitor:
             since_ms = checks.compute_ms_since_last_check(schedule, failed_subtrees, now_ms, self._now_ms())
             self.backoff.record_failure()
             self._is_down = False  # the cluster logs the further events
-            self._context.dispatch(
-                CheckFailed(
-                    self._service, self._exit_watch.append_exit_description(text, failed_subtrees), since_ms
-                )
-            )
+            text = self._exit_watch.append_exit_description(text, failed_subtrees)
+            quoted = self._context.walker.failed_calls.find_quoted(self._service, text)
+            self._context.dispatch(CheckFailed(self._service, text, since_ms, quoted))
             return
         if self._space_wait.keys:
             self._log_subtree_down(self._space_wait.text)
@@ -243,7 +241,8 @@ class StatusMonitor:
             self._log_fully_running()
         reduced = "; ".join(filter(None, (self._recovery.stopped_description, self._space_wait.text)))
         if reduced or self._is_partial:
-            self._context.dispatch(PartStopped(self._service, reduced))
+            quoted = self._context.walker.failed_calls.find_quoted(self._service, reduced)
+            self._context.dispatch(PartStopped(self._service, reduced, quoted))
         self._is_partial = bool(reduced)
         self._exit_watch.forget_exits(self._immediate_checks)
         self._exit_watch.watch_new_processes(root)  # a service manager may have replaced a process that ended

@@ -22,6 +22,7 @@ from standfast.node.agents.site_environment import locate_site_environment
 from standfast.node.files.log import FailureStreak
 from standfast.node.files.node_paths import append_own_bin_directory, build_node_paths
 from standfast.node.services.clone_environment import build_clone_environment
+from standfast.node.services.failed_calls import FailedCalls
 from standfast.node.services.gate import AgentCallGate
 from standfast.node.services.resource_warnings import ResourceWarnings
 from standfast.resources import agent_call, ocf_agents
@@ -162,6 +163,7 @@ class ResourceTreeWalker:
         self.get_replica_order: Callable[[ServiceName], ReplicaOrder] | None = None  # None outside a cluster
         self.may_self_fence: Callable[[ServiceName], bool] = lambda _: True
         self.resource_warnings = ResourceWarnings()
+        self.failed_calls = FailedCalls()
         self._slow_s = slow_s
         self._path = append_own_bin_directory(agent_call.AGENT_PATH)
         self._ocf_commands = str(build_node_paths(prefix).pacemaker_commands)
@@ -270,6 +272,13 @@ class ResourceTreeWalker:
             )
             walk, effects = advance_walk(walk, exited)
             failures = tuple(failure for failure in walk.failures if failure not in known)
+            for failure in failures:
+                if (failure.key, failure.operation, failure.exit_code) == (
+                    effect.key,
+                    effect.operation,
+                    outcome.exit_code,
+                ):
+                    self.failed_calls.record(context.service, effect, failure, timed_out=outcome.timed_out)
             reasons.extend(_describe_failure(f, outcome) for f in failures if f.handling in _DECISIVE)
             subtree_failures.update(
                 (f.key, _describe_failure(f, outcome))

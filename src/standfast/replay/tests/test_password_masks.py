@@ -41,6 +41,13 @@ def test_sentences_and_names_lose_them_too() -> None:
     assert found["turns"] == {found["name"]: 1}
 
 
+def test_agent_message_of_one_word_is_masked_like_its_sentence() -> None:
+    found = hidden({"text": "failed: passwd=unlisted", "agent_message": "passwd=unlisted"})
+
+    assert "unlisted" not in str(found)
+    assert found["text"] == f"failed: {found['agent_message']}"
+
+
 def test_short_password_does_not_spoil_names() -> None:
     assert hidden({"name": "service:pw"}) == {"name": "service:pw"}
 

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from standfast.alerting.problem_causes import find_failure_cause
+from standfast.alerting.legacy_failures import find_failure_cause
 from standfast.console.pages.tests.example_clusters import (
     IN_TROUBLE,
     NOW_MS,

@@ -1,6 +1,7 @@
 """Reads an agent's failure from the sentence that describes it.
 
-Nodes of all releases replicate the failure in this form, and earlier releases send it within longer texts.
+Protocols 1 to 3 replicate only this sentence, and earlier releases send it within longer texts.
+It is parsed only if no `AgentFailure` comes with it.
 
 Pure.
 """
