@@ -438,7 +438,7 @@ def test_bulk_move_respects_domains_and_constraints(site: Site, admin: User) -> 
     admin.open(f"{selection}&target=vapp1")
     admin.see(".dialog-content", "This action would be rejected")
     admin.open(selection)
-    admin.see(".dialog-content", "follower moves with another selected service")
+    admin.see(".effects", "must share a node with")
     admin.see(".effects", "follower")
     admin.confirm("Move")
     eventually(lambda: site.list_owners().get("follower") == other, within_s=WAIT_S)

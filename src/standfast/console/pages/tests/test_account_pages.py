@@ -201,3 +201,13 @@ def test_api_description_and_reference_page_cover_every_operation(visitor: Visit
     page = html.fromstring(visitor.get("/rest-api")[1])
     assert set(page.xpath("//main//details/@id")) == ids
     assert {link[1:] for link in page.xpath("//a/@href") if link[0] == "#"} <= set(page.xpath("//@id"))
+
+
+def test_page_of_a_user_lists_a_token_that_has_been_used(tmp_path: Path) -> None:
+    client = Visitor(tmp_path, ALL, NOW_MS)
+    secret = json.loads(client.call("/api/tokens", name="backup")[1])["secret"]
+    client.headers = {"authorization": f"Bearer {secret}"}
+    client.get("/api/me")
+    client.sign_in("jo")
+    status, page = client.get("/users/jo")
+    assert (status, "used just now" in page) == (200, True)
