@@ -320,7 +320,9 @@ def test_t11_count_and_reset_failures(admin: User, work: Workloads) -> None:
         admin.see(".subject .state", "running")
     admin.open_tab("History")
     admin.save_screenshots("t11 history")
-    assert len(re.findall(r"\d\d:\d\d:\d\d\s+web .*(?:outage|down)", admin.read(".events"))) >= 2
+    # Failures in quick succession share one entry.
+    counts = re.findall(r"\d\d:\d\d:\d\d\s+web was down [^(\n]*(?:\((\d+) failures)?", admin.read(".events"))
+    assert sum(int(count or 1) for count in counts) >= 2
     admin.open(f"{ONE}/services/service:web")
     admin.press("Reset failure count", ".problems")
     admin.confirm("Reset failure count")

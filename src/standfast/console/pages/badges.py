@@ -54,7 +54,7 @@ GRADES = {
     Grade.ERROR: Badge("bad", "error"),
 }
 PROOFS = {  # worst first
-    Proof.FAILED: Badge("bad", "would fail"),
+    Proof.FAILED: Badge("bad", "failed"),
     Proof.UNPROVEN: Badge("warn", "unproven"),
     Proof.PROVEN: Badge("good", "responding"),
 }
@@ -225,3 +225,11 @@ def label_service(name: str) -> str:
     if node := get_copy_node(name):
         return f"{label} on {node}"
     return f"the primary of {label}" if is_primary(name) and ":" in name else label
+
+
+def label_services_in(text: str) -> str:
+    """Return a node's sentence with the internal names of services and instances replaced by their labels."""
+    text = re.sub(r"(?<![^\s(])copy:([\w.-]+)@([\w.-]+)(?= \w+ on \2\b)", r"a copy of \1", text)
+    return re.sub(
+        r"(?<![^\s(])(?:service|copy|primary):[\w@.-]*\w", lambda name: label_service(name[0]), text
+    )

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from standfast.alerting.problem_builder import shorten_service_name
 from standfast.conf.instances import get_configured_name, get_copy_node, is_copy, is_primary
-from standfast.console.pages.badges import Badge
+from standfast.console.pages.badges import Badge, label_services_in
 from standfast.decoding import UnreadableError, from_json
 from standfast.ids import ServiceName
 from standfast.wire.bulk import StepOutcome, StepState
@@ -32,6 +32,11 @@ class ServiceEffect(Struct, frozen=True):
     moves_to: str = ""  # the new node, if a dry run of an operation moves the service
     interrupted_on: str = ""  # the node on which a dry run of an operation stops or restarts it
     is_rolling: bool = False  # a copy that is changed only while the other copies run
+
+    @property
+    def explanation(self) -> str:
+        """The reason, without internal names."""
+        return label_services_in(self.because)
 
     @property
     def label(self) -> str:

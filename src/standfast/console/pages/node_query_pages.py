@@ -17,7 +17,8 @@ from standfast.console.pages.fencing_sequence import FencingExplanation, list_fe
 from standfast.console.pages.node_queries import predict_consequences, run_json_query, run_read_only_command
 from standfast.console.pages.page_rendering import get_requested_cluster, render_cluster_tab
 from standfast.console.pages.paging import select_page
-from standfast.console.pages.timeline import EVENTS_PER_PAGE, SPANS, TimelineReport, build_chart, list_events
+from standfast.console.pages.timeline import SPANS, TimelineReport, build_chart
+from standfast.console.pages.timeline_events import EVENTS_PER_PAGE, list_events
 from standfast.console.web.request_context import RequestContext
 from standfast.text import format_duration
 from standfast.wire.control import History

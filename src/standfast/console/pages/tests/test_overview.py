@@ -29,7 +29,8 @@ from standfast.console.pages.tests.example_clusters import (
 )
 from standfast.console.pages.tests.test_cluster_pages import look, texts
 from standfast.console.pages.tests.visitor import Visitor
-from standfast.console.pages.timeline import TimelineReport, build_chart, list_events
+from standfast.console.pages.timeline import TimelineReport, build_chart
+from standfast.console.pages.timeline_events import list_events
 from standfast.ledger.absences import Absence
 from standfast.ledger.report import OperatorAction, Outage
 from standfast.ledger.timeline_rows import TimelineRow, TimelineSegment

@@ -150,7 +150,7 @@ def test_node_that_the_console_cannot_reach_is_started_by_a_command(tmp_path):
 
 def test_device_that_failed_to_fence_is_not_shown_as_responding(tmp_path):
     page = look(visit(tmp_path, STATES["lost node"]), f"{ONE}/fencing")
-    assert texts(page, "state-cell") == ["responding", "responding", "would fail"]
+    assert texts(page, "state-cell") == ["responding", "responding", "failed"]
 
 
 def test_service_that_failed_to_stop_is_drawn_on_the_node_where_it_may_still_run(tmp_path):

@@ -1,0 +1,117 @@
+"""The event list of the History page names each cause once."""
+
+from msgspec.structs import replace
+
+from standfast.console.pages.badges import Badge, label_services_in
+from standfast.console.pages.consequences import ServiceEffect
+from standfast.console.pages.timeline import TimelineReport
+from standfast.console.pages.timeline_events import EFFECTS_MAX, list_events
+from standfast.ledger.absences import Absence
+from standfast.ledger.report import Fencing, OperatorAction, Outage, QuorumLoss
+
+SILENT = "its machine does not answer"
+DB = Outage(
+    service="service:db",
+    from_ms=10_000,
+    until_ms=None,
+    ms=40_000,
+    unsure_ms=0,
+    source="vapp3",
+    target="",
+    why=f"vapp3 was lost: {SILENT}",
+    troubles=(),
+    steps=(),
+)
+PENDING = Fencing(node="vapp3", from_ms=10_000, ended_ms=None, why=SILENT, how="", attempts=())
+EMPTY = TimelineReport(since_ms=0, until_ms=50_000)
+LOST = replace(
+    EMPTY,
+    outages=(DB, replace(DB, service="service:app", source="vapp1")),
+    degraded=(replace(DB, service="service:kv", running=2, wanted=3),),
+    fencings=(PENDING,),
+    absences=(Absence(node="vapp3", from_ms=10_000, until_ms=None, why=SILENT),),
+)
+
+
+def summarize(report: TimelineReport, search: str = "") -> list[list[str]]:
+    return [
+        [f"{one.subject} {one.text}{one.why and ': '}{one.why}" for one in (event, *event.effects)]
+        for event in list_events(report, search)
+    ]
+
+
+def test_lost_node_is_one_entry_with_its_services():
+    assert summarize(LOST) == [
+        [
+            f"vapp3 is lost, and is waiting to be fenced: {SILENT}",
+            "db has been down for 40 s",
+            "app has been down for 40 s",
+            "kv has run 2 of 3 copies for 40 s",
+        ]
+    ]
+
+
+def test_node_is_offline_once_it_is_fenced():
+    (entry,) = summarize(replace(LOST, fencings=(replace(PENDING, ended_ms=30_000),)))
+    assert entry[:2] == [f"vapp3 was fenced within 20 s: {SILENT}", "vapp3 has been offline for 40 s"]
+
+
+def test_own_failures_are_not_blamed_on_a_lost_node_or_on_each_other():
+    crash = replace(DB, why="status check failed", is_failure=True)
+    report = replace(LOST, outages=(crash, replace(crash, service="service:app")), degraded=())
+    assert [len(entry) for entry in summarize(report)] == [1, 1, 1]
+
+
+def test_search_finds_a_service_that_a_long_entry_omits():
+    report = replace(
+        LOST, outages=tuple(replace(DB, service=f"service:s{n}") for n in range(30)), degraded=()
+    )
+    (event,) = list_events(report)
+    assert (len(event.effects), event.omitted) == (EFFECTS_MAX, 30 - EFFECTS_MAX)
+    assert summarize(report, "s29")[0][1:] == ["s29 has been down for 40 s"]
+    assert summarize(report, "mail") == []
+
+
+def test_lost_quorum_is_one_entry():
+    outages = (replace(DB, why="vapp3 lost quorum"), replace(DB, service="primary:kv", why="isolated"))
+    loss = QuorumLoss(node="vapp3", from_ms=10_000, until_ms=None, text="it is alone")
+    assert summarize(replace(EMPTY, outages=outages, blackouts=(loss,))) == [
+        [
+            "vapp3 has had no quorum for 40 s: it is alone",
+            "db has been down for 40 s",
+            "the primary of kv has been down for 40 s",
+        ]
+    ]
+
+
+def test_move_is_one_entry_with_its_origin_and_old_state_in_the_details():
+    request = OperatorAction(
+        at_ms=9_900,
+        operator="jo from 10.0.0.9 by the console at 10.0.0.1",
+        command="standfast service move kv vapp1",
+        subject="service:kv",
+        text="move service:kv to vapp1",
+        previous="copy:kv@vapp3 started on vapp3; primary:kv started on vapp3",
+    )
+    move = replace(
+        DB, until_ms=50_000, target="vapp1", is_planned=True, why="jo asked to move service:kv to vapp1"
+    )
+    report = replace(EMPTY, outages=(replace(move, service="primary:kv"), move), deeds=(request,))
+    assert summarize(report) == [
+        [
+            "jo asked to move kv to vapp1",
+            "the primary of kv moved from vapp3 to vapp1, and was down for 40 s",
+            "db moved from vapp3 to vapp1, and was down for 40 s",
+        ]
+    ]
+    assert [step.text for step in list_events(report)[0].steps] == [
+        "Requested from 10.0.0.9 by the console at 10.0.0.1",
+        "Previous state: a copy of kv started on vapp3; the primary of kv started on vapp3",
+    ]
+
+
+def test_only_internal_names_are_replaced():
+    effect = ServiceEffect("web", Badge("warn", "moves"), because="since it depends on service:api")
+    assert effect.explanation == "since it depends on api"
+    output = "nginx.service:12: cannot copy: /srv/copy:1 of vm:guest"
+    assert label_services_in(output) == output

@@ -1,0 +1,311 @@
+"""The event list of the "History" page: one entry for each cause, with the outages that it led to.
+
+Pure.
+"""
+
+import re
+from collections.abc import Iterable, Iterator, Sequence
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from standfast.alerting.problem_builder import format_names, shorten_service_name
+from standfast.conf.instances import get_configured_name
+from standfast.console.config.review import shorten_change
+from standfast.console.pages.badges import Badge, get_storage_badge, label_service, label_services_in
+from standfast.console.pages.timeline import QUIET_MS, TimelineReport, contains_words, is_uncertain
+from standfast.ids import ServiceName
+from standfast.ledger.absences import Absence
+from standfast.ledger.incidents import merge_repeated_outages
+from standfast.ledger.report import (
+    UNRECORDED_FENCING,
+    Fencing,
+    OperatorAction,
+    Outage,
+    QuorumLoss,
+    Step,
+    list_downtimes,
+)
+from standfast.ledger.unknown_time import UnknownPeriod
+from standfast.text import format_duration
+
+EVENTS_PER_PAGE = 100
+EFFECTS_MAX = 10  # shown in one entry; a search finds the others
+CAUSE_MS = 5000  # an outage is listed with a cause only if they begin within this time
+_ORIGIN = re.compile(r" (?=(?:from|by the console at) )")  # follows the user's name
+
+_Cause = Fencing | QuorumLoss | Absence | OperatorAction
+
+
+class Event(Struct, frozen=True, kw_only=True):
+    """An entry in the event list. `effects` are the events that it caused, without `omitted` further ones."""
+
+    at_ms: int
+    subject: str
+    text: str
+    badge: Badge
+    why: str = ""
+    command: str = ""
+    keywords: str = ""  # searched, but not shown
+    steps: tuple[Step, ...] = ()
+    effects: tuple["Event", ...] = ()
+    omitted: int = 0
+
+
+def list_events(report: TimelineReport, search: str = "") -> tuple[Event, ...]:
+    """Return the report's events that contain all words of `search`, newest first."""
+    found = []
+    for event in _iter_events(report):
+        words = _join_words(event)
+        effects = [one for one in event.effects if contains_words(f"{words} {_join_words(one)}", search)]
+        if effects or contains_words(words, search):
+            shown = effects[:EFFECTS_MAX]
+            steps = dict.fromkeys(step for one in (event, *shown) for step in one.steps)
+            merged = replace(
+                event,
+                steps=tuple(sorted(steps, key=lambda step: step.at_ms)),
+                effects=tuple(map(_label_services, shown)),
+                omitted=len(effects) - len(shown),
+            )
+            found.append(_label_services(merged))
+    return tuple(sorted(found, key=lambda event: -event.at_ms))
+
+
+def _join_words(event: Event) -> str:
+    return f"{event.subject} {event.text} {event.badge.word} {event.why} {event.command} {event.keywords}"
+
+
+def _label_services(event: Event) -> Event:
+    return replace(
+        event,
+        text=label_services_in(event.text),
+        why=label_services_in(event.why),
+        steps=tuple(Step(step.at_ms, label_services_in(step.text)) for step in event.steps),
+    )
+
+
+def _iter_events(report: TimelineReport) -> Iterator[Event]:
+    yield from _iter_unknown_events(report)
+    caused: dict[_Cause, list[Outage]] = {}
+    for group in _group_outages(merge_repeated_outages(list_downtimes(report.outages, report.degraded))):
+        if cause := _find_cause(group, report):
+            caused.setdefault(cause, []).extend(group)
+        else:
+            yield replace(_build_outage_event(group[0]), effects=_build_effects(group[1:]))
+    absences = list(report.absences)
+    for fencing in report.fencings:
+        effects = _build_effects(caused.get(fencing, ()))
+        if absence := next((one for one in absences if _coincides(one, fencing.node, fencing.from_ms)), None):
+            absences.remove(absence)
+            effects += _build_effects(caused.get(absence, ()))
+            if fencing.ended_ms is not None:  # until then the node is lost, not offline
+                why = "" if absence.why == fencing.why else absence.why
+                effects = (replace(_build_absence_event(absence, report.until_ms), why=why), *effects)
+        yield replace(_build_fencing_event(fencing), effects=effects)
+    for loss in report.blackouts:
+        lasted = _format_period(loss.from_ms, loss.until_ms, report.until_ms)
+        yield Event(
+            at_ms=loss.from_ms,
+            subject=loss.node,
+            text=f"{'has had' if loss.until_ms is None else 'had'} no quorum for {lasted}",
+            badge=Badge("bad", "No quorum"),
+            why=loss.text,
+            effects=_build_effects(caused.get(loss, ())),
+        )
+    for absence in absences:
+        effects = _build_effects(caused.get(absence, ()))
+        yield replace(_build_absence_event(absence, report.until_ms), effects=effects)
+    yield from _iter_storage_and_config_events(report)
+    for action in report.deeds:
+        if not action.is_config_change:
+            yield _build_operator_event(action, caused.get(action, ()), report)
+
+
+def _group_outages(outages: Iterable[Outage]) -> list[list[Outage]]:
+    """Group the ordered outages that begin together for the same reason. Separate services fail separately."""
+    groups: list[dict[str, Outage]] = []
+    latest: dict[str, dict[str, Outage]] = {}
+    for outage in outages:
+        group = latest.get(outage.why)
+        if (
+            group is None
+            or (outage.is_failure and _get_service(outage.service) not in map(_get_service, group))
+            or outage.service in group
+            or outage.from_ms - next(iter(group.values())).from_ms > CAUSE_MS
+        ):
+            group = latest[outage.why] = {}
+            groups.append(group)
+        group[outage.service] = outage
+    return [list(group.values()) for group in groups]
+
+
+def _get_service(name: str) -> str:
+    return get_configured_name(ServiceName(name))
+
+
+def _find_cause(group: Sequence[Outage], report: TimelineReport) -> _Cause | None:
+    """Return the request, or the loss of a node or of quorum, that led to a group of outages."""
+    first = group[0]
+    if first.is_failure:
+        return None
+    for action in reversed(report.deeds):
+        is_near = 0 <= first.from_ms - action.at_ms <= CAUSE_MS and not action.is_config_change
+        if is_near and first.why.endswith(f"asked to {action.operation}"):
+            return action
+    sources = {one.source for one in group if not one.planned_ms}
+    losses: tuple[Fencing | QuorumLoss | Absence, ...] = (
+        *report.fencings,
+        *report.blackouts,
+        *report.absences,
+    )
+    return next(
+        (one for one in losses if one.node in sources and abs(one.from_ms - first.from_ms) <= CAUSE_MS), None
+    )
+
+
+def _coincides(absence: Absence, node: str, at_ms: int) -> bool:
+    return absence.node == node and abs(absence.from_ms - at_ms) <= CAUSE_MS
+
+
+def _format_period(from_ms: int, until_ms: int | None, now_ms: int) -> str:
+    return format_duration(max(0, (now_ms if until_ms is None else until_ms) - from_ms))
+
+
+def _build_fencing_event(fencing: Fencing) -> Event:
+    if fencing.ended_ms is None:
+        text = "is lost, and is waiting to be fenced"
+    elif fencing.is_cancelled:
+        text = "was to be fenced" if fencing.how == UNRECORDED_FENCING else "was not fenced"
+    else:
+        text = f"was fenced within {format_duration(fencing.ended_ms - fencing.from_ms)}"
+    return Event(
+        at_ms=fencing.from_ms,
+        subject=fencing.node,
+        text=text,
+        badge=Badge("bad" if fencing.ended_ms is None else "warn", "Fencing"),
+        why="; ".join(filter(None, (fencing.why, fencing.how.removeprefix(f"{fencing.node} was ")))),
+        steps=_omit_single_step(fencing.attempts),
+    )
+
+
+def _build_absence_event(absence: Absence, now_ms: int) -> Event:
+    lasted = _format_period(absence.from_ms, absence.until_ms, now_ms)
+    if is_uncertain(absence):
+        lasted = f"up to {_format_period(absence.from_ms - absence.unsure_ms, absence.until_ms, now_ms)}"
+    return Event(
+        at_ms=absence.from_ms,
+        subject=absence.node,
+        text=f"{'has been' if absence.until_ms is None else 'was'} offline for {lasted}",
+        badge=Badge("off", "Offline"),
+        why=absence.why,
+    )
+
+
+def _build_operator_event(action: OperatorAction, outages: Sequence[Outage], report: TimelineReport) -> Event:
+    user, *origin = _ORIGIN.split(action.operator, maxsplit=1)
+    # The outage that a failed request has caused already gives the reason.
+    is_folded = bool(action.refusal) and any(
+        one.service == action.subject and 0 <= one.from_ms - action.at_ms <= CAUSE_MS
+        for one in report.outages
+    )
+    details = (
+        *(f"Requested {text}" for text in origin),
+        f"Previous state: {action.previous}" if action.previous else "",
+        action.refusal if is_folded else "",
+    )
+    is_harmful = any(not one.is_planned for one in outages)
+    return Event(
+        at_ms=action.at_ms,
+        subject=user or "unknown user",
+        text=f"asked to {re.sub('^cleanup ', 'clean up ', action.operation)}",
+        badge=Badge("bad" if is_harmful else "off" if action.refusal else "hint", "Operator"),
+        why="the request failed" if is_folded else action.refusal,
+        command=action.command,
+        keywords=f"{action.operator} {action.previous}",
+        steps=tuple(Step(action.at_ms, text) for text in details if text),
+        effects=_build_effects(outages),
+    )
+
+
+def _iter_storage_and_config_events(report: TimelineReport) -> Iterator[Event]:
+    for problem in report.storage:
+        lasted = _format_period(problem.from_ms, problem.until_ms, report.until_ms)
+        yield Event(
+            at_ms=problem.from_ms,
+            subject=problem.item,
+            text=f"{problem.condition} on {problem.node} for {lasted}{' so far' if problem.until_ms is None else ''}",
+            badge=Badge(get_storage_badge(problem.condition).tone, "Storage"),
+            why=problem.why,
+        )
+    for loss in report.lost_locks:
+        yield Event(
+            at_ms=loss.at_ms, subject="A lock", text="was lost", badge=Badge("warn", "Lock"), why=loss.text
+        )
+    for config in report.configs:
+        yield Event(
+            at_ms=config.at_ms,
+            subject="cluster.conf",
+            text=config.text,
+            badge=Badge("hint", "Configuration"),
+            why="; ".join(filter(None, (*map(shorten_change, config.changes.split("; ")), config.operator))),
+        )
+
+
+def _iter_unknown_events(report: TimelineReport) -> Iterator[Event]:
+    """Yield one event for the services whose state was unknown in the same period for the same reason."""
+    groups: dict[tuple[int, str, str], list[UnknownPeriod]] = {}
+    for period in report.unknown:
+        if not period.precedes_outage:
+            groups.setdefault((period.from_ms, format_duration(period.ms), period.why), []).append(period)
+    for (from_ms, duration, why), periods in groups.items():
+        names = sorted(
+            {shorten_service_name(get_configured_name(ServiceName(one.service))) for one in periods}
+        )
+        yield Event(
+            at_ms=from_ms,
+            subject=format_names(names),
+            text=f"{'was' if len(names) == 1 else 'were'} in an unknown state for {duration}",
+            badge=Badge("unknown", "Not monitored"),
+            why=why,
+            keywords=" ".join(names),
+        )
+
+
+def _build_effects(outages: Iterable[Outage]) -> tuple[Event, ...]:
+    return tuple(_build_outage_event(outage, has_cause=False) for outage in outages)
+
+
+def _build_outage_event(outage: Outage, *, has_cause: bool = True) -> Event:
+    """Return the event of an outage. Without `has_cause`, it names only what prolonged the outage."""
+    is_over = outage.until_ms is not None
+    was = "was" if is_over else "has been"
+    lasted = f"for {format_duration(outage.ms)}"
+    if is_over and outage.unsure_ms >= max(QUIET_MS, outage.ms):
+        lasted = f"for up to {format_duration(outage.ms + outage.unsure_ms)}"
+    if outage.count > 1:
+        lasted += f" ({outage.count} failures)"
+    text, badge = f"{was} down {lasted}", Badge("bad", "Outage")
+    if outage.wanted:
+        text = f"{'ran' if is_over else 'has run'} {outage.running} of {outage.wanted} copies {lasted}"
+        badge = Badge("warn", "Degraded")
+    elif outage.is_planned and outage.source and outage.target and outage.source != outage.target:
+        text = f"moved from {outage.source} to {outage.target}, and {text}"
+    elif outage.is_planned:
+        text = f"{was} stopped {lasted}"
+    causes = [outage.why] if has_cause else []
+    causes += (step.text for step in outage.troubles[-1:])
+    causes += (f"{format_duration(share.ms)} {share.why}" for share in outage.later_shares)
+    return Event(
+        at_ms=outage.from_ms,
+        subject=label_service(outage.service),
+        text=text,
+        badge=Badge("busy", "Planned") if outage.is_planned else badge,
+        why="; ".join(causes),
+        keywords=outage.why,
+        steps=_omit_single_step(outage.steps),
+    )
+
+
+def _omit_single_step(steps: Sequence[Step]) -> tuple[Step, ...]:
+    """Return the steps only if there are several, since a single step adds nothing to its event."""
+    return tuple(steps) if len(steps) > 1 else ()
