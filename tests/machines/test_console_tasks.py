@@ -526,7 +526,7 @@ def page_urls(site: Site, admin: User) -> dict[str, str]:
         assert answer.status in (200, 303), url
         if answer.text.startswith("<!doctype html>"):
             found[name] = url
-            waiting += html.fromstring(answer.text).xpath("//a/@href[starts-with(., '/')]")
+            waiting += html.fromstring(answer.text).xpath("//a[not(@hidden)]/@href[starts-with(., '/')]")
     return {re.sub(r"/clusters/(vmcluster|{cluster})", "cluster", name): url for name, url in found.items()}
 
 
