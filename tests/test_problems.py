@@ -18,10 +18,12 @@ from standfast.cluster.state import DrainRequest
 from standfast.cluster.tests.test_clones import Scene, make_clone, make_service
 from standfast.fencing.device_checks import CheckReport
 from standfast.fencing.device_failures import DeviceFailure
+from standfast.node.control.local_status import add_local_node_notes
 from standfast.wire.bans import Ban, build_ban_write
 from standfast.wire.control import Status
 from standfast.wire.fencing import FencePath, Proof
-from standfast.wire.health import Severity
+from standfast.wire.health import Severity, WarningFields
+from standfast.wire.legacy_warnings import decode_worry_subjects
 from standfast.wire.replica_agent import ReplicaReport, ReplicaState
 from standfast.wire.replicas import CopyStatus, FailoverRisk, ReplicaStatus
 
@@ -33,6 +35,7 @@ DB = DOMAIN + make_service('domain="d"', name="db", script="db")
 SHOP = DB + make_service('depend="service:db"', name="app", script="app") + make_clone()
 ROLES = make_clone(2, 'primaries="1" notify="0"')
 NEW_FIELDS = {"problems", "unknown_services", "condition", "planned", "cause", "preferred_node", "was_fenced"}
+NEW_FIELDS |= {"has_blocker", "note_summary", "warning_fields", "worry_subjects"}
 
 
 def play(*commands, rm=SHOP, setup=()):
@@ -115,6 +118,39 @@ def test_status_of_an_earlier_release_gives_the_same_answers(commands):
     assert [(one.key, one.kind, one.severity, one.affected, one.remedy) for one in earlier.problems] == [
         (one.key, one.kind, one.severity, one.affected, one.remedy) for one in status.problems
     ]
+
+
+@pytest.mark.parametrize("convert", [lambda status: status, remove_new_fields], ids=["current", "earlier"])
+class TestFieldsOfAnyRelease:
+    def test_offline_node_is_described_without_the_advice_in_its_note(self, convert):
+        status = convert(get_status(play("dies 3", "fenced 3 ok by=1")))
+        (problem,) = assess_status(status).problems
+        assert problem.text.startswith("node3 is down: it was fenced, and it has not rejoined yet")
+        assert "standfast why" in status.nodes[2].note
+        assert "standfast why" not in problem.text
+
+    def test_warning_has_its_subject(self, convert):
+        status = convert(get_status(play(*("check service:db failed",) * 3)))
+        assert decode_worry_subjects(status) == ("service:db",)
+
+    def test_wait_names_only_a_blocker(self, convert):
+        status = convert(get_status(play("agents by hand", "ask -d service:db by=1")))
+        pending = assess_progress(status, ("service:app", "service:db"), needs_all_nodes=False).pending
+        assert pending[0] == "service:app is stopping"
+        assert "it waits for its dependents to stop: service:app" in pending[1]
+
+
+def test_connection_warning_is_not_split():
+    warning = WarningFields("a; b", "c")
+    status = build_cluster_status(
+        play().world.machines[1].daemon,
+        0,
+        addresses={},
+        clients=0,
+        add_local_facts=lambda status: add_local_node_notes(status, (None, warning)),
+    )
+    (problem,) = (one for one in status.problems if one.key == "connection:node1")
+    assert (problem.state, problem.advice, status.nodes[0].note) == ("a; b", "c", "a; b; c")
 
 
 def test_services_of_a_lost_node_do_not_run():

@@ -25,6 +25,7 @@ from standfast.wire.health import (
     ProblemKind,
     Severity,
 )
+from standfast.wire.legacy_warnings import parse_warning_text
 from standfast.wire.maintenance import NOT_FENCED
 from standfast.wire.remedy_names import rename_commands
 
@@ -50,7 +51,7 @@ def decode_legacy_status(status: Status) -> tuple[Status, list[Problem]]:
     # The first release does not mark a victim that it has no row for.
     described = tuple(f"{node.name} " for node in nodes if node.fencing)
     reported += (
-        build_warning("", text, topic="fencing", page="fencing", severity=Severity.DOWN)
+        build_warning("", parse_warning_text(text), topic="fencing", page="fencing", severity=Severity.DOWN)
         for text in status.fencing
         if not text.startswith(described)
     )
@@ -60,7 +61,12 @@ def decode_legacy_status(status: Status) -> tuple[Status, list[Problem]]:
 def _decode_node(node: NodeStatus, status: Status) -> NodeStatus:
     if not node.victim:
         was_fenced = not node.online and "has not rejoined" in node.note
-        return replace(node, was_fenced=was_fenced, in_rollout="a rollout is updating it" in node.note)
+        return replace(
+            node,
+            was_fenced=was_fenced,
+            in_rollout="a rollout is updating it" in node.note,
+            note_summary=parse_warning_text(node.note).problem,
+        )
     text = next((one for one in status.fencing if one.startswith(f"{node.name} ")), node.note)
     reason = found[1] if (found := _FENCING_REASON.search(text)) else ""
     if failed := _FENCING_FAILED.search(text):
@@ -76,6 +82,8 @@ def _decode_node(node: NodeStatus, status: Status) -> NodeStatus:
 
 
 def _decode_row(row: ServiceStatus) -> ServiceStatus:
+    if " waits " in row.because:
+        row = replace(row, has_blocker=True)
     if row.state == "started" and not row.partial:
         return row
     cause = find_failure_cause(row.because, row.last_owner or "")
@@ -98,7 +106,11 @@ def _decode_alarm(text: str) -> Problem:
     if found := _FAILED_FENCING.match(text):
         return build_device_problem(found[2], found[1], f"failed to fence {found[2]}", found[3], text)
     problem = build_warning(
-        "", text, topic="fence-device", page="fencing", kind=ProblemKind.FENCE_DEVICE_FAILED
+        "",
+        parse_warning_text(text),
+        topic="fence-device",
+        page="fencing",
+        kind=ProblemKind.FENCE_DEVICE_FAILED,
     )
     return replace(problem, about="")
 
@@ -116,9 +128,9 @@ def _decode_worries(status: Status) -> Iterator[Problem]:
             cause = find_failure_cause(text, "") or Cause(kind=CauseKind.OTHER.value, text="")
             yield build_unstable_service_problem(services[subject], int(repeated[1]), cause, line)
         elif subject in services:
-            yield build_warning(subject, text, topic="warning", page="services")
+            yield build_warning(subject, parse_warning_text(text), topic="warning", page="services")
         elif separator and " " not in subject:
-            problem = build_warning(subject, text, topic="warning")
+            problem = build_warning(subject, parse_warning_text(text), topic="warning")
             yield replace(problem, about=RAM_ONLY, key=f"health:{RAM_ONLY}") if RAM_ONLY in line else problem
         else:
-            yield build_warning("", line, topic=subject)
+            yield build_warning("", parse_warning_text(line), topic=subject)

@@ -21,7 +21,6 @@ from standfast.wire.health import (
     Remedy,
     RemedyOperation,
     Severity,
-    split_remedy,
 )
 
 _QUORUM_RISK = "one more node failure would lose quorum and stop all services"
@@ -150,9 +149,9 @@ def _describe_lost_quorum(status: Status, absent: Sequence[NodeStatus]) -> Probl
     count = f" ({votes.total_votes} of {votes.quorum} required votes)" if votes else ""
     names = tuple(node.name for node in absent)
     cause = f"{format_names(names)} {'is' if len(names) == 1 else 'are'} unreachable" if names else ""
-    warnings = [(node.name, *split_remedy(text)) for node in status.nodes for text in node.warnings]
-    cause = "; ".join(f"{node}: {what}" for node, what, _ in warnings) or cause
-    remedies = "; ".join(remedy for _, _, remedy in warnings if remedy)
+    warnings = [(node.name, one) for node in status.nodes for one in node.warning_fields]
+    cause = "; ".join(f"{node}: {one.problem}" for node, one in warnings) or cause
+    remedies = "; ".join(one.remedy for _, one in warnings if one.remedy)
     problem = Problem(
         severity=Severity.DOWN,
         text=f"no quorum{count}, so services cannot run; {advice}",
@@ -198,7 +197,7 @@ def _assess_node(node: NodeStatus, status: Status) -> Problem | None:
             problem = replace(
                 base,
                 severity=Severity.HINT if is_planned else Severity.DANGER,
-                text=f"{node.name} is down{node.note and f': {split_remedy(node.note)[0]}'}",
+                text=f"{node.name} is down{node.note_summary and f': {node.note_summary}'}",
                 kind=ProblemKind.NODE_OFFLINE.value,
                 state="offline, in standby" if node.drained else "offline",
                 cause="it was fenced and has not rejoined" if node.was_fenced else "",

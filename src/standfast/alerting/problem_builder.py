@@ -8,7 +8,7 @@ from collections.abc import Iterable, Sequence
 
 from msgspec.structs import replace
 
-from standfast.wire.health import Place, Problem, ProblemKind, Remedy, Severity, WarningFields, split_remedy
+from standfast.wire.health import Place, Problem, ProblemKind, Remedy, Severity, WarningFields
 
 NAMES_SHOWN = 4  # further names are counted
 
@@ -27,31 +27,26 @@ def format_names(names: Sequence[str]) -> str:
 
 def build_warning(
     subject: str,
-    warning: WarningFields | str,
+    warning: WarningFields,
     *,
     topic: str,
     page: str = "nodes",
     kind: ProblemKind = ProblemKind.WARNING,
     severity: Severity = Severity.DANGER,
 ) -> Problem:
-    """Return the problem for a warning's fields, or for a text in the layout of `join_remedy`.
-
-    `topic` tells a subject's warnings apart.
-    """
-    fields = WarningFields(*split_remedy(warning)) if isinstance(warning, str) else warning
-    text = warning if isinstance(warning, str) else warning.text
+    """Return the problem for a warning. `topic` tells a subject's warnings apart."""
     is_service = page == "services" and bool(subject)
     return Problem(
         severity=severity,
-        text=f"{subject}: {text}" if subject else text,
+        text=f"{subject}: {warning.text}" if subject else warning.text,
         place=Place(page, subject if is_service else ""),
         about=subject or topic,
         key=f"{topic}:{subject}" if subject else topic,
         kind=kind.value,
         subject=shorten_service_name(subject),
         subjects=(subject,) if subject else (),
-        state=fields.problem,
-        advice=fields.remedy,
+        state=warning.problem,
+        advice=warning.remedy,
     )
 
 

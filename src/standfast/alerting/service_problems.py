@@ -22,7 +22,9 @@ from standfast.wire.health import (
     RemedyOperation,
     ServiceCondition,
     Severity,
+    WarningFields,
 )
+from standfast.wire.legacy_warnings import parse_warning_text
 from standfast.wire.replica_agent import ReplicaState
 from standfast.wire.replicas import FailoverRisk, ReplicaStatus
 from standfast.wire.status_rows import group_instances, list_all_rows
@@ -284,11 +286,15 @@ def _assess_replication(status: Status, found: ServiceProblems) -> None:
             found.effects.append(NodeEffect(lacking[0], replica.service, Severity.DANGER, risk))
             continue
         problem = build_warning(
-            replica.service, replica.text, topic="replication", page="services", kind=ProblemKind.REPLICATION
+            replica.service,
+            WarningFields(replica.text),
+            topic="replication",
+            page="services",
+            kind=ProblemKind.REPLICATION,
         )
         is_seeding = _is_first_seed(replica)
         state = "the first secondary is being seeded" if is_seeding else "no failover is possible"
-        problem = replace(problem, state=state, cause=replica.text, advice="", node=replica.primary)
+        problem = replace(problem, state=state, cause=replica.text, node=replica.primary)
         is_planned = is_seeding or clone.planned
         found.problems.append(
             replace(problem, severity=Severity.HINT, planned=True) if is_planned else problem
@@ -326,5 +332,5 @@ def _find_freezes_and_remarks(status: Status) -> Iterator[Problem]:
             )
             frozen[target] = _add_remedy(problem, RemedyOperation.UNFREEZE, target)
         if row.remark:
-            yield build_warning(name, row.remark, topic="remark", page="services")
+            yield build_warning(name, parse_warning_text(row.remark), topic="remark", page="services")
     yield from frozen.values()

@@ -67,9 +67,9 @@ def complete_status(status: Status, reported: Iterable[Problem], fencing: FenceR
     found += () if fencing is None else find_unproven_fencing(fencing)
     found += (_convert_health_warning(one, status) for one in status.health if one.check)
     found += (
-        build_warning(node.name, text, topic="connection", severity=Severity.HINT)
+        build_warning(node.name, warning, topic="connection", severity=Severity.HINT)
         for node in status.nodes
-        for text in node.warnings
+        for warning in node.warning_fields
         if status.quorate  # otherwise they are part of that problem
     )
     problems = sort_problems_by_severity(merge_equal_problems(found))

@@ -5,17 +5,17 @@ from collections.abc import Iterator
 from standfast.conf.fencing.self_fencing import SelfFencingPlan
 from standfast.fencing.keepalive_rule import PlanState, WatcherState
 from standfast.wire.fence_mailbox import MailboxState
-from standfast.wire.health import split_remedy
+from standfast.wire.health import WarningFields
 from standfast.wire.storage import Condition, StorageItem, StorageKind
 
 
-def describe_timeout_mismatch(state: WatcherState, plan: SelfFencingPlan) -> str:
-    """Return the problem and its remedy if the watchdog does not support the plan's timeout, otherwise ""."""
+def describe_timeout_mismatch(state: WatcherState, plan: SelfFencingPlan) -> WarningFields | None:
+    """Return a warning if the watchdog does not support the plan's timeout."""
     if state.watchdog_ms <= plan.watchdog_ms or state.get_plan_state(plan) is None:
-        return ""
-    return (
-        f"it does not support a timeout of {plan.watchdog_ms // 1000} s; "
-        f'set watchdog_timeout="{state.watchdog_ms // 1000}" on the fence device'
+        return None
+    return WarningFields(
+        f"it does not support a timeout of {plan.watchdog_ms // 1000} s",
+        f'set watchdog_timeout="{state.watchdog_ms // 1000}" on the fence device',
     )
 
 
@@ -43,24 +43,26 @@ def list_watcher_items(
             identity=disk.uuid,
             timeout_ms=plan.wait_s * 1000,
         )
-    condition, text = Condition.FAILED, describe_timeout_mismatch(state, plan)
+    condition, warning = Condition.FAILED, describe_timeout_mismatch(state, plan)
     if known.is_expired(state.checked_ms):
-        text = (
-            "the lease has expired, so this node is about to be reset; restore its network or its fence disks"
+        warning = WarningFields(
+            "the lease has expired, so this node is about to be reset",
+            "restore its network or its fence disks",
         )
     elif known.armed_ms:
         condition = Condition.OK
-    elif is_starting and not text:
+    elif is_starting and warning is None:
         condition = Condition.INACTIVE
-    elif not text:
+    elif warning is None:
         condition = Condition.BLOCKED
-        text = "this node stays offline until it has a fence disk or a lease; start the other nodes"
-    detail, remedy = split_remedy(text)
+        warning = WarningFields(
+            "this node stays offline until it has a fence disk or a lease", "start the other nodes"
+        )
     yield StorageItem(
         kind=StorageKind.WATCHDOG.value,
         name=device,
         condition=condition.value,
-        detail=detail,
-        remedy=remedy,
+        detail=warning.problem if warning else "",
+        remedy=warning.remedy if warning else "",
         timeout_ms=state.watchdog_ms,
     )

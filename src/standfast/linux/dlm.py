@@ -10,6 +10,7 @@ from pathlib import Path
 from msgspec import Struct
 
 from standfast.linux.process_table import read_proc_file, read_process_stat
+from standfast.wire.health import WarningFields
 
 DLM_CONTROLD, LVMLOCKD = "dlm_controld", "lvmlockd"
 SYSTEM_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
@@ -70,23 +71,26 @@ def is_managed(name: str) -> bool:
     return False
 
 
-def list_missing_requirements(*, lvm: bool = False, gfs2: bool = False) -> list[str]:
-    """Return "problem; remedy" for each program or kernel module that this machine lacks. Loads nothing."""
+def list_missing_requirements(*, lvm: bool = False, gfs2: bool = False) -> list[WarningFields]:
+    """Return a warning for each program or kernel module that this machine lacks. Loads nothing."""
     programs = {DLM_CONTROLD: "dlm-controld"}
     programs |= {LVMLOCKD: "lvm2-lockd"} if lvm else {}
     programs |= {"mkfs.gfs2": "gfs2-utils"} if gfs2 else {}  # the package also handles withdrawals
     missing = [
-        f"{program} is not installed; install it: apt-get install {package}"
+        WarningFields(f"{program} is not installed", f"install it: apt-get install {package}")
         for program, package in programs.items()
         if shutil.which(program, path=SYSTEM_PATH) is None
     ]
     return missing + list_missing_modules(*(("dlm", "gfs2") if gfs2 else ("dlm",)))
 
 
-def list_missing_modules(*modules: str) -> list[str]:
-    """Return "problem; remedy" for each of the kernel modules that this machine lacks. Loads nothing."""
+def list_missing_modules(*modules: str) -> list[WarningFields]:
+    """Return a warning for each of the kernel modules that this machine lacks. Loads nothing."""
     return [
-        f"kernel {os.uname().release} has no module {module}; boot a kernel that has it, such as Debian's standard kernel"
+        WarningFields(
+            f"kernel {os.uname().release} has no module {module}",
+            "boot a kernel that has it, such as Debian's standard kernel",
+        )
         for module in modules
         if not Path("/sys/module", module).exists() and _run_query("modprobe", "--dry-run", module) is None
     ]

@@ -35,9 +35,10 @@ def inspect_storage(question: InspectStorage) -> StorageFacts:
     disk = None
     try:
         if question.software:
-            problems += list_missing_requirements(
+            missing = list_missing_requirements(
                 lvm="lvm" in question.software, gfs2="gfs2" in question.software
             )
+            problems += (one.text for one in missing)
         if question.mountpoint:
             problems += _check_mountpoint(question.mountpoint)
         if question.is_quorum_disk:

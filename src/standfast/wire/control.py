@@ -16,7 +16,7 @@ from standfast.wire.config import ConfigAnswer, ConfigCall, GetConfig
 from standfast.wire.daemon import DaemonCall, DaemonReport
 from standfast.wire.fencing import FenceAnswer, FenceCall
 from standfast.wire.forecast import Forecasts, GetForecast
-from standfast.wire.health import Cause, FencingProgress, HealthWarning, Problem
+from standfast.wire.health import Cause, FencingProgress, HealthWarning, Problem, WarningFields
 from standfast.wire.locks import ApplicationAnswer, ApplicationCall, LockSummary
 from standfast.wire.maintenance import ChangeMaintenance, Maintenance, MaintenancePlan
 from standfast.wire.monitoring import GetMonitoring, Monitoring
@@ -253,6 +253,8 @@ class NodeStatus(Struct, frozen=True, kw_only=True):
     was_fenced: bool = False  # it is offline because it was fenced
     in_rollout: bool = False  # a rollout is updating it
     warnings: tuple[str, ...] = ()  # of the local node, about its connections; `note` includes them
+    warning_fields: tuple[WarningFields, ...] = ()  # one for each of `warnings`
+    note_summary: str = ""  # what `note` says first, without a remedy; "" for a victim
 
 
 class ServiceStatus(Struct, frozen=True, kw_only=True):
@@ -289,6 +291,7 @@ class ServiceStatus(Struct, frozen=True, kw_only=True):
     planned: bool = False  # it is starting, stopping or stopped because an operator wants that
     cause: Cause | None = None
     preferred_node: str = ""  # the node that it prefers, if it runs on another
+    has_blocker: bool = False  # `because` names what it waits for
 
     @property
     def is_copy(self) -> bool:
@@ -328,6 +331,9 @@ class Status(Struct, frozen=True, tag="status", kw_only=True):
     fencing: tuple[str, ...] = ()  # one message for each pending fencing victim
     alarms: tuple[str, ...] = ()  # one sentence for each fence device that would fail if it were needed
     worries: tuple[str, ...] = ()  # warnings about problems that the states do not show
+    worry_subjects: tuple[str, ...] | None = (
+        None  # the node, service or "" of each; None from an earlier release
+    )
     time_s: int = 0  # Unix time of the answer
     locked: bool = False  # no service starts (clusvcadm -l)
     election: Election | None = None

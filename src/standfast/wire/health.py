@@ -268,8 +268,3 @@ def join_remedy(problem: str, remedy: str) -> str:
 def split_remedy(text: str) -> tuple[str, str]:
     """Return the problem and the remedy from a text in the layout of `join_remedy`."""
     return text.partition("; ")[::2]
-
-
-def get_warning_subject(line: str) -> str:
-    """Return the subject of a line in `Status.worries`, which released nodes send as "SUBJECT: TEXT"."""
-    return line.partition(": ")[0]

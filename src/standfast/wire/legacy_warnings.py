@@ -1,10 +1,23 @@
-"""Recovers the fields of a health warning from its text, which is all that protocols 2 and 3 carry. Pure."""
+"""Recovers the fields of a warning that arrives only as text, as all do with protocols 2 and 3. Pure."""
 
 import re
 from collections.abc import Iterable
 
+from standfast.wire.control import Status
 from standfast.wire.health import HealthWarning, WarningFields, split_remedy
 from standfast.wire.storage import NodeStorage
+
+
+def parse_warning_text(text: str) -> WarningFields:
+    """Return the fields of a text in the layout of `join_remedy`."""
+    return WarningFields(*split_remedy(text))
+
+
+def decode_worry_subjects(status: Status) -> tuple[str, ...]:
+    """Return the subject of each line in `Status.worries`. An earlier release sends only "SUBJECT: TEXT"."""
+    if status.worry_subjects is not None:
+        return status.worry_subjects
+    return tuple(line.partition(": ")[0] for line in status.worries)
 
 
 def decode_warning(warning: HealthWarning, reports: Iterable[NodeStorage] = ()) -> WarningFields:

@@ -5,6 +5,7 @@ from collections.abc import Iterable, Iterator
 from msgspec import Struct
 
 from standfast.wire.control import Status
+from standfast.wire.health import WarningFields
 from standfast.wire.locks import LockSummary
 from standfast.wire.storage import DISK_KINDS, NodeStorage, StorageItem, StorageKind, describe_kind
 
@@ -66,13 +67,15 @@ def group_storage_items(reports: Iterable[NodeStorage]) -> tuple[SharedItem, ...
     return tuple(SharedItem(kind=kind, name=name, nodes=found[kind, name]) for kind, name in ordered)
 
 
-def list_disk_mismatches(items: Iterable[SharedItem]) -> Iterator[str]:
+def list_disk_mismatches(items: Iterable[SharedItem]) -> Iterator[WarningFields]:
     """Yield a warning for each name under which the nodes see different disks."""
     for shared in items:
         nodes = {item.identity: node for node, item in shared.nodes.items() if item.identity}
         if shared.kind in DISK_KINDS and len(nodes) > 1:
             seen = ", ".join(f"{identity} on {node}" for identity, node in nodes.items())
-            yield f"{shared.title}: the nodes see different disks ({seen}); attach the same disk to all nodes"
+            yield WarningFields(
+                f"{shared.title}: the nodes see different disks ({seen})", "attach the same disk to all nodes"
+            )
 
 
 def describe_properties(item: StorageItem) -> str:

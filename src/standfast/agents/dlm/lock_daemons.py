@@ -120,7 +120,7 @@ def _is_dlm_controld_ready() -> bool:
 
 def _require_software(*, lvm: bool) -> None:
     if missing := dlm.list_missing_requirements(lvm=lvm):
-        raise OperationError(Exit.NOT_INSTALLED, missing[0])
+        raise OperationError(Exit.NOT_INSTALLED, missing[0].text)
 
 
 def _stop_package_units(*units: str) -> None:

@@ -112,7 +112,7 @@ def _require_mountable(disk: Disk, device: str, protocol: str, table: str) -> No
     ):
         raise OperationError(Exit.GENERIC, obstacle)
     if not _FILE_SYSTEMS.exists() and (missing := list_missing_requirements(gfs2=True)):
-        raise OperationError(Exit.NOT_INSTALLED, missing[0])
+        raise OperationError(Exit.NOT_INSTALLED, missing[0].text)
     if table.partition(":")[2] in list_kernel_lockspaces() and _find_sysfs_directory(disk.number) is None:
         text = f"another file system already uses the name {table}; rename one of them: tunegfs2 -o locktable=..."
         raise OperationError(Exit.GENERIC, text)

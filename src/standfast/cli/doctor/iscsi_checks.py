@@ -21,6 +21,5 @@ def check_iscsi(root: Element, nodename: str, path: str) -> Iterator[Finding]:
             yield Finding(Grade.OK, "iscsi", f"this node's default initiator name is {name}")
     if imports and shutil.which("iscsiadm", path=path) is None:  # programs of resources are checked elsewhere
         yield Finding(Grade.ERROR, "iscsi", "iscsiadm is not installed", "apt-get install open-iscsi")
-    for text in list_missing_modules(*modules):
-        problem, _, remedy = text.partition("; ")
-        yield Finding(Grade.ERROR, "iscsi", problem, remedy)
+    for missing in list_missing_modules(*modules):
+        yield Finding(Grade.ERROR, "iscsi", missing.problem, missing.remedy)

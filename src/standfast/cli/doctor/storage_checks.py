@@ -6,7 +6,6 @@ from standfast.cli.doctor.findings import Finding, Grade
 from standfast.conf.model import Cluster
 from standfast.linux import dlm
 from standfast.wire.control import Status
-from standfast.wire.health import split_remedy
 from standfast.wire.storage import Condition, StorageKind
 from standfast.wire.storage_overview import (
     describe_locks,
@@ -22,7 +21,7 @@ def check_storage_requirements(cluster: Cluster) -> Iterator[Finding]:
     """Check that this machine has the programs and kernel modules of the enabled features."""
     if cluster.dlm is not None:
         missing = dlm.list_missing_requirements(lvm=cluster.dlm.lvm, gfs2=bool(cluster.dlm.mounts))
-        yield from (Finding(Grade.ERROR, SUBJECT, *split_remedy(text)) for text in missing)
+        yield from (Finding(Grade.ERROR, SUBJECT, one.problem, one.remedy) for one in missing)
         if not missing:
             yield Finding(Grade.OK, SUBJECT, "the lock manager's programs and kernel modules are installed")
 
@@ -43,7 +42,7 @@ def check_storage_status(status: Status) -> Iterator[Finding]:
             yield Finding(
                 Grade.WARNING, SUBJECT, item.summary, item.remedy or "see: standfast storage status"
             )
-    yield from (Finding(Grade.ERROR, SUBJECT, *split_remedy(text)) for text in list_disk_mismatches(items))
+    yield from (Finding(Grade.ERROR, SUBJECT, one.problem, one.remedy) for one in list_disk_mismatches(items))
     if (locks := status.locks) is not None:
         grade, remedy = (Grade.WARNING, "see: standfast lock list") if locks.blocked else (Grade.OK, "")
         yield Finding(grade, "locks", describe_locks(locks), remedy)

@@ -34,8 +34,8 @@ from standfast.ledger.report import Report, build_report, is_selected
 from standfast.ledger.timeline_rows import build_node_rows, build_service_rows
 from standfast.linux.control_client import parse_status
 from standfast.wire.control import Status
-from standfast.wire.health import get_warning_subject
 from standfast.wire.ledger import Gap, LedgerLine
+from standfast.wire.legacy_warnings import decode_worry_subjects
 from standfast.wire.status_rows import list_all_rows
 
 PROGRAM = "standfast report"
@@ -147,11 +147,12 @@ def build_report_document(
 def _list_current_problems(status: Status, service: str) -> list[str]:
     """Return the current problems. With `service`, those of other services are left out."""
     others = {one.name for one in list_all_rows(status) if not is_selected(one.name, service)}
+    worries = zip(status.worries, decode_worry_subjects(status), strict=False)
     shown = replace(
         status,
         services=tuple(one for one in status.services or () if one.name not in others),
         clones=tuple(one for one in status.clones if one.name not in others),
-        worries=tuple(line for line in status.worries if get_warning_subject(line) not in others),
+        worries=tuple(line for line, subject in worries if subject not in others),
     )
     return [note for note in render_warnings_and_notes(shown).splitlines() if note]
 

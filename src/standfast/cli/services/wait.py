@@ -195,7 +195,7 @@ def assess_progress(
     is_busy = any(_is_in_transition(one) or _awaits_cluster(one) for one in status.services or ())
     for one in selected:
         if _is_in_transition(one):
-            blocker = f": {one.because}" if " waits " in one.because else ""
+            blocker = f": {one.because}" if one.has_blocker else ""
             state = "being changed" if one.state in SETTLED else _TRANSITIONS.get(one.state, one.state)
             pending.append(f"{one.name} is {state}{blocker}")
         elif not _falls_short(one) or (one.idle and one.service not in without_copies):

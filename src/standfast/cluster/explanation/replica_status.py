@@ -16,9 +16,13 @@ def list_replica_statuses(state: ClusterState) -> tuple[ReplicaStatus, ...]:
     return tuple(_build_status(state, CloneView(state, name)) for name in names)
 
 
-def list_replica_warnings(clones: tuple[ReplicaStatus, ...]) -> list[str]:
-    """Return a warning for each primary that no standby could replace."""
-    return [f"{c.service}: {c.text}" for c in clones if c.primary and c.failover is FailoverRisk.UNAVAILABLE]
+def list_replica_warnings(clones: tuple[ReplicaStatus, ...]) -> list[tuple[str, str]]:
+    """Return the service and a warning for each primary that no standby could replace."""
+    return [
+        (c.service, f"{c.service}: {c.text}")
+        for c in clones
+        if c.primary and c.failover is FailoverRisk.UNAVAILABLE
+    ]
 
 
 def describe_record(record: ReplicationRecord | None) -> str:

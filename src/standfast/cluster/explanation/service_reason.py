@@ -26,7 +26,8 @@ from standfast.services.primaries import find_promotion_obstacle
 from standfast.services.record import ServiceRecord, ServiceState
 from standfast.services.scheduler_context import SchedulerContext
 from standfast.services.targets import is_stuck
-from standfast.services.waiting import explain_stopped_service
+from standfast.services.waiting import Explanation, assess_stopped_service
+from standfast.wire.health import WarningFields
 from standfast.wire.reasons import ReasonCode
 from standfast.wire.remedy_names import rename_commands
 
@@ -35,12 +36,13 @@ NAMES_SHOWN = 5
 _index_handovers = cache_by_identity(Handovers)  # a status asks for each of thousands of services
 
 
-def describe_handover_wait(record: ServiceRecord, state: ClusterState) -> str:
-    """Return for which services this one waits and what ends the wait, as a predicate; "" if it does not wait."""
+def describe_handover_wait(record: ServiceRecord, state: ClusterState) -> WarningFields | None:
+    """Return for which services this one waits, as a predicate, and what ends the wait; None if it does not wait."""
     holders = list(islice(_index_handovers(state.services, ()).find_holders(record), NAMES_SHOWN))
     if not holders:
-        return ""
-    clauses = [f"waits until the old resources of {', '.join(holder.name for holder in holders)} are stopped"]
+        return None
+    wait = f"waits until the old resources of {', '.join(holder.name for holder in holders)} are stopped"
+    clauses = []
     for holder in holders:
         if holder.frozen:
             clauses.append(
@@ -51,7 +53,7 @@ def describe_handover_wait(record: ServiceRecord, state: ClusterState) -> str:
                 f"retry the stop with: {format_service_command('disable', holder.name)}"
                 f"{advise_on_failed_stop(holder, state)}"
             )
-    return "; ".join(clauses)
+    return WarningFields(wait, "; ".join(clauses))
 
 
 def advise_on_failed_stop(record: ServiceRecord, state: ClusterState) -> str:
@@ -91,51 +93,68 @@ def _describe_failed_stop(record: ServiceRecord, state: ClusterState) -> str:
     )
 
 
-def _describe_role_wait(record: ServiceRecord, state: ClusterState, context: SchedulerContext) -> str:
-    """Return which notification or other copy an instance of a clone is waiting for, or ""."""
+def _assess_role_wait(record: ServiceRecord, state: ClusterState, context: SchedulerContext) -> Explanation:
+    """Return which notification or other copy an instance of a clone is waiting for. The text may be ""."""
     is_vacant = record.state in (ServiceState.STOPPED, ServiceState.RECOVERING) and not record.parked
     if is_vacant and is_primary(record.name):
-        return str(find_promotion_obstacle(record, context))
+        return Explanation(str(find_promotion_obstacle(record, context)))
     barrier = find_barrier(state, record.name)
-    return "" if barrier is None else describe_barrier_wait(barrier, record)
+    text = "" if barrier is None else describe_barrier_wait(barrier, record)
+    return Explanation(text, has_blocker=bool(text))
 
 
 def explain_service_state(record: ServiceRecord, state: ClusterState, context: SchedulerContext) -> str:
-    """Return why a service is in its current state. `context` and `occupied` must be derived from the same `state`."""
+    """Return the text of `assess_service_state`."""
+    return assess_service_state(record, state, context).text
+
+
+def assess_service_state(
+    record: ServiceRecord, state: ClusterState, context: SchedulerContext
+) -> Explanation:
+    """Return why a service is in its current state. `context` must be derived from the same `state`."""
     if state.maintenance is not None and (
         record.state is ServiceState.STOPPED or record.owner in context.victims
     ):
         if record.removed and record.may_run_on:
             nodes = " and ".join(map(state.name_of, record.may_run_on))
-            return f"it is no longer configured, but may run on {nodes} until maintenance ends"
-        return "it is not managed during maintenance"
-    if record.owner is not None and (wait := describe_handover_wait(record, state)):
-        return f"it {wait}"
+            return Explanation(f"it is no longer configured, but may run on {nodes} until maintenance ends")
+        return Explanation("it is not managed during maintenance")
+    if record.owner is not None and (handover := describe_handover_wait(record, state)):
+        return Explanation(f"it {handover.text}", has_blocker=True)
     if record.owner in context.victims and record.state is not ServiceState.FAILED:
-        return f"{state.name_of(record.owner)} is lost and must be fenced first"
-    if wait := _describe_role_wait(record, state, context):
-        return wait
+        return Explanation(f"{state.name_of(record.owner)} is lost and must be fenced first")
+    if (role_wait := _assess_role_wait(record, state, context)).text:
+        return role_wait
     if record.is_partial and record.state is ServiceState.STARTED:
-        return (
+        return Explanation(
             f"a resource is stopped ({record.because}); start it again with: "
             f"{format_service_command('repair', record.name)}"
         )
     names = {nodeid: state.name_of(nodeid) for nodeid in record.may_run_on}
     if record.removed and is_stuck(record):
-        return (
+        return Explanation(
             f"it is no longer configured, but may still run on {', '.join(names.values())} ({record.because}); "
             f"repeat the stop with: {format_service_command('disable', record.name)}{advise_on_failed_stop(record, state)}"
         )
     if record.state is ServiceState.FAILED:
-        return _describe_failed_stop(record, state) or (
-            f"{explain_failed_service(record, names, context.victims)}{advise_on_failed_stop(record, state)}"
+        return Explanation(
+            _describe_failed_stop(record, state)
+            or (
+                f"{explain_failed_service(record, names, context.victims)}{advise_on_failed_stop(record, state)}"
+            )
         )
     if record.state is ServiceState.DISABLED and names and not record.is_new:
-        return (
-            f"{explain_blocked_start(record, names, context.reachable)}{advise_on_failed_stop(record, state)}"
+        return Explanation(
+            f"{explain_blocked_start(record, names, context.reachable)}{advise_on_failed_stop(record, state)}",
+            has_blocker=bool(record.delays),
         )
-    awaits = describe_order_wait(record, state, context) or explain_stopped_service(record, context)
-    return f"{record.because}; {awaits}" if awaits and awaits != str(record.because) else str(record.because)
+    order_wait = describe_order_wait(record, state, context)
+    wait = (
+        Explanation(order_wait, has_blocker=True) if order_wait else assess_stopped_service(record, context)
+    )
+    because = str(record.because)
+    text = f"{because}; {wait.text}" if wait.text and wait.text != because else because
+    return Explanation(text, wait.has_blocker)
 
 
 def find_awaited_event(record: ServiceRecord) -> str:

@@ -15,7 +15,7 @@ from standfast.cluster.explanation.fence_status import build_fence_report
 from standfast.cluster.explanation.replica_status import list_replica_statuses, list_replica_warnings
 from standfast.cluster.explanation.service_cause import find_preferred_node, find_service_cause, is_planned
 from standfast.cluster.explanation.service_reason import (
-    explain_service_state,
+    assess_service_state,
     find_awaited_event,
     has_suggested_command,
 )
@@ -51,7 +51,7 @@ from standfast.services.recovery import list_counted_restarts
 from standfast.services.scheduler_context import SchedulerContext
 from standfast.wire.capacity import CapacityUsage
 from standfast.wire.control import CloneStatus, NodeStatus, ServiceStatus, Status
-from standfast.wire.health import FencingPhase, FencingProgress, Problem
+from standfast.wire.health import FencingPhase, FencingProgress, Problem, WarningFields
 
 
 def build_cluster_status(
@@ -108,6 +108,11 @@ def build_cluster_status(
     warnings = list_status_warnings(session, time_s, node.outdated_failures)
     replicas = list_replica_statuses(state) if state is not None and state.replicas else ()
     replica_warnings = list_replica_warnings(replicas) if get_maintenance(session) is None else ()
+    worries = (
+        *((one.node, one.line) for one in health),
+        *((one.subject, one.problem.text) for one in warnings),
+        *replica_warnings,
+    )
     status = Status(
         cluster=config.name,
         cluster_id=compute_cluster_id(config),
@@ -124,7 +129,8 @@ def build_cluster_status(
         unavailable=unavailable,
         fencing=fencing,
         alarms=tuple(one.text for one in devices),
-        worries=(*(warning.line for warning in health), *(one.text for one in warnings), *replica_warnings),
+        worries=tuple(line for _, line in worries),
+        worry_subjects=tuple(subject for subject, _ in worries),
         health=health,
         attributes=() if state is None else list_attributes(state),
         storage=list_storage_reports(node),
@@ -138,7 +144,9 @@ def build_cluster_status(
         unknown_services=tuple(one.name for one in config.rm.services) if services is None else (),
     )
     return complete_status(
-        add_local_facts(status), (*devices, *warnings), build_fence_report(node, (), time_s)
+        add_local_facts(status),
+        (*devices, *(one.problem for one in warnings)),
+        build_fence_report(node, (), time_s),
     )
 
 
@@ -177,6 +185,7 @@ def _build_node_statuses(
         victim = None if state is None else state.fence.victim(nodeid)
         drained = state is not None and any(d.nodeid == nodeid for d in state.drained)
         is_active = member is not None and member.status is MemberStatus.ONLINE
+        note, note_summary = _describe_node(node, nodeid, time_s, drained=drained)
         lines.append(
             NodeStatus(
                 name=name,
@@ -193,7 +202,8 @@ def _build_node_statuses(
                 else "",
                 decides=nodeid == decider,
                 release=releases.get(nodeid, ""),
-                note=_describe_node(node, nodeid, time_s, drained=drained),
+                note=note,
+                note_summary=note_summary,
                 membership=build_cman_node_row(node, nodeid, addresses),
                 silent_s=0 if victim is None else victim.heard_s or victim.since_s,
                 fencing=build_fencing_progress(victim, state, is_decided=is_decided)
@@ -202,7 +212,7 @@ def _build_node_statuses(
                 was_fenced=state is not None
                 and not victim
                 and not _is_online(node, nodeid)
-                and bool(describe_fenced_node(state, nodeid)),
+                and describe_fenced_node(state, nodeid) is not None,
                 in_rollout=rollout is not None and rollout.is_running and rollout.node == name,
             )
         )
@@ -219,28 +229,30 @@ def _find_loss_without_quorum(node: Participant, nodeid: NodeId) -> FencingProgr
     return FencingProgress(phase=FencingPhase.PENDING.value, cause="it is unreachable")
 
 
-def _describe_node(node: Participant, nodeid: NodeId, time_s: int, *, drained: bool) -> str:
+def _describe_node(node: Participant, nodeid: NodeId, time_s: int, *, drained: bool) -> tuple[str, str]:
+    """Return the `note` and `note_summary` of a node."""
     state = node.session.state
     victim = None if state is None else state.fence.victim(nodeid)
     if state is not None and victim is not None:
         is_decided = node.session.quorate is True and has_epoch_begun(node.session)
-        return describe_victim(victim, state, time_s, is_decided=is_decided)
+        return describe_victim(victim, state, time_s, is_decided=is_decided), ""
     if drained and state is not None:
-        return (
-            "it is drained and accepts no "
-            f"services{format_drained_note_suffix(state.rollout, state.name_of(nodeid))}"
-        )
-    return "" if state is None or _is_online(node, nodeid) else describe_fenced_node(state, nodeid)
+        summary = "it is drained and accepts no services"
+        return summary + format_drained_note_suffix(state.rollout, state.name_of(nodeid)), summary
+    fenced = None if state is None or _is_online(node, nodeid) else describe_fenced_node(state, nodeid)
+    return ("", "") if fenced is None else (fenced.text, fenced.problem)
 
 
-def describe_fenced_node(state: ClusterState, nodeid: NodeId) -> str:
-    """Return a note for an absent node that was fenced and has not been seen since, or "" for any other node."""
+def describe_fenced_node(state: ClusterState, nodeid: NodeId) -> WarningFields | None:
+    """Return a note for an absent node that was fenced and has not been seen since, or None for any other node."""
     last = next((done for done in reversed(state.fence.history) if done.nodeid == nodeid), None)
     boot_id = next((boot.boot_id for boot in state.boots if boot.nodeid == nodeid), None)
     if last is None or last.how not in {"agent", "external", "override"} or last.boot_id != boot_id:
-        return ""
+        return None
     what = "an operator confirmed that it is powered off" if last.how == "override" else "it was fenced"
-    return f"{what}, and it has not rejoined yet; see: standfast why --node {state.name_of(nodeid)}"
+    return WarningFields(
+        f"{what}, and it has not rejoined yet", f"see: standfast why --node {state.name_of(nodeid)}"
+    )
 
 
 def _is_online(node: Participant, nodeid: NodeId) -> bool:
@@ -274,7 +286,7 @@ def _build_service_status(
     """
     owner = get_migration_target(record) or record.owner
     service = context.placement.services.get(record.name)
-    because = explain_service_state(record, state, context)
+    explanation = assess_service_state(record, state, context)
     return ServiceStatus(
         name=record.name,
         state=record.state.value,
@@ -287,7 +299,8 @@ def _build_service_status(
         transition_s=record.transition_s if transition_s is None else transition_s,
         frozen=record.frozen,
         partial=record.is_partial,
-        because=because,
+        because=explanation.text,
+        has_blocker=explanation.has_blocker,
         has_remedy=has_suggested_command(record, context),
         under_way=record.intent is not None,
         waits_for=find_awaited_event(record),
@@ -296,6 +309,6 @@ def _build_service_status(
         unconfirmed_on=tuple(state.name_of(nodeid) for nodeid in record.may_run_on if nodeid != owner),
         has_old_resources=may_run_removed_resources(record),
         planned=is_planned(record, state, context),
-        cause=find_service_cause(record, state, context, because),
+        cause=find_service_cause(record, state, context, explanation.text),
         preferred_node=find_preferred_node(record, context),
     )

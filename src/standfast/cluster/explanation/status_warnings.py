@@ -2,6 +2,7 @@
 
 from collections.abc import Collection, Iterator
 
+from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.alerting.node_problems import build_device_problem
@@ -26,6 +27,7 @@ from standfast.services.identity_cache import cache_by_identity
 from standfast.services.record import ServiceState
 from standfast.services.repeated_failures import FAIL_COUNT_EXPIRY_S, FailCount
 from standfast.wire.health import Check, HealthWarning, Problem, ProblemKind, Severity, WarningFields
+from standfast.wire.legacy_warnings import parse_warning_text
 from standfast.wire.storage import NodeStorage
 from standfast.wire.storage_overview import group_storage_items, list_disk_mismatches
 
@@ -36,6 +38,13 @@ _NO_MANAGER = WarningFields(
     "rgmanager is stopped, so no service can run there", "start it with: service rgmanager start"
 )
 _MANAGER_STOPPED = Remark(ServiceName(""), _NO_MANAGER.text, Check.MANAGER.value, _NO_MANAGER)
+
+
+class StatusWarning(Struct, frozen=True):
+    """A problem that is also a line of `Status.worries`."""
+
+    subject: str  # the node, service or instance that the line is about; "" for the cluster
+    problem: Problem
 
 
 def list_health_warnings(node: Participant) -> tuple[HealthWarning, ...]:
@@ -76,27 +85,29 @@ def list_storage_reports(node: Participant) -> tuple[NodeStorage, ...]:
 
 def list_status_warnings(
     session: Session, time_s: int, outdated_failures: Collection[tuple[ServiceName, int]] = ()
-) -> tuple[Problem, ...]:
+) -> tuple[StatusWarning, ...]:
     """Return the warnings about services, the durable store, mixed releases and rollouts. `time_s` is Unix time."""
     state = session.state
     if state is None:
         return ()
     reports = (NodeStorage(node=state.name_of(m.nodeid), items=m.storage) for m in state.members if m.storage)
-    remarks = _list_store_and_peer_warnings(state, session.me.nodeid)
-    return (
-        *_list_repeated_failures(state, time_s, outdated_failures),
+    problems = (
         *_list_handover_wait_warnings(state),
         *_list_conflict_warnings(state.config),
-        *remarks,
+        *_list_store_and_peer_warnings(state, session.me.nodeid),
         *(
-            build_warning("", text, topic="disks", page="storage", kind=ProblemKind.STORAGE)
-            for text in list_disk_mismatches(group_storage_items(reports))
+            build_warning("", warning, topic="disks", page="storage", kind=ProblemKind.STORAGE)
+            for warning in list_disk_mismatches(group_storage_items(reports))
         ),
         *_list_mixed_release_warnings(session, state),
         *(
-            build_warning("", text, topic="rollout", kind=ProblemKind.ROLLOUT)
+            build_warning("", parse_warning_text(text), topic="rollout", kind=ProblemKind.ROLLOUT)
             for text in list_rollout_warnings(state.rollout)
         ),
+    )
+    return (
+        *_list_repeated_failures(state, time_s, outdated_failures),
+        *(StatusWarning(one.subjects[0] if one.subjects else "", one) for one in problems),
     )
 
 
@@ -181,13 +192,13 @@ def _list_handover_wait_warnings(state: ClusterState) -> Iterator[Problem]:
     for record in state.services:
         is_marked = record.state is ServiceState.STARTED and (record.added_in or record.takes_from)
         if is_marked and (wait := describe_handover_wait(record, state)):
-            text = f"it cannot change or fail over yet: it {wait}"
-            yield build_warning(record.name, text, topic="handover", page="services")
+            warning = replace(wait, problem=f"it cannot change or fail over yet: it {wait.problem}")
+            yield build_warning(record.name, warning, topic="handover", page="services")
 
 
 def _list_repeated_failures(
     state: ClusterState, time_s: int, outdated: Collection[tuple[ServiceName, int]]
-) -> Iterator[Problem]:
+) -> Iterator[StatusWarning]:
     for fail_count in state.fail_counts:
         record = state.service(fail_count.service)
         if record is None or record.state in INACTIVE_STATES or fail_count.times < REPEATED_FAILURES_MIN:
@@ -201,7 +212,7 @@ def _list_repeated_failures(
             cause = convert_reason_to_cause(fail_count.text, node, record.agent_failure)
             name = get_configured_name(record.name)
             problem = build_unstable_service_problem(name, fail_count.times, cause, text)
-            yield replace(problem, since_s=fail_count.since_s)
+            yield StatusWarning(record.name, replace(problem, since_s=fail_count.since_s))
 
 
 def _describe_repeated_failure(fail_count: FailCount, state: ClusterState, time_s: int) -> str:
@@ -216,11 +227,13 @@ def _list_store_and_peer_warnings(state: ClusterState, me: NodeId) -> Iterator[P
     """Yield store errors and warnings about other nodes' services. Local services carry theirs in `ServiceStatus`."""
     for member in state.members:
         if member.store_error:
-            text = f"operators' decisions cannot be stored: {member.store_error}"
-            yield build_warning(state.name_of(member.nodeid), text, topic="store")
+            warning = WarningFields(f"operators' decisions cannot be stored: {member.store_error}")
+            yield build_warning(state.name_of(member.nodeid), warning, topic="store")
         for remark in member.remarks:
             if remark.service and member.nodeid != me:
-                yield build_warning(remark.service, remark.text, topic="remark", page="services")
+                yield build_warning(
+                    remark.service, parse_warning_text(remark.text), topic="remark", page="services"
+                )
 
 
 def _list_mixed_release_warnings(session: Session, state: ClusterState) -> Iterator[Problem]:

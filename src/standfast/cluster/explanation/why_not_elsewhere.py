@@ -46,7 +46,8 @@ def explain_other_nodes(state: ClusterState, name: ServiceName, now_ms: int) -> 
             continue
         because = describe_node_unavailability(node.nodeid, state, context)
         if because and state.member(node.nodeid) is None and state.fence.victim(node.nodeid) is None:
-            because = describe_fenced_node(state, node.nodeid) or because
+            fenced = describe_fenced_node(state, node.nodeid)
+            because = because if fenced is None else fenced.text
         because = because or _find_obstacle(state, service, record, node.nodeid, context)
         if because:
             found.append(AlternativeNode(node.name, because))

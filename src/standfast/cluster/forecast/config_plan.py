@@ -237,7 +237,7 @@ def _list_manual_steps(state: ClusterState, forecast: RequestForecast, renames: 
             )
     for record in forecast.after.services:
         if record.owner is not None and (wait := describe_handover_wait(record, forecast.after)):
-            yield f"{record.name} cannot start, change or fail over: it {wait}"
+            yield f"{record.name} cannot start, change or fail over: it {wait.text}"
 
 
 def _abbreviate_names(names: Sequence[str]) -> str:

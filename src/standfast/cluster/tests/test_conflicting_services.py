@@ -13,7 +13,7 @@ def test_only_one_starts_and_the_status_reports_the_conflict():
     assert list(cluster.placed) == ["old"]
     assert "service:old holds its address 10.1.4.150" in cluster.explain("service:twin")
     (warning,) = list_status_warnings(cluster.world.machines[1].daemon.session, 0)
-    assert warning.text.startswith("service:old and service:twin have the same address 10.1.4.150")
+    assert warning.problem.text.startswith("service:old and service:twin have the same address 10.1.4.150")
 
 
 def test_holder_keeps_the_address_through_requests_moves_and_failures():

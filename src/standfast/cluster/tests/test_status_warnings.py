@@ -31,7 +31,7 @@ def session_after(*commands: str) -> Session:
 
 def told(session: Session, later_s: int = 0) -> tuple[str, ...]:
     assert session.state is not None
-    return tuple(one.text for one in list_status_warnings(session, session.state.wall_s + later_s))
+    return tuple(one.problem.text for one in list_status_warnings(session, session.state.wall_s + later_s))
 
 
 def test_service_that_fails_again_and_again_is_named_for_an_hour() -> None:

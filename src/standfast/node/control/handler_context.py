@@ -19,6 +19,7 @@ from standfast.node.control.operator_requests import PendingRequests
 from standfast.node.files.event_history import NodeHistory
 from standfast.wire import control
 from standfast.wire.daemon import DaemonReport
+from standfast.wire.health import WarningFields
 from standfast.wire.locks import LockSummary
 
 
@@ -43,8 +44,8 @@ class DaemonContext(Protocol):
     def build_doctor_report(self) -> DaemonReport:
         """Return the daemon's runtime state for `standfast doctor`."""
 
-    def list_connectivity_warnings(self) -> tuple[str, ...]:
-        """Return the warnings about the engine and connectivity; an empty string means none."""
+    def list_connectivity_warnings(self) -> tuple[WarningFields | None, ...]:
+        """Return the warnings about the engine and connectivity; None stands for a check that passes."""
 
     def get_service_warnings(self) -> Mapping[ServiceName, str]:
         """Return this node's warnings about services."""

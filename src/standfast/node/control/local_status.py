@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from standfast.engine.votequorum_info import VoteCount
 from standfast.ids import ServiceName
 from standfast.wire.control import Status
+from standfast.wire.health import WarningFields
 
 
 def add_service_warnings(found: Status, warnings: Mapping[ServiceName, str]) -> Status:
@@ -35,12 +36,20 @@ def add_quorum_device_votes(found: Status, count: VoteCount | None) -> Status:
     return replace(found, election=election)
 
 
-def add_local_node_notes(found: Status, notes: Sequence[str]) -> Status:
-    """Return the status with the non-empty `notes` appended to the local node's note."""
-    if not any(notes):
+def add_local_node_notes(found: Status, notes: Sequence[WarningFields | None]) -> Status:
+    """Return the status with the warnings among `notes` appended to the local node's note."""
+    warnings = tuple(filter(None, notes))
+    if not warnings:
         return found
+    texts = tuple(one.text for one in warnings)
     nodes = (
-        replace(n, note="; ".join(filter(None, (n.note, *notes))), warnings=tuple(filter(None, notes)))
+        replace(
+            n,
+            note="; ".join(filter(None, (n.note, *texts))),
+            note_summary=n.note_summary if n.note else warnings[0].problem,
+            warnings=texts,
+            warning_fields=warnings,
+        )
         if n.local
         else n
         for n in found.nodes

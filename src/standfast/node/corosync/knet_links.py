@@ -58,23 +58,23 @@ class PeerReachabilityMonitor:
         self._record_event = record_event
         self._unreachable: list[str] = []
         self._excluded_polls = 0  # consecutive polls that found this node excluded
-        self.warning = ""
+        self.warning: WarningFields | None = None
 
     async def run(self) -> None:
         """Poll the links until cancelled; corosync has no event for link state changes."""
         while True:
-            self.warning = await self._poll_links() if self._has_trouble() else ""
+            self.warning = await self._poll_links() if self._has_trouble() else None
             pause_s = min(POLL_S_MAX, self._token_ms() / 1000)
             await asyncio.sleep(compute_aligned_delay_s(pause_s))
 
-    async def _poll_links(self) -> str:
+    async def _poll_links(self) -> WarningFields | None:
         cluster = self._cluster()
         others = {node.nodeid: node.name for node in cluster.nodes if node.nodeid != self._nodeid}
         links = len(list_link_ports(cluster))
         try:
             heard = await call_in_thread_with_timeout(lambda: list_reachable_nodes(others, links), CALL_S_MAX)
         except (StandfastError, CorosyncError, TimeoutError):
-            return ""  # the engine reports an unresponsive corosync
+            return None  # the engine reports an unresponsive corosync
         unreachable = [name for nodeid, name in others.items() if nodeid not in heard]
         names = [name for nodeid, name in others.items() if nodeid in heard]
         if unreachable and unreachable != self._unreachable:
@@ -84,8 +84,10 @@ class PeerReachabilityMonitor:
             )
         self._unreachable = unreachable
         await self._withdraw_if_disrupting_ring(cluster, heard, unreachable)
-        text = describe_reachability(names, unreachable)
-        return f"{text}{self._format_quorum_hint(cluster, heard)}" if text else ""
+        warning = describe_reachability(names, unreachable)
+        if warning is None:
+            return None
+        return WarningFields(warning.problem, warning.remedy + self._format_quorum_hint(cluster, heard))
 
     def _format_quorum_hint(self, cluster: Cluster, heard: Collection[NodeId]) -> str:
         """Return a hint on regaining quorum without the missing nodes; "" if quorate, or if expected votes cannot help."""
@@ -119,17 +121,19 @@ class PeerReachabilityMonitor:
             self._withdraw(partition.description)
 
 
-def describe_reachability(heard: Sequence[str], unreachable: Sequence[str]) -> str:
-    """Return a message on which nodes are reachable and what to do, or "" if all are reachable."""
+def describe_reachability(heard: Sequence[str], unreachable: Sequence[str]) -> WarningFields | None:
+    """Return which nodes are reachable and what to do, or None if all are reachable."""
     if not unreachable:
-        return ""
+        return None
     missing = ", ".join(unreachable)
     if not heard:
-        return f"it reaches no other node ({missing}); start them, or fix this node's network"
-    return (
-        f"it reaches {', '.join(heard)} but not {missing}; start any node that is off. If an unreachable "
-        "node is running, fix the link to it: until then, one of the two withdraws so that the cluster can "
-        "continue"
+        return WarningFields(
+            f"it reaches no other node ({missing})", "start them, or fix this node's network"
+        )
+    return WarningFields(
+        f"it reaches {', '.join(heard)} but not {missing}",
+        "start any node that is off. If an unreachable node is running, fix the link to it: until then, "
+        "one of the two withdraws so that the cluster can continue",
     )
 
 

@@ -90,6 +90,8 @@ from standfast.node.stall_detection import StallDetector
 from standfast.node.startstop.systemctl import RUNTIME_UNIT_DIR
 from standfast.wire.control import Answer, Failure, SwitchManager
 from standfast.wire.daemon import DaemonReport
+from standfast.wire.health import WarningFields
+from standfast.wire.legacy_warnings import parse_warning_text
 from standfast.wire.locks import LockSummary
 
 ANSWERS_S_MAX = 1.0  # how long clients may take to read their answers at exit
@@ -369,11 +371,12 @@ class Daemon:
             stall_tolerance_ms=compute_stall_tolerance_ms(config) if self._setup.engine == "corosync" else 0,
         )
 
-    def list_connectivity_warnings(self) -> tuple[str, ...]:
-        """Return the warnings about the engine and connectivity; an empty string means none."""
+    def list_connectivity_warnings(self) -> tuple[WarningFields | None, ...]:
+        """Return the warnings about the engine and connectivity; None stands for a check that passes."""
+        notice = parse_warning_text(self._receiver.warning) if self._receiver.warning else None
         if self._corosync is None:
-            return self._receiver.warning, describe_unreachable_nodes(self._dispatcher.participant)
-        return self._receiver.warning, *self._corosync.list_connectivity_warnings()
+            return notice, describe_unreachable_nodes(self._dispatcher.participant)
+        return notice, *self._corosync.list_connectivity_warnings()
 
     def get_service_warnings(self) -> Mapping[ServiceName, str]:
         """Return this node's warnings about services."""

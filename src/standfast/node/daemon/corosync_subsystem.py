@@ -20,6 +20,7 @@ from standfast.node.daemon.runtime import DaemonRuntime
 from standfast.node.ledger.event_log_writer import LINKS_LOST
 from standfast.node.stall_detection import StallDetector, compute_stall_threshold_ms, read_boottime_ms
 from standfast.wire.health import Check, WarningFields
+from standfast.wire.legacy_warnings import parse_warning_text
 
 DEVICE_GRACE_MS = 10_000  # a quorum device needs time to connect and to vote in a new membership
 
@@ -79,9 +80,10 @@ class CorosyncSubsystem:
         count = self._engine.vote_count
         return count if count is not None and count.device_votes_max else None
 
-    def list_connectivity_warnings(self) -> tuple[str, ...]:
-        """Return the current configuration and connectivity warnings; an empty string means none."""
-        return self.reloader.warning, self._reachability.warning
+    def list_connectivity_warnings(self) -> tuple[WarningFields | None, ...]:
+        """Return the current configuration and connectivity warnings; None stands for a check that passes."""
+        text = self.reloader.warning
+        return parse_warning_text(text) if text else None, self._reachability.warning
 
     def list_warnings(self) -> Iterator[tuple[Check, WarningFields]]:
         """Yield the health warnings about links and the quorum device."""
@@ -113,11 +115,11 @@ class CorosyncSubsystem:
         self._stall_detector.set_threshold(compute_stall_threshold_ms(self._engine.token_ms))
 
 
-def describe_unreachable_nodes(node: Participant) -> str:
-    """Return a warning that names the unreachable nodes, or "" if this node is not inquorate or reaches them all."""
+def describe_unreachable_nodes(node: Participant) -> WarningFields | None:
+    """Return a warning that names the unreachable nodes, or None if this node is not inquorate or reaches them all."""
     session = node.session
     if session.view is None or session.quorate is not False:
-        return ""
+        return None
     others = [other for other in session.config.nodes if other.nodeid != session.me.nodeid]
     heard = [other.name for other in others if other.nodeid in session.view.hosts]
     return describe_reachability(heard, [other.name for other in others if other.name not in heard])

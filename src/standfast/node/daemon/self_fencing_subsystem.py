@@ -133,7 +133,7 @@ class SelfFencingSubsystem:
             if self._can_avoid_reset(node):
                 self._runtime.request_exit(Restarting("its fencing lease has expired, and it runs nothing"))
         elif self._plan is not None and (mismatch := describe_timeout_mismatch(state, self._plan)):
-            self._runtime.request_exit(Refused(f"watchdog {client.name}: {mismatch}"))
+            self._runtime.request_exit(Refused(f"watchdog {client.name}: {mismatch.text}"))
 
     def _can_avoid_reset(self, node: Participant) -> bool:
         """Return True if a daemon restart, which discards the cluster state, is as good as a reset."""

@@ -38,6 +38,7 @@ from standfast.wire.control import (
     Status,
 )
 from standfast.wire.daemon import RestartDaemon
+from standfast.wire.health import WarningFields
 
 CONF = """<cluster name="c" config_version="1"><clusternodes>
 <clusternode name="a" nodeid="1"/><clusternode name="b" nodeid="2"/><clusternode name="d" nodeid="3"/>
@@ -62,8 +63,8 @@ class Around:
     def get_qdevice_votes(self) -> None:
         return None
 
-    def list_connectivity_warnings(self) -> tuple[str, ...]:
-        return ("", "no other node is heard")
+    def list_connectivity_warnings(self) -> tuple[WarningFields | None, ...]:
+        return (None, WarningFields("no other node is heard"))
 
     def get_service_warnings(self) -> dict[ServiceName, str]:
         return {ServiceName("service:web"): "it is odd"}
