@@ -15,7 +15,8 @@ from standfast.cli.ledger.why import explain_service, summarize_services
 from standfast.cli.tests.daemon_double import Answers, seen, service
 from standfast.cluster.explanation.ledger_lines import build_initial_lines
 from standfast.cluster.tests.test_request_forecast import known_after
-from standfast.console.pages.timeline import TimelineReport, build_chart, list_events
+from standfast.console.pages.timeline import TimelineReport, build_chart
+from standfast.console.pages.timeline_events import list_events
 from standfast.ledger.last_states import find_last_states
 from standfast.ledger.report import build_report
 from standfast.ledger.service_location import find_freeze_requester
