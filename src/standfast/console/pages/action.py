@@ -6,8 +6,10 @@ from shlex import join
 from msgspec import Struct
 
 from standfast.command_line.remote_access import convert_to_dry_run, get_required_permission
+from standfast.command_line.table import get_primary_name
 from standfast.console.cluster_picture import ClusterPicture
 from standfast.wire.control import Status
+from standfast.wire.remedy_names import PRIMARY_NAMES_SINCE
 from standfast.wire.ricci import Right
 
 ANYWHERE = ""  # a command that any member can run
@@ -15,6 +17,14 @@ _JSON_PLANS = (
     "clusvcadm ",
     *(f"standfast {word} " for word in ("service", "move", "drain", "undrain", "config")),
 )
+_PRIMARY_COMMANDS = {  # for commands that were superseded, not renamed; the remaining arguments are the same
+    "clusvcadm -c": "standfast service repair",
+    "clusvcadm -u": "standfast service unlock",
+    "fence_ack_manual -O": "standfast fence confirm",
+    "fence_node -v": "standfast fence node",
+    "standfast drain": "standfast node standby",
+    "standfast undrain": "standfast node unstandby",
+}
 
 Values = Mapping[str, str]
 """What the user has entered in an action's fields, by field name."""
@@ -90,6 +100,15 @@ def build_preview(arguments: tuple[str, ...]) -> tuple[str, ...]:
 def supports_protocol(cluster: ClusterPicture, version: int) -> bool:
     """Whether all members run a release with at least this protocol version."""
     return cluster.status is not None and cluster.status.protocol >= version
+
+
+def format_equivalent_command(cluster: ClusterPicture, arguments: tuple[str, ...]) -> str:
+    """Return a command for display: the primary one with the same effect, if all members know it."""
+    if not supports_protocol(cluster, PRIMARY_NAMES_SINCE):
+        return join(arguments)
+    if primary := _PRIMARY_COMMANDS.get(join(arguments[:2])):
+        return join((*primary.split(), *arguments[2:]))
+    return get_primary_name(join(arguments))
 
 
 def list_eligible_nodes(status: Status | None) -> tuple[str, ...]:

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from standfast.console.cluster_picture import ClusterPicture
 from standfast.console.pages.badges import PROOFS, TONES, Badge
 from standfast.wire.control import Status
-from standfast.wire.fencing import FenceRecord, FenceReport, PathReport, Proof
+from standfast.wire.fencing import FenceRecord, FenceReport, FenceRow, PathReport, Proof
 from standfast.wire.health import ProblemKind
 
 LATELY_S = 24 * 3600
@@ -40,10 +40,10 @@ def fence_rows(report: FenceReport, status: Status | None = None) -> tuple[Fence
     for path in report.paths:
         found.setdefault((path.victim, path.path.device), []).append(path)
     bare = [row.name for row in report.nodes if not row.has_methods]
-    unasked = [row.name for row in report.nodes if row.has_methods and row.name not in {n for n, _ in found}]
+    unasked = [row for row in report.nodes if row.has_methods and row.name not in {n for n, _ in found}]
     return (
         *(FenceDeviceStatusRow(node=name, badge=Badge("bad", "cannot be fenced")) for name in bare),
-        *(FenceDeviceStatusRow(node=name, badge=Badge("unknown", "not checked yet")) for name in unasked),
+        *(_build_unchecked_row(row, report) for row in unasked),
         *(
             replace(row, badge=PROOFS[Proof.FAILED], text="") if (row.node, row.device) in failing else row
             for row in (
@@ -82,6 +82,15 @@ def _list_failing_devices(status: Status) -> Iterator[tuple[str, str]]:
     yield from ((node.name, node.fencing.device) for node in status.nodes if node.fencing)
     yield from (
         (one.node, one.about) for one in status.problems or () if one.kind == ProblemKind.FENCE_DEVICE_FAILED
+    )
+
+
+def _build_unchecked_row(node: FenceRow, report: FenceReport) -> FenceDeviceStatusRow:
+    """Return the row of a node without results. The report has only those that other online nodes obtained."""
+    if any(member != node.nodeid for member in report.members):
+        return FenceDeviceStatusRow(node=node.name, badge=Badge("unknown", "not checked yet"))
+    return FenceDeviceStatusRow(
+        node=node.name, badge=Badge("unknown", "unknown"), text="A check requires another online node"
     )
 
 

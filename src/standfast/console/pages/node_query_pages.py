@@ -19,6 +19,7 @@ from standfast.console.pages.page_rendering import get_requested_cluster, render
 from standfast.console.pages.paging import select_page
 from standfast.console.pages.timeline import SPANS, TimelineReport, build_chart
 from standfast.console.pages.timeline_events import EVENTS_PER_PAGE, list_events
+from standfast.console.pages.timeline_quorum import mark_unknown_without_quorum
 from standfast.console.web.request_context import RequestContext
 from standfast.text import format_duration
 from standfast.wire.control import History
@@ -36,7 +37,8 @@ async def explain_placement(visit: RequestContext) -> Response:
     )
     alternatives: dict[tuple[bool, str], list[str]] = {}
     for place in found.not_on if found else ():
-        alternatives.setdefault((place.could, place.because), []).append(place.node)
+        current_reason = place.because.partition("; when it started: ")[0]
+        alternatives.setdefault((place.could, current_reason), []).append(place.node)
     return render_cluster_tab(
         visit, "why.html", "Services", service=service, why=found, alternatives=alternatives, error=error
     )
@@ -138,6 +140,8 @@ async def show_timeline(visit: RequestContext) -> Response:
     report, error = await run_json_query(
         visit, ("standfast", "report", "--json", "--since", since), TimelineReport, within_s=REPORT_S
     )
+    if report is not None:
+        report = mark_unknown_without_quorum(report, get_requested_cluster(visit).status)
     return render_cluster_tab(
         visit,
         "timeline.html",

@@ -16,7 +16,7 @@ from standfast.cli.fencing.fence_text import HOW
 from standfast.cli.times import LOCAL_TIME
 from standfast.console.cluster_picture import ClusterPicture, NodePicture
 from standfast.console.pages import actions, badges
-from standfast.console.pages.action import Action, supports_protocol
+from standfast.console.pages.action import Action, format_equivalent_command, supports_protocol
 from standfast.console.pages.bulk_actions import (
     BULK_NODE_ACTIONS,
     BULK_SERVICE_ACTIONS,
@@ -147,6 +147,9 @@ def summarize_health(clusters: Iterable[ClusterPicture]) -> str:
         return "1 critical problem" if down == 1 else f"{down} critical problems"
     if danger:
         return "No outages, 1 warning" if danger == 1 else f"No outages, {danger} warnings"
+    paused = sum(one.status is not None and one.status.maintenance is not None for one in known)
+    if paused:
+        return "Maintenance" if paused == len(known) else f"{_pluralize(paused, 'cluster')} in maintenance"
     return "Healthy"
 
 
@@ -210,6 +213,7 @@ TEMPLATE_GLOBALS: Mapping[str, object] = {
     "describe_time_zone": describe_time_zone,
     "split_at_local_times": LOCAL_TIME.split,
     "format_remedy": format_remedy,
+    "format_equivalent_command": format_equivalent_command,
     "format_bytes": format_bytes,
     "filter_allowed_actions": filter_allowed_actions,
     "clock": format_local_time,

@@ -14,9 +14,11 @@ from standfast.conf.instances import get_configured_name
 from standfast.console.config.review import shorten_change
 from standfast.console.pages.badges import Badge, get_storage_badge, label_service, label_services_in
 from standfast.console.pages.timeline import QUIET_MS, TimelineReport, contains_words, is_uncertain
+from standfast.console.pages.timeline_quorum import NO_QUORUM
 from standfast.ids import ServiceName
 from standfast.ledger.absences import Absence
 from standfast.ledger.incidents import merge_repeated_outages
+from standfast.ledger.outage_shares import OutageShare
 from standfast.ledger.report import (
     UNRECORDED_FENCING,
     Fencing,
@@ -85,7 +87,7 @@ def _label_services(event: Event) -> Event:
 
 
 def _iter_events(report: TimelineReport) -> Iterator[Event]:
-    yield from _iter_unknown_events(report)
+    yield from _iter_unknown_events(one for one in report.unknown if one.why != NO_QUORUM)
     caused: dict[_Cause, list[Outage]] = {}
     for group in _group_outages(merge_repeated_outages(list_downtimes(report.outages, report.degraded))):
         if cause := _find_cause(group, report):
@@ -104,13 +106,15 @@ def _iter_events(report: TimelineReport) -> Iterator[Event]:
         yield replace(_build_fencing_event(fencing), effects=effects)
     for loss in report.blackouts:
         lasted = _format_period(loss.from_ms, loss.until_ms, report.until_ms)
+        unknown = _iter_unknown_events(one for one in report.unknown if one.why == NO_QUORUM)
+        unknown_effects = [replace(one, why="") for one in unknown] if loss.until_ms is None else []
         yield Event(
             at_ms=loss.from_ms,
             subject=loss.node,
             text=f"{'has had' if loss.until_ms is None else 'had'} no quorum for {lasted}",
             badge=Badge("bad", "No quorum"),
             why=loss.text,
-            effects=_build_effects(caused.get(loss, ())),
+            effects=(*unknown_effects, *_build_effects(caused.get(loss, ()))),
         )
     for absence in absences:
         effects = _build_effects(caused.get(absence, ()))
@@ -251,20 +255,21 @@ def _iter_storage_and_config_events(report: TimelineReport) -> Iterator[Event]:
         )
 
 
-def _iter_unknown_events(report: TimelineReport) -> Iterator[Event]:
+def _iter_unknown_events(unknown: Iterable[UnknownPeriod]) -> Iterator[Event]:
     """Yield one event for the services whose state was unknown in the same period for the same reason."""
     groups: dict[tuple[int, str, str], list[UnknownPeriod]] = {}
-    for period in report.unknown:
+    for period in unknown:
         if not period.precedes_outage:
             groups.setdefault((period.from_ms, format_duration(period.ms), period.why), []).append(period)
     for (from_ms, duration, why), periods in groups.items():
         names = sorted(
             {shorten_service_name(get_configured_name(ServiceName(one.service))) for one in periods}
         )
+        verbs = ("has been", "have been") if why == NO_QUORUM else ("was", "were")
         yield Event(
             at_ms=from_ms,
             subject=format_names(names),
-            text=f"{'was' if len(names) == 1 else 'were'} in an unknown state for {duration}",
+            text=f"{verbs[len(names) > 1]} in an unknown state for {duration}",
             badge=Badge("unknown", "Not monitored"),
             why=why,
             keywords=" ".join(names),
@@ -294,7 +299,7 @@ def _build_outage_event(outage: Outage, *, has_cause: bool = True) -> Event:
         text = f"{was} stopped {lasted}"
     causes = [outage.why] if has_cause else []
     causes += (step.text for step in outage.troubles[-1:])
-    causes += (f"{format_duration(share.ms)} {share.why}" for share in outage.later_shares)
+    causes += (_describe_share(share, outage) for share in outage.later_shares)
     return Event(
         at_ms=outage.from_ms,
         subject=label_service(outage.service),
@@ -304,6 +309,15 @@ def _build_outage_event(outage: Outage, *, has_cause: bool = True) -> Event:
         keywords=outage.why,
         steps=_omit_single_step(outage.steps),
     )
+
+
+def _describe_share(share: OutageShare, outage: Outage) -> str:
+    """Describe a cause that prolonged an outage, without repeating the failure that its event already names."""
+    why = share.why
+    if outage.setback and why.endswith(f"after {outage.setback}"):
+        failure = "the first failure" if len(outage.troubles) > 1 else "the failure"
+        why = why.removesuffix(outage.setback) + failure
+    return f"{format_duration(share.ms)} {why}"
 
 
 def _omit_single_step(steps: Sequence[Step]) -> tuple[Step, ...]:

@@ -4,7 +4,7 @@ What nodes are asked, they answer as real ones did: `recorded` has the output of
 """
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from urllib.parse import unquote, urlencode
 
@@ -85,6 +85,7 @@ class RecordedCommands(CommandRunner):
     """Nodes that say what real ones have said; `silent` ones say nothing."""
 
     silent = False
+    outputs: Mapping[str, str] = {}  # by the start of a command; they take precedence over the recordings
 
     async def run(
         self,
@@ -102,6 +103,9 @@ class RecordedCommands(CommandRunner):
         if typed.startswith("standfast check --json "):
             rows = build_finding_rows(load("cluster.conf", stdin.encode(), machine=LAB_FACTS))
             return json.encode(rows).decode(), "", 0
+        for start, output in self.outputs.items():
+            if typed.startswith(start):
+                return output, "", 0
         found = max((start for start in RECORDED if typed.startswith(start)), key=len)
         return (Path(__file__).parent / "recorded" / RECORDED[found]).read_text(encoding="utf-8"), "", 0
 
