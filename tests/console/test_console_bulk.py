@@ -157,7 +157,7 @@ def test_failed_stop_is_confirmed_with_a_button(admin, cluster):
     run(node, "service disable db", 1)
     await_state(admin, "service:db", "failed")
     dialog = open_dialog(admin, "do/confirm-stopped", name="service:db")
-    assert f"service:db would count as stopped on {node.name}" in dialog.text_content()
+    assert f"db would count as stopped on {node.name}" in dialog.text_content()
     assert await_end(admin, confirm(admin, dialog, oath="yes"))["state"] == "done"
     assert not node.service("db").unconfirmed_on
     (node.root / "service-db.fail-stop").unlink()

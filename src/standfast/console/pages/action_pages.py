@@ -9,7 +9,7 @@ from standfast.console.cluster_picture import ClusterPicture
 from standfast.console.http_errors import ConflictError, NotFoundError, RequestError
 from standfast.console.pages import actions, bulk_actions
 from standfast.console.pages.action import Action, Values, build_preview
-from standfast.console.pages.badges import label_service
+from standfast.console.pages.badges import label_service, label_services_in
 from standfast.console.pages.ban_actions import map_ban_actions
 from standfast.console.pages.clone_actions import list_clone_actions
 from standfast.console.pages.cluster_pages import resolve_selected_services
@@ -136,7 +136,9 @@ async def _predict_effects(visit: RequestContext, action: Action) -> PredictedEf
         if result.status:
             return PredictedEffects(refusal=result.error or result.errors.strip() or result.output.strip())
         texts += [result.errors.strip(), result.output.strip()]
-    return PredictedEffects(text="\n".join(filter(None, texts)))
+    text = "\n".join(filter(None, texts))
+    # Other plans contain commands and configuration, in which the full names are required.
+    return PredictedEffects(text=label_services_in(text) if action.key == "confirm-stopped" else text)
 
 
 def _build_return_url(visit: RequestContext, action: Action) -> str:

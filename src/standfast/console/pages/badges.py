@@ -229,7 +229,7 @@ def label_service(name: str) -> str:
 
 def label_services_in(text: str) -> str:
     """Return a node's sentence with the internal names of services and instances replaced by their labels."""
-    text = re.sub(r"(?<![^\s(])copy:([\w.-]+)@([\w.-]+)(?= \w+ on \2\b)", r"a copy of \1", text)
+    text = re.sub(r"(?<![^\s(])copy:([\w.-]+)@([\w.-]+)(?= (?:\w+ ){1,4}on \2\b)", r"a copy of \1", text)
     return re.sub(
         r"(?<![^\s(])(?:service|copy|primary):[\w@.-]*\w", lambda name: label_service(name[0]), text
     )

@@ -184,3 +184,12 @@ def test_dialogs_show_the_primary_command(tmp_path):
     assert look(visitor, f"{ONE}/do/drain?name=vapp2").findtext(".//code") == "standfast node standby vapp2"
     page = look(visitor, f"{ONE}/several?do=shutdown&on:vapp2=yes")
     assert texts(page, "output") == ["standfast node stop # on vapp2"]
+
+
+@pytest.mark.parametrize(("name", "label"), [("service:db", "db"), ("copy:db@vapp3", "a copy of db")])
+def test_confirmation_of_a_stop_has_no_internal_name(tmp_path, name, label):
+    failed = service("service:db", "failed", None, unconfirmed_on=("vapp3",))
+    visitor = visit(tmp_path, replace(HEALTHY, services=(failed,)))
+    answer_with(visitor, "standfast service confirm-stopped", f"{name} would count as stopped on vapp3\n")
+    page = look(visitor, f"{ONE}/do/confirm-stopped?name=service:db")
+    assert texts(page, "output") == [f"{label} would count as stopped on vapp3"]
