@@ -98,14 +98,16 @@ def test_t01_run_a_server_on_every_node_then_on_two(site: Site, admin: User, wor
 
 
 def test_t02_restart_copies_in_turn_and_take_one_off(admin: User, work: Workloads) -> None:
-    work.add(f"<clone>{work.build_service('web')}</clone>")
+    # Without startup_wait, a copy counts as started before its server has logged that.
+    service = work.build_service("web").replace("<process ", '<process startup_wait="3" ')
+    work.add(f"<clone>{service}</clone>")
     work.await_copies("web", 3)
     admin.open(f"{ONE}/services/service:web")
     admin.press("Restart", ".subject")
     admin.see("dialog", "web stays available")
     admin.confirm("Restart")
     eventually(lambda: work.count_starts("web") == 6, within_s=WAIT_S)
-    assert work.count_fewest_copies("web", since=3) > 0, work.list_events("web")
+    assert work.count_fewest_copies("web", since=3) == 2, work.list_events("web")
     admin.choose_action("vapp2", "Disable")
     admin.confirm("Disable")
     admin.see(f"table.copies {row('vapp2')}", "disabled")
