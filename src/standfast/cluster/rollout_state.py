@@ -8,6 +8,7 @@ from typing import assert_never
 from msgspec import Struct
 from msgspec.structs import replace
 
+from standfast.wire.health import WarningFields
 from standfast.wire.rollout import (
     LINE_CHARS_MAX,
     LINES_MAX,
@@ -94,11 +95,12 @@ def _append_output(rollout: Rollout, change: RolloutChange) -> Rollout:
     return replace(rollout, lines=(*rollout.lines, *new)[-LINES_MAX:], told=rollout.told + len(new))
 
 
-def list_rollout_warnings(rollout: Rollout | None) -> tuple[str, ...]:
+def list_rollout_warnings(rollout: Rollout | None) -> tuple[WarningFields, ...]:
     """Return the status warning for a rollout that has stopped and needs an operator."""
     if rollout is None or rollout.is_over or not rollout.stopped:
         return ()
-    return (f"a rollout has stopped at {rollout.node}: {rollout.stopped}; see: standfast cluster rollout",)
+    problem = f"a rollout has stopped at {rollout.node}: {rollout.stopped}"
+    return (WarningFields(problem, "see: standfast cluster rollout"),)
 
 
 def format_drained_note_suffix(rollout: Rollout | None, name: str) -> str:

@@ -101,8 +101,8 @@ def list_status_warnings(
         ),
         *_list_mixed_release_warnings(session, state),
         *(
-            build_warning("", parse_warning_text(text), topic="rollout", kind=ProblemKind.ROLLOUT)
-            for text in list_rollout_warnings(state.rollout)
+            build_warning("", warning, topic="rollout", kind=ProblemKind.ROLLOUT)
+            for warning in list_rollout_warnings(state.rollout)
         ),
     )
     return (

@@ -85,9 +85,9 @@ def test_output_neither_grows_without_end_nor_gives_the_phase_more_time() -> Non
 
 def test_only_a_rollout_that_has_stopped_is_a_warning() -> None:
     stopped = change(BEGUN, RolloutVerb.STOP, text="no")
-    assert list_rollout_warnings(stopped) == (
-        "a rollout has stopped at vapp2: no; see: standfast cluster rollout",
-    )
+    assert [one.text for one in list_rollout_warnings(stopped)] == [
+        "a rollout has stopped at vapp2: no; see: standfast cluster rollout"
+    ]
     assert (list_rollout_warnings(BEGUN), list_rollout_warnings(change(stopped, RolloutVerb.CANCEL))) == (
         (),
         (),

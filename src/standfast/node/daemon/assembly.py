@@ -91,7 +91,6 @@ from standfast.node.startstop.systemctl import RUNTIME_UNIT_DIR
 from standfast.wire.control import Answer, Failure, SwitchManager
 from standfast.wire.daemon import DaemonReport
 from standfast.wire.health import WarningFields
-from standfast.wire.legacy_warnings import parse_warning_text
 from standfast.wire.locks import LockSummary
 
 ANSWERS_S_MAX = 1.0  # how long clients may take to read their answers at exit
@@ -373,7 +372,7 @@ class Daemon:
 
     def list_connectivity_warnings(self) -> tuple[WarningFields | None, ...]:
         """Return the warnings about the engine and connectivity; None stands for a check that passes."""
-        notice = parse_warning_text(self._receiver.warning) if self._receiver.warning else None
+        notice = WarningFields(self._receiver.warning) if self._receiver.warning else None
         if self._corosync is None:
             return notice, describe_unreachable_nodes(self._dispatcher.participant)
         return notice, *self._corosync.list_connectivity_warnings()

@@ -20,7 +20,6 @@ from standfast.node.daemon.runtime import DaemonRuntime
 from standfast.node.ledger.event_log_writer import LINKS_LOST
 from standfast.node.stall_detection import StallDetector, compute_stall_threshold_ms, read_boottime_ms
 from standfast.wire.health import Check, WarningFields
-from standfast.wire.legacy_warnings import parse_warning_text
 
 DEVICE_GRACE_MS = 10_000  # a quorum device needs time to connect and to vote in a new membership
 
@@ -83,7 +82,7 @@ class CorosyncSubsystem:
     def list_connectivity_warnings(self) -> tuple[WarningFields | None, ...]:
         """Return the current configuration and connectivity warnings; None stands for a check that passes."""
         text = self.reloader.warning
-        return parse_warning_text(text) if text else None, self._reachability.warning
+        return WarningFields(text) if text else None, self._reachability.warning
 
     def list_warnings(self) -> Iterator[tuple[Check, WarningFields]]:
         """Yield the health warnings about links and the quorum device."""
