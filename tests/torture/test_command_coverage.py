@@ -23,7 +23,7 @@ EXCUSES = {
         "/cman_tool nodes, /cman_tool services, node healthcheck list"
     ),
     "it is a server, an agent or a hook, and no command for operators": (
-        "console, alerts, metrics, snmp, claim-guests, storage-service, drbd-fence-peer, /standfastd, "
+        "console, alerts, snmp, claim-guests, storage-service, drbd-fence-peer, /standfastd, "
         "/standfast-ricci, /qdiskd, /fence_disk, /fence_esxi, /fence_lab, /fence_manual, /fence_vmrun, "
         "/fence_watchdog"
     ),
