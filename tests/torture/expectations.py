@@ -53,7 +53,7 @@ class Expectations:
 
     def _pass_on_decisions(self) -> None:
         """A renamed service keeps its decisions. So a new name for the servers of a flagged service may be flagged."""
-        if len(self.versions) == 1:
+        if not (self.list_subjects(DISABLED) or self.list_subjects(FROZEN)):
             return
         owners = [map_servers(self.versions[version]) for version in sorted(self.versions)]
         for before, after in pairwise(owners):
