@@ -8,6 +8,15 @@ import re
 
 PRIMARY_NAMES_SINCE = 4  # the protocol version of the first release that knows the primary names
 
+PRIMARY_COMMANDS = {  # for commands that were superseded, not renamed; the remaining arguments are the same
+    "clusvcadm -c": "standfast service repair",
+    "clusvcadm -u": "standfast service unlock",
+    "fence_ack_manual -O": "standfast fence confirm",
+    "fence_node -v": "standfast fence node",
+    "standfast drain": "standfast node standby",
+    "standfast undrain": "standfast node unstandby",
+}
+
 _PRIMARY_PHRASES = {
     "clusvcadm -c ": "standfast service repair ",
     "clusvcadm -d ": "standfast service disable ",

@@ -9,7 +9,7 @@ from standfast.command_line.remote_access import convert_to_dry_run, get_require
 from standfast.command_line.table import get_primary_name
 from standfast.console.cluster_picture import ClusterPicture
 from standfast.wire.control import Status
-from standfast.wire.remedy_names import PRIMARY_NAMES_SINCE
+from standfast.wire.remedy_names import PRIMARY_COMMANDS, PRIMARY_NAMES_SINCE
 from standfast.wire.ricci import Right
 
 ANYWHERE = ""  # a command that any member can run
@@ -17,14 +17,6 @@ _JSON_PLANS = (
     "clusvcadm ",
     *(f"standfast {word} " for word in ("service", "move", "drain", "undrain", "config")),
 )
-_PRIMARY_COMMANDS = {  # for commands that were superseded, not renamed; the remaining arguments are the same
-    "clusvcadm -c": "standfast service repair",
-    "clusvcadm -u": "standfast service unlock",
-    "fence_ack_manual -O": "standfast fence confirm",
-    "fence_node -v": "standfast fence node",
-    "standfast drain": "standfast node standby",
-    "standfast undrain": "standfast node unstandby",
-}
 
 Values = Mapping[str, str]
 """What the user has entered in an action's fields, by field name."""
@@ -106,7 +98,7 @@ def format_equivalent_command(cluster: ClusterPicture, arguments: tuple[str, ...
     """Return a command for display: the primary one with the same effect, if all members know it."""
     if not supports_protocol(cluster, PRIMARY_NAMES_SINCE):
         return join(arguments)
-    if primary := _PRIMARY_COMMANDS.get(join(arguments[:2])):
+    if primary := PRIMARY_COMMANDS.get(join(arguments[:2])):
         return join((*primary.split(), *arguments[2:]))
     return get_primary_name(join(arguments))
 
