@@ -22,6 +22,7 @@ _BEGIN = f"""
 set -e
 mount --make-rprivate /
 for folder in {" ".join(OWN)}; do mkdir -p $folder; mount -t tmpfs none $folder; done
+[ ! -e /root/.bashrc ] || mount --bind /dev/null /root/.bashrc # each SSH command would run it
 ip link set lo up
 echo ready
 read -r _

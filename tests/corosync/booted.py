@@ -112,6 +112,10 @@ class BootedMachine:
         generators = self._disk / "etc/systemd/system-generators"
         generators.mkdir()
         (generators / "systemd-sysv-generator").symlink_to("/dev/null")  # nor what init would start
+        # Each SSH command runs these files. The host's may wait for a lock, as pyenv does, and an overlay goes on
+        # showing a lock file that the host has removed.
+        for name in (".bashrc", ".profile", ".bash_profile"):
+            self.put(f"/root/{name}", "")
         self.put("/etc/fstab", "")
         self.put("/etc/hostname", f"{self.name}\n")
         self.put("/etc/hosts", HOSTS)
