@@ -13,7 +13,7 @@ from tests.lab_logs import format_open_logs
 from tests.tiers import LONGEST, get_tier
 
 if os.environ.get("STANDFAST_MACHINES") != "1":  # ./run test --machines
-    collect_ignore = ["tests/machines"]
+    collect_ignore = ["tests/emulated", "tests/machines"]
 
 if os.environ.get("CI") != "true":  # hypothesis has a profile of its own for CI
     settings.register_profile("standfast", deadline=None)

@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from tests.lab_logs import report_lab_logs
+from tests.lab_logs import report_lab_logs, report_logs
 
 from standfast.lab.demo_output import Narrator
 from standfast.lab.emulated.boot_site import (
@@ -24,6 +24,7 @@ from standfast.lab.emulated.boot_site import (
 from standfast.lab.emulated.kernel_package import Kernel
 
 ROOT = Path(__file__).parents[2]
+READ_JOURNAL = ("journalctl", "--directory=/var/log/journal/standfast-nodes", "--output=short-precise")
 pytestmark = [
     pytest.mark.lab,
     pytest.mark.timeout(900),
@@ -38,6 +39,7 @@ def site(kernel: Kernel) -> Iterator[BootSite]:
         tempfile.TemporaryDirectory(prefix="sfhall") as folder,
         create_netboot_lab(Narrator(), Path(folder) / "lab", build_rack_hardware(2)) as site,
         report_lab_logs(Path(folder) / "lab"),
+        report_logs(lambda: {"nodes": site.core.run(READ_JOURNAL, timeout_s=60).stdout}),
     ):
         site.become_boot_server()
         site.run_quietly(
