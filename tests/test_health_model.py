@@ -28,6 +28,7 @@ from standfast.conf.load import load
 from standfast.conf.messaging import Messaging, QuorumDevice
 from standfast.conf.model import Altname, Cluster
 from standfast.ids import NodeId, ServiceName
+from standfast.linux.distribution import suggest_install
 from standfast.node.daemon.health_probes import (
     MissingProgramProbe,
     ProbeContext,
@@ -224,7 +225,8 @@ def test_programs_are_required_only_where_their_service_may_run(tmp_path: Path) 
     ]
     probe, context = MissingProgramProbe(), build_context(tmp_path)
     assert [one.text for one in probe(context)] == [
-        "vgchange is not installed, so service:db cannot start on this node; install it: apt-get install lvm2"
+        "vgchange is not installed, so service:db cannot start on this node; "
+        + suggest_install("lvm2", "install it: ")
     ]
     (tmp_path / "vgchange").touch(0o755)
     assert list(probe(context)) == []

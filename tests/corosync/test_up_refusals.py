@@ -8,6 +8,8 @@ import pytest
 from tests.corosync.machines import DOWN, UP, Machine, machines, short_folder, start_all
 from tests.corosync.waiting import eventually
 
+from standfast.linux.distribution import suggest_install
+
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
 
 OLD = """#!/bin/sh
@@ -63,7 +65,9 @@ def test_corosync_that_is_not_installed(node: Machine) -> None:
     undo = hide_corosync(node, "")
     text = node.refuses(*UP)
     undo()
-    assert "corosync is not installed on this node; install it with: apt-get install corosync" in text
+    assert (
+        f"corosync is not installed on this node; {suggest_install('corosync', 'install it with: ')}" in text
+    )
     assert not node.corosync_conf.exists()
 
 

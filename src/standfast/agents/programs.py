@@ -7,6 +7,7 @@ import time
 from collections.abc import Mapping, Sequence
 
 from standfast.agents.contract import PROGRAM_PATH, Exit, OperationError
+from standfast.linux.distribution import suggest_install
 
 RUN_S_MAX = 30.0  # default timeout, for programs that only query or configure the kernel
 REPORT_BYTES_MAX = 64 * 1024 * 1024  # limit on a program's output
@@ -29,7 +30,7 @@ def run_program(
 ) -> subprocess.CompletedProcess[str]:
     """Run a program and return its result, whatever its exit status.
 
-    Raises OperationError if it is missing (`package` is the Debian package to suggest), cannot be run, prints
+    Raises OperationError if it is missing (`package` is the Debian package to suggest, if any), cannot be run, prints
     too much or exceeds `limit_s`. It is then killed and, unless `leave_behind` is set, waited for. `shown`
     replaces a command line that may contain a password in messages.
     """
@@ -51,9 +52,9 @@ def run_program(
             raise
         return subprocess.CompletedProcess(words, process.returncode, output, errors)
     except FileNotFoundError:
+        remedy = suggest_install(package, "install it with: ") if package else "install it on every node"
         raise OperationError(
-            Exit.NOT_INSTALLED,
-            f'the program "{words[0]}" is not installed; install it with: apt-get install {package}',
+            Exit.NOT_INSTALLED, f'the program "{words[0]}" is not installed; {remedy}'
         ) from None
     except subprocess.TimeoutExpired:
         raise OperationError(

@@ -30,7 +30,7 @@ class MachineFacts(Struct, frozen=True, kw_only=True):
     hints: frozenset[str] = frozenset()  # types for which `required` and `unique` are advisory
     refused: Mapping[str, str] = {}  # why an installed agent cannot run outside a clone, by type
     unpromotable: frozenset[str] = frozenset()  # types whose agents are known to lack promote or demote
-    lacks_drbdadm: bool = False  # a `drbd` resource is configured, but drbdadm is missing
+    drbdadm_remedy: str = ""  # how to install drbdadm, if a `drbd` resource lacks it
     without_status: frozenset[str] = frozenset()  # `script` files that have no status action
     # The rejected attributes and the reasons, by resource type and attributes.
     invalid_values: Mapping[tuple[str, Arguments], Arguments] = {}

@@ -80,11 +80,11 @@ def _check_agent_availability(of_rm: Sequence[Element], machine: MachineFacts) -
     """Warn about agents that cannot run here, and custom agents that a built-in one hides."""
     for element in of_rm:
         kind = element.name.lower()
-        if kind == "drbd" and machine.lacks_drbdadm:
+        if kind == "drbd" and machine.drbdadm_remedy:
             yield warning(
                 element.spot,
                 "I71",
-                "<drbd>: drbdadm is not installed here, so its service does not start here; run: apt-get install drbd-utils",
+                f"<drbd>: drbdadm is not installed here, so its service does not start here; {machine.drbdadm_remedy}",
             )
         if kind in machine.shadowed:
             file = machine.shadowed[kind]

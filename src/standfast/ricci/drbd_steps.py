@@ -19,6 +19,7 @@ from msgspec import ValidationError, convert
 from standfast.decoding import collapse_to_line
 from standfast.errors import RefusedError
 from standfast.linux.block_device import DirectDisk, find_stable_path, require_suitable_disk
+from standfast.linux.distribution import suggest_install
 from standfast.node.files.files import remove_file, replace_file_durably
 from standfast.resources.agent_call import AGENT_PATH
 from standfast.resources.drbd_config import HANDLER_SUBCOMMAND, DrbdConfig, parse_config
@@ -218,7 +219,10 @@ def _can_bind(address: str, port: int) -> bool:
 def _find_program(name: str) -> str:
     if path := shutil.which(name) or shutil.which(name, path=AGENT_PATH):
         return path
-    raise _refuse(f"{name} is not installed; install the package {_PACKAGES.get(name, 'that has it')}")
+    remedy = (
+        suggest_install(_PACKAGES[name], "run: ") if name in _PACKAGES else "install the package that has it"
+    )
+    raise _refuse(f"{name} is not installed; {remedy}")
 
 
 def _run(program: str, *arguments: str) -> str:

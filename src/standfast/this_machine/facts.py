@@ -25,6 +25,7 @@ from standfast.conf.parse import parse_or_report
 from standfast.conf.resource_identity import find_virtual_ip
 from standfast.decoding import UnreadableError, from_json
 from standfast.errors import AgentMetadataError
+from standfast.linux.distribution import suggest_install
 from standfast.resources.agent import AgentMetadata
 from standfast.resources.agent_call import AGENT_DIRECTORY
 from standfast.resources.builtin import BUILTIN_AGENTS, NON_OVERRIDABLE_AGENTS, OVERRIDABLE_TYPES
@@ -140,8 +141,10 @@ def collect_machine_facts(environ: Mapping[str, str], file: bytes | Document | F
             environ.get(PREFIX_VARIABLE, ""),
         ),
         refused=_find_unsupported_agents(Path(OCF_ROOT), text),
-        lacks_drbdadm=any(element.name.lower() == "drbd" for element in of_rm)
-        and shutil.which("drbdadm", path=build_search_path(environ)) is None,
+        drbdadm_remedy=suggest_install("drbd-utils", "run: ")
+        if any(element.name.lower() == "drbd" for element in of_rm)
+        and shutil.which("drbdadm", path=build_search_path(environ)) is None
+        else "",
         without_status=frozenset(_find_scripts_without_status(of_rm)),
         invalid_values=collect_invalid_values(document, of_rm, known_agents)
         if isinstance(document, Document)

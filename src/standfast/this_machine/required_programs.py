@@ -10,6 +10,7 @@ from pathlib import Path
 from standfast.conf.document import Document, list_rm_elements
 from standfast.conf.findings import Finding, warning
 from standfast.conf.model import Cluster, walk_resources
+from standfast.linux.distribution import suggest_install
 from standfast.resources.builtin import DECLARATIONS
 from standfast.resources.declaration import RequiredProgram
 from standfast.wire.agent_calls import PACKET_BYTES_MAX
@@ -39,7 +40,7 @@ def describe_missing_programs(
         if not any(shutil.which(name, path=path) for name in program.names):
             yield (
                 f"{program.names[0]} is not installed, so {service} cannot start on this node",
-                f"install it: apt-get install {program.package}",
+                suggest_install(program.package, "install it: "),
             )
 
 

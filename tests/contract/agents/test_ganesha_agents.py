@@ -17,6 +17,7 @@ from tests.processes.agents import keep_file
 from tests.processes.agents.disks import disk
 
 from standfast.agents.nfs.ganesha_bus import BUS_VARIABLE
+from standfast.linux.distribution import suggest_install
 from standfast.wire.paths import paths_under
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root can mount")
@@ -235,7 +236,7 @@ def test_package_that_is_missing_is_named(site: Site) -> None:
     subprocess.run(site.command("mount", "-t", "tmpfs", "none", str(folder)), check=True, timeout=60)
     site.serve("start")
     status, text = site.share("start", ONE)
-    assert (status, "install it with: apt-get install nfs-ganesha nfs-ganesha-vfs" in text) == (5, True)
+    assert (status, suggest_install("nfs-ganesha nfs-ganesha-vfs", "install it with: ") in text) == (5, True)
 
 
 def test_node_has_one_server_only(site: Site) -> None:

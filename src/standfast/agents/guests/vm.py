@@ -112,7 +112,7 @@ def _boot_guest(env: Mapping[str, str]) -> None:
 
 def _run_status_program(program: str) -> bool:
     words = shlex.split(program)
-    return run_program(words, package="the program").returncode == 0
+    return run_program(words, package="").returncode == 0
 
 
 def _get_timeout_s(env: Mapping[str, str]) -> float:

@@ -10,6 +10,7 @@ from pathlib import Path
 
 from standfast.agents.contract import PROGRAM_PATH, Exit, OperationError
 from standfast.agents.network.interfaces import Address, Interface, parse_routes
+from standfast.linux.distribution import suggest_install
 
 IP_RUN_S_MAX = 10  # longest run of `ip`; it answers in milliseconds unless the kernel is stuck
 
@@ -58,7 +59,8 @@ def _run_ip(*arguments: str) -> bytes:
         )
     except FileNotFoundError:
         raise OperationError(
-            Exit.NOT_INSTALLED, 'the program "ip" is not installed; install it with: apt-get install iproute2'
+            Exit.NOT_INSTALLED,
+            f'the program "ip" is not installed; {suggest_install("iproute2", "install it with: ")}',
         ) from None
     except subprocess.TimeoutExpired:
         raise OperationError(

@@ -24,6 +24,7 @@ from standfast.agents.programs import REPORT_BYTES_MAX
 from standfast.agents.servers import server_process
 from standfast.agents.servers.server_agent import create_config_directory, write_private_file
 from standfast.decoding import UnreadableError, from_json
+from standfast.linux.distribution import suggest_install
 from standfast.wire.paths import PREFIX_VARIABLE
 
 PROGRAM = "ganesha.nfsd"
@@ -112,7 +113,7 @@ def grant_export(
             _apply_export(env, out, there, wanted.number)
             lacks_module = not any(any(Path("/usr").glob(place)) for place in _MODULES)
             more = f"; its output is in {output_path(_build_server_environment(env, there))}"
-            advice = f"; install it with: apt-get install {PACKAGES}" if lacks_module else ""
+            advice = f"; {suggest_install(PACKAGES, 'install it with: ')}" if lacks_module else ""
             raise OperationError(
                 Exit.NOT_INSTALLED if lacks_module else Exit.GENERIC,
                 f"{PROGRAM} cannot export {path}: {refusal}{advice or more}",

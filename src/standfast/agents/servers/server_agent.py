@@ -36,6 +36,7 @@ from standfast.agents.servers.unit_reload_forwarding import (
     enable_reload_forwarding,
     start_forwarder_if_stopped,
 )
+from standfast.linux.distribution import suggest_install
 from standfast.wire.agent_calls import ADDRESSES_VARIABLE
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under, quote_file_name
 
@@ -199,7 +200,7 @@ def find_program(package: str, *names: str) -> str:
             return str(Path(found).parent.resolve() / Path(found).name)
     raise OperationError(
         Exit.NOT_INSTALLED,
-        f'the program "{names[0]}" is not installed; install it with: apt-get install {package}',
+        f'the program "{names[0]}" is not installed; {suggest_install(package, "install it with: ")}',
     )
 
 

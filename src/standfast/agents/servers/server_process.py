@@ -40,6 +40,7 @@ from standfast.agents.servers.duplicate_processes import (
     record_process_signature,
 )
 from standfast.agents.servers.unit_environment import apply_limits, build_environment
+from standfast.linux.distribution import suggest_install
 from standfast.linux.process_table import (
     ProcessToStop,
     describe_processes,
@@ -288,7 +289,7 @@ def _launch(env: Mapping[str, str], command: Command, output: int) -> None:
     except FileNotFoundError as error:
         note.unlink(missing_ok=True)
         missing = error.filename or command.words[0]
-        advice = f"; install it with: apt-get install {command.package}" if command.package else ""
+        advice = f"; {suggest_install(command.package, 'install it with: ')}" if command.package else ""
         raise OperationError(Exit.NOT_INSTALLED, f"{missing} does not exist on this node{advice}") from None
     except (OSError, subprocess.SubprocessError) as error:
         note.unlink(missing_ok=True)

@@ -12,6 +12,8 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
+from msgspec import structs
+
 from standfast.cli.doctor import node_checks
 from standfast.cli.doctor.boot_server import fetch_boot_server_status
 from standfast.cli.doctor.findings import Finding, Grade
@@ -30,6 +32,7 @@ from standfast.conf.own_node import find_own_node
 from standfast.conf.parse import BYTES_MAX
 from standfast.errors import UnreachableError
 from standfast.linux.disk_space import list_required_writable_dirs, measure_disk_usage
+from standfast.linux.distribution import read_distribution
 from standfast.operations.daemon_client import DaemonRequestSender, extract_status
 from standfast.release import release
 from standfast.resources.agent_call import AGENT_DIRECTORY
@@ -86,7 +89,7 @@ def gather_facts(ask: DaemonRequestSender, environ: Mapping[str, str]) -> node_c
         clock_synced=is_clock_synced(),
         corosync_version=read_corosync_version(environ.get("PATH", "")),
         key=None if prefix else inspect_corosync_key(Path(KEY_FILE)),
-        machine=_probe_machine(conf, environ, path),
+        machine=structs.replace(_probe_machine(conf, environ, path), distribution=read_distribution()),
         boot_server=None
         if prefix
         else fetch_boot_server_status(Path("/proc/cmdline").read_text(errors="replace")),

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from standfast.cli.doctor.findings import Finding, Grade
 from standfast.conf import iscsi
 from standfast.conf.document import Element, list_rm_elements
+from standfast.linux.distribution import suggest_install
 from standfast.linux.dlm import list_missing_modules
 
 
@@ -20,6 +21,6 @@ def check_iscsi(root: Element, nodename: str, path: str) -> Iterator[Finding]:
             name = iscsi.build_initiator_name(root.get("name") or "", nodename)
             yield Finding(Grade.OK, "iscsi", f"this node's default initiator name is {name}")
     if imports and shutil.which("iscsiadm", path=path) is None:  # programs of resources are checked elsewhere
-        yield Finding(Grade.ERROR, "iscsi", "iscsiadm is not installed", "apt-get install open-iscsi")
+        yield Finding(Grade.ERROR, "iscsi", "iscsiadm is not installed", suggest_install("open-iscsi"))
     for missing in list_missing_modules(*modules):
         yield Finding(Grade.ERROR, "iscsi", missing.problem, missing.remedy)

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from msgspec import Struct
 
 from standfast.cli.doctor.findings import Finding, Grade
+from standfast.linux.distribution import DEBIAN, Distribution, suggest_install
 
 OPEN_FILES_MIN = 1024  # for a daemon with its agents, connections and logs
 KERNEL_MIN = (5, 3)  # pidfd_open(2), by which the daemon waits for its agents
@@ -72,6 +73,7 @@ class MachineFacts(Struct, frozen=True, kw_only=True):
     files: tuple[SecretFile, ...] = ()
     programs: tuple[tuple[str, str], ...] = ()  # program that is missing, and its package
     other_acknowledger: str = ""  # a foreign fence_ack_manual that comes first in PATH
+    distribution: Distribution = DEBIAN
     open_files: int | None = None
     kernel: tuple[int, int] | None = None
 
@@ -170,7 +172,12 @@ def _check_secret_file_modes(seen: MachineFacts) -> Iterator[Finding]:
 
 def _check_programs(seen: MachineFacts) -> Iterator[Finding]:
     for program, package in seen.programs:
-        yield Finding(Grade.ERROR, "packages", f"{program} is not installed", f"apt-get install {package}")
+        yield Finding(
+            Grade.ERROR,
+            "packages",
+            f"{program} is not installed",
+            suggest_install(package, "", seen.distribution),
+        )
     if seen.other_acknowledger:
         what = (
             f"{seen.other_acknowledger} comes first in PATH and is not part of Standfast: it always prints "

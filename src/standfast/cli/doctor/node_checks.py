@@ -23,6 +23,7 @@ from standfast.conf.model import Cluster
 from standfast.conf.own_node import find_own_node
 from standfast.conf.remedies import REMEDIES
 from standfast.linux.disk_space import FilesystemUsage
+from standfast.linux.distribution import suggest_install
 from standfast.wire.control import Status
 from standfast.wire.daemon import DaemonReport
 from standfast.wire.health import Check, ProblemKind, Severity
@@ -423,7 +424,8 @@ def check_agents(facts: NodeFacts) -> Iterator[Finding]:
         if path:
             yield Finding(Grade.OK, "fence agents", f"{agent} is {path}")
         else:
-            remedy = f"apt-get install fence-agents, or correct the name {agent} in cluster.conf"
+            install = suggest_install("fence-agents", "", facts.machine.distribution)
+            remedy = f"{install}, or correct the name {agent} in cluster.conf"
             yield Finding(Grade.ERROR, "fence agents", f"{agent} is not installed", remedy)
 
 
@@ -453,7 +455,9 @@ def check_clock(facts: NodeFacts) -> Iterator[Finding]:
             yield Finding(Grade.OK, "clock", "synchronized")
         case False:
             what = "not synchronized; logs of different nodes cannot be compared"
-            yield Finding(Grade.WARNING, "clock", what, "apt-get install chrony")
+            yield Finding(
+                Grade.WARNING, "clock", what, suggest_install("chrony", "", facts.machine.distribution)
+            )
         case None:
             yield Finding(
                 Grade.WARNING,
@@ -473,7 +477,12 @@ def check_corosync_version_and_key(facts: NodeFacts) -> Iterator[Finding]:
             Grade.ERROR, "corosync", "cannot determine its version", "check the output of: corosync -v"
         )
     elif not version:
-        yield Finding(Grade.ERROR, "corosync", "not installed", "apt-get install corosync")
+        yield Finding(
+            Grade.ERROR,
+            "corosync",
+            "not installed",
+            suggest_install("corosync", "", facts.machine.distribution),
+        )
     elif version.partition(".")[0] != COROSYNC_MAJOR:
         what = f"version {version} is installed, but {COROSYNC_MAJOR} is required"
         yield Finding(Grade.ERROR, "corosync", what, "upgrade the distribution")

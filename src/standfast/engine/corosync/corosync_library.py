@@ -27,6 +27,7 @@ from msgspec import Struct
 
 from standfast.engine.votequorum_info import FLAG_DEVICE_CAST, FLAG_DEVICE_SHARED, VoteCount, build_vote_count
 from standfast.errors import EngineError
+from standfast.linux.distribution import suggest_install
 
 OK = 1
 ERR_TRY_AGAIN = 6
@@ -380,7 +381,7 @@ def load_library(name: str) -> ctypes.CDLL:
         return ctypes.CDLL(name)
     except OSError as failure:
         raise EngineError(
-            f"{name}: {failure}; install corosync 3 on this node: apt-get install corosync",
+            f"{name}: {failure}; {suggest_install('corosync', 'install corosync 3 on this node: ')}",
             code="corosync-missing",
         ) from failure
 

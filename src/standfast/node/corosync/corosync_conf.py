@@ -50,8 +50,7 @@ def check_corosync_version() -> str:
         ).stdout
     except (OSError, subprocess.TimeoutExpired) as failure:
         raise EngineError(
-            f"{program}: cannot be run ({failure}); reinstall corosync 3: apt-get install --reinstall "
-            "corosync",
+            f"{program}: cannot be run ({failure}); reinstall the package corosync",
             code="corosync-missing",
         ) from failure
     found = re.search(r"version '(\d+)\.(\d+)[^']*'", output)
@@ -59,7 +58,7 @@ def check_corosync_version() -> str:
         version = found[0] if found else f'"{output.strip()[:80]}"'
         raise EngineError(
             f"{program}: this is {version}, but corosync 3 is required for encryption and redundant links; "
-            "install it: apt-get install corosync (Debian 11 or newer)",
+            "upgrade the distribution",
             code="corosync-version",
         )
     return found[0].removeprefix("version ").strip("'")

@@ -21,6 +21,7 @@ from standfast.conf.messaging import KEYFILE_DEFAULT
 from standfast.conf.model import Cluster
 from standfast.errors import ConfError, EngineError
 from standfast.ids import NodeId
+from standfast.linux.distribution import suggest_install
 from standfast.node.files.files import read_file, replace_file, replace_file_durably
 from standfast.node.files.name_resolver import Resolution, get_resolver
 
@@ -163,7 +164,7 @@ def find_corosync_executable() -> str:
     path = shutil.which("corosync", path=SBIN)
     if path is None:
         raise EngineError(
-            "corosync is not installed on this node; install it with: apt-get install corosync",
+            f"corosync is not installed on this node; {suggest_install('corosync', 'install it with: ')}",
             code="corosync-missing",
         )
     return path

@@ -7,6 +7,7 @@ import pytest
 
 from standfast.cli.config.ccs_agents import list_fence_agents
 from standfast.errors import ConfError
+from standfast.linux.distribution import suggest_install
 from standfast.this_machine.facts import SYSTEM_PATH, load_with_machine_facts
 
 DUMMY = Path("/usr/lib/ocf/resource.d/heartbeat/Dummy")
@@ -202,6 +203,6 @@ def test_drbd_without_its_program_is_named_with_the_package(tmp_path: Path) -> N
     service = '<rm><service name="s"><drbd name="d" resource="r0"/></service></rm></cluster>'
     text, environ = CONF.replace("</cluster>", service).encode(), {"PATH": str(tmp_path)}
     (line,) = (line for line in load_with_machine_facts("f", text, environ).lines if "drbd" in line)
-    assert line.endswith("its service does not start here; run: apt-get install drbd-utils [I71]")
+    assert line.endswith(f"its service does not start here; {suggest_install('drbd-utils', 'run: ')} [I71]")
     (tmp_path / "drbdadm").touch(0o755)
     assert not any("drbd" in line for line in load_with_machine_facts("f", text, environ).lines)

@@ -7,6 +7,7 @@ import pytest
 from msgspec.structs import replace
 
 from standfast.cli.doctor.findings import Finding, Grade
+from standfast.cli.doctor.machine_checks import MachineFacts
 from standfast.cli.doctor.node_checks import (
     CHECKS,
     CorosyncKeyInfo,
@@ -33,6 +34,7 @@ from standfast.cli.doctor.tests.well_node import AWAY, CONF, MANUAL, REPORT, UNF
 from standfast.cli.tests.daemon_double import STATUS
 from standfast.conf.load import load
 from standfast.linux import dlm
+from standfast.linux.distribution import Distribution
 
 Check = Callable[[NodeFacts], Iterator[Finding]]
 
@@ -401,3 +403,16 @@ def test_file_that_the_user_may_not_read_is_not_to_be_replaced() -> None:
     )
     (finding,) = check_conf(facts)
     assert (finding.grade, finding.cure) == ("warning", "run this command as root to check it")
+
+
+def test_remedies_are_for_the_nodes_distribution() -> None:
+    rhel = MachineFacts(distribution=Distribution("dnf", 9), programs=(("snmpget", "snmp"),))
+    facts = replace(
+        WELL, machine=rhel, clock_synced=False, corosync_version="", fence_agents=(("fence_apc", ""),)
+    )
+    assert [one.cure for check in CHECKS for one in check(facts) if one.grade is not Grade.OK] == [
+        "dnf install fence-agents-all, or correct the name fence_apc in cluster.conf",
+        "dnf install corosync",
+        "dnf install chrony",
+        "dnf install net-snmp-utils",
+    ]
