@@ -8,7 +8,7 @@ from collections.abc import Collection
 from msgspec import Struct
 from msgspec.structs import replace
 
-from standfast.conf.model import ClusterNode
+from standfast.conf.model import Cluster, ClusterNode, FenceStep
 from standfast.ids import NodeId
 from standfast.wire.fencing import FencePath, Proof
 
@@ -47,6 +47,31 @@ class CheckReport(Struct, frozen=True, kw_only=True):
     at_s: int
     joined_s: int = 0
     paths: tuple[FencePath, ...] = ()
+
+
+DeviceChange = tuple[NodeId, str, int]
+"""A node, one of its fence devices, and the configuration version that last changed the device's parameters."""
+
+
+def record_device_changes(
+    changes: tuple[DeviceChange, ...], old: Cluster, new: Cluster
+) -> tuple[DeviceChange, ...]:
+    """Return the changes after `new` has replaced `old`. A device that is added counts, since it may have been removed."""
+    before, versions = _group_steps_by_device(old), {change[:2]: change[2] for change in changes}
+    found = (
+        (*key, versions.get(key, 0) if before.get(key) == steps else new.config_version)
+        for key, steps in _group_steps_by_device(new).items()
+    )
+    return tuple(sorted(change for change in found if change[2]))
+
+
+def _group_steps_by_device(config: Cluster) -> dict[tuple[NodeId, str], list[FenceStep]]:
+    steps: dict[tuple[NodeId, str], list[FenceStep]] = {}
+    for node in config.nodes:
+        for method in node.methods:
+            for step in method.steps:
+                steps.setdefault((node.nodeid, step.device), []).append(step)
+    return steps
 
 
 def replace_check_report(reports: tuple[CheckReport, ...], report: CheckReport) -> tuple[CheckReport, ...]:
@@ -91,14 +116,22 @@ def compute_next_check_delay_s(me: NodeId, nodes: Collection[NodeId], now_s: flo
 
 
 def filter_current_reports(
-    nodes: tuple[ClusterNode, ...], present: Collection[NodeId], reports: tuple[CheckReport, ...]
+    nodes: tuple[ClusterNode, ...],
+    present: Collection[NodeId],
+    reports: tuple[CheckReport, ...],
+    changes: tuple[DeviceChange, ...],
 ) -> tuple[CheckReport, ...]:
-    """Return the reports of the nodes that are present, restricted to the paths that are still in cluster.conf."""
+    """Return the reports of the nodes that are present, without the paths that cluster.conf has changed since."""
     found: list[CheckReport] = []
     for report in reports:
         if report.by in present:
             places = _list_configured_fence_paths(nodes, report.by)
-            paths = tuple(path for path in report.paths if _get_path_key(path) in places)
+            changed = {change[:2] for change in changes if change[2] > report.version}
+            paths = tuple(
+                path
+                for path in report.paths
+                if _get_path_key(path) in places and (path.victim, path.device) not in changed
+            )
             found.append(replace(report, paths=paths))
     return tuple(found)
 

@@ -9,7 +9,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.conf.model import ClusterNode, FenceDaemon
-from standfast.fencing.device_checks import CheckReport
+from standfast.fencing.device_checks import CheckReport, DeviceChange
 from standfast.fencing.device_failures import DeviceFailure
 from standfast.fencing.record import Fencing
 from standfast.fencing.requested_fencing import Cut, drop_requests_started_by, find_running_fence_request
@@ -73,6 +73,7 @@ class FenceDomain(Struct, frozen=True, kw_only=True):
     checks_asked: int = 0
     reports: tuple[CheckReport, ...] = ()
     device_failures: tuple[DeviceFailure, ...] = ()
+    device_changes: tuple[DeviceChange, ...] = ()  # they invalidate earlier checks, and affect no decision
 
     def victim(self, nodeid: NodeId) -> Victim | None:
         """Return the victim with this node ID, or None."""

@@ -14,7 +14,7 @@ from standfast.cluster.fence_delays import apply_new_fence_delays
 from standfast.cluster.proposal import ActivateConfig, BeginHalt, FinishDistribution
 from standfast.cluster.replication.feature_level import find_stored_feature_level
 from standfast.cluster.replication.initial_state import create_service_records
-from standfast.cluster.replication.releases import DEFINITION_SINCE, EXCLUSION_SINCE
+from standfast.cluster.replication.releases import DEFINITION_SINCE, DEVICE_CHANGES_SINCE, EXCLUSION_SINCE
 from standfast.cluster.service_order import get_dependency_graph
 from standfast.cluster.state import (
     OUTCOMES_MAX,
@@ -29,6 +29,7 @@ from standfast.cluster.state import (
 from standfast.cluster.store.renamed_services import carry_over_decisions
 from standfast.cluster.store.stored_nodes import mark_nodes_for_removal
 from standfast.conf.model import Cluster
+from standfast.fencing.device_checks import record_device_changes
 from standfast.ids import NodeId
 from standfast.membership.quorum import VoteTableChanged, apply_quorum_event
 from standfast.membership.votes import build_vote_table
@@ -103,6 +104,9 @@ def activate_config(state: ClusterState, proposal: ActivateConfig) -> ClusterSta
             waiting=tuple(m.nodeid for m in state.members),
         ),
     )
+    if state.protocol >= DEVICE_CHANGES_SINCE:
+        device_changes = record_device_changes(state.fence.device_changes, old, new)
+        active = replace(active, fence=replace(active.fence, device_changes=device_changes))
     active = carry_over_decisions(_carry_over_order(state, active, changes), find_renames(old, new))
     return (
         active if new.fence_daemon == old.fence_daemon else apply_new_fence_delays(active, old.fence_daemon)

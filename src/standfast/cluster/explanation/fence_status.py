@@ -66,7 +66,7 @@ def build_fence_report(node: Participant, history: tuple[FenceRecord, ...], time
         for v in fence.victims
     )
     members = _list_online_members(node, state)
-    reports = filter_current_reports(state.config.nodes, members, fence.reports)
+    reports = filter_current_reports(state.config.nodes, members, fence.reports, fence.device_changes)
     checked = {
         report.by
         for report in reports
@@ -157,7 +157,8 @@ def _build_device_check_reports(
     # No check resolves a failure while its victim is still unfenced.
     current = (one for one in list_unresolved_device_failures(state, ()) if state.fence.victim(one.nodeid))
     failures = {
-        (one.nodeid, one.device): one for one in (*list_unresolved_device_failures(state, reports), *current)
+        (one.nodeid, one.device): one
+        for one in (*list_unresolved_device_failures(state, state.fence.reports), *current)
     }
 
     def apply_failure(path: FencePath) -> FencePath:

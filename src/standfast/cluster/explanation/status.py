@@ -267,7 +267,9 @@ def _is_online(node: Participant, nodeid: NodeId) -> bool:
 
 def _list_fence_alarms(state: ClusterState, time_s: int) -> list[Problem]:
     members = {member.nodeid for member in state.members}
-    reports = filter_current_reports(state.config.nodes, members, state.fence.reports)
+    reports = filter_current_reports(
+        state.config.nodes, members, state.fence.reports, state.fence.device_changes
+    )
     return list_device_problems(state, reports, time_s)
 
 

@@ -124,7 +124,7 @@ def list_device_problems(state: ClusterState, reports: tuple[CheckReport, ...], 
             build_device_problem(node, device, "check failed", said, text)
             for (node, _, device, said), text in checks
         ),
-        *_list_failed_fencings(state, reports, time_s),
+        *_list_failed_fencings(state, time_s),
     ]
 
 
@@ -151,11 +151,9 @@ def format_rough_duration(seconds: int) -> str:
     return f"{max(1, seconds)} s"
 
 
-def _list_failed_fencings(
-    state: ClusterState, reports: tuple[CheckReport, ...], time_s: int
-) -> Iterator[Problem]:
+def _list_failed_fencings(state: ClusterState, time_s: int) -> Iterator[Problem]:
     """Yield the devices that failed during real fencing. Failures for current victims are reported with the victim."""
-    for failure in list_unresolved_device_failures(state, reports):
+    for failure in list_unresolved_device_failures(state, state.fence.reports):
         if state.fence.victim(failure.nodeid) is None:
             name = state.name_of(failure.nodeid)
             times = "once" if failure.times == 1 else f"{failure.times} times in a row"

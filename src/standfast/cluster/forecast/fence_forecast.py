@@ -11,6 +11,7 @@ from standfast.cluster.state import ClusterState
 from standfast.conf.fencing.fence_agent_quirks import MANUAL, agent_name
 from standfast.conf.fencing.self_fencing import count_required_writes, find_plan, is_self_fencing
 from standfast.conf.model import FenceMethod
+from standfast.fencing.device_checks import filter_current_reports
 from standfast.fencing.device_failures import find_unresolved_failures
 from standfast.fencing.watchdog_wait import AGENT as WATCHDOG
 from standfast.fencing.watchdog_wait import compute_watchdog_wait_s
@@ -64,10 +65,11 @@ def _find_method_obstacle(
         if failure.nodeid == victim and failure.device in devices:  # no later attempt succeeded
             return f'device "{failure.device}" failed the last time: {failure.said}'
     found = ""
+    reports = filter_current_reports(state.config.nodes, by, state.fence.reports, state.fence.device_changes)
     for nodeid in by:
         failing = [
             path
-            for report in state.fence.reports
+            for report in reports
             if report.by == nodeid
             for path in report.paths
             if (path.victim, path.method) == (victim, method.name) and path.proof is Proof.FAILED

@@ -45,6 +45,7 @@ TWO_NODE_TIMERS_SINCE = 3  # a short consensus timeout for two nodes
 AGENT_FAILURE_SINCE = 4  # a failed agent call is reported as fields beside its text
 CONFIRMED_STOP_SINCE = 4  # an operator confirms a stop, and a service causes at most one fencing
 DEFINITION_SINCE = 4  # a copy's definition includes the settings of its clone
+DEVICE_CHANGES_SINCE = 4  # the state records which configuration last changed each fence device
 NODE_REMOVAL_SINCE = 4  # a removed node takes its records with it, and a renamed service keeps its decisions
 STORED_RECORDS_SINCE = 4  # blocks, paused changes and passed-over nodes survive a restart of all daemons
 SUSPENSION_SINCE = 4  # a freeze and maintenance mode end with a probe of all roles
@@ -141,6 +142,7 @@ FIELDS_SINCE: dict[str, int] = {
     "Evaluated.awaited_nodes": 4,
     "Evaluated.attempt_on": 4,
     "Remark.fields": 4,
+    "FenceDomain.device_changes": 4,
     "ServiceRecord.agent_failure": 4,
     "Ran.agent_failure": 4,
     "Failed.agent_failure": 4,

@@ -152,7 +152,7 @@ LIFETIMES: Mapping[str, Mapping[str, Lifetime]] = {
     "FenceDomain": {
         "victims": Rebuilt("the nodes that are absent, unless the store shows that they run nothing"),
         **_declare(_LOG, "generations checks_asked"),
-        "reports": _REPORT,
+        **_declare(_REPORT, "reports device_changes"),
         "cuts": Lost("a node whose fencing was not confirmed is absent, and is fenced again"),
         "history": STORED,  # for the nodes that have not returned; the rest is only displayed
         "device_failures": Lost("a device that still fails does so again at its next use or check"),

@@ -51,12 +51,12 @@ def test_device_that_would_fail_is_soon_looked_at_again(report: CheckReport, eve
     ids=["as it was", "another device", "another agent"],
 )
 def test_report_is_about_what_cluster_conf_still_has(now: tuple[ClusterNode, ...], counts: bool) -> None:
-    (report,) = filter_current_reports(now, {ONE, TWO}, (REPORT,))
+    (report,) = filter_current_reports(now, {ONE, TWO}, (REPORT,), ())
     assert (report == REPORT, is_report_complete(now, report)) == (counts, counts)
 
 
 def test_nobody_counts_on_what_a_lost_node_had_seen() -> None:
-    assert filter_current_reports(NODES, {TWO}, (REPORT,)) == ()
+    assert filter_current_reports(NODES, {TWO}, (REPORT,), ()) == ()
 
 
 def test_report_that_is_as_long_as_it_may_be_is_whole() -> None:
