@@ -63,6 +63,9 @@ class News(Struct, frozen=True):
     is_over: bool
     count: int = 0  # in a summary, the number of notifications that it replaces
     is_event: bool = False  # a completed fencing or interruption; it is over, but resolves no problem
+    is_redundant: bool = (
+        False  # an event whose outages were all reported as a problem, which has an all-clear
+    )
 
     @property
     def text(self) -> str:

@@ -9,6 +9,7 @@ from urllib.parse import urlsplit
 
 from standfast.alerting.alerts import Alert, News
 from standfast.decoding import collapse_to_line
+from standfast.text import format_duration
 from standfast.wire.health import Severity
 
 TEXT_CHARS_MAX = 990  # escaping can double it, and Discord accepts 2000
@@ -55,11 +56,18 @@ def make_test_notification(text: str, now_ms: int) -> News:
 def format_text(news: News) -> str:
     """Return a notification as one sentence."""
     alert = news.alert
-    return (
-        alert.text
-        if alert.key == _TEST_KEY
-        else f"{alert.cluster}: {'resolved: ' if news.is_over and not news.is_event else ''}{news.text}"
-    )
+    if alert.key == _TEST_KEY:
+        return alert.text
+    if not news.is_over or news.is_event:
+        return f"{alert.cluster}: {news.text}"
+    duration = "" if news.count else f" (lasted {format_duration(alert.seen_ms - alert.since_ms)})"
+    return f"{alert.cluster}: resolved: {news.text}{duration}"
+
+
+def select_notifications(kind: HookFormat, news: Sequence[News]) -> list[News]:
+    """Return what a receiver gets. A program gets every event, but in a chat the all-clear is the last message."""
+    is_program = kind in (HookFormat.JSON, HookFormat.ALERTMANAGER)
+    return [one for one in news if is_program or not one.is_redundant]
 
 
 def build_body(kind: HookFormat, batch: Sequence[News], node: str, now_ms: int) -> object:
@@ -96,7 +104,7 @@ def _build_json(news: News, node: str) -> dict[str, Any]:
         severity = alert.severity.name.lower()
         body.update(cluster=alert.cluster, severity=severity, is_over=news.is_over, since_ms=alert.since_ms)
     if news.is_event:
-        body["is_event"] = True
+        body.update(is_event=True, subjects=alert.subjects)
     return {**body, "node": node} if node else body
 
 

@@ -32,5 +32,7 @@ def _summarize(group: Sequence[News]) -> News:
         key=f"{first.alert.cluster_id}\nsummary\n{kind}",
         severity=min(one.alert.severity for one in group),
         text=f"{count} more {noun}{'' if count == 1 else 's'}, not sent individually; see: standfast status",
+        summary="",
+        subjects=(),
     )
     return News(alert, is_over=first.is_over, count=count, is_event=first.is_event)

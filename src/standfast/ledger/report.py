@@ -14,6 +14,7 @@ from standfast.ledger.clone_shortfalls import Shortfall, clip_interruption, find
 from standfast.ledger.interruptions import find_interruptions
 from standfast.ledger.legacy_text import rename_operation
 from standfast.ledger.line_fields import get_fence_failure, get_fence_outcome
+from standfast.ledger.outage_origin import find_outage_origin
 from standfast.ledger.outage_shares import OutageDivider, OutageShare
 from standfast.ledger.sentences import describe_event, describe_failure, get_requester, strip_daemon_prefix
 from standfast.ledger.service_state import FAILURE_EVENTS, Interruption
@@ -57,6 +58,7 @@ class Outage(Struct, frozen=True, kw_only=True):
     running: int = 0  # of a degraded clone: how many copies ran, of `wanted`
     wanted: int = 0
     setback: str = ""  # the first failure during planned work, such as "its stop failed on vapp2"
+    origin: str = ""  # of an unplanned outage: the node or service whose fault caused it
 
     @property
     def later_shares(self) -> tuple[OutageShare, ...]:
@@ -280,9 +282,11 @@ def _build_outage(
     causes = trace_causes(one.first, lines)
     shares = divider.divide_outage(one, causes, one.from_ms + one.compute_duration_ms(until_ms))
     troubles = [line for line in one.lines[1:] if line.event in _TROUBLES]
+    is_planned = all(share.is_planned for share in shares)
     return Outage(
         setback=describe_failure(troubles[0]) if troubles and shares[0].is_planned else "",
-        is_planned=all(share.is_planned for share in shares),
+        is_planned=is_planned,
+        origin="" if is_planned else find_outage_origin(one, causes, lines),
         shares=shares,
         planned_ms=sum(share.ms for share in shares if share.is_planned),
         restored_ms=restored_ms,

@@ -14,13 +14,14 @@ from msgspec import Struct, json
 from msgspec.structs import replace
 
 from standfast.alerting import delivery_failures
-from standfast.alerting.alerts import Alert, News
+from standfast.alerting.alerts import News
+from standfast.alerting.events import Occurrence
 from standfast.alerting.incidents import Incident, add_notifications, is_email_due, mark_emailed
 from standfast.alerting.mail_delivery import AGAIN_MS, DeliveryResult, deliver_email
 from standfast.alerting.mail_message import build_email, format_body, format_subject
 from standfast.alerting.mail_settings import MailSettings
 from standfast.alerting.webhook_delivery import HookTarget, post_webhook
-from standfast.alerting.webhook_formats import REFRESH_S, HookFormat, format_text
+from standfast.alerting.webhook_formats import REFRESH_S, HookFormat, format_text, select_notifications
 from standfast.alerting.webhook_queue import enqueue_notifications
 from standfast.decoding import UnreadableError
 from standfast.engine.corosync.blocking import call_in_thread_with_timeout
@@ -78,9 +79,9 @@ class AlertDispatcher:
         settings: AlertSettings,
         path: Path,
         memory: SavedAlertState,
-        look: Callable[[], tuple[PollResult, Sequence[Alert]]],
+        look: Callable[[], tuple[PollResult, Sequence[Occurrence]]],
     ) -> None:
-        """`memory` is saved at `path`. `look` may block, and returns the poll result and the event log's alerts."""
+        """`memory` is saved at `path`. `look` may block, and returns the poll result and the recent occurrences."""
         self._mail = settings.mail
         self._hooks = {
             blake2b(h.url.encode(), digest_size=8).hexdigest(): (f"hook {number}", h)
@@ -112,13 +113,14 @@ class AlertDispatcher:
         finally:
             remove_file(self._failures_file)
 
-    def _process_poll(self, look: PollResult, events: Sequence[Alert]) -> None:
+    def _process_poll(self, look: PollResult, events: Sequence[Occurrence]) -> None:
         before = self._known
         self._known, news = update_alert_state(before, look, events, now_ms())
         for one in news:
             logger.info("alerts.news", extra={"text": format_text(one)})
-        for waiting in self._waiting.values():
-            waiting[:] = enqueue_notifications(waiting, news)
+        for key, (_, hook) in self._hooks.items():
+            waiting = self._waiting[key]
+            waiting[:] = enqueue_notifications(waiting, select_notifications(hook.effective_format, news))
         if news and self._mail is not None:
             self._incident = add_notifications(self._incident, news, now_ms())
             if self._in_flight is not None:

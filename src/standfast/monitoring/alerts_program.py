@@ -10,7 +10,7 @@ from typing import TextIO
 
 from msgspec.structs import replace
 
-from standfast.alerting.alerts import Alert
+from standfast.alerting.events import Occurrence
 from standfast.alerting.mail_message import build_email
 from standfast.alerting.webhook_formats import make_test_notification
 from standfast.command_line.declaration import Command, Invocation, Option
@@ -20,7 +20,7 @@ from standfast.monitoring.alert_dispatcher import AlertDispatcher, call_webhook,
 from standfast.monitoring.alert_settings import AlertSettings, read_settings
 from standfast.monitoring.daemon_poll import PollResult, now_ms, poll_daemon
 from standfast.monitoring.ledger_summary_cache import LedgerSummaryCache
-from standfast.monitoring.node_notifications import EVENTS_BACK_MS, extract_event_alerts
+from standfast.monitoring.node_notifications import EVENTS_BACK_MS, list_occurrences
 from standfast.monitoring.service import USAGE_STATUS, run_until_signal
 from standfast.operations.daemon_client import DaemonRequestSender, make_daemon_client
 from standfast.this_machine.node_settings import find_node_name
@@ -66,7 +66,7 @@ def main(args: Invocation) -> int:
         _poll_node,
         make_daemon_client(args.environ),
         paths.planned_stop,
-        LedgerSummaryCache(prefix, EVENTS_BACK_MS, extract_event_alerts),
+        LedgerSummaryCache(prefix, EVENTS_BACK_MS, list_occurrences),
     )
     run_until_signal(
         AlertDispatcher(settings, path, load_alert_state(path, hostname), look).run, args.environ
@@ -75,8 +75,8 @@ def main(args: Invocation) -> int:
 
 
 def _poll_node(
-    ask: DaemonRequestSender, planned_stop: str, ledger: LedgerSummaryCache[tuple[Alert, ...]]
-) -> tuple[PollResult, Sequence[Alert]]:
+    ask: DaemonRequestSender, planned_stop: str, ledger: LedgerSummaryCache[tuple[Occurrence, ...]]
+) -> tuple[PollResult, Sequence[Occurrence]]:
     look = poll_daemon(ask)
     is_planned = look.daemon is Daemon.DOWN and os.access(planned_stop, os.F_OK)
     return replace(look, is_planned=is_planned), ledger.get_summary(now_ms()) or ()

@@ -11,15 +11,23 @@ from collections.abc import Iterable, Iterator, Sequence
 from msgspec import Struct
 from msgspec.structs import replace
 
-from standfast.alerting.alerts import LASTING_MS, Alert, Key, News, make_alert_key, update_alerts
+from standfast.alerting.alerts import Alert, Key, News, make_alert_key, update_alerts
+from standfast.alerting.events import (
+    Occurrence,
+    build_event,
+    describe_outage,
+    list_due_groups,
+    track_reported_outages,
+)
 from standfast.alerting.problem_text import describe_remedy
 from standfast.alerting.status_problems import assess_status
 from standfast.ledger.causes import trace_causes
 from standfast.ledger.clone_outages import merge_clone_outages
 from standfast.ledger.incidents import STABLE_MS
 from standfast.ledger.interruptions import find_interruptions
+from standfast.ledger.outage_origin import find_outage_origin
 from standfast.ledger.outage_shares import OutageDivider
-from standfast.ledger.sentences import describe_event
+from standfast.ledger.sentences import describe_event, describe_root_cause
 from standfast.ledger.service_state import FAILURE_EVENTS, Interruption
 from standfast.monitoring.daemon_poll import PollResult, get_local_node_name
 from standfast.monitoring.history_metrics import is_node_fenced_event
@@ -35,7 +43,7 @@ HANDOVER_MS = 120_000
 
 
 class NodeAlertState(Struct, frozen=True, kw_only=True):
-    """The alert state kept between polls. `events` has the events already reported, with their end times."""
+    """The alert state kept between polls. `events` has the occurrences already reported, with their end times."""
 
     cluster: str
     node: str
@@ -45,6 +53,7 @@ class NodeAlertState(Struct, frozen=True, kw_only=True):
     is_teller: bool = False
     events_since_ms: int = 0
     events: dict[Key, int] = {}
+    reported_ms: dict[str, int] = {}  # see `track_reported_outages`
 
     @property
     def ongoing_alerts(self) -> frozenset[Key]:
@@ -69,9 +78,9 @@ def choose_reporting_node(status: Status) -> str:
 
 
 def update_alert_state(
-    known: NodeAlertState, look: PollResult, events: Sequence[Alert], now_ms: int
+    known: NodeAlertState, look: PollResult, occurrences: Sequence[Occurrence], now_ms: int
 ) -> tuple[NodeAlertState, list[News]]:
-    """Return the alert state after a poll and the notifications to send. `events` comes from `extract_event_alerts`."""
+    """Return the alert state after a poll and the notifications to send."""
     status = look.status
     if status is not None:
         known = replace(known, cluster=status.cluster, node=get_local_node_name(status))
@@ -91,47 +100,68 @@ def update_alert_state(
     known = replace(known, shared=shared, is_teller=is_teller)
     if not is_teller:
         return known, news
-    since_ms = max(known.events_since_ms, now_ms - EVENTS_BACK_MS)
-    # Wait briefly, so that the event log also has the individual nodes' reports.
-    due = [e for e in events if since_ms <= e.seen_ms <= now_ms - LASTING_MS and e.key not in known.events]
-    told = {key: at_ms for key, at_ms in known.events.items() if at_ms >= now_ms - 2 * EVENTS_BACK_MS}
-    known = replace(known, events={**told, **{event.key: event.seen_ms for event in due}})
-    over = (News(replace(event, cluster=known.cluster), is_over=True, is_event=True) for event in due)
-    return known, [*news, *shared_news, *over]
+    known, events = _update_events(known, occurrences, now_ms)
+    return known, [*news, *shared_news, *events]
 
 
-def extract_event_alerts(lines: Sequence[LedgerLine], since_ms: int) -> tuple[Alert, ...]:
-    """Return alerts for fencings since `since_ms` and for finished outages that were not wholly planned."""
+def list_occurrences(lines: Sequence[LedgerLine], since_ms: int) -> tuple[Occurrence, ...]:
+    """Return the fencings since `since_ms`, and the outages that were not wholly planned."""
+    fencings = [line for line in lines if line.at_ms >= since_ms and is_node_fenced_event(line)]
     found = [
-        _make_event_alert(line.id, line.subject, describe_event(line), line.at_ms - line.took_ms, line.at_ms)
-        for line in lines
-        if line.at_ms >= since_ms and is_node_fenced_event(line)
-    ][-EVENTS_MAX:]
-    outages = _skip_repeated_failures(merge_clone_outages(find_interruptions(lines), lines))
-    ended = [(one, one.until_ms) for one in outages if one.until_ms is not None and one.target]
+        Occurrence(
+            key=line.id,
+            subject=line.subject,
+            origin=line.subject,
+            from_ms=line.at_ms - line.took_ms,
+            until_ms=line.at_ms,
+            text=describe_event(line),
+            cause=describe_root_cause(chain) if len(chain := trace_causes(line, lines)) > 1 else "",
+            is_fencing=True,
+        )
+        for line in fencings[-EVENTS_MAX:]
+    ]
+    return (*found, *_iter_unplanned_outages(lines, since_ms))
+
+
+def _iter_unplanned_outages(lines: Sequence[LedgerLine], since_ms: int) -> Iterator[Occurrence]:
+    outages = merge_clone_outages(find_interruptions(lines), lines)
+    latest = {one.service: one for one in outages}
+    repeated = set(_iter_repeated_failures(outages))
+    recent = [
+        one
+        for one in outages
+        if (one.until_ms or one.from_ms) >= since_ms
+        and (one.target or one.until_ms is None)
+        and one.first.id not in repeated
+    ]
     divider = OutageDivider(lines)
-    for one, until_ms in [pair for pair in ended if pair[1] >= since_ms][-EVENTS_MAX:]:
-        shares = divider.divide_outage(one, trace_causes(one.first, lines), until_ms)
-        if unplanned := next((share for share in shares if not share.is_planned), None):
-            text = (
-                f"{one.service} was down for {_format_outage_duration(one, until_ms)} and started again on "
-                f"{one.target}"
-            )
-            key = f"{one.service} {one.lines[-1].id}"
-            found.append(
-                _make_event_alert(key, one.service, f"{text}: {unplanned.why}", one.from_ms, until_ms)
-            )
-    return tuple(sorted(found, key=lambda event: event.seen_ms))
+    for one in recent[-EVENTS_MAX:]:
+        chain, until_ms = trace_causes(one.first, lines), one.until_ms or lines[-1].at_ms
+        shares = divider.divide_outage(one, chain, until_ms)
+        cause = next((share.why for share in shares if not share.is_planned), None)
+        if cause is None or chain[0].id in repeated:
+            continue
+        node = one.target if latest[one.service] is one else ""
+        yield Occurrence(
+            key=f"{one.service} {one.lines[-1].id}",
+            subject=one.service,
+            origin=find_outage_origin(one, chain, lines),
+            from_ms=one.from_ms,
+            until_ms=one.until_ms,
+            text=describe_outage(one.service, _format_outage_duration(one, until_ms), node),
+            cause=cause,
+        )
 
 
-def _skip_repeated_failures(outages: Iterable[Interruption]) -> Iterator[Interruption]:
-    """Yield only the first outage of a crash loop. The loop itself is reported as a lasting problem."""
+def _iter_repeated_failures(outages: Iterable[Interruption]) -> Iterator[str]:
+    """Yield the IDs of a crash loop's failures, except the first. The loop itself is reported as a lasting problem."""
     stable_at_ms: dict[str, int] = {}
     for outage in outages:
-        is_failure = outage.first.event in FAILURE_EVENTS
-        if not is_failure or outage.from_ms >= stable_at_ms.get(outage.service, 0):
-            yield outage
-        if is_failure and outage.until_ms is not None:
+        if outage.first.event not in FAILURE_EVENTS:
+            continue
+        if outage.from_ms < stable_at_ms.get(outage.service, 0):
+            yield outage.first.id
+        if outage.until_ms is not None:
             stable_at_ms[outage.service] = outage.until_ms + STABLE_MS
 
 
@@ -143,16 +173,18 @@ def _format_outage_duration(outage: Interruption, until_ms: int) -> str:
     return f"{max(0, ms - outage.less_ms) / 1000:.1f} to {(ms + outage.unsure_ms) / 1000:.1f} s"
 
 
-def _make_event_alert(key: Key, subject: str, text: str, from_ms: int, until_ms: int) -> Alert:
-    return Alert(
-        cluster="",
-        key=key,
-        severity=Severity.DANGER,
-        text=text,
-        since_ms=from_ms,
-        seen_ms=until_ms,
-        problem=subject,
-    )
+def _update_events(
+    known: NodeAlertState, occurrences: Sequence[Occurrence], now_ms: int
+) -> tuple[NodeAlertState, list[News]]:
+    """Return the state after sending the events that are due, and those events."""
+    since_ms = max(known.events_since_ms, now_ms - EVENTS_BACK_MS)
+    new = (one for one in occurrences if (one.until_ms or now_ms) >= since_ms and one.key not in known.events)
+    groups = list_due_groups(new, now_ms)
+    sent = {key: at_ms for key, at_ms in known.events.items() if at_ms >= now_ms - 2 * EVENTS_BACK_MS}
+    sent.update({one.key: one.until_ms or now_ms for group in groups for one in group})
+    reported_ms = track_reported_outages(known.reported_ms, known.shared.values(), now_ms)
+    events = [build_event(group, known.cluster, reported_ms) for group in groups]
+    return replace(known, events=sent, reported_ms=reported_ms), events
 
 
 def _update_local_alerts(

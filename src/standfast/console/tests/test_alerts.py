@@ -8,6 +8,7 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 
 import pytest
+from msgspec.json import encode
 from msgspec.structs import replace
 
 from standfast.alerting.alerts import Alert, News, update_alerts
@@ -18,13 +19,14 @@ from standfast.alerting.webhook_queue import enqueue_notifications
 from standfast.cli.tests.daemon_double import STATUS
 from standfast.console.cluster_picture import ClusterPicture
 from standfast.console.http_errors import RequestError
-from standfast.console.pages.tests.example_clusters import NOW_MS, WELL, change_status, service
+from standfast.console.pages.tests.example_clusters import NASTY, NOW_MS, WELL, change_status, service
 from standfast.console.pages.tests.visitor import Visitor
 from standfast.console.store.database import Database
 from standfast.console.store.records import Records
 from standfast.console.work.alert_watch import AlertNotifier
-from standfast.console.work.event_watch import EventPoller, ReportedEvents
+from standfast.console.work.event_watch import INTERVAL_MS, EventPoller, ReportedEvents
 from standfast.console.work.hooks import WebhookManager
+from standfast.ledger.report import Outage
 from standfast.wire.health import Place, Problem, Severity
 
 
@@ -236,19 +238,46 @@ def test_fencing_and_failovers_are_reported_once_and_planned_moves_never(tmp_pat
 
     def poll_after_restart() -> list[str]:
         poller = EventPoller(visitor.database, visitor.commands, visitor.console.clock_ms)
-        return [one.alert.text for one in asyncio.run(poller.poll([WELL]))]
+        return [one.alert.text for one in asyncio.run(poller.poll([WELL], {}))]
 
     visitor.commands.silent = True
     assert poll_after_restart() == []
     visitor.commands.silent = False
-    first, second, *failovers = poll_after_restart()
+    first, second = poll_after_restart()
     assert (first[:16], second[:16]) == ("vapp2 was fenced", "vapp1 was fenced")
-    assert [text.partition(" and started again ")[2] for text in failovers] == [
-        "on vapp2: vapp1 was lost: its machine does not answer"
-    ] * 2
+    assert (
+        second.partition("; as a result, ")[2]
+        == (
+            f"{NASTY} was down for 0.2 s and started again on vapp2; service:web was down for 0.3 s"  # it has moved since
+        )
+    )
     assert poll_after_restart() == []
     Records(visitor.database, ReportedEvents).clear()
     assert poll_after_restart() == []  # the history of a newly added cluster
     Records(visitor.database, ReportedEvents).clear()
     visitor.now_ms = 1_797_998_800_000  # 111 s after the fencing of vapp1, and 144 s after that of vapp2
     assert [text[:16] for text in poll_after_restart() if "was fenced" in text] == ["vapp1 was fenced"]
+
+
+def test_outages_with_one_origin_are_one_event_once_all_have_ended(tmp_path: Path) -> None:
+    visitor = Visitor(tmp_path, (WELL,), NOW_MS)
+    poller = EventPoller(visitor.database, visitor.commands, visitor.console.clock_ms)
+    common = {"from_ms": NOW_MS - 20_000, "ms": 1000, "unsure_ms": 0, "troubles": (), "steps": ()}
+    common |= {"source": "vapp1", "target": "vapp2", "why": "no answer", "origin": "service:db"}
+    db = Outage(service="service:db", until_ms=NOW_MS - 19_000, is_failure=True, **common)
+
+    def poll(app_until_ms: int | None) -> list[tuple[str, ...]]:
+        outages = db, Outage(service="service:app", until_ms=app_until_ms, **common)
+        report = {"since_ms": NOW_MS - 600_000, "until_ms": visitor.now_ms, "outages": outages}
+        visitor.commands.outputs = {"standfast report": encode(report).decode()}
+        news = asyncio.run(poller.poll([WELL], {}))
+        visitor.now_ms += INTERVAL_MS
+        return [one.alert.subjects for one in news]
+
+    ended_ms = NOW_MS + 2 * INTERVAL_MS - 15_000
+    assert [poll(None), poll(None), poll(ended_ms), poll(ended_ms)] == [
+        [],
+        [],
+        [("service:db", "service:app")],
+        [],
+    ]

@@ -8,6 +8,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.alerting.alerts import Alert, News, update_alerts
+from standfast.alerting.events import track_reported_outages
 from standfast.console.cluster_picture import ClusterPicture
 from standfast.console.store.database import Database, StoreError
 from standfast.console.store.records import Records, pin_released_name
@@ -44,6 +45,7 @@ class AlertNotifier:
         self._hooks, self._mail = told
         self._events = events
         self._new_events: list[News] = []
+        self._reported_ms: dict[str, dict[str, int]] = {}  # by cluster
         self._known = {key: sent.alert for key, sent in self._told.all().items()}
 
     async def run(self) -> None:
@@ -71,6 +73,12 @@ class AlertNotifier:
             for removed in {before[key].cluster_id for key in before.keys() - kept.keys()}:
                 self._mail.forget_cluster(removed)
         firing = [alert for alert in self._known.values() if alert.is_told]
+        self._reported_ms = {
+            key: track_reported_outages(
+                self._reported_ms.get(key, {}), (one for one in firing if one.cluster_id == key), now_ms
+            )
+            for key in clusters
+        }
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._hooks.send_notifications(news, firing))
             tasks.create_task(self._mail.send_notifications(news))
@@ -79,7 +87,7 @@ class AlertNotifier:
         """Poll for events separately, so that a slow node delays no other notification."""
         while True:
             has_receivers = bool(self._hooks.all() or self._mail.settings)
-            found = await self._events.poll([*self._look()] if has_receivers else [])
+            found = await self._events.poll([*self._look()] if has_receivers else [], self._reported_ms)
             self._new_events += found
             await asyncio.sleep(LOOK_S)
 

@@ -1,12 +1,14 @@
 """Finds fencings and unplanned failovers in the clusters' event logs, however briefly they lasted."""
 
 import asyncio
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 
 from msgspec import Struct
+from msgspec.structs import replace
 
-from standfast.alerting.alerts import Alert, News
+from standfast.alerting.alerts import News
+from standfast.alerting.events import Occurrence, build_event, describe_outage, list_due_groups
 from standfast.console.cluster_picture import ClusterPicture
 from standfast.console.http_errors import RequestError
 from standfast.console.nodes.connection import OUTPUT_CHARS_MAX
@@ -15,7 +17,6 @@ from standfast.console.store.records import Records
 from standfast.console.work.commands import CommandRunner, Requester
 from standfast.decoding import UnreadableError, from_json
 from standfast.ledger.report import Fencing, Outage
-from standfast.wire.health import Severity
 from standfast.wire.ricci import Right
 
 INTERVAL_MS = 20_000  # minimum time between two reports of a cluster
@@ -32,6 +33,7 @@ class _Report(Struct, frozen=True, kw_only=True):
     """The relevant fields of `standfast report --json`."""
 
     since_ms: int
+    until_ms: int
     outages: tuple[Outage, ...] = ()
     fencings: tuple[Fencing, ...] = ()
 
@@ -55,14 +57,21 @@ class EventPoller:
         self._polls_due: dict[str, int] = {}
         self._next_poll_ms: dict[str, int] = {}
 
-    async def poll(self, clusters: list[ClusterPicture]) -> list[News]:
-        """Return the new events of these clusters, and forget all other clusters."""
+    async def poll(
+        self, clusters: list[ClusterPicture], reported_ms: Mapping[str, Mapping[str, int]]
+    ) -> list[News]:
+        """Return the new events of these clusters, and forget all other clusters.
+
+        `reported_ms` has the result of `track_reported_outages` for each cluster.
+        """
         for key in self._reported.all().keys() - {cluster.id for cluster in clusters}:
             with suppress(StoreError):
                 self._reported.remove(key)
             self._states.pop(key, None)
-        found = await asyncio.gather(*(self._poll_cluster(one) for one in clusters if self._is_due(one)))
-        return [News(alert, is_over=True, is_event=True) for alerts in found for alert in alerts]
+        polls = (
+            self._poll_cluster(one, reported_ms.get(one.id, {})) for one in clusters if self._is_due(one)
+        )
+        return [event for events in await asyncio.gather(*polls) for event in events]
 
     def _is_due(self, cluster: ClusterPicture) -> bool:
         if (status := cluster.status) is None:
@@ -76,8 +85,8 @@ class EventPoller:
             self._states[cluster.id], self._polls_due[cluster.id] = state, _POLLS_PER_CHANGE
         return self._polls_due[cluster.id] > 0 and self._clock_ms() >= self._next_poll_ms.get(cluster.id, 0)
 
-    async def _poll_cluster(self, cluster: ClusterPicture) -> list[Alert]:
-        """Return the events that were not reported yet."""
+    async def _poll_cluster(self, cluster: ClusterPicture, reported_ms: Mapping[str, int]) -> list[News]:
+        """Return the events that are due and were not reported yet."""
         before, now_ms = self._reported.get(cluster.id), self._clock_ms()
         self._next_poll_ms[cluster.id] = now_ms + INTERVAL_MS
         elapsed_ms = min(BACK_MS_MAX, max(0, now_ms - before.polled_ms)) if before else 0
@@ -89,64 +98,79 @@ class EventPoller:
             report = from_json(output, _Report, bytes_max=4 * OUTPUT_CHARS_MAX)
         except (RequestError, UnreadableError):
             return []  # retried after the interval
-        self._polls_due[cluster.id] -= 1
         known = {
             subject: recent
             for subject, times in (before.ended_ms if before else {}).items()
             if (recent := [at_ms for at_ms in times if at_ms >= report.since_ms - OVERLAP_MS])
         }
-        new = [
-            event
-            for event in _list_events(report)
-            if all(abs(event.ended_ms - at_ms) > SAME_MS for at_ms in known.get(event.subject, ()))
-        ]
-        for event in new:
-            known.setdefault(event.subject, []).append(event.ended_ms)
+        new = [one for one in _list_occurrences(report, cluster.id) if not _is_known(one, known)]
+        # The first report may follow a failure that occurred just after the receivers were set up.
+        wanted = [one for one in new if before or (one.until_ms or now_ms) > now_ms - RECENT_MS]
+        groups = list_due_groups(wanted, report.until_ms)
+        held = set(wanted).difference(*groups)
+        for one in new:
+            if one.until_ms is not None and one not in held:
+                known.setdefault(one.subject, []).append(one.until_ms)
+        if all(one.until_ms is None for one in held):
+            self._polls_due[cluster.id] -= 1
         with suppress(StoreError):  # with a full disk, repeating an event is better than missing it
             self._reported.put(cluster.id, ReportedEvents(polled_ms=now_ms, ended_ms=known))
-        # The first report may follow a failure that occurred just after the receivers were set up.
-        return [
-            _build_alert(cluster, event) for event in new if before or event.ended_ms > now_ms - RECENT_MS
-        ]
+        events = (build_event(group, cluster.name, reported_ms) for group in groups)
+        return [replace(one, alert=replace(one.alert, cluster_id=cluster.id)) for one in events]
 
 
-class _Event(Struct, frozen=True):
-    subject: str
-    text: str
-    began_ms: int
-    ended_ms: int
+def _is_known(one: Occurrence, ended_ms: Mapping[str, Sequence[int]]) -> bool:
+    return one.until_ms is not None and any(
+        abs(one.until_ms - at_ms) <= SAME_MS for at_ms in ended_ms.get(one.subject, ())
+    )
 
 
-def _list_events(report: _Report) -> Iterator[_Event]:
-    """Yield the completed fencings, and the outages that a failure caused and a failover ended."""
+def _list_occurrences(report: _Report, cluster_id: str) -> Iterator[Occurrence]:
+    """Yield the completed fencings, the failovers that a failure caused, and the other outages with the same origin."""
     for fencing in report.fencings:
         if fencing.ended_ms is not None and not fencing.is_cancelled:
-            yield _Event(fencing.node, f"{fencing.how} ({fencing.why})", fencing.from_ms, fencing.ended_ms)
-    for outage in report.outages:
-        if outage.until_ms is None or not outage.target or outage.is_planned:
-            continue
-        lost_its_node = any(
-            one.node == outage.source
-            and one.from_ms <= outage.until_ms
-            and (one.ended_ms is None or outage.from_ms <= one.ended_ms)
-            for one in report.fencings
-        )
-        if lost_its_node or (outage.is_failure and outage.target != outage.source):
-            text = (
-                f"{outage.service} was down for {outage.ms / 1000:.1f} s and started again on {outage.target}: "
-                f"{outage.why}"
+            yield Occurrence(
+                key=f"{cluster_id}\n{fencing.node}\n{fencing.ended_ms}",
+                subject=fencing.node,
+                origin=fencing.node,
+                from_ms=fencing.from_ms,
+                until_ms=fencing.ended_ms,
+                text=f"{fencing.how} ({fencing.why})",
+                is_fencing=True,
             )
-            yield _Event(outage.service, text, outage.from_ms, outage.until_ms)
+    latest = {one.service: one for one in report.outages}
+    unplanned = [one for one in report.outages if not one.is_planned and (one.target or one.until_ms is None)]
+    failovers = [one for one in unplanned if _is_failover(one, report.fencings)]
+    for outage in unplanned:
+        if not any(one is outage or _share_cause(one, outage) for one in failovers):
+            continue
+        node = outage.target if latest[outage.service] is outage else ""
+        has_lost_node = _has_lost_node(outage, report.fencings)
+        yield Occurrence(
+            key=f"{cluster_id}\n{outage.service}\n{outage.until_ms}",
+            subject=outage.service,
+            origin=outage.origin or (outage.source if has_lost_node else outage.service),
+            from_ms=outage.from_ms,
+            until_ms=outage.until_ms,
+            text=describe_outage(outage.service, f"{outage.ms / 1000:.1f} s", node),
+            cause=outage.why,
+        )
 
 
-def _build_alert(cluster: ClusterPicture, event: _Event) -> Alert:
-    return Alert(
-        cluster=cluster.name,
-        cluster_id=cluster.id,
-        key=f"{cluster.id}\n{event.subject}\n{event.ended_ms}",
-        severity=Severity.DANGER,
-        text=event.text,
-        since_ms=event.began_ms,
-        seen_ms=event.ended_ms,
-        problem=event.subject,
+def _is_failover(outage: Outage, fencings: Iterable[Fencing]) -> bool:
+    return _has_lost_node(outage, fencings) or (outage.is_failure and outage.target != outage.source)
+
+
+def _has_lost_node(outage: Outage, fencings: Iterable[Fencing]) -> bool:
+    return any(one.node == outage.source and _overlaps(outage, one.from_ms, one.ended_ms) for one in fencings)
+
+
+def _share_cause(one: Outage, other: Outage) -> bool:
+    """Return True if two outages overlap and have the same origin, which earlier releases do not report."""
+    return bool(one.origin) and one.origin == other.origin and _overlaps(one, other.from_ms, other.until_ms)
+
+
+def _overlaps(outage: Outage, from_ms: int, until_ms: int | None) -> bool:
+    return (outage.until_ms is None or from_ms <= outage.until_ms) and (
+        until_ms is None or outage.from_ms <= until_ms
     )

@@ -10,7 +10,12 @@ from msgspec.structs import replace
 
 from standfast.alerting import webhook_delivery
 from standfast.alerting.alerts import Alert, News
-from standfast.alerting.webhook_formats import REFRESH_S, HookFormat, make_test_notification
+from standfast.alerting.webhook_formats import (
+    REFRESH_S,
+    HookFormat,
+    make_test_notification,
+    select_notifications,
+)
 from standfast.alerting.webhook_queue import enqueue_notifications
 from standfast.console.http_errors import NodeError, NotFoundError, RequestError
 from standfast.console.store.database import Database, StoreError
@@ -77,7 +82,8 @@ class WebhookManager:
         """Send new and queued notifications to all hooks, and repeat the `firing` alerts for Alertmanager."""
         hooks = self.all()
         for hook in hooks:
-            self._waiting[hook.id] = enqueue_notifications(self._waiting.get(hook.id, []), news)
+            wanted = select_notifications(hook.effective_format, news)
+            self._waiting[hook.id] = enqueue_notifications(self._waiting.get(hook.id, []), wanted)
         async with asyncio.TaskGroup() as tasks:
             for hook in hooks:
                 if self._waiting[hook.id]:

@@ -10,7 +10,7 @@ from standfast.ledger.absences import find_absences
 from standfast.ledger.tests import nights
 from standfast.ledger.tests.nights import START_MS, night
 from standfast.monitoring.daemon_poll import PollResult
-from standfast.monitoring.node_notifications import NodeAlertState, extract_event_alerts, update_alert_state
+from standfast.monitoring.node_notifications import NodeAlertState, list_occurrences, update_alert_state
 from standfast.monitoring.tests.looks import DEAD, look, lose_node, service
 from standfast.wire.health import Severity
 from standfast.wire.ledger import Cause, CauseKind
@@ -25,7 +25,7 @@ def told(*looks: tuple[int, PollResult], ledger=()) -> list[tuple[int, str]]:
     for now_s in range(looks[0][0], looks[-1][0] + 40):
         now_ms = START_MS + now_s * 1000
         seen = [one for at_s, one in looks if at_s <= now_s][-1]
-        events = extract_event_alerts([line for line in ledger if line.at_ms <= now_ms], 0)
+        events = list_occurrences([line for line in ledger if line.at_ms <= now_ms], 0)
         known, news = update_alert_state(known, seen, events, now_ms)
         found += [
             (now_s, f"{'event: ' if one.is_event else 'resolved: ' * one.is_over}{one.alert.text}")
@@ -100,15 +100,15 @@ def test_lack_of_quorum_is_not_over_because_the_daemon_has_died() -> None:
 
 def test_fencing_and_short_interruptions_are_told_once_and_a_relocation_is_not() -> None:
     assert told((0, look(STARTED)), (60, look(STARTED)), ledger=night()) == [
-        (41, "event: vapp1 was fenced (method single, agent fence_ipmilan)"),
-        (42, "event: service:db was down for 12.0 s and started again on vapp2: vapp1 was lost: its machine does not answer"),  # noqa: E501
+        (42, ("event: vapp1 was fenced (method single, agent fence_ipmilan); cause: vapp1 was lost: its machine does not "
+              "answer; as a result, service:db was down for 12.0 s and started again on vapp2")),
         (61, "event: service:web was down for 1.0 s and started again on vapp2: web.sh status returned 1: no answer on port 80"),  # noqa: E501
     ]  # fmt: skip
 
 
 def test_node_that_came_back_by_itself_was_not_fenced() -> None:
     lines = [replace(line, text="member") for line in night() if line.event == "fence.done"]
-    assert extract_event_alerts(lines, 0) == ()
+    assert list_occurrences(lines, 0) == ()
 
 
 def test_first_start_does_not_tell_what_is_long_past() -> None:
@@ -117,18 +117,18 @@ def test_first_start_does_not_tell_what_is_long_past() -> None:
 
 def test_uncertain_outage_is_reported_as_a_range() -> None:
     lines = [replace(line, unsure_ms=4000) if line.event == "member.lost" else line for line in night()]
-    assert any("service:db was down for 12.0 to 16.0 s" in one.text for one in extract_event_alerts(lines, 0))
+    assert any("service:db was down for 12.0 to 16.0 s" in one.text for one in list_occurrences(lines, 0))
     assert [one.unsure_ms for one in find_absences(lines, 0, lines[-1].at_ms, ())] == [4000]
 
 
 def test_crash_loop_is_one_event() -> None:
-    lines = [(0, "service.started", "service:web", {"node": "vapp1"})]
+    lines = [nights.started(0, "service:web", "vapp1")]
     for at_s in (10, 13, 16, 100):
         lines += [
             (at_s, "service.recoverable", "service:web", {"node": "vapp1", "text": "status check failed"}),
             (at_s + 1, "service.started", "service:web", {"node": "vapp1"}),
         ]
-    assert [one.seen_ms - START_MS for one in extract_event_alerts(nights.told(*lines), 0)] == [
+    assert [one.until_ms - START_MS for one in list_occurrences(nights.told(*lines), 0)] == [
         11_000,
         101_000,
     ]
@@ -151,7 +151,7 @@ def test_requested_stop_of_a_node_sends_no_outage_alert(event, subject, alerts) 
         (11, "service.stopping", "service:web", {"node": "vapp1", "cause": Cause(CauseKind.NODE, "vapp1")}),
         (12, "service.started", "service:web", {"node": "vapp2"}),
     )
-    assert len(extract_event_alerts(lines, 0)) == alerts
+    assert len(list_occurrences(lines, 0)) == alerts
 
 
 def test_failback_sends_no_outage_alert() -> None:
@@ -161,7 +161,7 @@ def test_failback_sends_no_outage_alert() -> None:
         (11, "service.stopping", "service:web", {"node": "vapp1", "cause": Cause(CauseKind.NODE, "vapp2")}),
         (12, "service.started", "service:web", {"node": "vapp2"}),
     )
-    assert extract_event_alerts(lines, 0) == ()
+    assert list_occurrences(lines, 0) == ()
 
 
 def test_all_clear_omits_the_remedy() -> None:
@@ -171,8 +171,10 @@ def test_all_clear_omits_the_remedy() -> None:
         text="service:db is not running: disk full; next step: standfast service cleanup db",
         summary="db: cannot start: disk full",
         since_ms=0,
-        seen_ms=1,
+        seen_ms=42_000,
     )
     assert "next step" in format_text(News(alert, is_over=False))
-    assert format_text(News(alert, is_over=True)) == "shop: resolved: db: cannot start: disk full"
+    assert (
+        format_text(News(alert, is_over=True)) == "shop: resolved: db: cannot start: disk full (lasted 42 s)"
+    )
     assert "next step" not in format_body([News(alert, is_over=True)], "")

@@ -1,0 +1,99 @@
+"""Merges the fencing and the outages that have one root cause into one event, and decides when to send it.
+
+Pure.
+"""
+
+from collections.abc import Iterable, Mapping, Sequence
+
+from msgspec import Struct
+
+from standfast.alerting.alerts import LASTING_MS, Alert, Key, News
+from standfast.wire.health import Severity
+
+HOLD_MS_MAX = 60_000  # how long an event waits for the other services that its cause has stopped
+GAP_MS_MAX = 3000  # occurrences with one origin that are this close have the same cause
+LISTED_MAX = 5  # further outages that the text of an event describes
+REMEMBERED_MS = 10 * 60_000  # an event is sent well within this time after its problem has ended
+
+
+class Occurrence(Struct, frozen=True, kw_only=True):
+    """The fencing of a node or the unplanned outage of a service. `until_ms` is None while it lasts."""
+
+    key: Key
+    subject: str
+    origin: str  # the node or service whose fault is the root cause
+    from_ms: int
+    until_ms: int | None
+    text: str = ""  # what happened, without `cause`
+    cause: str = ""
+    is_fencing: bool = False
+
+
+def describe_outage(service: str, duration: str, node: str) -> str:
+    """Return the text of a finished outage. `node` is where the service started, or "" if it has stopped there since."""
+    return f"{service} was down for {duration}{node and f' and started again on {node}'}"
+
+
+def list_due_groups(occurrences: Iterable[Occurrence], now_ms: int) -> list[list[Occurrence]]:
+    """Return the finished occurrences that should be sent now, grouped by root cause and ordered by their end.
+
+    A group is due LASTING_MS after its last end, by when the event log also has the individual nodes' reports.
+    """
+    due: list[tuple[int, list[Occurrence]]] = []
+    for group in _group_by_cause(occurrences, now_ms):
+        ends = [one.until_ms for one in group if one.until_ms is not None]
+        is_complete = len(ends) == len(group) and now_ms >= max(ends) + LASTING_MS
+        if is_complete or (ends and now_ms >= min(ends) + HOLD_MS_MAX):
+            due.append((max(ends), [one for one in group if one.until_ms is not None]))
+    return [group for _, group in sorted(due, key=lambda pair: pair[0])]
+
+
+def build_event(group: Sequence[Occurrence], cluster: str, reported_ms: Mapping[str, int]) -> News:
+    """Return the event for finished occurrences with one cause. `reported_ms` comes from `track_reported_outages`."""
+    lead, *others = sorted(
+        group, key=lambda one: (not one.is_fencing, one.subject != one.origin, one.from_ms)
+    )
+    text = lead.text
+    if lead.cause and (others or not lead.is_fencing):
+        text += f"{'; cause' if lead.is_fencing else ''}: {lead.cause}"
+    if others:
+        text += f"; as a result, {'; '.join(one.text for one in others[:LISTED_MAX])}"
+    if len(others) > LISTED_MAX:
+        text += f"; for at least {len(others) - LISTED_MAX} more, see: standfast report"
+    alert = Alert(
+        cluster=cluster,
+        key=lead.key,
+        severity=Severity.DANGER,
+        text=text,
+        since_ms=min(one.from_ms for one in group),
+        seen_ms=max(one.until_ms or 0 for one in group),
+        problem=lead.origin,
+        subjects=tuple(dict.fromkeys(one.subject for one in (lead, *others))),
+    )
+    is_redundant = not lead.is_fencing and all(
+        reported_ms.get(one.subject, -1) >= one.from_ms for one in group
+    )
+    return News(alert, is_over=True, is_event=True, is_redundant=is_redundant)
+
+
+def track_reported_outages(known: Mapping[str, int], alerts: Iterable[Alert], now_ms: int) -> dict[str, int]:
+    """Return when each service was last down as part of a problem that the receivers were told about."""
+    found = {name: at_ms for name, at_ms in known.items() if now_ms < at_ms + REMEMBERED_MS}
+    for alert in alerts:
+        if alert.is_told and alert.severity is Severity.DOWN:
+            found.update({name: max(alert.seen_ms, found.get(name, 0)) for name in alert.reported})
+    return found
+
+
+def _group_by_cause(occurrences: Iterable[Occurrence], now_ms: int) -> list[list[Occurrence]]:
+    """Group the occurrences that have the same origin and overlap in time."""
+    groups: list[list[Occurrence]] = []
+    latest: dict[str, tuple[list[Occurrence], int]] = {}
+    for one in sorted(occurrences, key=lambda one: one.from_ms):
+        group, until_ms = latest.get(one.origin, ([], 0))
+        if not group or one.from_ms > until_ms + GAP_MS_MAX:
+            group = []
+            groups.append(group)
+        group.append(one)
+        latest[one.origin] = group, max(until_ms, now_ms if one.until_ms is None else one.until_ms)
+    return groups

@@ -1,0 +1,37 @@
+"""Finds the node or service whose fault is behind an outage, so that outages with one cause can be grouped."""
+
+from bisect import bisect_left, bisect_right
+from collections.abc import Sequence
+from operator import attrgetter
+
+from standfast.ledger.outage_shares import is_planned_stop
+from standfast.ledger.service_state import FAILURE_EVENTS, Interruption
+from standfast.wire.ledger import STOPPED_ALONE, WAIT_BEGAN, CauseKind, LedgerLine, WaitKind
+
+_get_time = attrgetter("at_ms")
+
+
+def find_outage_origin(outage: Interruption, chain: Sequence[LedgerLine], lines: Sequence[LedgerLine]) -> str:
+    """Return the subject of the root cause in `chain` or, if that was planned, of whatever prolonged the outage."""
+    if not is_planned_stop(chain):
+        return _get_faulty_subject(chain[0])
+    for line in outage.lines[1:]:
+        if line.event in FAILURE_EVENTS or line.event in ("service.failed", "member.lost", "fence.done"):
+            return line.subject
+    first = bisect_left(lines, outage.first.at_ms, key=_get_time)
+    end = len(lines) if outage.until_ms is None else bisect_right(lines, outage.until_ms, key=_get_time)
+    awaited = {
+        line.wait: line.cause.subject
+        for line in lines[first:end]
+        if line.event == WAIT_BEGAN and line.subject == outage.first.subject and line.cause is not None
+    }
+    return awaited.get(WaitKind.FENCING) or awaited.get(WaitKind.DEPENDENCY) or outage.service
+
+
+def _get_faulty_subject(root: LedgerLine) -> str:
+    """Return the subject of a root cause. A service's event can be the only record of its node's fault."""
+    if root.event == STOPPED_ALONE:
+        return root.node
+    return (
+        root.cause.subject if root.cause is not None and root.cause.kind == CauseKind.NODE else root.subject
+    )
