@@ -36,6 +36,7 @@ from standfast.node.control.peer_credentials import AccessLevel
 from standfast.node.control.peer_questions import PeerQuestionHandler
 from standfast.node.control.rollout_handler import RolloutHandler
 from standfast.node.control.service_handler import ServiceHandler
+from standfast.node.control.status_line import find_view_change_start_ms
 from standfast.node.control.status_watch import StatusLongPollHandler
 from standfast.node.control.support_handler import SupportHandler
 from standfast.node.files.event_history import NodeHistory
@@ -93,7 +94,9 @@ class CallHandler:
         self._rollout = rollout
         self._peers = peers
         self.requests = PendingRequests(nodeid, incarnation, dispatch)
-        self.status_watch = StatusLongPollHandler(self.build_status)
+        self.status_watch = StatusLongPollHandler(
+            self.build_status, lambda: find_view_change_start_ms(get_participant())
+        )
         self._context = HandlerContext(
             nodeid=nodeid,
             history=history,
@@ -110,7 +113,7 @@ class CallHandler:
         """Handle a call, possibly replying later."""
         match call:
             case control.GetStatus():
-                reply(self.build_status())
+                self.status_watch.handle_status_call(call, reply)
             case control.AwaitStatus():
                 self.status_watch.handle_call(call, reply)
             case GetDaemon():

@@ -5,6 +5,7 @@ Pure.
 
 from standfast.cluster.maintenance.local_mode import may_keep_services
 from standfast.cluster.participant import Participant, compute_permission
+from standfast.cluster.replication.replica import has_epoch_begun
 from standfast.cluster.state import ClusterState, MemberStatus
 from standfast.cluster.store.durable_store import FREEZE, get_record
 from standfast.conf.fencing.self_fencing import find_plan
@@ -41,6 +42,17 @@ def format_status_line(node: Participant) -> str:
 def is_active_member(node: Participant) -> bool:
     """Whether the node belongs to a quorate cluster and knows its present state."""
     return compute_permission(node).may_act
+
+
+def find_view_change_start_ms(node: Participant) -> int | None:
+    """Return the local time at which a membership change began, while this node's status is incomplete because of it.
+
+    None if there is no change to wait for: it is complete, or this node has no state, no quorum, or a grace period.
+    """
+    session = node.session
+    if session.state is None or session.evicted or session.quorate is False or node.gap_until_ms is not None:
+        return None
+    return None if session.quorate and has_epoch_begun(session) else session.since_ms
 
 
 def is_service_frozen(node: Participant, service: ServiceName) -> bool:

@@ -19,7 +19,12 @@ from standfast.cluster.replication.replica import Identity
 from standfast.conf.load import load
 from standfast.ids import BootId, Incarnation, NodeId, ServiceName
 from standfast.membership.view import View
-from standfast.node.control.status_line import format_status_line, is_active_member, may_have_running_services
+from standfast.node.control.status_line import (
+    find_view_change_start_ms,
+    format_status_line,
+    is_active_member,
+    may_have_running_services,
+)
 from standfast.services.tasks import StartService
 
 ME = NodeId(1)
@@ -133,3 +138,26 @@ def test_node_that_waits_for_fencing_names_the_victims() -> None:
     )
     life.enter(quorate=True)
     assert format_status_line(life.node) == "synced, no services here; waiting for the fencing of b"
+
+
+def test_view_change_lasts_from_a_new_view_until_its_epoch_begins() -> None:
+    life = Life()
+    assert find_view_change_start_ms(life.node) is None
+    life.enter(quorate=True)
+    assert find_view_change_start_ms(life.node) is None
+    life.take(ViewChanged(View(view_id=2, members=(ME,), joined=(), left=(), hosts=(ME,))))
+    assert find_view_change_start_ms(life.node) == 0
+    life.take(QuorumReported(2, True), until=lambda effect: isinstance(effect, Send))
+    assert find_view_change_start_ms(life.node) == 0
+    for effect in life.waiting:
+        assert isinstance(effect, Send)
+        life.take(EntryDelivered(ME, effect.entry))
+    assert find_view_change_start_ms(life.node) is None
+
+
+def test_view_change_ends_with_the_loss_of_quorum() -> None:
+    life = Life()
+    life.enter(quorate=True)
+    life.take(ViewChanged(View(view_id=2, members=(ME,), joined=(), left=(), hosts=(ME,))))
+    life.take(QuorumReported(2, False))
+    assert find_view_change_start_ms(life.node) is None

@@ -3,8 +3,8 @@ import asyncio
 from msgspec.structs import replace
 
 from standfast.ids import NodeId
-from standfast.node.control.status_watch import WAITING_MAX, StatusLongPollHandler
-from standfast.wire.control import Answer, AwaitStatus, Status, StatusUpdate
+from standfast.node.control.status_watch import VIEW_CHANGE_S_MAX, WAITING_MAX, StatusLongPollHandler
+from standfast.wire.control import Answer, AwaitStatus, GetStatus, Status, StatusUpdate
 
 STATUS = Status(
     cluster="c",
@@ -17,6 +17,7 @@ STATUS = Status(
     nodes=(),
     services=(),
 )
+INCOMPLETE = replace(STATUS, synced=False, services=None)
 
 
 class World:
@@ -24,11 +25,16 @@ class World:
 
     def __init__(self) -> None:
         self.status = STATUS
-        self.watch = StatusLongPollHandler(lambda: self.status)
+        self.view_change_start_ms: int | None = None
+        self.watch = StatusLongPollHandler(lambda: self.status, lambda: self.view_change_start_ms)
         self.said: asyncio.Queue[Answer] = asyncio.Queue()
 
     def ask(self, known: str, within_s: float) -> None:
         self.watch.handle_call(AwaitStatus(known, within_s), self.said.put_nowait)
+
+    def begin_view_change(self, ago_s: float) -> None:
+        self.status = INCOMPLETE
+        self.view_change_start_ms = int((asyncio.get_running_loop().time() - ago_s) * 1000)
 
     async def news(self) -> StatusUpdate:
         answer = await self.said.get()
@@ -86,5 +92,40 @@ def test_of_too_many_the_first_one_is_answered() -> None:
         for _ in range(WAITING_MAX + 1):
             world.ask(mark, 20)
         assert world.said.qsize() == 1
+
+    asyncio.run(story())
+
+
+def test_status_is_answered_when_the_membership_change_ends() -> None:
+    async def story() -> None:
+        world = World()
+        world.begin_view_change(ago_s=-60)
+        world.watch.handle_status_call(GetStatus(), world.said.put_nowait)
+        world.ask("", 20)
+        world.watch.handle_state_change()
+        assert world.said.empty()
+        world.status, world.view_change_start_ms = STATUS, None
+        world.watch.handle_state_change()
+        assert (world.said.get_nowait(), (await world.news()).status) == (STATUS, STATUS)
+
+    asyncio.run(story())
+
+
+def test_long_membership_change_is_reported_as_it_is() -> None:
+    async def story() -> None:
+        world = World()
+        world.begin_view_change(ago_s=VIEW_CHANGE_S_MAX - 0.05)
+        world.watch.handle_status_call(GetStatus(), world.said.put_nowait)
+        assert await world.said.get() == INCOMPLETE
+
+    asyncio.run(story())
+
+
+def test_local_status_does_not_wait_for_a_membership_change() -> None:
+    async def story() -> None:
+        world = World()
+        world.begin_view_change(ago_s=-60)
+        world.watch.handle_status_call(GetStatus(local=True), world.said.put_nowait)
+        assert world.said.get_nowait() == INCOMPLETE
 
     asyncio.run(story())
