@@ -25,6 +25,7 @@ from standfast.lab.isolation import reexec_as_namespace_root
 from standfast.lab.layout import SERVICE, TOKEN_MS, add_example_service
 from standfast.lab.postgresql import require_host_support
 from standfast.lab.prober_control import ProberSession
+from standfast.lab.saved_logs import save_logs_on_failure
 
 WAIT_S = 20.0  # timeout for each step
 _POLL_S = 0.02
@@ -80,7 +81,7 @@ def main(argv: Sequence[str]) -> int:
                     start_daemons=False,
                     corosync=options.engine == "corosync",
                 )
-                with Lab.up(wanted, narrator.progress) as lab:
+                with Lab.up(wanted, narrator.progress) as lab, save_logs_on_failure(wanted.directory):
                     DemoSteps(narrator, lab).run_steps()
             narrator.print_heading("Clean up")
             narrator.print_note("Removed all processes, namespaces and files of the demo.")
@@ -88,7 +89,8 @@ def main(argv: Sequence[str]) -> int:
         print("\ndemo: interrupted; the cluster has been removed", file=sys.stderr)
         return 130
     except (StandfastError, OSError) as failure:
-        print(f"demo: {failure}", file=sys.stderr)
+        for line in (failure, *getattr(failure, "__notes__", ())):
+            print(f"demo: {line}", file=sys.stderr)
         return 1
     narrator.print_note(f"The demo took {time.monotonic() - began:.1f} s.")
     return 0

@@ -9,7 +9,7 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from pathlib import Path
-from typing import Protocol, TextIO
+from typing import Protocol, TextIO, TypeVar
 
 from msgspec import Struct
 
@@ -17,11 +17,13 @@ from standfast.decoding import from_json
 from standfast.errors import StandfastError
 from standfast.lab.cluster import Node
 from standfast.lab.probe_results import Probe
+from standfast.ledger.legacy_text import parse_fence_outcome
 from standfast.wire.control import LINE_BYTES_MAX, HistoryLine
 
 COMMAND_S_MAX = 60.0  # default command timeout
 _BOLD, _DIM, _PLAIN = "\x1b[1m", "\x1b[2m", "\x1b[0m"
 _TO_ASCII = str.maketrans("┌┐└┘─│═◀▶▼█·", "++++-|=<>v#.")
+_Found = TypeVar("_Found")
 
 
 class Machine(Protocol):
@@ -143,15 +145,18 @@ class FailoverTimeline(Struct, frozen=True, kw_only=True):
         )
 
 
-def wait_until(what: str, condition: Callable[[], object], *, timeout_s: float, pause_s: float) -> None:
-    """Poll until the condition that `what` describes holds. Raises StandfastError on timeout."""
+def wait_until(
+    what: str, condition: Callable[[], _Found | None], *, timeout_s: float, pause_s: float
+) -> _Found:
+    """Poll until the condition that `what` describes holds, and return its result. Raises StandfastError on timeout."""
     deadline = time.monotonic() + timeout_s
-    while not condition():
+    while not (found := condition()):
         if time.monotonic() > deadline:
             raise StandfastError(
                 f"timed out after {timeout_s:.0f} s waiting until {what}", code="demo-failed"
             )
         time.sleep(pause_s)
+    return found
 
 
 def fetch_history(node: Node) -> tuple[HistoryLine, ...]:
@@ -163,6 +168,12 @@ def fetch_history(node: Node) -> tuple[HistoryLine, ...]:
 def parse_history(text: str) -> tuple[HistoryLine, ...]:
     """Return the events in the output of `standfast history --json`."""
     return from_json(text, _History, bytes_max=2 * LINE_BYTES_MAX).lines
+
+
+def list_fenced_nodes(history: Sequence[HistoryLine]) -> list[str]:
+    """Return the victim of each fencing by an agent. A node that joined before its delay expired was not fenced."""
+    done = (line for line in history if line.event == "fence.done")
+    return [line.subject for line in done if parse_fence_outcome(line.text)[0] == "agent"]
 
 
 def build_failover_timeline(

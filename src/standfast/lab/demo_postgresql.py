@@ -11,6 +11,7 @@ from standfast.lab.cluster import Lab, LabOptions, read_status, wait_until_ready
 from standfast.lab.demo_drawings import draw_copies, draw_writes
 from standfast.lab.demo_output import Narrator, fetch_history, wait_until
 from standfast.lab.row_writer import CREATE_TABLE, TABLE, AcknowledgedRow, RowWriter, build_psql_command
+from standfast.lab.saved_logs import save_logs_on_failure
 from standfast.wire.replicas import FailoverRisk, ReplicaStatus
 
 WAIT_S = 300.0  # timeout for each step
@@ -22,7 +23,7 @@ def run_postgresql_demo(narrator: Narrator, directory: Path, *, corosync: bool) 
     """Run the demonstration in a new lab in `directory`. Raises StandfastError or OSError."""
     narrator.print_heading(f"Start two nodes with power fencing, and PostgreSQL {postgresql.find_version()}")
     wanted = LabOptions(directory=directory, nodes=2, start_daemons=False, corosync=corosync, postgresql=True)
-    with Lab.up(wanted, narrator.progress) as lab:
+    with Lab.up(wanted, narrator.progress) as lab, save_logs_on_failure(directory):
         demo = _PostgresqlDemo(narrator, lab)
         demo.start_cluster()
         demo.adopt_server()
@@ -136,15 +137,19 @@ class _PostgresqlDemo:
         return rows[last], rows[last + 1]
 
     def _show_status(self, expected: FailoverRisk) -> None:
-        self._wait(f"a failover is {expected}", lambda: self._fetch_clone().failover is expected)
-        self._narrator.print_drawing(draw_copies(self._fetch_clone(), self._address))
+        clone = wait_until(
+            f"a failover is {expected}", lambda: self._fetch_clone(expected), timeout_s=WAIT_S, pause_s=0.3
+        )
+        self._narrator.print_drawing(draw_copies(clone, self._address))
         self._show("standfast", "replica", "status")
 
-    def _fetch_clone(self) -> ReplicaStatus:
+    def _fetch_clone(self, expected: FailoverRisk) -> ReplicaStatus | None:
+        """Return the status of the database if its failover risk is as expected. A gap in the status is a failure."""
         status = read_status(self._lab, _FIRST, WAIT_S)
         if status is None or not status.replicas:
-            raise StandfastError(f"{_FIRST} does not report the database", code="demo-failed")
-        return status.replicas[0]
+            cause = "its daemon does not respond" if status is None else status.unavailable
+            raise StandfastError(f"{_FIRST} does not report the database: {cause}", code="demo-failed")
+        return status.replicas[0] if status.replicas[0].failover is expected else None
 
     def _query(self, host: str, sql: str) -> str:
         done = self._lab.core.run((*build_psql_command(host), "-c", sql))

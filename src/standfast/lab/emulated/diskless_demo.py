@@ -5,11 +5,13 @@ from pathlib import Path
 
 from standfast.lab.demo_output import Narrator
 from standfast.lab.emulated import boot_site
+from standfast.lab.saved_logs import save_logs_on_failure
 
 
 def run_diskless_demo(narrator: Narrator, directory: Path) -> None:
     """Run the diskless demonstration in a new lab in `directory`. Raises StandfastError."""
-    with boot_site.create_netboot_lab(narrator, directory, boot_site.build_rack_hardware(3)) as site:
+    hardware = boot_site.build_rack_hardware(3)
+    with boot_site.create_netboot_lab(narrator, directory, hardware) as site, save_logs_on_failure(directory):
         narrator.print_heading("Set up core as a boot server and build the node image")
         site.become_boot_server()
         site.build_image()

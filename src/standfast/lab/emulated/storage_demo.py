@@ -2,17 +2,20 @@
 
 import re
 import time
+from contextlib import suppress
 from pathlib import Path
 
 from standfast.errors import StandfastError
-from standfast.lab.demo_output import Narrator, parse_history, wait_until
+from standfast.lab.demo_output import Narrator, list_fenced_nodes, parse_history, wait_until
 from standfast.lab.emulated.boot_site import CONF
 from standfast.lab.emulated.storage_lab import DISK, TIMEOUT_S, Machine, StorageLab, create_storage_lab
+from standfast.lab.saved_logs import save_logs_on_failure
 
 _DEVICE = DISK.format(0)
 _MOUNTPOINT = "/srv/shared"
 _FILE = f"{_MOUNTPOINT}/records"
 _RECORDS_PER_STEP = 50
+_JOURNAL_S_MAX = 60.0
 _PROGRAM = "/usr/local/bin/append-records"
 _WRITER = """\
 #!/usr/bin/python3
@@ -33,13 +36,27 @@ _ACKNOWLEDGED = re.compile(r"acknowledged: (\w+ record \d+)\.")
 def run_storage_demo(narrator: Narrator, directory: Path) -> None:
     """Run the shared storage demonstration in a new lab in `directory`. Raises StandfastError or OSError."""
     narrator.print_heading("Boot two emulated machines that share an empty disk")
-    with create_storage_lab(directory, progress=narrator.progress) as lab:
+    with create_storage_lab(directory, progress=narrator.progress, guard=save_logs_on_failure) as lab:
         demo = _StorageDemo(narrator, lab)
-        demo.create_file_system()
-        demo.start_writers()
-        demo.cut_power()
-        demo.verify_records()
-        demo.check_file_system()
+        try:
+            demo.create_file_system()
+            demo.start_writers()
+            demo.cut_power()
+            demo.verify_records()
+            demo.check_file_system()
+        except StandfastError:
+            _fetch_journals(lab)
+            raise
+
+
+def _fetch_journals(lab: StorageLab) -> None:
+    """Add the journal of each machine that still responds to the lab's logs."""
+    for machine in lab.machines:
+        with suppress(StandfastError, OSError):
+            journal = machine.shell(
+                "journalctl --lines=5000 --output=short-precise", timeout_s=_JOURNAL_S_MAX
+            )
+            Path(lab.rack.directory, f"{machine.name}.journal.log").write_text(journal)
 
 
 class _StorageDemo:
@@ -102,8 +119,7 @@ class _StorageDemo:
         self._show(victim, "standfast", "up")
         victim.wait_until(f"mountpoint {_MOUNTPOINT}")
         self._show(self._survivor, "standfast", "fence", "history")
-        history = parse_history(self._survivor.shell("standfast history --json"))
-        fenced = [line.subject for line in history if line.event == "fence.done"]
+        fenced = list_fenced_nodes(parse_history(self._survivor.shell("standfast history --json")))
         boots = self._lab.list_power_events().count(f"powering on {victim.name}")
         if (fenced, boots) != ([victim.name], 2):
             text = f"expected one fencing of {victim.name}, but it booted {boots} times and the history has {fenced}"

@@ -8,7 +8,7 @@ import subprocess
 import tarfile
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from pathlib import Path
 
 from msgspec import structs
@@ -152,10 +152,12 @@ def create_storage_lab(
     nodes: int = 2,
     disks_mib: Sequence[int] = (1024,),
     progress: Callable[[str], None] = print,
+    guard: Callable[[Path], AbstractContextManager[object]] = nullcontext,
 ) -> Iterator[StorageLab]:
     """Boot machines that share empty disks of the given sizes, and power them off on exit.
 
     Each has an authentication key and the file from `build_cluster_conf`, but the cluster is not started.
+    `guard` receives the directory with the logs, and its context is exited while they still exist.
     The caller removes `directory`. Raises StandfastError or OSError.
     """
     if os.geteuid() != 0:
@@ -172,7 +174,7 @@ def create_storage_lab(
         for machine, system in zip(build_rack_hardware(nodes), systems, strict=True)
     ]
     kvm = has_kvm(cache, progress)
-    with StorageLab.up(directory / "lab", hardware, kvm=kvm, shared=[files]) as lab:
+    with StorageLab.up(directory / "lab", hardware, kvm=kvm, shared=[files]) as lab, guard(directory / "lab"):
         progress(
             f"booting with {'KVM acceleration' if kvm else 'slow software emulation; KVM is not available'}"
         )
