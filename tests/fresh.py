@@ -34,7 +34,15 @@ MARKER = "etc/standfast-fresh"  # names the release of a system that was made he
 HOST_FILES = ("etc/resolv.conf", "etc/hosts", "etc/ssl/certs/ca-certificates.crt")
 HOST_DIRECTORIES = ("usr/local/share/ca-certificates",)
 PIP_CERTIFICATES = "etc/pip-certificates.pem"
-_PIP_SETTINGS = ("index-url", "extra-index-url", "trusted-host", "proxy", "timeout", "default-timeout", "cert")
+_PIP_SETTINGS = (
+    "index-url",
+    "extra-index-url",
+    "trusted-host",
+    "proxy",
+    "timeout",
+    "default-timeout",
+    "cert",
+)
 _INHERITED = re.compile(r"(?i:(https?|no)_proxy)|TERM|CI|STANDFAST_\w+")
 # The shell stays as process 1, which reaps orphans. pivot_root, unlike chroot, still permits user namespaces.
 _ENTER = f"""
@@ -156,7 +164,10 @@ def _open_scratch_directory() -> Iterator[Path]:
     CACHE.mkdir(mode=0o700, exist_ok=True)
     with _lock_directory(CACHE, fcntl.LOCK_EX):
         for old in CACHE.glob("scratch-*"):
-            with suppress(BlockingIOError, FileNotFoundError), _lock_directory(old, fcntl.LOCK_EX | fcntl.LOCK_NB):
+            with (
+                suppress(BlockingIOError, FileNotFoundError),
+                _lock_directory(old, fcntl.LOCK_EX | fcntl.LOCK_NB),
+            ):
                 remove_tree(old)
         scratch = Path(tempfile.mkdtemp(dir=CACHE, prefix="scratch-"))
         descriptor = os.open(scratch, os.O_RDONLY)

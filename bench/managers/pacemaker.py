@@ -73,7 +73,10 @@ class Pacemaker:
     def install(self, site: Site, node: Node) -> None:
         """By dpkg, with a first configuration on the disk."""
         if self._packages:
-            must(node, ["dpkg", "--force-unsafe-io", "--no-triggers", "--install", *self._packages])
+            # Unlike apt, dpkg does not order by Pre-Depends, so every package is unpacked before any is configured.
+            dpkg = ("dpkg", "--force-unsafe-io", "--no-triggers")
+            must(node, [*dpkg, "--force-depends", "--unpack", *self._packages])
+            must(node, [*dpkg, "--configure", "--pending"])
         first = self._write(site, ())
         must(
             node,
