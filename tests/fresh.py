@@ -82,7 +82,7 @@ def main(argv: Sequence[str]) -> int:
             raise FreshError("fresh mounts file systems and installs packages; run it as root")
         with _open_system(options.release, options.keep) as system:
             _clone_checkout(system)
-            status = run_inside(system, (options.command, *options.arguments), _configure_downloads(system))
+            status = _run_inside(system, (options.command, *options.arguments), _configure_downloads(system))
     except (FreshError, StandfastError, OSError) as error:
         _say(str(error))
         return 1
@@ -93,7 +93,7 @@ def main(argv: Sequence[str]) -> int:
     return status
 
 
-def run_inside(system: Path, words: Sequence[str], environment: Mapping[str, str]) -> int:
+def _run_inside(system: Path, words: Sequence[str], environment: Mapping[str, str]) -> int:
     """Run `./run` with the system as its root directory. When this returns, no process or mount of it is left."""
     command = (
         *("setpriv", "--pdeathsig=KILL", "unshare", "--mount", "--propagation=private", "--pid", "--ipc"),
@@ -130,12 +130,16 @@ def select_pip_settings(listing: str) -> dict[str, str]:
     return {name: value for name, value in settings.items() if value}
 
 
-def remove_tree(tree: Path) -> None:
-    """Remove a directory, unless something is mounted in it: that would remove the mounted files too."""
-    for row in Path("/proc/self/mountinfo").read_text(errors="surrogateescape").splitlines():
+def require_no_mounts(tree: Path, mount_table: str) -> None:
+    """Raise FreshError if something is mounted in a directory, whose removal would then remove the mounted files."""
+    for row in mount_table.splitlines():
         point = Path(re.sub(r"\\([0-7]{3})", lambda code: chr(int(code[1], 8)), row.split(" ")[4]))
-        if point.is_relative_to(tree.resolve()):
+        if point.is_relative_to(tree):
             raise FreshError(f"cannot remove {tree}, because {point} is a mount point; unmount it")
+
+
+def _remove_tree(tree: Path) -> None:
+    require_no_mounts(tree.resolve(), Path("/proc/self/mountinfo").read_text(errors="surrogateescape"))
     shutil.rmtree(tree)
 
 
@@ -168,14 +172,14 @@ def _open_scratch_directory() -> Iterator[Path]:
                 suppress(BlockingIOError, FileNotFoundError),
                 _lock_directory(old, fcntl.LOCK_EX | fcntl.LOCK_NB),
             ):
-                remove_tree(old)
+                _remove_tree(old)
         scratch = Path(tempfile.mkdtemp(dir=CACHE, prefix="scratch-"))
         descriptor = os.open(scratch, os.O_RDONLY)
         fcntl.flock(descriptor, fcntl.LOCK_EX)
     try:
         yield scratch
     finally:
-        remove_tree(scratch)
+        _remove_tree(scratch)
         os.close(descriptor)
 
 
