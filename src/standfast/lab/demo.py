@@ -27,7 +27,7 @@ from standfast.lab.postgresql import require_host_support
 from standfast.lab.prober_control import ProberSession
 from standfast.lab.saved_logs import save_logs_on_failure
 
-WAIT_S = 20.0  # timeout for each step
+WAIT_S = 60.0  # timeout for each step
 _POLL_S = 0.02
 
 
