@@ -4,9 +4,11 @@
 class StandfastError(Exception):
     """An expected failure: its text says where, what is wrong and what to do; `code` is in docs/reference/errors.md."""
 
-    def __init__(self, text: str, *, code: str) -> None:
-        super().__init__(text)
-        self.code = code
+    def __init__(self, text: str, *, code: str, where: str = "", remedy: str = "") -> None:
+        """`where` and `remedy` may be given apart from the rest of the text, which is then kept as `problem`."""
+        located = f"{where}: {text}" if where else text
+        super().__init__(f"{located}; {remedy}" if remedy else located)
+        self.code, self.problem, self.remedy = code, text, remedy
 
 
 class ConfError(StandfastError):
@@ -27,10 +29,6 @@ class NotQuorateError(StandfastError):
 
 class UnreachableError(StandfastError):
     """A daemon is not running or does not respond."""
-
-    def __init__(self, text: str, *, code: str, remedy: str = "") -> None:
-        super().__init__(f"{text}; {remedy}" if remedy else text, code=code)
-        self.problem, self.remedy = text, remedy
 
 
 class EngineError(StandfastError):

@@ -25,8 +25,8 @@ from tests.processes.ricci.test_ricci_agent import agent, new_code
 from standfast.cli.ledger.ledger_files import read_ledger
 from standfast.command_line.remote_table import REMOTE_FORMS
 from standfast.command_line.table import get_canonical_name
+from standfast.ledger.line_fields import get_requester_fields
 from standfast.operations.services.selection import SETTLED
-from standfast.wire.ledger import split_operator
 from standfast.wire.ricci import Right
 
 DOMAIN = (
@@ -218,7 +218,7 @@ def describe_cluster(cluster):
     files = {
         "configuration": cluster.nodes[0].conf.read_text().replace(str(cluster.folder), ""),
         "audit": [
-            (line.subject, line.text, line.previous, split_operator(line.operator)[1])
+            (line.subject, line.text, line.previous, get_requester_fields(line).command)
             for line in read_audit_entries(cluster)
         ],
     }
@@ -255,7 +255,7 @@ def test_command_line_and_rest_api_do_the_same(tmp_path):
                 await_agreement(local, remote, step)
                 assert len(read_audit_entries(local)) > count, step
         users = [
-            {split_operator(line.operator)[0] for line in read_audit_entries(cluster)}
+            {get_requester_fields(line).caller for line in read_audit_entries(cluster)}
             for cluster in (local, remote)
         ]
     assert all(getpass.getuser() in user for user in users[0])

@@ -36,7 +36,7 @@ from standfast.node.services import trees
 from standfast.wire import control
 from standfast.wire.control import encode_answer
 from standfast.wire.fencing import FenceRecord
-from standfast.wire.ledger import GAP_FILE, PART_SUFFIX, Gap, LedgerLine
+from standfast.wire.ledger import GAP_FILE, HEARTBEAT_FILE, PART_SUFFIX, Gap, LedgerLine
 from standfast.wire.locks import ApplicationAnswer
 
 DAEMON_FILE_READERS = (
@@ -79,9 +79,7 @@ DAEMON_FILE_READERS = (
         writer="an earlier daemon",
         bytes_max=files.FILE_BYTES_MAX,
         sound=made(HeartbeatRecord, json.encode),
-        read=from_file(
-            lambda path: liveness_file.read_last_liveness_record(path.parent), liveness_file.SIGN_FILE
-        ),
+        read=from_file(lambda path: liveness_file.read_last_liveness_record(path.parent), HEARTBEAT_FILE),
         covers=("node/files/liveness_file.py:read_last_liveness_record",),
     ),
     Reader(

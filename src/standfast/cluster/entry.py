@@ -35,6 +35,7 @@ from standfast.ids import BootId, Incarnation, NodeId, ServiceName
 from standfast.services.proposal import ServiceFact
 from standfast.wire.attributes import NodeAttribute
 from standfast.wire.fencing import AgentRun
+from standfast.wire.ledger import Requester
 from standfast.wire.reason_encoding import decode_reason_hook, encode_reason, to_legacy_text
 
 
@@ -225,6 +226,7 @@ class Request(Struct, frozen=True, tag=True, kw_only=True):
     view_id: int
     request: OperatorRequest
     operator: str = ""  # who asked, from where, by which command
+    requester: Requester | None = None  # the parts of `operator`
 
 
 class Resync(Struct, frozen=True, tag=True, kw_only=True):

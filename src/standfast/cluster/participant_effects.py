@@ -114,11 +114,12 @@ class AnswerRequest(Struct, frozen=True, tag=True, kw_only=True):
 
 
 class LogEvent(Struct, frozen=True, tag="Note", kw_only=True):
-    """Log an event with its name, subject and message."""
+    """Log an event with its name, subject and message. `detail` is as in LedgerLine."""
 
     event: str
     subject: str
     text: str = ""
+    detail: str = ""
 
 
 class ExitAfterRejection(Struct, frozen=True, tag="Quit", kw_only=True):

@@ -10,11 +10,10 @@ from msgspec.structs import replace
 
 from standfast.ledger.causes import REACTION_MS, trace_causes
 from standfast.ledger.last_alive import LastAliveIndex, ServiceEndTime
-from standfast.ledger.legacy_text import is_daemon_restart
-from standfast.ledger.line_fields import get_reason
+from standfast.ledger.line_fields import get_reason, get_request
 from standfast.ledger.sentences import describe_root_cause
 from standfast.ledger.service_state import UP, Interruption
-from standfast.wire.ledger import DAEMON_STARTED, LedgerLine
+from standfast.wire.ledger import DAEMON_STARTED, NODE_REMOVED, LedgerLine, RequestKind
 from standfast.wire.reasons import ReasonCode
 
 UNWATCHED_MS = 10_000  # a shorter absence fits between two status checks
@@ -32,7 +31,8 @@ class Absence(Struct, frozen=True, kw_only=True):
     why: str
     unwatched: tuple[str, ...] = ()
     unsure_ms: int = 0  # the absence may have begun up to this much earlier
-    is_planned: bool = False  # a requested restart of the daemon, or a fencing drill
+    is_planned: bool = False  # an orderly stop, a requested restart of the daemon, or a fencing drill
+    is_removed: bool = False  # it ends with the removal of the node from cluster.conf
 
 
 def find_absences(
@@ -59,6 +59,10 @@ def find_absences(
             from_ms, first = away.pop(node)
             if line.at_ms >= since_ms:
                 found.append(_build_absence(first, from_ms, line.at_ms, lines))
+        elif node in away and line.event == NODE_REMOVED:
+            from_ms, first = away.pop(node)
+            if line.at_ms >= since_ms:
+                found.append(replace(_build_absence(first, from_ms, line.at_ms, lines), is_removed=True))
         elif node in away:
             continue
         elif line.event == "member.lost" or (line.event == DAEMON_STARTED and line.unsure_ms):
@@ -81,7 +85,10 @@ def find_absences(
 def exclude_removed_nodes(
     lines: Sequence[LedgerLine], nodes: Collection[str], since_ms: int
 ) -> list[LedgerLine]:
-    """Drop the membership events of nodes that were removed before `since_ms`, so they do not count as absent."""
+    """Drop the membership events of nodes that were removed before `since_ms`, so they do not count as absent.
+
+    Earlier releases do not record a removal, so it is inferred from `nodes`, the current ones.
+    """
     own = [line for line in lines if line.event.startswith("member.") or line.event == DAEMON_STARTED]
     present = {*nodes, *(line.subject for line in own if line.at_ms >= since_ms)}
     gone = {line.id for line in own if line.subject not in present}
@@ -98,6 +105,7 @@ def _build_absence(
     if first.event == DAEMON_STARTED and not first.unsure_ms:
         why = "its daemon was not running"
     is_planned = first.event == "member.lost" and get_reason(first).code is ReasonCode.FENCE_DRILL
+    is_planned |= first.event == "member.left"
     if request := _find_restart_request(first, from_ms, until_ms, lines):
         why, is_planned = describe_root_cause((request,)), True
     return Absence(node=first.subject, from_ms=from_ms, until_ms=until_ms, why=why, is_planned=is_planned)
@@ -111,7 +119,8 @@ def _find_restart_request(
     end = len(lines) if until_ms is None else bisect_left(lines, until_ms, key=attrgetter("at_ms"))
     request = None
     for line in (one for one in lines[start:end] if one.subject == first.subject):
-        if is_daemon_restart(line) and line.at_ms <= first.at_ms:
+        is_restart = line.event == "operator.asked" and get_request(line)[0] == RequestKind.RESTART_DAEMON
+        if is_restart and line.at_ms <= first.at_ms:
             request = line
         elif line.event in ("member.online", "member.lost", "fence.began", "operator.refused"):
             request = None

@@ -7,8 +7,7 @@ from itertools import takewhile
 from standfast.conf.instances import get_configured_name
 from standfast.ids import ServiceName
 from standfast.ledger.legacy_causes import infer_service_cause
-from standfast.ledger.legacy_text import get_request_target
-from standfast.ledger.line_fields import get_reason
+from standfast.ledger.line_fields import get_reason, get_request
 from standfast.ledger.service_state import STATES
 from standfast.wire.ledger import (
     DAEMON_STARTED,
@@ -107,7 +106,10 @@ def _find_service_cause(line: LedgerLine, lines: Sequence[LedgerLine], at: int) 
     )
     recorded = _resolve_cause(line, lines, at)
     if recorded is None and line.event == "service.starting":
-        recorded = _find_start_trigger(line, lines, at, own)
+        # A service that stopped unobserved starts because of that stop, whatever it has waited for since.
+        was_running = own is not None and lines[own].event == "service.started"
+        stop = infer_service_cause(line, lines, at, own) if was_running else None
+        recorded = _find_start_trigger(line, lines, at, own) if stop is None else stop
     if kind == CauseKind.SERVICE and _get_eviction_reason(line).code is ReasonCode.NEEDS_COLOCATION:
         # The other service may have been in its place for long, and only the rule is new.
         change = find_last_index(lines, at, lambda one: one.event == "config.activated")
@@ -188,7 +190,7 @@ def _get_eviction_reason(line: LedgerLine) -> Reason:
 
 def _is_displacing(line: LedgerLine, eviction: Reason, node: str) -> bool:
     """Return True if the line is about the service for which another one has to leave `node`."""
-    is_sent = line.event == "operator.asked" and get_request_target(line) == node
+    is_sent = line.event == "operator.asked" and get_request(line)[1] == node
     if eviction.code is ReasonCode.NEEDS_SEPARATION and (is_sent or line.event in STATES):
         return get_configured_name(ServiceName(line.subject)) in str(eviction.arguments["service"]).split()
     return is_sent and eviction.code is ReasonCode.NEEDS_CAPACITY

@@ -8,12 +8,15 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from standfast.conf.instances import is_copy
+from standfast.ledger.causes import NODE_RETURNS
 from standfast.ledger.clone_outages import InstanceChange, get_outage_subject, group_instance_changes
+from standfast.ledger.line_fields import get_reason
 from standfast.ledger.service_location import list_known_nodes
 from standfast.ledger.service_state import Interruption, begin_interruption
-from standfast.wire.ledger import CLONE_RESIZED, LedgerLine
+from standfast.wire.ledger import CLONE_RESIZED, NODE_REMOVED, LedgerLine
+from standfast.wire.reasons import ReasonCode
 
-_STANDBY_EVENTS = ("node.drained", "node.undrained")
+_NODE_EVENTS = ("node.drained", "node.undrained", "member.online", NODE_REMOVED)
 
 
 class Shortfall(NamedTuple):
@@ -24,6 +27,9 @@ class Shortfall(NamedTuple):
     running: int
     wanted: int
     missing: Interruption
+    node_return: LedgerLine | None = (
+        None  # if the period begins because the copy's node accepts services again
+    )
 
 
 def find_shortfalls(interruptions: Sequence[Interruption], lines: Sequence[LedgerLine]) -> list[Shortfall]:
@@ -33,14 +39,14 @@ def find_shortfalls(interruptions: Sequence[Interruption], lines: Sequence[Ledge
     sizes: dict[str, list[InstanceChange]] = defaultdict(list)
     for change in _iter_size_changes(lines):
         sizes[get_outage_subject(change.instance)].append(change)
-    standbys = [InstanceChange(one.at_ms, one.subject, one) for one in lines if one.event in _STANDBY_EVENTS]
-    nodes = len(list_known_nodes(lines)) if changes else 0
+    of_nodes = [InstanceChange(one.at_ms, one.subject, one) for one in lines if one.event in _NODE_EVENTS]
+    nodes = frozenset(list_known_nodes(lines) if changes else ())
     found = (
         shortfall
         for clone, own in changes.items()
         if clone.startswith("service:")
         for shortfall in _iter_shortfalls(
-            sorted((*standbys, *sizes[clone], *own), key=attrgetter("at_ms")), nodes
+            sorted((*of_nodes, *sizes[clone], *own), key=attrgetter("at_ms")), nodes
         )
     )
     return sorted(found, key=lambda one: (one.from_ms, one.missing.service))
@@ -59,8 +65,13 @@ def _iter_size_changes(lines: Iterable[LedgerLine]) -> Iterator[InstanceChange]:
             yield InstanceChange(line.at_ms, line.subject, line, interruption=failure)
 
 
-def _iter_shortfalls(changes: Iterable[InstanceChange], nodes: int) -> Iterator[Shortfall]:
-    """Yield the shortfalls of one clone. As in the status, a clone for all `nodes` wants no copy on one in standby."""
+def _iter_shortfalls(changes: Iterable[InstanceChange], known: frozenset[str]) -> Iterator[Shortfall]:
+    """Yield the shortfalls of one clone. `known` are the nodes in the event log.
+
+    As in the status, a clone for all nodes wants no copy on one that is in standby or has been stopped.
+    """
+    nodes = set(known)
+    left: set[str] = set()
     standby: set[str] = set()
     running: set[str] = set()
     missing: dict[str, Interruption] = {}  # oldest first
@@ -72,7 +83,15 @@ def _iter_shortfalls(changes: Iterable[InstanceChange], nodes: int) -> Iterator[
             standby.add(line.subject)
         elif line.event == "node.undrained":
             standby.discard(line.subject)
+        elif line.event == "member.online":
+            nodes.add(line.subject)
+            left.discard(line.subject)
+        elif line.event == NODE_REMOVED:
+            nodes.discard(line.subject)
+            missing = {name: one for name, one in missing.items() if one.source != line.subject}
         elif begun is not None:
+            if get_reason(begun.first).code is ReasonCode.OWNER_LEAVING:
+                left.add(begun.source)
             if instance in running or len(running) + len(missing) < wanted:
                 missing.setdefault(instance, begun)
             running.discard(instance)
@@ -88,11 +107,13 @@ def _iter_shortfalls(changes: Iterable[InstanceChange], nodes: int) -> Iterator[
             del missing[next(iter(missing))]  # a spare has replaced it, or fewer copies are wanted
         current = None
         total = wanted or len(running) + len(missing)
-        lacking = [one for one in missing.values() if total < nodes or one.source not in standby]
+        lacking = [one for one in missing.values() if total < len(nodes) or one.source not in standby | left]
         if running and lacking:
             current = Shortfall(at_ms, None, len(running), total - len(missing) + len(lacking), lacking[-1])
-        if ongoing is not None and current is not None and ongoing[2:] == current[2:]:
+        if ongoing is not None and current is not None and ongoing[2:5] == current[2:5]:
             continue
+        if current is not None and line.event in NODE_RETURNS and line.subject == current.missing.source:
+            current = current._replace(node_return=line)
         if ongoing is not None and ongoing.from_ms < at_ms:
             yield ongoing._replace(until_ms=at_ms)
         ongoing = current

@@ -7,9 +7,8 @@ from itertools import takewhile
 from msgspec import Struct
 from msgspec.structs import replace
 
-from standfast.ledger.legacy_text import get_observation
-from standfast.ledger.line_fields import get_fence_failure, get_fencing_node
-from standfast.ledger.sentences import describe_event, strip_daemon_prefix
+from standfast.ledger.line_fields import get_fence_failure, get_fencing_node, get_observation
+from standfast.ledger.sentences import describe_event
 from standfast.wire.ledger import DAEMON_STARTED, LedgerLine
 
 BEFORE_MS = 60_000  # observations up to this long before the loss belong to it
@@ -191,7 +190,7 @@ def _list_attempts(lines: Sequence[LedgerLine]) -> tuple[Attempt, ...]:
                 found.pop()  # it was abandoned without a result
             found.append(Attempt(at_ms=line.at_ms, by=get_fencing_node(line)))
         elif is_running and (is_done or line.event == "fence.failed"):
-            words = strip_daemon_prefix(line.words or ("" if is_done else get_fence_failure(line)[1]))
+            words = line.words or ("" if is_done else get_fence_failure(line)[1])
             by = line.node or found[-1].by
             found[-1] = replace(found[-1], by=by, ended_ms=line.at_ms, is_done=is_done, words=words)
         if is_done:

@@ -450,7 +450,13 @@ def _synthesize_stop_event(service: str, node: str, at_ms: int) -> ledger.Ledger
     """Synthesize a stop event for a service that has not been started since the cluster restarted."""
     reason = encode_reason(ReasonCode.NOT_RUNNING_AT_JOIN())
     return ledger.LedgerLine(
-        id="", at_ms=at_ms, event="service.stopped", subject=service, node=node, reason=reason
+        id="",
+        at_ms=at_ms,
+        event="service.stopped",
+        subject=service,
+        node=node,
+        reason=reason,
+        has_fields=True,
     )
 
 

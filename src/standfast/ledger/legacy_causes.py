@@ -49,10 +49,14 @@ def _find_unobserved_stop_cause(
 ) -> int | None:
     """Find what stopped a service that was believed to run: quorum loss, power loss, or all daemons being down."""
     node = lines[started].node
-    return next(
-        (n for n in range(started + 1, at) if lines[n].subject == node and _is_stop_cause(lines[n], line)),
-        None,
-    )
+    found, was_harmless = None, False
+    for n in (n for n in range(started + 1, at) if lines[n].subject == node):
+        if (found is None or was_harmless) and _is_stop_cause(lines[n], line):
+            found, was_harmless = n, False
+        elif found is not None and lines[n].event == "member.online":
+            # Services outlast a restart of the daemon, so a later event is the better explanation.
+            was_harmless = lines[found].event == DAEMON_STARTED and not lines[found].unsure_ms
+    return found
 
 
 def _is_stop_cause(earlier: LedgerLine, line: LedgerLine) -> bool:

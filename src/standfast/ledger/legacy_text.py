@@ -9,22 +9,21 @@ Released nodes write and read the same lines, so these layouts of `text` are a s
     storage.STATE   on NODE[: DETAIL]
     daemon.ended    [NODE: ]PROBLEM[; REMEDY], and likewise quorum.lost
     operator.asked  relocate SERVICE[ to NODE] | drain NODE | undrain NODE | ...
+    config.activated  version OLD to NEW
 
-The last three also come from this release, because they are copied from the daemon's history, which has only texts.
+`operator` has the layout USER[ ORIGIN][: COMMAND], and a failed agent call that of rgmanager's log line.
+Callers go through line_fields.py, which prefers a line's fields.
 """
 
 import re
 
 from standfast.wire.health import split_remedy
-from standfast.wire.ledger import LedgerLine
+from standfast.wire.ledger import LedgerLine, Requester, RequestKind
 
 _PLACE = re.compile(r"(?:on (?P<node>\S+?)|from \S+ to \S+?)(?:: |$)|")
-_OPERATIONS = {
-    "drain": "put {} in standby",
-    "undrain": "take {} out of standby",
-    "relocate": "move {}",
-    "convalesce": "repair {}",
-}
+_AGENT_CALL = re.compile(r"^(?:[\w ]+ failed: )?\w+ on .+? returned \d+ \([^)]*\): (?:[\w-]+:[^\s:]+: )?")
+_ORIGIN = re.compile(r" (?=(?:from|by the console at) )")
+_NEW_VERSION = re.compile(r"version \d+ to (\d{1,18})\b")
 
 
 def split_service_text(text: str) -> tuple[str, str]:
@@ -33,7 +32,7 @@ def split_service_text(text: str) -> tuple[str, str]:
     return found[0].removesuffix(": "), text[found.end() :]
 
 
-def get_service_node(text: str) -> str:
+def parse_service_node(text: str) -> str:
     """Return the owner from the text of a service event, or "" if it has none."""
     return _match_service_location(text)["node"] or ""
 
@@ -53,37 +52,55 @@ def parse_fence_outcome(text: str) -> tuple[str, str]:
     return text.partition(" ")[::2]
 
 
-def get_storage_detail(line: LedgerLine) -> str:
+def parse_storage_detail(line: LedgerLine) -> str:
     """Return the explanation of a storage event, or "" if it has none."""
     return line.text.partition(": ")[2]
 
 
-def get_problem(line: LedgerLine) -> str:
+def parse_problem(line: LedgerLine) -> str:
     """Return the problem from a `daemon.ended` or `quorum.lost` line."""
     return split_remedy(line.text.removeprefix(f"{line.subject}: "))[0]
 
 
-def get_observation(line: LedgerLine) -> str:
+def parse_observation(line: LedgerLine) -> str:
     """Return the text of a line without its observer's name, with which a stored text may begin."""
     return line.text.removeprefix(f"{line.told_by}: ").removeprefix(f"{line.told_by} ")
 
 
-def rename_operation(text: str) -> str:
-    """Return the text of an `operator.asked` line in the words of today's commands."""
+def parse_request(subject: str, text: str) -> tuple[str, str]:
+    """Return `LedgerLine.operation` and `LedgerLine.target` from the text of an `operator.asked` line."""
+    if text == f"restart the daemon of {subject}":
+        return RequestKind.RESTART_DAEMON, ""
+    if text == f"record that {subject} was fenced manually":
+        return RequestKind.RECORD_FENCING, ""
+    if text == f"record that {subject} could not be fenced manually":
+        return RequestKind.RECORD_FAILED_FENCING, ""
     verb, _, rest = text.partition(" ")
-    if verb == "record":  # the result of a fence agent that an operator ran, as in a drill
-        return text.removesuffix(" manually")
-    return _OPERATIONS[verb].format(rest) if verb in _OPERATIONS else text
+    name, _, target = rest.partition(" to ")
+    return (verb, target) if name == subject else ("", "")
 
 
-def get_request_target(line: LedgerLine) -> str:
-    """Return the node to which an `operator.asked` line sends a service, or "" if it names none."""
-    return line.text.partition(f" {line.subject} to ")[2]
+def parse_requester(operator: str) -> Requester:
+    """Return the parts of `LedgerLine.operator`."""
+    caller, _, command = operator.partition(": ")
+    user, *origin = _ORIGIN.split(caller, maxsplit=1)
+    return Requester(user, "".join(origin), command)
 
 
-def is_daemon_restart(line: LedgerLine) -> bool:
-    """Return True for an operator's request to restart the daemon of the line's subject."""
-    return line.event == "operator.asked" and line.text == f"restart the daemon of {line.subject}"
+def parse_new_version(text: str) -> int:
+    """Return the new version from the text of a `config.activated` line, or 0 if it has none."""
+    found = _NEW_VERSION.search(text)
+    return 0 if found is None else int(found[1])
+
+
+def parse_fence_agents(text: str) -> str:
+    """Return the agents from "method NAME, agent AGENTS", the text of a successful fencing."""
+    return text.partition("agent ")[2]
+
+
+def strip_agent_call(text: str) -> str:
+    """Return an agent's message without the description of the failed call that precedes it."""
+    return _AGENT_CALL.sub("", text)
 
 
 def strip_failed_stop_advice(refusal: str) -> str:

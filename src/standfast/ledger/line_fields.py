@@ -1,14 +1,28 @@
 """Reads the values of an event log line from its fields, or from its text if an earlier release wrote it."""
 
+from collections.abc import Sequence
+
 from standfast.ledger import legacy_text
-from standfast.wire.ledger import LedgerLine
+from standfast.wire.ledger import LedgerLine, Requester, RequestKind
 from standfast.wire.reason_encoding import decode_reason
-from standfast.wire.reasons import Reason, ReasonCode
+from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
+
+_OPERATION_TEMPLATES = {
+    RequestKind.DRAIN: "put {} in standby",
+    RequestKind.UNDRAIN: "take {} out of standby",
+    RequestKind.RECORD_FENCING: "record that {} was fenced",
+    RequestKind.RECORD_FAILED_FENCING: "record that {} could not be fenced",
+    "relocate": "move {}",
+    "convalesce": "repair {}",
+    "cleanup": "clean up {}",
+}
 
 
 def get_reason(line: LedgerLine) -> Reason:
     """Return the reason for a service's state or a node's loss."""
-    return extract_stop_reason(decode_reason(line.reason or legacy_text.split_service_text(line.text)[1]))
+    if line.reason or line.has_fields:
+        return extract_stop_reason(decode_reason(line.reason)) if line.reason else NO_REASON
+    return extract_stop_reason(decode_reason(legacy_text.split_service_text(line.text)[1]))
 
 
 def extract_stop_reason(reason: Reason) -> Reason:
@@ -19,9 +33,9 @@ def extract_stop_reason(reason: Reason) -> Reason:
 
 def get_migration_route(line: LedgerLine) -> str:
     """Return "from NODE to NODE" for a `service.migrating` line, or "on NODE" once the guest has left its source."""
-    return (
-        f"from {line.source} to {line.node}" if line.source else legacy_text.split_service_text(line.text)[0]
-    )
+    if line.source:
+        return f"from {line.source} to {line.node}"
+    return f"on {line.node}" if line.has_fields else legacy_text.split_service_text(line.text)[0]
 
 
 def get_fencing_node(line: LedgerLine) -> str:
@@ -39,3 +53,66 @@ def get_fence_failure(line: LedgerLine) -> tuple[str, str]:
 def get_fence_outcome(line: LedgerLine) -> tuple[str, str]:
     """Return `Fencing.how` and the details from a `fence.done` line."""
     return (line.outcome, line.detail) if line.outcome else legacy_text.parse_fence_outcome(line.text)
+
+
+def get_message(line: LedgerLine, text: str) -> str:
+    """Return the agent's own message if the line reports a failed agent call, and otherwise `text`, which quotes it."""
+    return line.detail or text if line.has_fields else legacy_text.strip_agent_call(text)
+
+
+def get_storage_detail(line: LedgerLine) -> str:
+    """Return the explanation of a storage event, or "" if it has none."""
+    return line.detail if line.has_fields else legacy_text.parse_storage_detail(line)
+
+
+def get_problem(line: LedgerLine) -> str:
+    """Return the problem from a `daemon.ended` or `quorum.lost` line, without the remedy."""
+    return line.detail or line.text if line.has_fields else legacy_text.parse_problem(line)
+
+
+def get_observation(line: LedgerLine) -> str:
+    """Return the text of a local event without its observer's name."""
+    return line.detail or line.text if line.has_fields else legacy_text.parse_observation(line)
+
+
+def get_refusal(line: LedgerLine) -> str:
+    """Return the text of an `operator.refused` line without the remedies for a failed stop."""
+    return line.detail or line.text if line.has_fields else legacy_text.strip_failed_stop_advice(line.text)
+
+
+def get_new_version(line: LedgerLine) -> int:
+    """Return the version that a `config.activated` line activates, or 0 if it is unknown."""
+    return line.version or legacy_text.parse_new_version(line.text)
+
+
+def get_requester_fields(line: LedgerLine) -> Requester:
+    """Return who made the request of an `operator.asked` line."""
+    return line.requester or (legacy_text.parse_requester(line.operator) if line.operator else Requester())
+
+
+def get_request(line: LedgerLine) -> tuple[str, str]:
+    """Return the operation and the target node of an `operator.asked` line."""
+    if line.has_fields:
+        return line.operation, line.target
+    return legacy_text.parse_request(line.subject, line.text)
+
+
+def describe_operation(line: LedgerLine) -> str:
+    """Return the request of an `operator.asked` line in the words of today's commands."""
+    operation, target = get_request(line)
+    return format_operation(operation, f"{line.subject} to {target}" if target else line.subject) or line.text
+
+
+def format_operation(operation: str, subject: str) -> str:
+    """Return a verb phrase for an operation that today's commands name differently, or "" for any other."""
+    return _OPERATION_TEMPLATES.get(operation, "").format(subject)
+
+
+def find_start_node(lines: Sequence[LedgerLine], service: str, at_ms: int, text: str) -> str:
+    """Return the node of a start in the daemon's history, which has only a time and a text, from the event log."""
+    starts = (
+        line for line in lines if (line.event, line.subject, line.text) == ("service.started", service, text)
+    )
+    if nearest := min(starts, key=lambda line: abs(line.at_ms - at_ms), default=None):
+        return nearest.node
+    return "" if any(line.has_fields for line in lines) else legacy_text.parse_service_node(text)

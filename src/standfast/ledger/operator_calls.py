@@ -22,7 +22,8 @@ def merge_operator_calls(lines: Sequence[LedgerLine]) -> list[LedgerLine]:
                 event = "operator.asked" if line.event == CALL_RECEIVED else "operator.refused"
                 merged.append(replace(line, event=event))
         elif line.event == "operator.asked" and (call := calls.get(line.request)):
-            merged.append(replace(line, previous=call.previous, operator=line.operator or call.operator))
+            by = line if line.operator else call
+            merged.append(replace(line, previous=call.previous, operator=by.operator, requester=by.requester))
         else:
             merged.append(line)
     return merged

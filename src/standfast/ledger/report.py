@@ -12,15 +12,21 @@ from standfast.ledger.causes import trace_causes
 from standfast.ledger.clone_outages import get_outage_subject, merge_clone_outages
 from standfast.ledger.clone_shortfalls import Shortfall, clip_interruption, find_shortfalls
 from standfast.ledger.interruptions import find_interruptions
-from standfast.ledger.legacy_text import rename_operation
-from standfast.ledger.line_fields import get_fence_failure, get_fence_outcome
+from standfast.ledger.line_fields import (
+    describe_operation,
+    get_fence_failure,
+    get_fence_outcome,
+    get_new_version,
+    get_refusal,
+    get_requester_fields,
+)
 from standfast.ledger.outage_origin import find_outage_origin
 from standfast.ledger.outage_shares import OutageDivider, OutageShare
-from standfast.ledger.sentences import describe_event, describe_failure, get_requester, strip_daemon_prefix
+from standfast.ledger.sentences import describe_event, describe_failure, get_requester, split_requester
 from standfast.ledger.service_state import FAILURE_EVENTS, Interruption
 from standfast.ledger.storage_periods import StoragePeriod, find_storage_periods
 from standfast.ledger.unknown_time import UNSURE_MS, UnknownPeriod, find_unknown_periods
-from standfast.wire.ledger import RENAMED, CauseKind, LedgerLine, join_operator, split_operator
+from standfast.wire.ledger import DAEMON_STARTED, RENAMED, CauseKind, LedgerLine, Requester
 
 
 class Step(Struct, frozen=True):
@@ -59,6 +65,7 @@ class Outage(Struct, frozen=True, kw_only=True):
     wanted: int = 0
     setback: str = ""  # the first failure during planned work, such as "its stop failed on vapp2"
     origin: str = ""  # of an unplanned outage: the node or service whose fault caused it
+    is_end_unknown: bool = False  # it may have ended unnoticed, and `ms` is the part that is known
 
     @property
     def later_shares(self) -> tuple[OutageShare, ...]:
@@ -99,11 +106,11 @@ class OperatorAction(Struct, frozen=True, kw_only=True):
     previous: str = ""
     node: str = ""  # where the command ran
     is_config_change: bool = False  # the report also has it as a configuration change
-
-    @property
-    def operation(self) -> str:
-        """The request in the words of today's commands."""
-        return rename_operation(self.text)
+    # Earlier releases send none of the following; see legacy_report.py.
+    operation: str = ""  # `text` in the words of today's commands
+    user: str = ""  # with `origin`, the parts of `operator`
+    origin: str = ""
+    failure: str = ""  # `refusal` without remedies
 
     @property
     def requester(self) -> str:
@@ -124,12 +131,15 @@ class NewConfig(Struct, frozen=True, kw_only=True):
     operator: str
     changes: str = ""
     node: str = ""  # where the command ran
+    # Earlier releases send none of the following; see legacy_report.py.
+    version: int = 0
+    caller: str = ""  # with `command`, the parts of `operator`
+    command: str = ""
 
     @property
     def requester(self) -> str:
         """The user, the node and the command; "" if they are unknown."""
-        user, command = split_operator(self.operator)
-        return join_operator(_join_requester(user, self.node), command)
+        return Requester(_join_requester(self.caller, self.node), command=self.command).text
 
 
 class Rename(Struct, frozen=True):
@@ -145,18 +155,20 @@ class Report(Struct, frozen=True, kw_only=True):
 
     since_ms: int
     until_ms: int
-    services: tuple[str, ...]
-    outages: tuple[Outage, ...]
-    fencings: tuple[Fencing, ...]
-    blackouts: tuple[QuorumLoss, ...]
-    absences: tuple[Absence, ...]
-    configs: tuple[NewConfig, ...]
-    deeds: tuple[OperatorAction, ...]
+    services: tuple[str, ...] = ()
+    outages: tuple[Outage, ...] = ()
+    fencings: tuple[Fencing, ...] = ()
+    blackouts: tuple[QuorumLoss, ...] = ()
+    absences: tuple[Absence, ...] = ()
+    configs: tuple[NewConfig, ...] = ()
+    deeds: tuple[OperatorAction, ...] = ()
     unknown: tuple[UnknownPeriod, ...] = ()
     storage: tuple[StoragePeriod, ...] = ()
     lost_locks: tuple[Step, ...] = ()
     degraded: tuple[Outage, ...] = ()  # periods in which a clone ran some copies, but too few
     renames: tuple[Rename, ...] = ()
+    # Since when this node has been cut off from the cluster; 0 if it is not, and None from an earlier release.
+    unknown_since_ms: int | None = None
 
 
 _LOCK_LOSSES = frozenset({"lock.lost", "lock.killed"})
@@ -195,7 +207,7 @@ def build_report(lines: Sequence[LedgerLine], since_ms: int, until_ms: int, serv
             for one in away
         )
     asked = {line.request: line for line in lines if line.event == "operator.asked"}
-    refusals = {line.request: line.text for line in lines if line.event == "operator.refused"}
+    refusals = {line.request: line for line in lines if line.event == "operator.refused"}
     last = {
         one.subject: one.event for one in lines if one.at_ms <= until_ms and one.event.startswith("service.")
     }
@@ -206,10 +218,11 @@ def build_report(lines: Sequence[LedgerLine], since_ms: int, until_ms: int, serv
     }
     listed = services | {one.service for one in found}
     divider = OutageDivider(lines)
+    power_losses = [one for one in outages if one.first.event == DAEMON_STARTED]
     degraded = (
         _build_degradation(one, divider, lines, until_ms)
         for one in find_shortfalls(told, lines)
-        if is_reported(one.missing.service, one)
+        if is_reported(one.missing.service, one) and not _is_within_power_loss(one, power_losses)
     )
     activations = [line for line in recent if line.event == "config.activated"]
     activated = {line.cause.subject for line in activations if line.cause is not None}
@@ -223,6 +236,7 @@ def build_report(lines: Sequence[LedgerLine], since_ms: int, until_ms: int, serv
         blackouts=tuple(one for one in blackouts if one.from_ms <= until_ms),
         absences=away,
         renames=renames,
+        unknown_since_ms=0,
         lost_locks=tuple(
             Step(line.at_ms, describe_event(line)) for line in recent if line.event in _LOCK_LOSSES
         ),
@@ -231,7 +245,7 @@ def build_report(lines: Sequence[LedgerLine], since_ms: int, until_ms: int, serv
         configs=tuple(_build_config_change(line, asked) for line in activations),
         deeds=tuple(
             replace(
-                _build_operator_action(line, refusals.get(line.request, "")),
+                _build_operator_action(line, refusals.get(line.request)),
                 is_config_change=line.request in activated,
             )
             for line in recent
@@ -266,10 +280,22 @@ def _overlaps(period: Interruption | Shortfall, since_ms: int, until_ms: int) ->
     return period.from_ms <= until_ms and (period.until_ms is None or period.until_ms >= since_ms)
 
 
+def _is_within_power_loss(shortfall: Shortfall, outages: Iterable[Interruption]) -> bool:
+    """Return True if the copies that seem to have run may have lost power before the period began."""
+    return any(
+        one.service == get_outage_subject(shortfall.missing.service)
+        and one.from_ms - one.unsure_ms <= shortfall.from_ms <= one.from_ms
+        for one in outages
+    )
+
+
 def _build_degradation(
     one: Shortfall, divider: OutageDivider, lines: Sequence[LedgerLine], until_ms: int
 ) -> Outage:
-    outage = _build_outage(clip_interruption(one), divider, lines, until_ms)
+    missing = clip_interruption(one)
+    if one.node_return is not None:  # the copy was not wanted until then
+        missing = replace(missing, first=one.node_return)
+    outage = _build_outage(missing, divider, lines, until_ms)
     return replace(outage, service=get_outage_subject(outage.service), running=one.running, wanted=one.wanted)
 
 
@@ -352,7 +378,7 @@ def _build_fencing(told: Sequence[LedgerLine], ended: LedgerLine | None) -> Fenc
         attempts=tuple(
             Step(
                 line.at_ms,
-                f"{get_fence_failure(line)[0]} by {line.node} failed: {strip_daemon_prefix(line.words or line.text)}",
+                f"{get_fence_failure(line)[0]} by {line.node} failed: {line.words or line.text}",
             )
             for line in told
             if line.event == "fence.failed"
@@ -388,17 +414,25 @@ def _build_config_change(line: LedgerLine, asked: Mapping[str, LedgerLine]) -> N
         operator="" if by is None else by.operator or get_requester(by),
         changes=line.words,
         node="" if by is None else by.node,
+        version=get_new_version(line),
+        caller="" if by is None else get_requester(by),
+        command="" if by is None else get_requester_fields(by).command,
     )
 
 
-def _build_operator_action(line: LedgerLine, refusal: str) -> OperatorAction:
+def _build_operator_action(line: LedgerLine, refusal: LedgerLine | None) -> OperatorAction:
+    user, origin = split_requester(line)
     return OperatorAction(
         at_ms=line.at_ms,
         operator=get_requester(line),
-        command=split_operator(line.operator)[1],
+        command=get_requester_fields(line).command,
         subject=line.subject,
         text=line.text,
-        refusal=refusal,
+        refusal="" if refusal is None else refusal.text,
+        failure="" if refusal is None else get_refusal(refusal),
+        operation=describe_operation(line),
+        user=user,
+        origin=origin,
         previous=line.previous,
         node=line.node,
     )

@@ -1,17 +1,23 @@
 """Formats event log entries as human-readable sentences."""
 
-import re
 from collections.abc import Sequence
 
+from msgspec.structs import replace
+
 from standfast.conf.instances import is_primary
-from standfast.ledger.legacy_text import get_problem, rename_operation
-from standfast.ledger.line_fields import get_fence_outcome, get_migration_route, get_reason
-from standfast.wire.ledger import DAEMON_STARTED, WOKE, LedgerLine, split_operator
+from standfast.ledger.line_fields import (
+    describe_operation,
+    format_operation,
+    get_fence_outcome,
+    get_message,
+    get_migration_route,
+    get_problem,
+    get_reason,
+    get_requester_fields,
+)
+from standfast.wire.ledger import DAEMON_STARTED, WOKE, LedgerLine
 from standfast.wire.reasons import ReasonCode
 
-# rgmanager's log line for a failed agent call, a frozen format that resources/agent_call.py writes
-_AGENT = re.compile(r"^(?:[\w ]+ failed: )?\w+ on .+? returned \d+ \([^)]*\): (?:[\w-]+:[^\s:]+: )?")
-_ORIGIN = re.compile(r" (?:from|by the console at) ")  # in the stored form of a caller
 _EVENT_TEMPLATES = {
     "member.lost": "{subject} was lost: {text}",
     "member.missed": "{node} lost contact with {subject}",
@@ -29,6 +35,7 @@ _EVENT_TEMPLATES = {
     "fence.began": "{subject} is being fenced, {text}",
     "fence.failed": "{subject} could not be fenced: {words}",
     "config.activated": "cluster.conf changed from {text}",
+    "config.node-removed": "{subject} was removed from the cluster",
     "quorum.awaited": "{subject} has no quorum yet: {text}",
     "quorum.lost": "{subject} lost quorum and stopped its services: {text}",
     "quorum.regained": "{subject} regained quorum",
@@ -78,6 +85,8 @@ _ROLE_TEMPLATES = {
     "service.started": "the copy on {node} is the primary",
 }
 _FAILED_ACTIONS = {ReasonCode.START_FAILED: "start", ReasonCode.STOP_FAILED: "stop"}
+_FAILED_ROLE_CHANGES = {ReasonCode.START_FAILED: "promotion", ReasonCode.STOP_FAILED: "demotion"}
+_WITHOUT_REASON = frozenset({"service.changed", "service.not-changed"})
 _FENCED = {
     "member": "{subject} rejoined and was not fenced",
     "left": "{subject} had left, and was not fenced",
@@ -111,7 +120,9 @@ def describe_event(line: LedgerLine, it: str = "it") -> str:
         subject=line.subject,
         node=line.node,
         text=text,
-        words=strip_daemon_prefix(line.words or line.text),
+        words=(line.words or line.text)
+        if line.event == "fence.failed"
+        else get_message(line, line.words or line.text),
     )
 
 
@@ -127,44 +138,40 @@ def describe_step(line: LedgerLine, service: str) -> str:
     """Describe a line in the history of `service` in the words of today's commands, with roles for a primary."""
     if line.event == "operator.asked" or line.event in _STANDBY_TEMPLATES:
         return describe_root_cause((line,))
+    is_requested = line.event == "service.stopping" and get_reason(line).code is ReasonCode.REQUESTED
+    if is_requested and (operation := format_operation(str(get_reason(line).arguments["operation"]), "it")):
+        line = replace(line, words=f"an operator asked to {operation}")
     text = describe_event_for_service(line, service)
     if line.subject == service and is_primary(service) and line.event in _ROLE_TEMPLATES:
         why = get_service_reason(line)
         text = _ROLE_TEMPLATES[line.event].format(node=line.node, why=why and f": {why}")
-    if line.event == "service.stopping" and (reason := get_reason(line)).code is ReasonCode.REQUESTED:
-        operation = rename_operation(f"{reason.arguments['operation']} it")
-        text = text.replace(str(reason), f"an operator asked to {operation}")
     return text
 
 
 def describe_failure(line: LedgerLine) -> str:
     """Return a clause for a failure of a service, such as "its stop failed on vapp2"."""
-    action = _FAILED_ACTIONS.get(get_reason(line).code)
+    action = (_FAILED_ROLE_CHANGES if is_primary(line.subject) else _FAILED_ACTIONS).get(
+        get_reason(line).code
+    )
     return f"{f'its {action}' if action else 'it'} failed on {line.node}"
 
 
 def get_requester(line: LedgerLine) -> str:
     """Return the requester of an operation, without the command."""
-    return split_operator(line.operator)[0] or f"an operator on {line.node}"
+    return get_requester_fields(line).caller or f"an operator on {line.node}"
 
 
 def split_requester(line: LedgerLine) -> tuple[str, str]:
     """Return the user behind a request, and how that user connected, such as "from 10.1.4.9"."""
-    requester = get_requester(line)
-    found = _ORIGIN.search(requester)
-    return (requester, "") if found is None else (requester[: found.start()], requester[found.start() + 1 :])
-
-
-def strip_daemon_prefix(text: str) -> str:
-    """Return an agent's message without the prefix that the daemon added."""
-    return _AGENT.sub("", text)
+    requester = get_requester_fields(line)
+    return requester.user or get_requester(line), requester.origin
 
 
 def describe_root_cause(chain: Sequence[LedgerLine]) -> str:
     """Describe the root cause of the last event in a chain."""
     first = chain[0]
     if first.event == "operator.asked":
-        return f"{get_requester(first)} asked to {rename_operation(first.text)}"
+        return f"{get_requester(first)} asked to {describe_operation(first)}"
     if first.event in _STANDBY_TEMPLATES:
         return _STANDBY_TEMPLATES[first.event].format(first.subject)
     if not first.event.startswith("service.") or first.subject != chain[-1].subject:
@@ -174,7 +181,9 @@ def describe_root_cause(chain: Sequence[LedgerLine]) -> str:
 
 def get_service_reason(line: LedgerLine) -> str:
     """Return the reason for a service event, preferring the agent's message; "" if there is none."""
-    return strip_daemon_prefix(line.words or str(get_reason(line)))
+    if line.has_fields and line.event in _WITHOUT_REASON:
+        return line.text
+    return get_message(line, line.words or str(get_reason(line)))
 
 
 def _describe_fencing_result(line: LedgerLine) -> str:

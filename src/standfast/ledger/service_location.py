@@ -7,12 +7,17 @@ from msgspec import Struct
 
 from standfast.ledger.causes import trace_causes
 from standfast.ledger.freezes import list_active_freezes
-from standfast.ledger.legacy_text import rename_operation
-from standfast.ledger.line_fields import get_fence_outcome, get_reason
+from standfast.ledger.line_fields import (
+    describe_operation,
+    get_fence_outcome,
+    get_reason,
+    get_requester_fields,
+)
 from standfast.ledger.sentences import describe_root_cause, get_requester, get_service_reason
 from standfast.ledger.service_state import STATES, UP
 from standfast.wire.ledger import (
     DAEMON_STARTED,
+    NODE_REMOVED,
     PART_DOWN,
     PARTS_RUN,
     WAIT_BEGAN,
@@ -20,7 +25,6 @@ from standfast.wire.ledger import (
     LedgerLine,
     RejectedNode,
     WaitKind,
-    split_operator,
 )
 from standfast.wire.reasons import ReasonCode
 
@@ -28,6 +32,7 @@ _CHOSEN = frozenset({"service.starting", "service.migrating"})
 _ABSENT = {
     "member.lost": "it was lost",
     "member.left": "it had left the cluster",
+    NODE_REMOVED: "it had been removed from the cluster",
     "member.away": "its daemon was down",
     "member.joined": "its daemon was just starting",
 }
@@ -93,10 +98,10 @@ def describe_state_cause(found: ServiceLocation) -> str:
         chain = found.steps[: found.steps.index(replaced) + 1]
         return f"it replaces {replaced.subject}: {describe_root_cause(chain)}"
     if first.event == "operator.asked":
-        _, command = split_operator(first.operator)
+        command = get_requester_fields(first).command
         is_indirect = any(line.event in STATES and line.subject != found.service for line in found.steps)
         is_indirect |= bool(first.told_by) or any(line.event == WAIT_ENDED for line in found.steps)
-        what = f"to {rename_operation(first.text)}" if is_indirect else "for it"
+        what = f"to {describe_operation(first)}" if is_indirect else "for it"
         asked = f"{get_requester(first)} asked {what}{f' with: {command}' if command else ''}"
         failures = (line for line in found.steps if line.event == "service.recoverable")
         failed = next((line.node for line in failures if line.subject == found.service), "")

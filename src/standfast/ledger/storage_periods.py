@@ -5,8 +5,7 @@ from collections.abc import Iterable
 from msgspec import Struct
 from msgspec.structs import replace
 
-from standfast.ledger.legacy_text import get_storage_detail
-from standfast.ledger.line_fields import get_fence_outcome
+from standfast.ledger.line_fields import get_fence_outcome, get_storage_detail
 from standfast.wire.ledger import DAEMON_STARTED, LedgerLine
 from standfast.wire.storage import EVENT_PREFIX, PROBLEM_CONDITIONS
 

@@ -8,10 +8,11 @@ from msgspec.structs import replace
 from standfast.conf.instances import is_copy
 from standfast.ledger.absences import Absence
 from standfast.ledger.clone_outages import get_outage_subject
-from standfast.ledger.report import Outage
+from standfast.ledger.report import Outage, Report
 from standfast.ledger.service_state import UP
-from standfast.wire.ledger import LedgerLine
+from standfast.wire.ledger import NODE_REMOVED, LedgerLine
 
+_REMOVED = "removed"  # ends the row of a node
 _COPIES = "copies"  # the label of a clone, in place of a node
 
 
@@ -32,6 +33,14 @@ class TimelineRow(Struct, frozen=True):
 
     name: str
     stretches: tuple[TimelineSegment, ...]
+
+
+def build_rows(lines: Sequence[LedgerLine], report: Report) -> tuple[TimelineRow, ...]:
+    """Return the rows of a report's services, and then those of its nodes."""
+    return (
+        *build_service_rows(lines, report.services, report.outages, report.since_ms, report.until_ms),
+        *build_node_rows(lines, report.since_ms, report.until_ms, report.absences),
+    )
 
 
 def build_service_rows(
@@ -67,6 +76,8 @@ def build_node_rows(
     for line in lines:
         if line.event == "member.online":
             turns.setdefault(line.subject, []).append((line.at_ms, True, "in the cluster"))
+        elif line.event == NODE_REMOVED and line.subject in turns:
+            turns[line.subject].append((line.at_ms, False, _REMOVED))
         elif line.event in ("member.lost", "member.left"):
             word = "lost" if line.event == "member.lost" else "left"
             turns.setdefault(line.subject, []).append((line.at_ms - line.silent_ms, False, word))
@@ -81,8 +92,10 @@ def build_node_rows(
         stretches = [
             TimelineSegment(from_ms=at_ms, until_ms=end_ms, is_up=is_up, label=word)
             for (at_ms, is_up, word), end_ms in zip(known, ends, strict=True)
+            if word != _REMOVED
         ]
-        rows.append(TimelineRow(name, _clip_segments(stretches, since_ms, until_ms)))
+        if known[-1][2] != _REMOVED or known[-1][0] > since_ms:
+            rows.append(TimelineRow(name, _clip_segments(stretches, since_ms, until_ms)))
     return tuple(rows)
 
 

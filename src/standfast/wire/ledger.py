@@ -16,6 +16,7 @@ DAY_MS = 24 * 3600 * 1000
 PART_SUFFIX = ".ledger"  # files are named by day since 1970 and sequence number: 20810-1.ledger
 PART_BYTES_MAX = 4 * 1024 * 1024  # a file is rotated at this size
 GAP_FILE = "gap.json"  # exists while this node lacks the events from its absence
+HEARTBEAT_FILE = "alive.json"  # rewritten every second while the daemon runs
 STATES_FILE = "states.jsonl"  # the last state of each service and node from deleted files
 
 
@@ -34,6 +35,7 @@ CALL_FAILED = "operator.call-failed"
 WAIT_BEGAN = "wait.began"  # a stopped service cannot start; `cause` is the node or service that it waits for
 WAIT_ENDED = "wait.ended"  # that obstacle is gone; `cause` is what removed it
 RENAMED = "service.renamed"  # the service replaces `source`, which had the same resources
+NODE_REMOVED = "config.node-removed"  # a new cluster.conf no longer has this node
 CLONE_RESIZED = "clone.resized"  # a new cluster.conf asks for `wanted` copies
 
 
@@ -65,6 +67,34 @@ class WaitKind(StrEnum):
     FENCING = "fencing"
     PROBE = "probe"
     PROMOTION = "promotion"
+
+
+class RequestKind(StrEnum):
+    """The requests that readers tell apart, other than the operations on a service."""
+
+    DRAIN = "drain"
+    UNDRAIN = "undrain"
+    RESTART_DAEMON = "restart-daemon"
+    RECORD_FENCING = "record-fencing"  # the result of a fence agent that an operator ran, as in a drill
+    RECORD_FAILED_FENCING = "record-failed-fencing"
+
+
+class Requester(Struct, frozen=True, omit_defaults=True):
+    """Who made a request. `origin` is how the user connected, such as "from 10.1.4.9". Unknown parts are ""."""
+
+    user: str = ""
+    origin: str = ""
+    command: str = ""
+
+    @property
+    def caller(self) -> str:
+        """The user and the origin."""
+        return f"{self.user} {self.origin}" if self.origin else self.user
+
+    @property
+    def text(self) -> str:
+        """The form of `LedgerLine.operator`, which earlier releases parse."""
+        return f"{self.caller}: {self.command}" if self.command else self.caller
 
 
 class Cause(Struct, frozen=True, array_like=True):
@@ -111,7 +141,12 @@ class LedgerLine(Struct, frozen=True, kw_only=True, omit_defaults=True):
     source: str = ""  # the node that fences or that a guest migrates from, or a service's old name
     attempt: int = 0  # the number of a fencing attempt
     outcome: str = ""  # how a fencing ended, as in `Fencing.how`
-    detail: str = ""  # the failure of a fencing attempt, or the details of an outcome
+    detail: str = ""  # the substance of `text` or `words`: no observer's name, agent call or remedy
+    requester: Requester | None = None  # the parts of `operator`
+    operation: str = ""  # of a request: a service's Operation, a RequestKind, or "" for any other
+    target: str = ""  # the node to which a request sends a service
+    version: int = 0  # of the cluster.conf that was activated
+    has_fields: bool = False  # an empty field is really empty, so the text is never parsed
 
 
 class Gap(Struct, frozen=True, kw_only=True):
@@ -119,16 +154,6 @@ class Gap(Struct, frozen=True, kw_only=True):
 
     since_ms: int
     until_ms: int
-
-
-def join_operator(caller: str, command: str) -> str:
-    """Return the stored form of `LedgerLine.operator`."""
-    return f"{caller}: {command}" if command else caller
-
-
-def split_operator(operator: str) -> tuple[str, str]:
-    """Return the caller and the command from `LedgerLine.operator`."""
-    return operator.partition(": ")[::2]
 
 
 def encode_line(line: LedgerLine) -> bytes:

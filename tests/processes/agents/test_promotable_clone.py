@@ -48,7 +48,9 @@ def test_switchover_failover_and_daemon_exit(cluster: OcfCluster) -> None:
     assert cluster.run(first, "cat /r.role") == "primary"
     cluster.wait_for_primary("db", other_than=second)
     assert f"1 of 1 copies running ({first}); primary on {first}" in cluster.run(first, "standfast why db")
-    assert f"copy:db@{second} is stopped" in cluster.run(first, f"standfast why-not db {second}")
+    assert f"the copy of service:db on {second} is stopped" in cluster.run(
+        first, f"standfast why-not db {second}"
+    )
     assert "primary:db" in cluster.run(first, "clustat -s db")
 
     cluster.lab.operate_daemon(first, DaemonAction.STOP)

@@ -65,6 +65,14 @@ def find_ledger_start_ms(environ_prefix: str) -> int | None:
     return None
 
 
+def find_last_heartbeat_ms(environ_prefix: str) -> int | None:
+    """Return when this node's daemon last showed that it was running, or None if none has."""
+    try:
+        return Path(paths_under(environ_prefix).ledger, ledger.HEARTBEAT_FILE).stat().st_mtime_ns // 1_000_000
+    except OSError:
+        return None
+
+
 def read_back_until_enough(
     environ_prefix: str, until_ms: int, is_enough: Callable[[Sequence[ledger.LedgerLine], int], bool]
 ) -> tuple[list[ledger.LedgerLine], ledger.Gap | None, int]:

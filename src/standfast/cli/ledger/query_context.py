@@ -15,11 +15,12 @@ from standfast.ledger.service_location import list_known_nodes, list_known_servi
 from standfast.operations.daemon_client import DaemonRequestSender, extract_status
 from standfast.text import describe_unknown_node, match_node_name
 from standfast.wire.control import GetStatus, Status
-from standfast.wire.ledger import DAY_MS, Gap, LedgerLine
+from standfast.wire.ledger import DAEMON_STARTED, DAY_MS, Gap, LedgerLine
 from standfast.wire.paths import PREFIX_VARIABLE
 
 ANSWER_S_MAX = 10.0  # longest wait for the daemon
 
+POWER_LOSS_MS_MAX = 7 * DAY_MS  # how far a query looks ahead for the end of a power loss
 LINES_SHOWN_MAX = 20  # limit for lists of causes and of attempts
 
 
@@ -83,6 +84,7 @@ def load_service_facts(
         if at is not None and not lines:
             raise QueryError(_explain_missing_history(everything, at_ms, notes))
     status, trouble = _fetch_status(ask) if at is None else (None, "")
+    lines += _list_ongoing_power_losses(here, at_ms) if at is not None else ()
     return FactsAtTime(
         at_ms=at_ms,
         is_past=at is not None,
@@ -108,6 +110,7 @@ def load_all_service_facts(ask: DaemonRequestSender, here: QueryContext, at: str
     if not lines and (status is None or status.services is None):
         everything, _ = ledger_files.read_ledger(here.prefix, 0, now_ms)
         raise QueryError(_explain_missing_history(everything, at_ms, (trouble, *notes) if trouble else notes))
+    lines += _list_ongoing_power_losses(here, at_ms) if at is not None else ()
     return FactsAtTime(
         at_ms=at_ms,
         is_past=at is not None,
@@ -175,6 +178,16 @@ def elide_middle_lines(lines: Sequence[str]) -> list[str]:
         return [*lines]
     half = LINES_SHOWN_MAX // 2
     return [*lines[:half], f"  … {left_out} more, which --json shows", *lines[half + left_out :]]
+
+
+def _list_ongoing_power_losses(here: QueryContext, at_ms: int) -> list[LedgerLine]:
+    """Return the later lines in which nodes report that they may have been without power at `at_ms`."""
+    later, _ = ledger_files.read_ledger(here.prefix, at_ms + 1, at_ms + POWER_LOSS_MS_MAX)
+    return [
+        one
+        for one in later
+        if one.event == DAEMON_STARTED and one.unsure_ms and one.at_ms - one.took_ms < at_ms
+    ]
 
 
 def _list_nodes(known: FactsAtTime) -> Sequence[str]:

@@ -7,6 +7,7 @@ from msgspec import Struct, json, to_builtins
 from msgspec.structs import replace
 
 from standfast.cli.ledger.ledger_files import (
+    find_last_heartbeat_ms,
     find_ledger_start_ms,
     list_ledger_warnings,
     read_with_preceding_month,
@@ -30,8 +31,9 @@ from standfast.ids import ServiceName
 from standfast.ledger.absences import exclude_removed_nodes
 from standfast.ledger.clone_outages import get_outage_subject
 from standfast.ledger.incidents import merge_repeated_outages
+from standfast.ledger.isolation import NO_DAEMON, cut_rows, mark_unknown, mark_unknown_without_quorum
 from standfast.ledger.report import Report, build_report, is_selected
-from standfast.ledger.timeline_rows import build_node_rows, build_service_rows
+from standfast.ledger.timeline_rows import build_node_rows, build_rows
 from standfast.linux.control_client import parse_status
 from standfast.wire.control import Status
 from standfast.wire.ledger import Gap, LedgerLine
@@ -129,6 +131,11 @@ def build_report_document(
     if status is not None:
         lines = exclude_removed_nodes(lines, {member.name for member in status.nodes}, since_ms)
     page = build_report(lines, since_ms, until_ms, service)
+    nodes = build_node_rows(lines, since_ms, until_ms, page.absences)
+    if status is not None:
+        page = mark_unknown_without_quorum(page, nodes, status)
+    elif (alive_ms := find_last_heartbeat_ms(prefix)) is not None:
+        page = mark_unknown(page, (row.name for row in nodes), alive_ms, NO_DAEMON)
     now = [trouble] if status is None else _list_current_problems(status, service)
     lacking = (
         describe_event_log_gap(gap),
@@ -188,10 +195,6 @@ def _describe_late_log_start(begins_ms: int | None, since_ms: int) -> str:
 
 def _as_json(past: ReportDocument, gap: Gap | None) -> dict[str, object]:
     page = past.page
-    lines = (
-        *build_service_rows(past.lines, page.services, page.outages, page.since_ms, page.until_ms),
-        *build_node_rows(past.lines, page.since_ms, page.until_ms, page.absences),
-    )
     return {
         **to_builtins(page),
         "incidents": to_builtins([replace(one, steps=()) for one in merge_repeated_outages(page.outages)]),
@@ -199,5 +202,5 @@ def _as_json(past: ReportDocument, gap: Gap | None) -> dict[str, object]:
         "gap": to_builtins(gap),
         "remarks": past.remarks,
         "times": index_local_times(past.remarks),
-        "timeline": to_builtins(lines),
+        "timeline": to_builtins(tuple(cut_rows(build_rows(past.lines, page), page))),
     }

@@ -6,6 +6,8 @@ from time import localtime, strftime
 
 from standfast.cli.ledger import report_text
 from standfast.ledger.incidents import merge_repeated_outages
+from standfast.ledger.instance_names import describe_instance, replace_instance_names
+from standfast.ledger.isolation import cut_rows
 from standfast.ledger.report import Outage, QuorumLoss, Report, Step, list_downtimes
 from standfast.ledger.storage_periods import StoragePeriod
 from standfast.ledger.timeline_rows import TimelineRow, TimelineSegment, build_node_rows, build_service_rows
@@ -66,11 +68,11 @@ def render_html(
         render_table("Outages", ("When", "Service", "Duration", "Why"), _build_outage_rows(report, at)),
         render_table(
             "State unknown",
-            ("When", "Service", "Duration", "Why"),
+            ("When", "Service or node", "Duration", "Why"),
             [
                 (
                     at(one.from_ms),
-                    escape(one.service.removeprefix("service:")),
+                    escape(describe_instance(one.service).replace("service:", "")),
                     format_duration(one.ms),
                     escape(one.why),
                 )
@@ -108,8 +110,10 @@ def render_html(
 
 def _render_chart(report: Report, lines: Sequence[LedgerLine]) -> str:
     since_ms, until_ms = report.since_ms, report.until_ms
-    nodes = build_node_rows(lines, since_ms, until_ms, report.absences)
-    services = build_service_rows(lines, report.services, report.outages, since_ms, until_ms)
+    nodes = list(cut_rows(build_node_rows(lines, since_ms, until_ms, report.absences), report))
+    services = list(
+        cut_rows(build_service_rows(lines, report.services, report.outages, since_ms, until_ms), report)
+    )
     labels = {s.label for row in services for s in row.stretches if s.is_up} | {row.name for row in nodes}
     hues = {name: HUES[number % len(HUES)] for number, name in enumerate(sorted(labels))}
     axis = f"<div></div><div class=axis>{''.join(_render_axis_ticks(since_ms, until_ms))}</div>"
@@ -147,7 +151,7 @@ def _render_timeline_row(row: TimelineRow, report: Report, hues: dict[str, int],
             bars.append(f'<span class=unknown style="{style}" title="{escape(period.why)}"></span>')
     notes = _render_outage_labels([one for one in row.stretches if not one.is_up], percent)
     plain = "" if notes else " plain"
-    name = escape(row.name.removeprefix("service:"))
+    name = escape(describe_instance(row.name).replace("service:", ""))
     return f"<div class=name>{name}</div><div class='track{plain}'>{''.join([*bars, *notes])}</div>\n"
 
 
@@ -195,10 +199,11 @@ def _build_outage_rows(report: Report, at: report_text.TimeFormatter) -> list[tu
     return [
         (
             at(one.from_ms),
-            escape(one.service.removeprefix("service:")),
+            escape(describe_instance(one.service).replace("service:", "")),
             report_text.format_crash_loop_prefix(one, report.until_ms) + _render_downtime(one, at),
             "<br>".join(
-                map(escape, (report_text.describe_cause(one), *report_text.describe_later_shares(one)))
+                escape(replace_instance_names(text))
+                for text in (report_text.describe_cause(one), *report_text.describe_later_shares(one))
             )
             + _render_steps(one.steps, at),
         )
@@ -207,11 +212,13 @@ def _build_outage_rows(report: Report, at: report_text.TimeFormatter) -> list[tu
 
 
 def _render_downtime(one: Outage, at: report_text.TimeFormatter) -> str:
-    text = format_duration(one.ms) + report_text.describe_duration_uncertainty(one)
+    text = report_text.describe_length(one)
     text += report_text.describe_copies(one) + report_text.describe_planned_time(one.ms, one.planned_ms)
     if one.restored_ms is not None:
         return f"{text}; it lasted until {at(one.restored_ms)}"
-    return f"<span class=bad>{text}, ongoing</span>" if one.until_ms is None else text
+    return (
+        f"<span class=bad>{text}, ongoing</span>" if one.until_ms is None and not one.is_end_unknown else text
+    )
 
 
 def _build_fencing_rows(report: Report, at: report_text.TimeFormatter) -> list[tuple[str, ...]]:
@@ -260,5 +267,7 @@ def _build_request_rows(report: Report, at: report_text.TimeFormatter) -> list[t
 def _render_steps(steps: Sequence[Step], at: report_text.TimeFormatter) -> str:
     if len(steps) < 2:
         return ""
-    listed = "".join(f"<li>{at(step.at_ms)} {escape(step.text)}</li>" for step in steps)
+    listed = "".join(
+        f"<li>{at(step.at_ms)} {escape(replace_instance_names(step.text))}</li>" for step in steps
+    )
     return f"<details><summary class=quiet>step by step</summary><ul>{listed}</ul></details>"

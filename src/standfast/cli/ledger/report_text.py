@@ -8,7 +8,8 @@ from standfast.conf.instances import get_configured_name, is_primary
 from standfast.ids import ServiceName
 from standfast.ledger.absences import UNWATCHED_MS, Absence
 from standfast.ledger.incidents import merge_repeated_outages
-from standfast.ledger.legacy_text import strip_failed_stop_advice
+from standfast.ledger.instance_names import replace_instance_names
+from standfast.ledger.isolation import ISOLATION_REASONS, get_known_end_ms
 from standfast.ledger.report import Fencing, Outage, QuorumLoss, Report, Step, follow_renames, list_downtimes
 from standfast.ledger.storage_periods import StoragePeriod
 from standfast.ledger.unknown_time import UNSURE_MS, UnknownPeriod
@@ -37,6 +38,13 @@ def describe_duration_uncertainty(one: Outage) -> str:
     bounds = (one.unsure_ms, "more"), (one.less_ms, "less")
     told = " or ".join(f"{format_duration(ms)} {word}" for ms, word in bounds if ms >= UNSURE_MS)
     return f" (or up to {told})" if told else ""
+
+
+def describe_length(one: Outage) -> str:
+    """Return the length of an outage, as far as it is known."""
+    if one.is_end_unknown:
+        return f"at least {format_duration(one.ms)}" if one.ms >= UNSURE_MS else "for an unknown time"
+    return f"{format_duration(one.ms)}{describe_duration_uncertainty(one)}"
 
 
 def format_title(report: Report, cluster: str) -> str:
@@ -68,7 +76,7 @@ def render_report_text(
         lines += [
             "",
             "Fencing",
-            *(line for one in report.fencings for line in _render_fencing(one, at, width)),
+            *(line for one in report.fencings for line in _render_fencing(one, report, at, width)),
         ]
     lines += _render_periods("Without quorum", report.blackouts, at, width)
     lines += _render_periods("Storage problems", report.storage, at, width)
@@ -82,12 +90,16 @@ def render_report_text(
         lines += ["", "Offline nodes"]
         for one in report.absences:
             long = "ongoing" if one.until_ms is None else format_duration(one.until_ms - one.from_ms)
+            if one.until_ms is None and (known_ms := get_known_end_ms(report, one.node)):
+                long = f"at least {format_duration(max(0, known_ms - one.from_ms))}"
             if one.until_ms is not None and one.unsure_ms >= UNSURE_MS:
                 long += f" (or up to {format_duration(one.unsure_ms)} more)"
             long += " (planned)" if one.is_planned else ""
+            removed = "; then it was removed from the cluster" if one.is_removed else ""
             lines.append(
                 _wrap_item(
-                    f"{at(one.from_ms)}  {one.node}, {long}: {one.why}{_describe_unmonitored(one)}", width
+                    f"{at(one.from_ms)}  {one.node}, {long}: {one.why}{removed}{_describe_unmonitored(one)}",
+                    width,
                 )
             )
     if report.configs:
@@ -102,7 +114,7 @@ def render_report_text(
         for request in requests:
             said = f"{request.operation}{f' ({request.command})' if request.command else ''}"
             said += f"; was {request.previous}" if request.previous else ""
-            refusal = f"; failed: {strip_failed_stop_advice(request.refusal)}" if request.refusal else ""
+            refusal = f"; failed: {request.failure}" if request.refusal else ""
             lines.append(_wrap_item(f"{at(request.at_ms)}  {request.requester}: {said}{refusal}", width))
     missing = [
         name
@@ -170,7 +182,7 @@ def _render_services(report: Report, at: TimeFormatter, width: int) -> list[str]
     affected: dict[str, tuple[list[Outage], list[UnknownPeriod]]] = {}
     for one in merge_repeated_outages(list_downtimes(report.outages, report.degraded)):
         affected.setdefault(follow_renames(one.service, one.from_ms, report.renames), ([], []))[0].append(one)
-    for period in report.unknown:
+    for period in (one for one in report.unknown if one.why not in ISOLATION_REASONS):
         affected.setdefault(follow_renames(period.service, period.from_ms, report.renames), ([], []))[
             1
         ].append(period)
@@ -198,8 +210,13 @@ def _render_services(report: Report, at: TimeFormatter, width: int) -> list[str]
                 lines.append(_wrap_item(text, width, indent=4))
     troubled = {get_configured_name(ServiceName(name)) for name in affected}
     whole = sorted({get_configured_name(ServiceName(name)) for name in report.services} - troubled)
-    if whole:
-        lines.append(_wrap_item(f"not interrupted: {', '.join(whole)}", width))
+    since = at(report.unknown_since_ms) if report.unknown_since_ms else ""
+    title = f"no interruption recorded until {since}" if since else "not interrupted"
+    if whole and (report.unknown_since_ms or report.until_ms) > report.since_ms:
+        lines.append(_wrap_item(f"{title}: {', '.join(whole)}", width))
+    if why := next((one.why for one in report.unknown if one.why in ISOLATION_REASONS), ""):
+        text = f"the state of all services has been unknown since {since}: {why}; run standfast report on another node"
+        lines.append(_wrap_item(text, width))
     return lines or ["  none"]
 
 
@@ -222,9 +239,12 @@ def _summarize_periods(periods: Sequence[Outage], verb: str, state: str) -> str:
     if not periods:
         return ""
     count, ms, last = sum(one.count for one in periods), sum(one.ms for one in periods), periods[-1]
-    text = f"{verb} {'once' if count == 1 else f'{count} times'}, {format_duration(ms)}"
+    text = f"{verb} {'once' if count == 1 else f'{count} times'}, "
+    if last.is_end_unknown and ms < UNSURE_MS:
+        return f"{text}for an unknown time"
+    text += f"{'at least ' if last.is_end_unknown else ''}{format_duration(ms)}"
     text += describe_planned_time(ms, sum(one.planned_ms for one in periods))
-    if last.until_ms is None:
+    if last.until_ms is None and not last.is_end_unknown:
         text += f", and still {state}" if last.restored_ms is None else " up to the end of this period"
     return text
 
@@ -233,7 +253,7 @@ def _describe_outage(one: Outage, at: TimeFormatter, until_ms: int) -> str:
     where = "" if one.restored_ms is None else f"; it lasted until {at(one.restored_ms)}"
     if one.until_ms is not None and one.target:
         where = f"; since then on {one.target}" if one.target != one.source else f"; again on {one.target}"
-    length = f"{format_crash_loop_prefix(one, until_ms)}{format_duration(one.ms)}{describe_duration_uncertainty(one)}"
+    length = f"{format_crash_loop_prefix(one, until_ms)}{describe_length(one)}"
     length += f"{describe_copies(one)}{describe_planned_time(one.ms, one.planned_ms)}"
     return f"{at(one.from_ms)}  {length.replace(') (', '; ')}: {describe_cause(one)}{where}"
 
@@ -246,9 +266,11 @@ def _describe_unmonitored(one: Absence) -> str:
     return f"; it is unknown whether {', '.join(one.unwatched)} ran all that time"
 
 
-def _render_fencing(one: Fencing, at: TimeFormatter, width: int) -> list[str]:
+def _render_fencing(one: Fencing, report: Report, at: TimeFormatter, width: int) -> list[str]:
     took = "pending" if one.ended_ms is None else format_duration(one.ended_ms - one.from_ms)
     text = f"{at(one.from_ms)}  {one.node}, {took}: {one.why}; {one.how or 'waiting to be fenced'}"
+    if one.ended_ms is None and get_known_end_ms(report, one.node):
+        text = f"{at(one.from_ms)}  {one.node}: {one.why}; it is unknown whether it has been fenced"
     return [
         _wrap_item(text, width),
         *(_wrap_item(_format_step(step, at), width, indent=6) for step in one.attempts),
@@ -262,4 +284,7 @@ def _format_step(step: Step, at: TimeFormatter) -> str:
 def _wrap_item(text: str, width: int, *, indent: int = 2) -> str:
     """Format an indented item with a hanging indent."""
     blank = " " * indent
-    return "\n".join(wrap(text, width, initial_indent=blank, subsequent_indent=f"{blank}    ") or [""])
+    return "\n".join(
+        wrap(replace_instance_names(text), width, initial_indent=blank, subsequent_indent=f"{blank}    ")
+        or [""]
+    )

@@ -1,7 +1,7 @@
 """standfast why: explains a service's current or past placement, and why it is not on the other nodes."""
 
 import shlex
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from heapq import merge
 from operator import attrgetter
@@ -29,7 +29,8 @@ from standfast.command_line.declaration import JSON, Argument, Command, Invocati
 from standfast.conf.instances import get_configured_name, is_copy, make_copy_name
 from standfast.errors import UnreachableError
 from standfast.ids import ServiceName
-from standfast.ledger.legacy_text import get_service_node, rename_operation
+from standfast.ledger.instance_names import replace_instance_names
+from standfast.ledger.line_fields import describe_operation, find_start_node, get_requester_fields
 from standfast.ledger.sentences import (
     describe_event,
     describe_event_for_service,
@@ -50,7 +51,7 @@ from standfast.operations.daemon_client import DaemonRequestSender, make_daemon_
 from standfast.text import join_printable_lines, replace_unprintable
 from standfast.wire import control
 from standfast.wire.health import Problem, Severity
-from standfast.wire.ledger import LedgerLine, split_operator
+from standfast.wire.ledger import LedgerLine
 from standfast.wire.why_not_elsewhere import AlternativeNode, AlternativeNodes, GetAlternativeNodes
 
 LINES_MAX = 2000  # as many as the daemon remembers
@@ -141,7 +142,7 @@ def main(args: Invocation, ask: DaemonRequestSender | None = None, here: QueryCo
         if args.service is None:
             known = load_all_service_facts(ask, here, args.at)
             found = summarize_services(known)
-            text = join_printable_lines(found.values())
+            text = join_printable_lines(_merge_clones(found, known.status))
         else:
             service = qualify_service_name(args.service)
             known = load_service_facts(ask, here, service, args.at)
@@ -167,11 +168,11 @@ def main(args: Invocation, ask: DaemonRequestSender | None = None, here: QueryCo
             found = replace(found, times=index_local_times(texts))
             text = render_explanation(found) if node is None else render_why_not(found, node)
     except (TimeError, QueryError, UnreachableError) as error:
-        args.print_error(replace_unprintable(str(error)))
+        args.print_error(replace_unprintable(replace_instance_names(str(error))))
         return 1
     if known.status_error:
         args.print_error(f"{replace_unprintable(known.status_error)}; showing the last known state")
-    args.out.write(json.encode(found).decode() + "\n" if args.json else text)
+    args.out.write(json.encode(found).decode() + "\n" if args.json else replace_instance_names(text))
     if not args.json:
         args.err.write(join_printable_lines(f"{args.command_name}: {note}" for note in known.notes))
     return 1 if known.status_error else 0
@@ -197,9 +198,32 @@ def summarize_services(known: FactsAtTime) -> dict[str, str]:
             for s in assess_status(known.status).services or ()
         }
     stood = (locate_service(known.lines, name) for name in known.services)
+    last = {line.subject: line.event for line in known.lines if line.event.startswith("service.")}
     return {
-        then.service: _describe_past_location(then, known.at_ms, known) for then in stood if then is not None
+        then.service: _describe_past_location(then, known)
+        for then in stood
+        if then is not None and last[then.service] != "service.forgotten"
     }
+
+
+def _merge_clones(sentences: Mapping[str, str], status: control.Status | None) -> list[str]:
+    """Return the sentences with one for each clone in the status, in place of those for its copies and primaries."""
+    clones = {one.name: _describe_clone(one) for one in (assess_status(status).clones if status else ())}
+    merged = (clones.get(get_configured_name(ServiceName(name)), text) for name, text in sentences.items())
+    return list(dict.fromkeys(merged))
+
+
+def _describe_clone(clone: control.ServiceStatus) -> str:
+    return f"{clone.name} is {clone.condition or clone.state}: {clone.because}"
+
+
+def _get_answer_ms(known: FactsAtTime, then: ServiceLocation) -> int:
+    """Return the time of an answer from the event log. Without one in the query, it is the last at which it was true."""
+    if known.is_past:
+        return known.at_ms
+    # What a node observes by itself after losing the cluster says nothing about the services elsewhere.
+    shared_ms = next((line.at_ms for line in reversed(known.lines) if not line.told_by), 0)
+    return max(shared_ms, then.since_ms, 0 if then.lost is None else then.lost.at_ms)
 
 
 def explain_service(ask: DaemonRequestSender, known: FactsAtTime, name: str) -> ServiceExplanation:
@@ -213,7 +237,7 @@ def explain_service(ask: DaemonRequestSender, known: FactsAtTime, name: str) -> 
         then = _get_logged_state_if_current(service, then)
         found = ServiceExplanation(
             service=service,
-            causes=list_events_since_prior_start(service, lines),
+            causes=list_events_since_prior_start(service, lines, known.lines),
             at_ms=known.at_ms,
             is_past=False,
             sentence=_add_remedy(_describe_current_location(service, then, known), name, status),
@@ -228,12 +252,12 @@ def explain_service(ask: DaemonRequestSender, known: FactsAtTime, name: str) -> 
         raise QueryError(f"{text}{f'; {reasons}' if reasons else ''}")
     found = ServiceExplanation(
         service=(service := _reconstruct_status(known.lines, then)),
-        causes=list_events_since_prior_start(service, [_make_history_line(line) for line in known.lines]),
-        at_ms=known.at_ms if known.is_past else known.lines[-1].at_ms,
-        is_past=True,
-        sentence=_describe_past_location(
-            then, known.at_ms if known.is_past else known.lines[-1].at_ms, known
+        causes=list_events_since_prior_start(
+            service, [_make_history_line(line) for line in known.lines], known.lines
         ),
+        at_ms=_get_answer_ms(known, then),
+        is_past=True,
+        sentence=_describe_past_location(then, known),
         steps=_build_cause_chain(then),
         not_on=tuple(
             AlternativeNode(
@@ -257,8 +281,8 @@ def _add_cause_fields(found: ServiceExplanation, then: ServiceLocation) -> Servi
         user=user,
         origin=origin,
         node=root.node,
-        operation=rename_operation(root.text),
-        command=split_operator(root.operator)[1],
+        operation=describe_operation(root),
+        command=get_requester_fields(root).command,
     )
     return replace(found, since_ms=then.since_ms, cause=_summarize_event(root, then.service), request=request)
 
@@ -281,7 +305,7 @@ def explain_clone(
     return replace(
         found,
         service=clone,
-        sentence=_add_remedy(f"{name} is {clone.condition or clone.state}: {clone.because}", name, status),
+        sentence=_add_remedy(_describe_clone(clone), name, status),
         not_on=tuple(
             one for one in found.not_on if one.node in clone.copies and one.node not in clone.primaries
         ),
@@ -331,15 +355,15 @@ def render_service_summary(service: control.ServiceStatus) -> str:
 
 
 def list_events_since_prior_start(
-    service: control.ServiceStatus, lines: Sequence[control.HistoryLine]
+    service: control.ServiceStatus, lines: Sequence[control.HistoryLine], logged: Sequence[LedgerLine] = ()
 ) -> tuple[control.HistoryLine, ...]:
-    """Return the events of the service and its nodes since its previous start."""
+    """Return the events of the service and its nodes since its previous start. `logged` is the event log."""
     own = [number for number, line in enumerate(lines) if line.subject == service.name]
     started = [number for number in own if lines[number].event == "service.started"]
     if service.state == "started" and started:
         started = started[:-1]
     first = started[-1] if started else (own[0] if own else len(lines))
-    before = get_service_node(lines[first].text) if started else ""
+    before = find_start_node(logged, service.name, lines[first].at_ms, lines[first].text) if started else ""
     nodes = {before, service.owner, service.last_owner} - {"", None}
     return tuple(
         line
@@ -397,7 +421,8 @@ def _describe_current_location(
     )
 
 
-def _describe_past_location(then: ServiceLocation, at_ms: int, known: FactsAtTime) -> str:
+def _describe_past_location(then: ServiceLocation, known: FactsAtTime) -> str:
+    at_ms = _get_answer_ms(known, then)
     where = f" on {then.node}" if then.node else ""
     frozen = f"; {by} had frozen it" if (by := find_freeze_requester(known.lines, then.service)) else ""
     if then.lost is None:
@@ -408,7 +433,8 @@ def _describe_past_location(then: ServiceLocation, at_ms: int, known: FactsAtTim
             f"(since {format_local_time(then.since_ms)}), because "
             f"{describe_state_cause(then)}{wait and f'; {wait}'}{frozen}"
         )
-    end = "perhaps still" if then.lost.event == "member.lost" else "stopped"
+    is_unsure = then.lost.event == "member.lost" or at_ms < then.lost.at_ms - then.lost.silent_ms
+    end = "perhaps still" if is_unsure else "stopped"
     return (
         f"{then.service} was {end}{where} at {format_local_time(at_ms)}: {describe_event(then.lost)}{frozen}"
     )
@@ -432,7 +458,7 @@ def _build_cause_chain(then: ServiceLocation) -> tuple[CauseChainEvent, ...]:
 
 def _summarize_event(line: LedgerLine, service: str) -> str:
     if line.event == "operator.asked":
-        return f"{split_requester(line)[0]} asked to {rename_operation(line.text)}"
+        return f"{split_requester(line)[0]} asked to {describe_operation(line)}"
     return (
         describe_root_cause((line,))
         if line.event.startswith("node.")
@@ -447,7 +473,7 @@ def _describe_logged_event(line: LedgerLine, service: str) -> str:
 
 
 def _describe_command(line: LedgerLine) -> str:
-    _, command = split_operator(line.operator)
+    command = get_requester_fields(line).command
     return command and f", on {line.node} with: {command}"
 
 

@@ -14,6 +14,7 @@ from standfast.cli.times import TimeError, format_local_time
 from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option
 from standfast.errors import UnreachableError
 from standfast.ledger.fencing_timeline import FencingTimeline, find_last_fencing
+from standfast.ledger.instance_names import replace_instance_names
 from standfast.ledger.service_location import list_known_nodes
 from standfast.operations.daemon_client import DaemonRequestSender, make_daemon_client
 from standfast.text import (
@@ -85,7 +86,9 @@ def main(
             else standfast_fence.render_fencing_explanation(_use_logged_duration(known, found)),
             "" if found is None else render_fencing_timeline(found),
         ]
-        args.out.write("\n".join(filter(None, blocks)) or _describe_never_fenced(name, at_ms))
+        args.out.write(
+            replace_instance_names("\n".join(filter(None, blocks))) or _describe_never_fenced(name, at_ms)
+        )
         notes = query_context.list_gap_and_skew_caveats(lines, gap, now_ms)
         args.err.writelines(f"{args.command_name}: {replace_unprintable(note)}\n" for note in notes)
     return 1 if is_alone else 0

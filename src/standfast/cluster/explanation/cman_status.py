@@ -9,6 +9,7 @@ from standfast.conf.corosync.quorum import compute_expected_votes
 from standfast.conf.model import Cluster
 from standfast.fencing.record import Fencing
 from standfast.ids import NodeId
+from standfast.ledger.legacy_text import parse_fence_agents
 from standfast.membership.quorum import Ballot, MembersChanged, apply_quorum_event
 from standfast.wire.control import Election, Membership, NodeState
 from standfast.wire.storage import StorageKind
@@ -143,5 +144,8 @@ def _to_unix_time(state: ClusterState, at_ms: int) -> int:
 
 
 def _get_fence_agent_name(fenced: Fencing) -> str:
-    _, _, agent = fenced.text.partition("agent ")
-    return agent or fenced.how
+    """Return the agents of the method that succeeded. Only the latest entries of the history keep their runs."""
+    agents = dict.fromkeys(run.agent for run in fenced.runs if run.method == fenced.runs[-1].method)
+    if fenced.how == "override" or not agents:
+        return parse_fence_agents(fenced.text) or fenced.how
+    return ", ".join(agents)

@@ -1,4 +1,4 @@
-"""Builds the event log lines for what a new configuration means to availability: renames and numbers of copies."""
+"""Builds the event log lines for the effects of a new configuration: renames, numbers of copies and removed nodes."""
 
 from collections.abc import Iterator
 
@@ -9,7 +9,7 @@ from standfast.conf.instances import get_configured_name
 from standfast.conf.model import Cluster
 from standfast.ids import ServiceName
 from standfast.services.instance_index import index_instances
-from standfast.wire.ledger import CLONE_RESIZED, RENAMED, Cause, CauseKind, LedgerLine
+from standfast.wire.ledger import CLONE_RESIZED, NODE_REMOVED, RENAMED, Cause, CauseKind, LedgerLine
 
 
 def count_wanted_copies(name: ServiceName, config: Cluster) -> int:
@@ -19,7 +19,7 @@ def count_wanted_copies(name: ServiceName, config: Cluster) -> int:
 
 
 def build_config_lines(old: Cluster, new: Cluster) -> Iterator[LedgerLine]:
-    """Yield a line for each renamed instance, and for each clone whose number of copies has changed."""
+    """Yield a line for each renamed instance, resized clone and removed node."""
     line = LedgerLine(
         id="", at_ms=0, event="", subject="", cause=Cause(CauseKind.CONFIG, str(new.config_version))
     )
@@ -35,3 +35,7 @@ def build_config_lines(old: Cluster, new: Cluster) -> Iterator[LedgerLine]:
             resized[service] = wanted
     for service, wanted in resized.items():
         yield replace(line, event=CLONE_RESIZED, subject=service, text=f"copies={wanted}", wanted=wanted)
+    kept = {node.name for node in new.nodes}
+    yield from (
+        replace(line, event=NODE_REMOVED, subject=node.name) for node in old.nodes if node.name not in kept
+    )

@@ -6,7 +6,8 @@ from msgspec.structs import replace
 
 from standfast.cluster.entry import Decision, Entry, FenceResult, Observation, Request
 from standfast.cluster.explanation.config_lines import build_config_lines, count_wanted_copies
-from standfast.cluster.explanation.request_text import describe_request, get_request_subject
+from standfast.cluster.explanation.local_ledger_lines import extract_agent_message
+from standfast.cluster.explanation.request_text import classify_request, describe_request, get_request_subject
 from standfast.cluster.explanation.service_waits import build_wait_lines
 from standfast.cluster.explanation.state_change_text import (
     StateChange,
@@ -16,8 +17,10 @@ from standfast.cluster.explanation.state_change_text import (
 )
 from standfast.cluster.explanation.why_not_chosen import explain_rejected_nodes
 from standfast.cluster.proposal import ActivateConfig, AdvanceMaintenance, Kill, Override, SetDrained, SetLock
+from standfast.cluster.replication.releases import EVENT_FIELDS_SINCE
 from standfast.cluster.state import ClusterState
 from standfast.conf.corosync.timers import DetectionDelay
+from standfast.conf.instances import get_configured_name
 from standfast.conf.policy_model import Constraint
 from standfast.ids import NodeId, ServiceName
 from standfast.ledger.line_fields import extract_stop_reason
@@ -29,6 +32,7 @@ from standfast.services.dependencies import (
     is_available,
     iter_dependencies,
 )
+from standfast.services.operator_advice import explain_failed_service
 from standfast.services.proposal import get_parent_request
 from standfast.services.record import Goal, Intent, ServiceRecord, ServiceState, get_migration_target
 from standfast.wire.ledger import Cause, CauseKind, LedgerLine, RejectedNode
@@ -111,7 +115,11 @@ def build_ledger_lines(applied: AppliedEntry, at_ms: int, late: DetectionDelay) 
         *_build_request_lines(applied),
         *(_build_change_line(change, applied, passed, late) for change in changes),
     ]
-    lines = [replace(line, id=f"{place}.{number}", at_ms=at_ms) for number, line in enumerate(lines)]
+    # An entry of an earlier protocol has only the texts of a requester and of a failed agent call.
+    has_fields = min(before.protocol, after.protocol) >= EVENT_FIELDS_SINCE
+    lines = [
+        replace(one, id=f"{place}.{n}", at_ms=at_ms, has_fields=has_fields) for n, one in enumerate(lines)
+    ]
     # Earlier releases do not write these lines. They come last, so that the others have the same IDs on all nodes.
     added = (
         *(() if before.config is after.config else build_config_lines(before.config, after.config)),
@@ -119,7 +127,10 @@ def build_ledger_lines(applied: AppliedEntry, at_ms: int, late: DetectionDelay) 
     )
     return (
         *lines,
-        *(replace(one, id=f"{place}.{n}", at_ms=at_ms) for n, one in enumerate(added, len(lines))),
+        *(
+            replace(one, id=f"{place}.{n}", at_ms=at_ms, has_fields=True)
+            for n, one in enumerate(added, len(lines))
+        ),
     )
 
 
@@ -132,7 +143,14 @@ def build_initial_lines(state: ClusterState, at_ms: int) -> tuple[LedgerLine, ..
     if state.maintenance is not None:
         frozen.append(StateChange("maintenance.on", state.config.name))
     return tuple(
-        LedgerLine(id=f"{place}.{number}", at_ms=at_ms, event=one.event, subject=one.subject, text=one.text)
+        LedgerLine(
+            id=f"{place}.{number}",
+            at_ms=at_ms,
+            event=one.event,
+            subject=one.subject,
+            text=one.text,
+            has_fields=True,
+        )
         for number, one in enumerate((*list_pending_fence_events(state), *frozen))
     )
 
@@ -152,6 +170,7 @@ def build_preexisting_service_lines(state: ClusterState, me: str, at_ms: int) ->
             text=f"on {state.name_of(record.owner)}: {ReasonCode.RAN_BEFORE_UPGRADE()}",
             reason=encode_reason(ReasonCode.RAN_BEFORE_UPGRADE()),
             told_by=me,
+            has_fields=True,
         )
         for record in state.services
         if record.state is ServiceState.STARTED and record.owner is not None
@@ -165,6 +184,7 @@ def _build_request_lines(applied: AppliedEntry) -> list[LedgerLine]:
     if before.requests is not after.requests and applied.requests is not None:
         request = applied.requests.request
         if any(r.id == request.id for r in after.requests):
+            operation, target = classify_request(request, after)
             lines.append(
                 LedgerLine(
                     id="",
@@ -175,6 +195,9 @@ def _build_request_lines(applied: AppliedEntry) -> list[LedgerLine]:
                     node=after.name_of(request.asked_by),
                     request=request.id,
                     operator=applied.requests.operator,
+                    requester=applied.requests.requester,
+                    operation=operation,
+                    target=target,
                 )
             )
     if before.outcomes is not after.outcomes:
@@ -184,19 +207,39 @@ def _build_request_lines(applied: AppliedEntry) -> list[LedgerLine]:
             request_before = asked.get(outcome.request)
             if outcome.request in known or outcome.code in _SUCCESS_CODES or request_before is None:
                 continue
+            subject = get_request_subject(request_before, before)
             lines.append(
                 LedgerLine(
                     id="",
                     at_ms=0,
                     event="operator.refused",
-                    subject=get_request_subject(request_before, before),
+                    subject=subject,
                     text=str(outcome.text) or outcome.code.name.lower().replace("_", " "),
                     node=after.name_of(outcome.asked_by),
                     request=outcome.request,
                     cause=Cause(CauseKind.REQUEST, outcome.request),
+                    detail=_describe_failed_stop(subject, outcome.text, after),
                 )
             )
     return lines
+
+
+def _describe_failed_stop(service: str, refusal: Reason, state: ClusterState) -> str:
+    """Return the failed stop that a refusal explains, without the remedies; "" for any other refusal."""
+    names = {node.nodeid: node.name for node in state.config.nodes}
+    for record in state.services:
+        is_stuck = (
+            record.failed_stop
+            and record.may_run_on
+            and service in (record.name, get_configured_name(record.name))
+        )
+        if is_stuck and refusal == explain_failed_service(record, names):
+            where = ", ".join(map(state.name_of, record.may_run_on))
+            failure = record.agent_failure
+            is_quoted = failure is not None and failure.text in record.because.arguments.values()
+            message = (is_quoted and extract_agent_message(failure)) or record.because
+            return f"it may still run on {where}: {message}"
+    return ""
 
 
 def _build_change_line(
@@ -229,6 +272,8 @@ def _build_change_line(
         return replace(line, cause=_find_request_cause(Kill, applied))
     if change.event == "member.away":  # the host may have rebooted before its loss was detected
         return replace(line, unsure_ms=late.ms + late.unsure_ms)
+    if change.event == "config.activated":
+        line = replace(line, version=applied.after.config.config_version)
     decisions: dict[str, type[ActivateConfig | AdvanceMaintenance | SetLock | SetDrained]] = {
         "config.activated": ActivateConfig,
         "maintenance.on": AdvanceMaintenance,
@@ -277,6 +322,21 @@ def _add_service_details(
         wanted=0 if new.pinned_to is None else count_wanted_copies(new.name, applied.after.config),
         source=applied.after.name_of(new.owner) if new.owner is not None and new.owner != owner else "",
     )
+    line = _add_report(line, new, applied)
+    fact = applied.fact
+    failure = (
+        fact.agent_failure
+        if line.words and isinstance(fact, service_proposal.FailureReport)
+        else new.agent_failure
+    )
+    quoted = (line.words,) if line.words else extract_stop_reason(new.because).arguments.values()
+    return (
+        replace(line, detail=extract_agent_message(failure)) if failure and failure.text in quoted else line
+    )
+
+
+def _add_report(line: LedgerLine, new: ServiceRecord, applied: AppliedEntry) -> LedgerLine:
+    """Add what the service's node has reported in this entry."""
     match applied.fact:
         case service_proposal.StartStopFinished(service=new.name, took_ms=took_ms, text=text):
             return replace(line, took_ms=took_ms, words=text)

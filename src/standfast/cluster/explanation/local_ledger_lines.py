@@ -13,6 +13,7 @@ from standfast.ids import BootId, ServiceName
 from standfast.services.record import ServiceState
 from standfast.services.sorted_records import find_changed_records
 from standfast.services.work import Phase
+from standfast.wire.health import AgentFailure
 from standfast.wire.ledger import (
     DAEMON_STARTED,
     DAEMONLESS,
@@ -131,6 +132,11 @@ def build_local_lines(
     return tuple(lines)
 
 
+def extract_agent_message(failure: AgentFailure | None) -> str:
+    """Return `LedgerLine.detail` for a failed agent call: its message, or "" if that would hide a timeout or a signal."""
+    return failure.agent_message if failure is not None and failure.result.startswith("returned ") else ""
+
+
 class AbsentHostTracker:
     """Tracks when hosts became unreachable, because the replicated log dates a loss too late if it was stalled."""
 
@@ -237,4 +243,5 @@ def _build_line(event: str, subject: str, text: str, late: DetectionDelay = _NO_
         text=text,
         silent_ms=late.ms,
         unsure_ms=late.unsure_ms,
+        has_fields=True,
     )

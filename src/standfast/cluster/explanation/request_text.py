@@ -21,6 +21,7 @@ from standfast.cluster.state import (
     VotesRequest,
 )
 from standfast.services.proposal import ServiceRequest
+from standfast.wire.ledger import RequestKind
 from standfast.wire.maintenance import MaintenanceAction
 from standfast.wire.operations import Operation
 from standfast.wire.replicas import ReplicaAction
@@ -52,6 +53,21 @@ def get_request_subject(request: OperatorRequest, state: ClusterState) -> str:
             return state.config.name
         case _:
             assert_never(request)
+
+
+def classify_request(request: OperatorRequest, state: ClusterState) -> tuple[str, str]:
+    """Return `LedgerLine.operation` and `LedgerLine.target` for a request."""
+    match request:
+        case ServiceRequest(operation=operation, target=target):
+            if target is None or operation is Operation.CONFIRM_STOPPED:
+                return operation.value, ""
+            return operation.value, state.name_of(target)
+        case DrainRequest(drained=drained):
+            return RequestKind.DRAIN if drained else RequestKind.UNDRAIN, ""
+        case FencedRequest(failed=failed):
+            return RequestKind.RECORD_FAILED_FENCING if failed else RequestKind.RECORD_FENCING, ""
+        case _:
+            return "", ""
 
 
 def describe_request(request: OperatorRequest, state: ClusterState) -> str:

@@ -253,7 +253,8 @@ def _list_service_changes(before: ClusterState, after: ClusterState) -> list[Sta
         elif old.flags != record.flags and (old.flags ^ record.flags) & Flag.PARTIAL:
             is_partial = bool(record.flags & Flag.PARTIAL)
             event = "service.partial" if is_partial else "service.whole"
-            lines.append(StateChange(event, record.name, str(record.because) if is_partial else ""))
+            reason = record.because if is_partial else NO_REASON
+            lines.append(StateChange(event, record.name, str(reason), reason))
         if (old is not None and old.frozen) is not record.frozen:
             lines.append(StateChange("service.frozen" if record.frozen else "service.unfrozen", record.name))
     if changes is None:
@@ -282,16 +283,15 @@ def describe_quorum_change(
         return (LogEvent(event="quorum.regained", subject=me, text="services may run here again"),), has
     reachable = () if session.view is None else session.view.members
     others = [node.name for node in session.config.nodes if node.nodeid in reachable and node.name != me]
-    text = (
-        f"it can reach {' and '.join(others) or 'no other node'}, which is not enough for quorum; services "
-        "stop here"
-    )
+    problem = f"it can reach {' and '.join(others) or 'no other node'}, which is not enough for quorum"
     if len(others) == len(session.config.nodes) - 1:  # the engine has no new view yet
-        text = "the nodes disagree on membership; services stop here"
+        problem = "the nodes disagree on membership"
     if had_quorum is None:
         text = f"it can reach {' and '.join(others) or 'no other node'}, and is waiting for more nodes"
         return (LogEvent(event="quorum.awaited", subject=me, text=text),), has
-    return (LogEvent(event="quorum.lost", subject=me, text=text),), has
+    return (
+        LogEvent(event="quorum.lost", subject=me, text=f"{problem}; services stop here", detail=problem),
+    ), has
 
 
 def update_transition_times(

@@ -46,6 +46,7 @@ AGENT_FAILURE_SINCE = 4  # a failed agent call is reported as fields beside its 
 CONFIRMED_STOP_SINCE = 4  # an operator confirms a stop, and a service causes at most one fencing
 DEFINITION_SINCE = 4  # a copy's definition includes the settings of its clone
 DEVICE_CHANGES_SINCE = 4  # the state records which configuration last changed each fence device
+EVENT_FIELDS_SINCE = 4  # the log has all values of an event log line as fields
 NODE_REMOVAL_SINCE = 4  # a removed node takes its records with it, and a renamed service keeps its decisions
 STORED_RECORDS_SINCE = 4  # blocks, paused changes and passed-over nodes survive a restart of all daemons
 SUSPENSION_SINCE = 4  # a freeze and maintenance mode end with a probe of all roles
@@ -143,6 +144,7 @@ FIELDS_SINCE: dict[str, int] = {
     "Evaluated.attempt_on": 4,
     "Remark.fields": 4,
     "FenceDomain.device_changes": 4,
+    "Request.requester": 4,
     "ServiceRecord.agent_failure": 4,
     "Ran.agent_failure": 4,
     "Failed.agent_failure": 4,
@@ -154,6 +156,7 @@ FIELDS_SINCE: dict[str, int] = {
 """The version that added a field to an existing record, by the encoded names of both. Each such field has a default."""
 
 KINDS_SINCE: dict[str, int] = {
+    "Requester": 4,
     "DeviceFailure": 2,
     "LedgerAsked": 2,
     "LedgerPage": 2,

@@ -19,6 +19,7 @@ from standfast.console.cluster_picture import ClusterPicture, NodePicture
 from standfast.console.work.boot_servers import BootServerPicture
 from standfast.console.work.task import TaskState
 from standfast.ids import ServiceName
+from standfast.ledger.instance_names import replace_instance_names
 from standfast.wire.control import NodeStatus, ServiceStatus
 from standfast.wire.fencing import Proof
 from standfast.wire.health import CauseKind, NodeCondition, Problem, ServiceCondition, Severity
@@ -229,7 +230,4 @@ def label_service(name: str) -> str:
 
 def label_services_in(text: str) -> str:
     """Return a node's sentence with the internal names of services and instances replaced by their labels."""
-    text = re.sub(r"(?<![^\s(])copy:([\w.-]+)@([\w.-]+)(?= (?:\w+ ){1,4}on \2\b)", r"a copy of \1", text)
-    return re.sub(
-        r"(?<![^\s(])(?:service|copy|primary):[\w@.-]*\w", lambda name: label_service(name[0]), text
-    )
+    return replace_instance_names(text, label_service)

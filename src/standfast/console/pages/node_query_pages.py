@@ -17,9 +17,8 @@ from standfast.console.pages.fencing_sequence import FencingExplanation, list_fe
 from standfast.console.pages.node_queries import predict_consequences, run_json_query, run_read_only_command
 from standfast.console.pages.page_rendering import get_requested_cluster, render_cluster_tab
 from standfast.console.pages.paging import select_page
-from standfast.console.pages.timeline import SPANS, TimelineReport, build_chart
+from standfast.console.pages.timeline import SPANS, TimelineReport, build_chart, prepare_report
 from standfast.console.pages.timeline_events import EVENTS_PER_PAGE, list_events
-from standfast.console.pages.timeline_quorum import mark_unknown_without_quorum
 from standfast.console.web.request_context import RequestContext
 from standfast.text import format_duration
 from standfast.wire.control import History
@@ -141,7 +140,7 @@ async def show_timeline(visit: RequestContext) -> Response:
         visit, ("standfast", "report", "--json", "--since", since), TimelineReport, within_s=REPORT_S
     )
     if report is not None:
-        report = mark_unknown_without_quorum(report, get_requested_cluster(visit).status)
+        report = prepare_report(report, get_requested_cluster(visit).status)
     return render_cluster_tab(
         visit,
         "timeline.html",

@@ -5,7 +5,8 @@ Pure.
 
 from collections import Counter
 
-from msgspec import Struct
+from msgspec import Struct, field
+from msgspec.structs import replace
 
 from standfast.alerting.problem_builder import shorten_service_name
 from standfast.console.pages.badges import (
@@ -15,18 +16,11 @@ from standfast.console.pages.badges import (
 )
 from standfast.console.pages.service_table import WORDS_MAX
 from standfast.ledger.absences import Absence
-from standfast.ledger.report import (
-    Fencing,
-    NewConfig,
-    OperatorAction,
-    Outage,
-    QuorumLoss,
-    Step,
-)
-from standfast.ledger.storage_periods import StoragePeriod
+from standfast.ledger.isolation import cut_rows, mark_unknown_without_quorum
+from standfast.ledger.report import Report
 from standfast.ledger.timeline_rows import TimelineRow
-from standfast.ledger.unknown_time import UnknownPeriod
 from standfast.text import format_duration
+from standfast.wire.control import Status
 
 HUES = 8  # of nodes, by their names; the style sheet has as many
 SPANS = (("6h", "6 hours"), ("24h", "24 hours"), ("7d", "7 days"), ("30d", "30 days"))
@@ -40,24 +34,12 @@ _STEPS_MS = [
 ]
 
 
-class TimelineReport(Struct, frozen=True, kw_only=True):
+class TimelineReport(Report, frozen=True, kw_only=True):
     """The displayed fields of `standfast report --json`. Earlier releases omit some of them."""
 
-    since_ms: int
-    until_ms: int
-    outages: tuple[Outage, ...] = ()
-    degraded: tuple[Outage, ...] = ()
-    fencings: tuple[Fencing, ...] = ()
-    blackouts: tuple[QuorumLoss, ...] = ()
-    absences: tuple[Absence, ...] = ()
-    configs: tuple[NewConfig, ...] = ()
-    deeds: tuple[OperatorAction, ...] = ()
-    unknown: tuple[UnknownPeriod, ...] = ()
-    storage: tuple[StoragePeriod, ...] = ()
-    lost_locks: tuple[Step, ...] = ()
     remarks: tuple[str, ...] = ()
     timeline: tuple[TimelineRow, ...] = ()
-    times: dict[str, int] = {}
+    times: dict[str, int] = field(default_factory=dict)
 
 
 class LaneSegment(Struct, frozen=True, kw_only=True):
@@ -94,6 +76,22 @@ class Chart(Struct, frozen=True):
     lanes: tuple[Lane, ...]
     ticks: tuple[AxisTick, ...]
     omitted: int
+
+
+def prepare_report(report: TimelineReport, status: Status | None) -> TimelineReport:
+    """Return a node's report for display, without the cause of a lasting loss of quorum, which the page shows above.
+
+    An earlier release continues the last known states during such a loss, so its report is limited here.
+    """
+    if status is None or status.quorate:
+        return report
+    if report.unknown_since_ms is None:
+        report = mark_unknown_without_quorum(report, report.timeline, status)
+    return replace(
+        report,
+        timeline=tuple(cut_rows(report.timeline, report)),
+        blackouts=tuple(replace(one, text="") if one.until_ms is None else one for one in report.blackouts),
+    )
 
 
 def build_chart(report: TimelineReport, search: str = "") -> Chart:

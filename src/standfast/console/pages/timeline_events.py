@@ -3,7 +3,6 @@
 Pure.
 """
 
-import re
 from collections.abc import Iterable, Iterator, Sequence
 
 from msgspec import Struct
@@ -14,10 +13,11 @@ from standfast.conf.instances import get_configured_name
 from standfast.console.config.review import shorten_change
 from standfast.console.pages.badges import Badge, get_storage_badge, label_service, label_services_in
 from standfast.console.pages.timeline import QUIET_MS, TimelineReport, contains_words, is_uncertain
-from standfast.console.pages.timeline_quorum import NO_QUORUM
 from standfast.ids import ServiceName
 from standfast.ledger.absences import Absence
 from standfast.ledger.incidents import merge_repeated_outages
+from standfast.ledger.isolation import ISOLATION_REASONS, NO_QUORUM, get_known_end_ms
+from standfast.ledger.legacy_report import complete_action
 from standfast.ledger.outage_shares import OutageShare
 from standfast.ledger.report import (
     UNRECORDED_FENCING,
@@ -34,7 +34,6 @@ from standfast.text import format_duration
 EVENTS_PER_PAGE = 100
 EFFECTS_MAX = 10  # shown in one entry; a search finds the others
 CAUSE_MS = 5000  # an outage is listed with a cause only if they begin within this time
-_ORIGIN = re.compile(r" (?=(?:from|by the console at) )")  # follows the user's name
 
 _Cause = Fencing | QuorumLoss | Absence | OperatorAction
 
@@ -57,7 +56,7 @@ class Event(Struct, frozen=True, kw_only=True):
 def list_events(report: TimelineReport, search: str = "") -> tuple[Event, ...]:
     """Return the report's events that contain all words of `search`, newest first."""
     found = []
-    for event in _iter_events(report):
+    for event in _iter_events(replace(report, deeds=tuple(map(complete_action, report.deeds)))):
         words = _join_words(event)
         effects = [one for one in event.effects if contains_words(f"{words} {_join_words(one)}", search)]
         if effects or contains_words(words, search):
@@ -87,7 +86,8 @@ def _label_services(event: Event) -> Event:
 
 
 def _iter_events(report: TimelineReport) -> Iterator[Event]:
-    yield from _iter_unknown_events(one for one in report.unknown if one.why != NO_QUORUM)
+    has_loss = any(one.until_ms is None for one in report.blackouts)  # which then lists the unknown states
+    yield from _iter_unknown_events(one for one in report.unknown if one.why != NO_QUORUM or not has_loss)
     caused: dict[_Cause, list[Outage]] = {}
     for group in _group_outages(merge_repeated_outages(list_downtimes(report.outages, report.degraded))):
         if cause := _find_cause(group, report):
@@ -102,7 +102,7 @@ def _iter_events(report: TimelineReport) -> Iterator[Event]:
             effects += _build_effects(caused.get(absence, ()))
             if fencing.ended_ms is not None:  # until then the node is lost, not offline
                 why = "" if absence.why == fencing.why else absence.why
-                effects = (replace(_build_absence_event(absence, report.until_ms), why=why), *effects)
+                effects = (replace(_build_absence_event(absence, report), why=why), *effects)
         yield replace(_build_fencing_event(fencing), effects=effects)
     for loss in report.blackouts:
         lasted = _format_period(loss.from_ms, loss.until_ms, report.until_ms)
@@ -118,7 +118,7 @@ def _iter_events(report: TimelineReport) -> Iterator[Event]:
         )
     for absence in absences:
         effects = _build_effects(caused.get(absence, ()))
-        yield replace(_build_absence_event(absence, report.until_ms), effects=effects)
+        yield replace(_build_absence_event(absence, report), effects=effects)
     yield from _iter_storage_and_config_events(report)
     for action in report.deeds:
         if not action.is_config_change:
@@ -192,36 +192,39 @@ def _build_fencing_event(fencing: Fencing) -> Event:
     )
 
 
-def _build_absence_event(absence: Absence, now_ms: int) -> Event:
+def _build_absence_event(absence: Absence, report: TimelineReport) -> Event:
+    known_ms = get_known_end_ms(report, absence.node) if absence.until_ms is None else None
+    now_ms = known_ms or report.until_ms
     lasted = _format_period(absence.from_ms, absence.until_ms, now_ms)
     if is_uncertain(absence):
         lasted = f"up to {_format_period(absence.from_ms - absence.unsure_ms, absence.until_ms, now_ms)}"
     return Event(
         at_ms=absence.from_ms,
         subject=absence.node,
-        text=f"{'has been' if absence.until_ms is None else 'was'} offline for {lasted}",
+        text=f"was offline for at least {lasted}"
+        if known_ms
+        else f"{'has been' if absence.until_ms is None else 'was'} offline for {lasted}",
         badge=Badge("off", "Offline"),
         why=absence.why,
     )
 
 
 def _build_operator_event(action: OperatorAction, outages: Sequence[Outage], report: TimelineReport) -> Event:
-    user, *origin = _ORIGIN.split(action.operator, maxsplit=1)
     # The outage that a failed request has caused already gives the reason.
     is_folded = bool(action.refusal) and any(
         one.service == action.subject and 0 <= one.from_ms - action.at_ms <= CAUSE_MS
         for one in report.outages
     )
     details = (
-        *(f"Requested {text}" for text in origin),
+        f"Requested {action.origin}" if action.origin else "",
         f"Previous state: {action.previous}" if action.previous else "",
         action.refusal if is_folded else "",
     )
     is_harmful = any(not one.is_planned for one in outages)
     return Event(
         at_ms=action.at_ms,
-        subject=user or "unknown user",
-        text=f"asked to {re.sub('^cleanup ', 'clean up ', action.operation)}",
+        subject=action.user or "unknown user",
+        text=f"asked to {action.operation}",
         badge=Badge("bad" if is_harmful else "off" if action.refusal else "hint", "Operator"),
         why="the request failed" if is_folded else action.refusal,
         command=action.command,
@@ -265,7 +268,7 @@ def _iter_unknown_events(unknown: Iterable[UnknownPeriod]) -> Iterator[Event]:
         names = sorted(
             {shorten_service_name(get_configured_name(ServiceName(one.service))) for one in periods}
         )
-        verbs = ("has been", "have been") if why == NO_QUORUM else ("was", "were")
+        verbs = ("has been", "have been") if why in ISOLATION_REASONS else ("was", "were")
         yield Event(
             at_ms=from_ms,
             subject=format_names(names),
@@ -282,11 +285,15 @@ def _build_effects(outages: Iterable[Outage]) -> tuple[Event, ...]:
 
 def _build_outage_event(outage: Outage, *, has_cause: bool = True) -> Event:
     """Return the event of an outage. Without `has_cause`, it names only what prolonged the outage."""
-    is_over = outage.until_ms is not None
+    is_over = outage.until_ms is not None or outage.is_end_unknown
     was = "was" if is_over else "has been"
     lasted = f"for {format_duration(outage.ms)}"
     if is_over and outage.unsure_ms >= max(QUIET_MS, outage.ms):
         lasted = f"for up to {format_duration(outage.ms + outage.unsure_ms)}"
+    if outage.is_end_unknown:
+        lasted = (
+            f"for at least {format_duration(outage.ms)}" if outage.ms >= QUIET_MS else "for an unknown time"
+        )
     if outage.count > 1:
         lasted += f" ({outage.count} failures)"
     text, badge = f"{was} down {lasted}", Badge("bad", "Outage")

@@ -1,6 +1,5 @@
 """Pages that list, show, compare and roll back the versions of cluster.conf."""
 
-import re
 from asyncio import gather, to_thread
 
 from msgspec import Struct
@@ -21,6 +20,7 @@ from standfast.console.pages.editing import (
 from standfast.console.pages.node_queries import run_json_query, run_read_only_command
 from standfast.console.pages.page_rendering import get_requested_cluster, render_cluster_tab
 from standfast.console.web.request_context import RequestContext
+from standfast.ledger.legacy_report import complete_config_change
 from standfast.ledger.report import NewConfig
 
 AUTHORS_S = 5.0  # the list is shown without the event log's authors if reading it takes longer
@@ -51,9 +51,7 @@ async def show_versions(visit: RequestContext) -> Response:
         if one.is_active and one.at_ms >= since_ms
     }
     authors = {
-        int(number[1]): one.operator.partition(": ")[0]  # followed by the command
-        for one in (events.configs if events else ())
-        if (number := re.search(r"version \d+ to (\d+)", one.text))
+        one.version: one.caller for one in map(complete_config_change, events.configs if events else ())
     }
     return render_cluster_tab(
         visit,

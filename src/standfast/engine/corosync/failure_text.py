@@ -8,11 +8,15 @@ def make_connect_error(name: str, failure: CorosyncError) -> EngineError:
     """Describe a failure that makes corosync unusable."""
     if failure.number == ERR_ACCESS:
         return EngineError(
-            f"{name}: corosync denied access to this user ({failure}); run the daemon as root",
+            f"corosync denied access to this user ({failure})",
+            where=name,
+            remedy="run the daemon as root",
             code="corosync-denied",
         )
     return EngineError(
-        f"{name}: cannot connect to corosync ({failure}); start it with: standfast node start",
+        f"cannot connect to corosync ({failure})",
+        where=name,
+        remedy="start it with: standfast node start",
         code="corosync-down",
     )
 
@@ -20,8 +24,9 @@ def make_connect_error(name: str, failure: CorosyncError) -> EngineError:
 def make_connection_lost_error(name: str, failure: CorosyncError) -> EngineError:
     """Describe that corosync exited while the daemon was running."""
     return EngineError(
-        f"{name}: lost the connection to corosync ({failure}); check its log, then start the node again "
-        "with: standfast node start",
+        f"lost the connection to corosync ({failure})",
+        where=name,
+        remedy="check its log, then start the node again with: standfast node start",
         code="corosync-gone",
     )
 
@@ -29,8 +34,9 @@ def make_connection_lost_error(name: str, failure: CorosyncError) -> EngineError
 def make_hang_error(name: str, seconds: float) -> EngineError:
     """Describe an unresponsive corosync."""
     return EngineError(
-        f"{name}: corosync has not answered for {seconds:.1f} s; check whether it is suspended or starved "
-        "of CPU, then restart it",
+        f"corosync has not answered for {seconds:.1f} s",
+        where=name,
+        remedy="check whether it is suspended or starved of CPU, then restart it",
         code="corosync-hangs",
     )
 
@@ -55,7 +61,9 @@ def describe_missing_ring(seconds: float) -> str:
 def make_stalled_daemon_error(name: str) -> EngineError:
     """Describe that the daemon has stopped consuming events."""
     return EngineError(
-        f"{name}: the daemon is not reading engine events, which blocks the other nodes; restart it",
+        "the daemon is not reading engine events, which blocks the other nodes",
+        where=name,
+        remedy="restart it",
         code="engine-stuck",
     )
 

@@ -78,8 +78,8 @@ class Connection(asyncio.Protocol):
             return self._refusal
         detail = f" ({cause})" if cause is not None else ""
         return EngineError(
-            f"{self._socket_path}: lost the connection to the sequencer{detail}; restart it, then this "
-            "daemon",
+            f"{self._socket_path}: lost the connection to the sequencer{detail}",
+            remedy="restart it, then this daemon",
             code="engine-gone",
         )
 

@@ -20,7 +20,7 @@ from standfast.node.control.peer_credentials import (
 from standfast.wire.config import UpdateRejected
 from standfast.wire.control import Answer, Call, Failure, Progress, ServiceOperationResult
 from standfast.wire.fencing import Fenced
-from standfast.wire.ledger import CALL_FAILED, CALL_RECEIVED, LedgerLine
+from standfast.wire.ledger import CALL_FAILED, CALL_RECEIVED, LedgerLine, Requester
 from standfast.wire.operations import RESULTS, Code
 from standfast.wire.rollout import RolloutStatus
 
@@ -33,7 +33,7 @@ class Caller(Struct, frozen=True):
     """A caller's access level, and a function that returns the user, host and command."""
 
     level: AccessLevel
-    describe: Callable[[], str]
+    describe: Callable[[], Requester]
 
 
 class CallGate(Struct, frozen=True, kw_only=True):
@@ -85,7 +85,7 @@ class CallGate(Struct, frozen=True, kw_only=True):
             current_caller.reset(asked)
             reserved_request_ids.reset(reserved)
 
-    def record_changes(self, call: Call, describe: Callable[[], str]) -> list[LedgerLine]:
+    def record_changes(self, call: Call, describe: Callable[[], Requester]) -> list[LedgerLine]:
         """Record what an authorized call is about to change, and return the lines."""
         list_changes = CALL_POLICIES[type(call)].list_changes
         if list_changes is None:
@@ -98,7 +98,10 @@ class CallGate(Struct, frozen=True, kw_only=True):
                 subject=collapse_to_line(change.subject, TEXT_CHARS_MAX),
                 text=collapse_to_line(change.text, TEXT_CHARS_MAX),
                 previous=collapse_to_line(change.previous, TEXT_CHARS_MAX),
-                operator=describe(),
+                operator=describe().text,
+                requester=describe(),
+                operation=change.operation,
+                target=collapse_to_line(change.target, TEXT_CHARS_MAX),
                 request=self.allocate_id(),
             )
             for change in list_changes(call, CallContext(self.get_session(), int(time.time())))

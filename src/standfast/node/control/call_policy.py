@@ -4,6 +4,7 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from standfast.cluster.attributes.values import get_attribute_key, list_attributes
 from standfast.cluster.replication.replica import Session
@@ -17,6 +18,7 @@ from standfast.text import format_duration
 from standfast.wire import attributes, config, control, daemon, fencing, locks, rollout
 from standfast.wire.bans import Ban, list_bans
 from standfast.wire.forecast import GetForecast
+from standfast.wire.ledger import RequestKind
 from standfast.wire.maintenance import ChangeMaintenance, MaintenanceAction
 from standfast.wire.monitoring import GetMonitoring
 from standfast.wire.node_maintenance import MAINTENANCE_ATTRIBUTE
@@ -33,6 +35,8 @@ class Change(Struct, frozen=True):
     subject: str
     text: str
     previous: str = ""
+    operation: str = ""  # with `target`, as in LedgerLine
+    target: str = ""
 
 
 class CallContext(Struct, frozen=True):
@@ -51,7 +55,8 @@ class CallPolicy(Struct, frozen=True):
 
 def _list_service_changes(call: control.OperateService, context: CallContext) -> Iterator[Change]:
     text = f"{call.operation} {call.service}{f' to {call.target}' if call.target else ''}"
-    yield Change(call.service, text, _describe_instances(call.service, context.session.state))
+    previous = _describe_instances(call.service, context.session.state)
+    yield Change(call.service, text, previous, call.operation, call.target or "")
 
 
 def _describe_instances(service: str, state: ClusterState | None) -> str:
@@ -108,7 +113,8 @@ def _list_standby_changes(call: control.DrainNode, context: CallContext) -> Iter
         previous = (
             "" if state is None or nodeid is None else "in standby" if was_drained else "not in standby"
         )
-        yield Change(name, f"{'drain' if call.drained else 'undrain'} {name}", previous)
+        kind = RequestKind.DRAIN if call.drained else RequestKind.UNDRAIN
+        yield Change(name, f"{kind} {name}", previous, kind)
 
 
 def _list_lock_changes(call: control.LockServices, context: CallContext) -> Iterator[Change]:
@@ -177,7 +183,8 @@ def _list_leave(call: control.LeaveCluster, context: CallContext) -> Iterator[Ch
 
 
 def _list_restart(_call: daemon.RestartDaemon, context: CallContext) -> Iterator[Change]:
-    yield _build_node_change("restart the daemon of {}", None, context)
+    change = _build_node_change("restart the daemon of {}", None, context)
+    yield replace(change, operation=RequestKind.RESTART_DAEMON)
 
 
 def _list_debug_change(call: daemon.SetDebug, context: CallContext) -> Iterator[Change]:

@@ -8,12 +8,15 @@ from contextvars import ContextVar
 from itertools import pairwise
 from pathlib import Path
 
+from msgspec.structs import replace
+
 from standfast.command_line.table import get_module_name
 from standfast.conf.redact_output import make_redactor
 from standfast.decoding import collapse_to_line
+from standfast.ledger.legacy_text import parse_requester
 from standfast.linux.process_table import read_process_stat
 from standfast.node.control.peer_credentials import PeerCredentials
-from standfast.wire.ledger import join_operator
+from standfast.wire.ledger import Requester
 from standfast.wire.rollout import PROGRAM as ROLLOUT_WORKER
 
 COMMAND_CHARS_MAX = 200
@@ -28,8 +31,8 @@ UNSET_LOGIN_UID = 2**32 - 1  # the loginuid of a process outside any login sessi
 _SUBCOMMANDS = {get_module_name(f"standfast {word}"): word for word in ("up", "down")}  # also run with -m
 _redact = make_redactor(())  # redacts by pattern only, because the actual secrets are unknown here
 
-current_caller: ContextVar[Callable[[], str]] = ContextVar("asking", default=str)
-"""Holds a function that describes the caller of the current call. It returns "" for the daemon's own requests."""
+current_caller: ContextVar[Callable[[], Requester]] = ContextVar("asking", default=Requester)
+"""Holds a function that identifies the caller of the current call. The daemon's own requests have an empty one."""
 
 
 reserved_request_ids: ContextVar[list[str] | None] = ContextVar("reserved", default=None)
@@ -40,17 +43,17 @@ watch_caller: ContextVar[Callable[[Callable[[], None]], None] | None] = ContextV
 """Holds a function that registers a callback for the case that the current caller disconnects before its answer."""
 
 
-def describe_caller(peer: PeerCredentials) -> str:
-    """Return a line such as `anna from 10.1.4.9: clusvcadm -r web`, omitting the parts that are unknown."""
+def identify_caller(peer: PeerCredentials) -> Requester:
+    """Return the user, the remote host and the command of a peer, as far as they are known."""
     process = Path("/proc") / str(peer.pid)
     command = _read_command_line(process)
     if delegator := _read_delegating_user(peer, process):
-        return join_operator(delegator, command)
+        return replace(parse_requester(delegator), command=command)  # the variable has the released layout
     user = _get_user_name(peer.uid)
     login, host = _find_login_user_and_host(process)
     if login and login != user:
         user = f"{login} as {user}"
-    return join_operator(f"{user} from {host}" if host else user, command)
+    return Requester(user, host and f"from {host}", command)
 
 
 def _read_delegating_user(peer: PeerCredentials, process: Path) -> str:

@@ -16,13 +16,14 @@ from standfast.decoding import UnreadableError
 from standfast.errors import RefusedError
 from standfast.node.control import peer_credentials
 from standfast.node.control.call_gate import Caller, CallGate
-from standfast.node.control.caller_identity import describe_caller, watch_caller
+from standfast.node.control.caller_identity import identify_caller, watch_caller
 from standfast.node.descriptor_reserve import DescriptorReserve
 from standfast.node.files.log import FailureStreak
 from standfast.node.listener import BackoffListener
 from standfast.node.stall_detection import read_boottime_ms
 from standfast.wire import control
 from standfast.wire.attributes import AttributeCall
+from standfast.wire.ledger import Requester
 from standfast.wire.locks import ApplicationCall
 
 CLIENTS_MAX = 256  # concurrent connections, not counting streams, which have their own limits
@@ -156,7 +157,7 @@ class ClientConnection(asyncio.Protocol):
     """One client connection. Each call is answered before the next one is read."""
 
     def __init__(self, server: ControlServer) -> None:
-        self.caller = Caller(peer_credentials.AccessLevel.READ_ONLY, str)
+        self.caller = Caller(peer_credentials.AccessLevel.READ_ONLY, Requester)
         self.peer: peer_credentials.PeerCredentials
         self._on_stream_end: Callable[[bool], None] | None = None
         self._server = server
@@ -201,7 +202,7 @@ class ClientConnection(asyncio.Protocol):
             transport.abort()
             return
         level = peer_credentials.get_access_level(peer, self._server.gate.groups)
-        self.caller = Caller(level, partial(describe_caller, peer))
+        self.caller = Caller(level, partial(identify_caller, peer))
         if refusal := self._server.admit_client(self):
             self._send_failure_and_close(control.Failure(code="daemon-busy", text=refusal))
             return

@@ -8,6 +8,7 @@ from standfast.cluster.participant_events import Event, RequestAbandoned, Reques
 from standfast.cluster.state import OperatorRequest, Outcome
 from standfast.ids import Incarnation, NodeId
 from standfast.node.control.caller_identity import current_caller, reserved_request_ids, watch_caller
+from standfast.wire.ledger import Requester
 from standfast.wire.operations import Code
 from standfast.wire.reasons import ReasonCode
 
@@ -27,7 +28,7 @@ class PendingRequests:
         self._incarnation = incarnation
         self._dispatch = dispatch
         self._waiting: dict[str, OutcomeCallback] = {}
-        self._operators: dict[str, str] = {}
+        self._operators: dict[str, Requester] = {}
         self._last_number = 0
 
     def allocate_id(self) -> str:
@@ -51,9 +52,9 @@ class PendingRequests:
         else:
             self._dispatch(RequestSubmitted(request))
 
-    def get_operator(self, request: str) -> str:
-        """Return the user, host and command behind a pending request, or "" if unknown."""
-        return self._operators.get(request, "")
+    def get_requester(self, request: str) -> Requester:
+        """Return the user, host and command behind a pending request, as far as they are known."""
+        return self._operators.get(request, Requester())
 
     def deliver_outcome(self, outcome: Outcome) -> None:
         """Deliver the outcome of a local request to its waiting callback."""

@@ -20,6 +20,7 @@ from standfast.node.control.control_socket import HandleCall
 from standfast.node.control.peer_credentials import AccessLevel
 from standfast.node.files.event_history import NodeHistory
 from standfast.wire.control import AcknowledgeFencing, Answer, Failure, Progress
+from standfast.wire.ledger import Requester
 
 DEFAULT_PATH = "/run/cluster/fenced_override"
 READ_BYTES_MAX = 4096  # per read from the FIFO
@@ -102,7 +103,7 @@ class FenceOverrideFifo:
         if self._has_failed_fencing:
             call = AcknowledgeFencing(name)
             caller = Caller(
-                AccessLevel.ALL, lambda: f"root: a write to {self._path}"
+                AccessLevel.ALL, lambda: Requester("root", command=f"a write to {self._path}")
             )  # only root can write there
             self._gate.pass_call(call, caller, note, partial(self._handle_call, call, caller.level))
         else:

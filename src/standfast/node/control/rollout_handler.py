@@ -16,7 +16,6 @@ from standfast.node.control.caller_identity import current_caller
 from standfast.node.control.control_socket import ReplyCallback
 from standfast.wire import rollout
 from standfast.wire.control import Failure
-from standfast.wire.ledger import split_operator
 from standfast.wire.rollout import ORDER_BYTES_MAX
 
 RETURN_S_MAX = 10.0  # timeout for the delivery of a report, which a view change can lose
@@ -48,9 +47,7 @@ class RolloutHandler:
                 if fault := self._validate_order(order):
                     reply(Failure(code="rollout-order", text=fault))
                     return
-                fact = RolloutReported(
-                    order=replace(order, operator=split_operator(current_caller.get()())[0])
-                )
+                fact = RolloutReported(order=replace(order, operator=current_caller.get()().caller))
             case rollout.ChangeRollout(change=change):
                 fact = RolloutReported(change=change)
             case _:

@@ -53,6 +53,7 @@ from standfast.node.daemon.exit_reason import (
     Restarting,
     Told,
     describe_exit_reason,
+    get_exit_problem,
     is_planned_exit,
 )
 from standfast.node.daemon.exit_sequence import ExitSequence
@@ -171,6 +172,7 @@ class Daemon:
             services.discovery,
             services.links,
         )
+        event_log.writer.find_agent_failure = services.service_manager.walker.failed_calls.find_quoted
         peers = PeerQuestionHandler(
             runtime.get_participant,
             runtime.send,
@@ -407,7 +409,8 @@ class Daemon:
         self._watchdog_keeper.stop_state_machine_checks()
         if isinstance(exit_reason, EngineLost) and self._setup.engine == "corosync":
             # The node may be fenced before its services have stopped and the exit is recorded.
-            self._runtime.record_event("corosync.gone", describe_exit_reason(exit_reason))
+            detail = WarningFields(exit_reason.problem, exit_reason.remedy).text
+            self._runtime.record_event("corosync.gone", describe_exit_reason(exit_reason), detail=detail)
         if not isinstance(exit_reason, Restarting):
             self._watchdog_keeper.notifier.send_stopping()
         if isinstance(exit_reason, Left):
@@ -428,7 +431,9 @@ class Daemon:
         await self._control.close(ANSWERS_S_MAX)
         self._reserve.close()
         await self._server.close()
-        self._runtime.record_event("daemon.ended", describe_exit_reason(exit_reason))
+        self._runtime.record_event(
+            "daemon.ended", describe_exit_reason(exit_reason), detail=get_exit_problem(exit_reason)
+        )
         return exit_reason
 
     async def _run_engine_task(self, part: EngineReceiver | EngineSender) -> None:
@@ -436,7 +441,7 @@ class Daemon:
         try:
             await part.run()
         except StandfastError as failure:
-            self._request_exit(EngineLost(str(failure)))
+            self._request_exit(EngineLost(str(failure), failure.problem, failure.remedy))
 
     async def _unfence(self, node: ClusterNode, cancel: asyncio.Future[None]) -> FenceOperationResult:
         await self._locks.stop_earlier_holders()

@@ -112,8 +112,8 @@ class EffectExecutor:
                 self._engine.configure(table)
             case participant_effects.AnswerRequest(outcome=outcome):
                 self._call_handler.requests.deliver_outcome(outcome)
-            case participant_effects.LogEvent(event=event, subject=subject, text=text):
-                self._runtime.history.add(event, subject, text)
+            case participant_effects.LogEvent(event=event, subject=subject, text=text, detail=detail):
+                self._runtime.history.add(event, subject, text, detail=detail)
             case participant_effects.ExitAfterRejection(text=text):
                 self._runtime.request_exit(Refused(text))
             case participant_effects.Restart(because=because):
@@ -127,7 +127,8 @@ class EffectExecutor:
 
     def _send_log_entry(self, entry: Entry) -> None:
         if isinstance(entry, Request):
-            entry = replace(entry, operator=self._call_handler.requests.get_operator(entry.request.id))
+            requester = self._call_handler.requests.get_requester(entry.request.id)
+            entry = replace(entry, operator=requester.text, requester=requester)
         protocol = find_common_protocol(self._get_participant().session)
         payload = pack_entry(entry, protocol)
         if payload is not None and self._runtime.sender.enqueue(payload):

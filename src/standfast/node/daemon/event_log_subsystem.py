@@ -40,10 +40,10 @@ class EventLogSubsystem:
         self._runtime = runtime
         runtime.dispatcher.step_listeners.append(self._handle_step)
 
-    def _handle_history_entry(self, event: str, subject: str, text: str, unsure_ms: int) -> None:
+    def _handle_history_entry(self, event: str, subject: str, text: str, unsure_ms: int, detail: str) -> None:
         if event == "daemon.ended":
             self._liveness_writer.record_shutdown()
-        self.writer.record_history_entry(event, subject, text, unsure_ms)
+        self.writer.record_history_entry(event, subject, text, unsure_ms, detail)
 
     def _handle_step(self, before: Participant, event: Event, after: Participant) -> None:
         if isinstance(event, EntryDelivered) and isinstance(event.entry, LedgerSharingEntry):

@@ -26,15 +26,18 @@ class Restarting(Struct, frozen=True, tag=True):
 
 
 class EngineLost(Struct, frozen=True, tag=True):
-    """The connection to the cluster engine was lost."""
+    """The connection to the cluster engine was lost. `problem` and `remedy` are as in StandfastError."""
 
     text: str
+    problem: str = ""
+    remedy: str = ""
 
 
 class GaveWay(Struct, frozen=True, tag=True):
     """The daemon and corosync exit because this node prevents the other nodes from making progress."""
 
     reason: str
+    problem: str = ""  # `reason` without its remedy, if it has one
 
 
 class Killed(Struct, frozen=True, tag=True):
@@ -53,6 +56,7 @@ class Stuck(Struct, frozen=True, tag=True):
     """Termination was requested, but some services could not be stopped. The next daemon must handle them."""
 
     text: str
+    problem: str = ""  # `text` without its remedy
 
 
 ExitReason = Left | Detached | Refused | Restarting | EngineLost | GaveWay | Killed | Told | Stuck
@@ -82,6 +86,11 @@ def describe_exit_reason(exit_reason: ExitReason) -> str:
             return f"it is restarting: {text}"
         case Told(at_once=at_once):
             return "it received a signal to exit immediately" if at_once else "it received a shutdown signal"
+
+
+def get_exit_problem(exit_reason: ExitReason) -> str:
+    """Return the exit reason without its remedy, or "" if the two are not known separately."""
+    return exit_reason.problem if isinstance(exit_reason, EngineLost | GaveWay | Stuck) else ""
 
 
 class ExitStatus(IntEnum):

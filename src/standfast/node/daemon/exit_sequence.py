@@ -155,13 +155,11 @@ class ExitSequence:
 
     async def _exit_without_leaving(self, left: str) -> exits.Stuck:
         """Exit without a graceful leave, which would let other nodes start services that may still be running here."""
-        text = (
-            f"{left} could not be stopped and may still run here; see the log, and start a new "
-            "daemon to recover: standfast node start"
-        )
+        problem = f"{left} could not be stopped and may still run here"
+        text = f"{problem}; see the log, and start a new daemon to recover: standfast node start"
         self._call_handler.membership.notify_leave_waiters(Failure(code="services-left", text=text))
         await self._engine.close()
-        return exits.Stuck(text)
+        return exits.Stuck(text, problem)
 
     async def _stop_corosync_if_halted(self) -> None:
         """Stop corosync if the whole cluster halts for a new configuration, which corosync reads only at startup."""

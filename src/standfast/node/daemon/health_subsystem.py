@@ -131,7 +131,9 @@ class HealthEventRecorder:
         for title in sorted({title for title, _ in problems.items() ^ self._storage_problems.items()}):
             item = current.get(title)
             condition, why = (item.condition, item.explanation) if item else (Condition.INACTIVE, "")
-            self._history.add(EVENT_PREFIX + condition, title, f"on {self._nodename}{why and ': '}{why}")
+            self._history.add(
+                EVENT_PREFIX + condition, title, f"on {self._nodename}{why and ': '}{why}", detail=why
+            )
         self._storage_problems = problems
 
     def record_stall(self, stall_ms: int, now_ms: int) -> None:

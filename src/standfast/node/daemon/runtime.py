@@ -34,6 +34,6 @@ class DaemonRuntime(Struct, frozen=True):
         """Queue an entry for the replicated log."""
         self.sender.enqueue(encode(entry))
 
-    def record_event(self, event: str, text: str) -> None:
-        """Add an event about this node to the history."""
-        self.history.add(event, self.setup.me.name, text)
+    def record_event(self, event: str, text: str, *, detail: str = "") -> None:
+        """Add an event about this node to the history. `detail` is as in LedgerLine."""
+        self.history.add(event, self.setup.me.name, text, detail=detail)

@@ -66,7 +66,7 @@ class NodeHistory:
 
     def __init__(self, path: Path) -> None:
         """Load the existing history, skipping unreadable lines. If `on_entry` is set, it is called for each new event."""
-        self.on_entry: Callable[[str, str, str, int], None] | None = None
+        self.on_entry: Callable[[str, str, str, int, str], None] | None = None
         self.listeners: list[Callable[[HistoryLine], None]] = []
         self._path = path
         self._lines: deque[HistoryLine] = deque(maxlen=LINES_MAX)
@@ -75,8 +75,8 @@ class NodeHistory:
         for older in (path.with_name(f"{path.name}.1"), path):
             self._lines.extend(_read_history_lines(older))
 
-    def add(self, event: str, subject: str, text: str, unsure_ms: int = 0) -> None:
-        """Record an event that happened now, or up to `unsure_ms` ago."""
+    def add(self, event: str, subject: str, text: str, unsure_ms: int = 0, *, detail: str = "") -> None:
+        """Record an event that happened now, or up to `unsure_ms` ago. `detail` is as in LedgerLine."""
         text = collapse_to_line(text, TEXT_CHARS_MAX)
         line = HistoryLine(at_ms=time.time_ns() // 1_000_000, event=event, subject=subject, text=text)
         self._lines.append(line)
@@ -95,7 +95,7 @@ class NodeHistory:
         for listener in self.listeners:
             listener(line)
         if self.on_entry is not None:
-            self.on_entry(event, subject, text, unsure_ms)
+            self.on_entry(event, subject, text, unsure_ms, detail)
 
     def list_last(self, count: int) -> tuple[HistoryLine, ...]:
         """Return the last `count` events, oldest first."""

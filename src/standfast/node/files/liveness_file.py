@@ -20,8 +20,8 @@ from standfast.cluster.explanation.local_ledger_lines import (
 from standfast.decoding import UnreadableError
 from standfast.node.event_loop_yielding import compute_aligned_delay_s
 from standfast.node.files.files import open_descriptor, read_typed_json
+from standfast.wire.ledger import HEARTBEAT_FILE
 
-SIGN_FILE = "alive.json"
 SYNC_EVERY = HEARTBEATS_LOST_MS // HEARTBEAT_INTERVAL_MS
 
 logger = logging.getLogger(__name__)
@@ -30,7 +30,7 @@ logger = logging.getLogger(__name__)
 def read_last_liveness_record(directory: Path) -> HeartbeatRecord | None:
     """Return the previous daemon's last liveness record, or None if it is missing or unreadable."""
     try:
-        return read_typed_json(directory / SIGN_FILE, HeartbeatRecord)
+        return read_typed_json(directory / HEARTBEAT_FILE, HeartbeatRecord)
     except (OSError, UnreadableError):
         return None
 
@@ -40,7 +40,7 @@ class LivenessWriter:
 
     def __init__(self, directory: Path, record: HeartbeatRecord) -> None:
         """`record` is the template record; each write adds the current time."""
-        self._path = directory / SIGN_FILE
+        self._path = directory / HEARTBEAT_FILE
         self._record = record
         self._has_ended = False
 

@@ -17,9 +17,11 @@ from standfast.conf.corosync.timers import DetectionDelay, compute_view_delay
 from standfast.conf.edit.diff import diff_outlines
 from standfast.conf.parse import read_outline
 from standfast.decoding import collapse_to_line
+from standfast.ids import ServiceName
 from standfast.node.agreed_timers import get_effective_config
 from standfast.node.files.ledger import EventLogFiles
-from standfast.wire.ledger import DAEMON_STARTED, WOKE, LedgerLine
+from standfast.wire.health import AgentFailure
+from standfast.wire.ledger import DAEMON_STARTED, FAILED_ALONE, PART_DOWN, WOKE, LedgerLine
 
 LINKS_LOST = "links.lost"
 NO_DETECTION_DELAY = DetectionDelay(
@@ -45,7 +47,11 @@ class EventLogWriter:
         last_liveness: local_ledger_lines.HeartbeatRecord | None,
         share: Callable[[LedgerLine], None],
     ) -> None:
-        """`last_liveness` is the previous daemon's last heartbeat record. `share` receives each locally observed line."""
+        """`last_liveness` is the previous daemon's last heartbeat record. `share` receives each locally observed line.
+
+        If `find_agent_failure` is set, it returns the failed agent call that a text about a service quotes.
+        """
+        self.find_agent_failure: Callable[[ServiceName, str], AgentFailure | None] | None = None
         self._ledger = ledger
         self._nodename = me.name
         self._incarnation = me.incarnation
@@ -96,7 +102,9 @@ class EventLogWriter:
             for line in self._absent.list_backdated_host_losses(lines, now_ms(), late):
                 self.record_local_event(line)
 
-    def record_history_entry(self, event: str, subject: str, text: str, unsure_ms: int = 0) -> None:
+    def record_history_entry(
+        self, event: str, subject: str, text: str, unsure_ms: int = 0, detail: str = ""
+    ) -> None:
         """Copy a history entry to the event log, unless it was already recorded from a state machine step."""
         if ledger_lines.is_replicated_event(event) or event == WOKE:
             return
@@ -107,18 +115,30 @@ class EventLogWriter:
             return
         text = collapse_to_line(text, TEXT_CHARS_MAX)
         self.record_local_event(
-            LedgerLine(id="", at_ms=0, event=event, subject=subject, text=text, unsure_ms=unsure_ms)
+            LedgerLine(
+                id="",
+                at_ms=0,
+                event=event,
+                subject=subject,
+                text=text,
+                unsure_ms=unsure_ms,
+                detail=collapse_to_line(detail, TEXT_CHARS_MAX),
+            )
         )
 
     def record_local_event(self, line: LedgerLine) -> None:
         """Record a locally observed event and pass it on for sharing."""
         self._count += 1
+        if line.event in (PART_DOWN, FAILED_ALONE) and self.find_agent_failure is not None:
+            failure = self.find_agent_failure(ServiceName(line.subject), line.text)
+            line = replace(line, detail=local_ledger_lines.extract_agent_message(failure))
         line = replace(
             line,
             id=f"{self._incarnation}.{self._count}",
             at_ms=now_ms(),
             node=self._nodename,
             told_by=self._nodename,
+            has_fields=True,
         )
         self._ledger.add((line,))
         self._share(line)

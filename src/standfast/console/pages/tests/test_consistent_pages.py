@@ -52,7 +52,7 @@ def build_isolation_report():
         *build_node_rows(lines, *span),
     )
     assert [(one.service, one.running) for one in report.degraded] == [("service:web", 1)]
-    return json.encode({**to_builtins(report), "timeline": rows}).decode()
+    return json.encode({**to_builtins(report), "timeline": rows, "unknown_since_ms": None}).decode()
 
 
 def test_history_without_quorum_knows_nothing_of_other_nodes(tmp_path):
@@ -60,15 +60,15 @@ def test_history_without_quorum_knows_nothing_of_other_nodes(tmp_path):
     page = look(visitor, f"{ONE}/story")
     assert dict(zip(texts(page, "lane-name"), texts(page, "lane-word"), strict=True)) == {
         "db": "unknown 1 min",
-        "mail": "down 1 min",
+        "mail": "unknown 1 min",
         "web": "unknown 1 min",
         "vapp1": "no downtime",
         "vapp2": "unknown 1 min",
         "vapp3": "unknown 1 min",
     }
     assert [one.text_content() for one in page.find_class("event-effects")[0]] == [
-        "db, vapp2, vapp3, web have been in an unknown state for 1 min Not monitored",
-        "mail has been down for 1 min Outage",
+        "db, mail, vapp2, vapp3, web have been in an unknown state for 1 min Not monitored",
+        "mail was down for an unknown time Outage",
     ]
     assert (len(page.find_class("problem")), ALONE in texts(page, "events")[0]) == (1, False)
 

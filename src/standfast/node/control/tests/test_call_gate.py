@@ -4,6 +4,7 @@ from typing import get_args
 
 import pytest
 
+from standfast.ledger.legacy_text import parse_requester
 from standfast.ledger.operator_calls import merge_operator_calls
 from standfast.node.control.call_gate import Caller, CallGate
 from standfast.node.control.call_policy import CALL_POLICIES
@@ -77,7 +78,9 @@ class Gate:
         )
 
     def call(self, call, level=AccessLevel.ALL, handle=lambda reply: reply(control.Acknowledged())):
-        self.gate.pass_call(call, Caller(level, lambda: OPERATOR), self.answers.append, handle)
+        self.gate.pass_call(
+            call, Caller(level, lambda: parse_requester(OPERATOR)), self.answers.append, handle
+        )
 
 
 def test_every_call_is_declared_and_is_a_query_or_a_tested_change():

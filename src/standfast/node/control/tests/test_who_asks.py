@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from standfast.node.control.caller_identity import ASKED_BY_VARIABLE, COMMAND_CHARS_MAX, describe_caller
+from standfast.node.control.caller_identity import ASKED_BY_VARIABLE, COMMAND_CHARS_MAX, identify_caller
 from standfast.node.control.peer_credentials import PeerCredentials
 from standfast.wire.rollout import PROGRAM
 
@@ -34,7 +34,7 @@ def test_who_asked_is_told_with_host_and_command_and_without_secrets(words: list
     ) as process:
         assert process.stdout is not None
         process.stdout.readline()
-        said = describe_caller(PeerCredentials(pid=process.pid, uid=0, gids=frozenset()))
+        said = identify_caller(PeerCredentials(pid=process.pid, uid=0, gids=frozenset())).text
 
     assert said.startswith("anna as root from 10.1.4.9: ")
     assert said.endswith(told)
@@ -48,7 +48,9 @@ def asking(words: Sequence[str], environment: Mapping[str, str]) -> Iterator[str
         words, env=dict(environment), stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
     ) as process:
         assert process.stdout is not None
-        yield describe_caller(PeerCredentials(pid=int(process.stdout.readline()), uid=0, gids=frozenset()))
+        yield identify_caller(
+            PeerCredentials(pid=int(process.stdout.readline()), uid=0, gids=frozenset())
+        ).text
 
 
 def test_program_in_python_is_told_as_it_was_typed(tmp_path: Path) -> None:
@@ -80,9 +82,9 @@ def test_what_the_daemon_itself_has_started_was_asked_by_nobody_from_elsewhere()
 import subprocess
 from standfast.node.control.peer_credentials import PeerCredentials
 from standfast.wire.rollout import PROGRAM
-from standfast.node.control.caller_identity import describe_caller
+from standfast.node.control.caller_identity import identify_caller
 with subprocess.Popen(["cat"], env={}, stdin=subprocess.PIPE) as child:
-    print(describe_caller(PeerCredentials(pid=child.pid, uid=0, gids=frozenset())).partition(":")[0])
+    print(identify_caller(PeerCredentials(pid=child.pid, uid=0, gids=frozenset())).text.partition(":")[0])
 """
     environment = {"SSH_CONNECTION": "10.0.0.1 1 x 22", "PATH": os.environ["PATH"]}
     said = subprocess.run(
@@ -113,19 +115,21 @@ else:
             pid = int(process.stdout.readline())
             if not pid:
                 pytest.skip("this machine keeps no login ids, or not for us")
-            assert describe_caller(PeerCredentials(pid=pid, uid=0, gids=frozenset())).startswith(f"{name}: ")
+            assert identify_caller(PeerCredentials(pid=pid, uid=0, gids=frozenset())).text.startswith(
+                f"{name}: "
+            )
 
 
 def test_user_without_a_name_is_told_by_number() -> None:
     process = subprocess.Popen(["true"])
     process.wait()
-    assert describe_caller(PeerCredentials(pid=process.pid, uid=54321, gids=frozenset())) == "user 54321"
+    assert identify_caller(PeerCredentials(pid=process.pid, uid=54321, gids=frozenset())).text == "user 54321"
 
 
 def test_process_that_is_gone_is_told_by_its_user() -> None:
     process = subprocess.Popen(["true"])
     process.wait()
-    assert describe_caller(PeerCredentials(pid=process.pid, uid=0, gids=frozenset())) == "root"
+    assert identify_caller(PeerCredentials(pid=process.pid, uid=0, gids=frozenset())).text == "root"
 
 
 @pytest.mark.parametrize(
@@ -144,7 +148,9 @@ def test_only_a_program_of_root_says_for_whom_it_acts(uid: int, sudo: dict[str, 
     ) as process:
         assert process.stdout is not None
         process.stdout.readline()
-        assert describe_caller(PeerCredentials(pid=process.pid, uid=uid, gids=frozenset())).startswith(told)
+        assert identify_caller(PeerCredentials(pid=process.pid, uid=uid, gids=frozenset())).text.startswith(
+            told
+        )
 
 
 def test_rollout_worker_is_shown_as_the_command_that_starts_it() -> None:

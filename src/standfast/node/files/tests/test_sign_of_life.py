@@ -12,7 +12,8 @@ from standfast.cluster.explanation.local_ledger_lines import (
 )
 from standfast.cluster.replication.replica import Identity
 from standfast.ids import BootId, Incarnation, NodeId
-from standfast.node.files.liveness_file import SIGN_FILE, LivenessWriter, read_last_liveness_record
+from standfast.node.files.liveness_file import LivenessWriter, read_last_liveness_record
+from standfast.wire.ledger import HEARTBEAT_FILE
 
 BOOT = BootId("boot-1")
 ME = Identity(cluster="c", nodeid=NodeId(1), name="vapp1", incarnation=Incarnation("life"), boot_id=BOOT)
@@ -37,7 +38,7 @@ def test_last_sign_outlasts_the_daemon_and_says_whether_it_ended_in_order(tmp_pa
 
 
 def test_damaged_sign_and_a_folder_that_is_not_there_are_no_trouble(tmp_path: Path) -> None:
-    (tmp_path / SIGN_FILE).write_text("{")
+    (tmp_path / HEARTBEAT_FILE).write_text("{")
     assert read_last_liveness_record(tmp_path) is None
     LivenessWriter(tmp_path / "missing", create_heartbeat_record(ME, None)).record_shutdown()
 

@@ -46,7 +46,9 @@ class Book:
             yield before, took.event, node
             for effect in effects:
                 if isinstance(effect, LogEvent):
-                    self.keeper.record_history_entry(effect.event, effect.subject, effect.text)
+                    self.keeper.record_history_entry(
+                        effect.event, effect.subject, effect.text, detail=effect.detail
+                    )
 
     def write(self) -> list[LedgerLine]:
         """Write down all of it."""

@@ -1,0 +1,34 @@
+"""Names the copies and primary roles of a clone after the service that the user created."""
+
+import re
+from collections.abc import Callable
+
+from standfast.conf.instances import get_configured_name, get_copy_node, is_primary
+from standfast.ids import ServiceName
+
+_COMMAND = r"\b(?:standfast|clusvcadm) [^;,)\n]*"
+_COPY_WITH_NODE = r"copy:(?P<clone>[\w.-]+)@(?P<node>[\w.-]+)(?= (?:\w+ ){1,4}on (?P=node)\b)"
+_INSTANCE = r"(?P<name>(?:service|copy|primary\d*):[\w@.-]*\w)"
+_NAME = re.compile(rf"{_COMMAND}|(?<![^\s(])(?:{_COPY_WITH_NODE}|{_INSTANCE})")
+
+
+def describe_instance(name: str) -> str:
+    """Return a name such as "the primary of service:db". Anything but an instance of a clone is unchanged."""
+    clone = get_configured_name(ServiceName(name))
+    if node := get_copy_node(name):
+        return f"the copy of {clone} on {node}"
+    if not is_primary(name) or ":" not in name:
+        return name
+    number = name.partition(":")[0].removeprefix("primary")
+    return f"primary {number} of {clone}" if number else f"the primary of {clone}"
+
+
+def replace_instance_names(text: str, describe: Callable[[str], str] = describe_instance) -> str:
+    """Return a text for display, with each internal name described. Commands in it stay as they can be typed."""
+
+    def substitute(found: re.Match[str]) -> str:
+        if found["clone"]:
+            return f"a copy of {describe('service:' + found['clone'])}"
+        return describe(found["name"]) if found["name"] else found[0]
+
+    return _NAME.sub(substitute, text)

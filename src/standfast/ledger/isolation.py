@@ -1,0 +1,101 @@
+"""Limits a report to what its node can know while it has no quorum or no daemon.
+
+Such a node receives no events from the others, so its event log ends with states that may have changed since.
+"""
+
+from collections.abc import Iterable, Iterator
+from typing import TypeVar
+
+from msgspec.structs import replace
+
+from standfast.ledger.clone_outages import get_outage_subject
+from standfast.ledger.outage_shares import OutageShare
+from standfast.ledger.report import Outage, Report
+from standfast.ledger.timeline_rows import TimelineRow
+from standfast.ledger.unknown_time import UnknownPeriod
+from standfast.wire.control import Status
+
+NO_QUORUM = "no quorum"
+NO_DAEMON = "the daemon of this node does not answer"
+ISOLATION_REASONS = frozenset({NO_QUORUM, NO_DAEMON})
+
+_Report = TypeVar("_Report", bound=Report)
+
+
+def mark_unknown_without_quorum(report: _Report, rows: Iterable[TimelineRow], status: Status) -> _Report:
+    """Mark all services, and the nodes that are unreachable, as unknown since the node of `status` lost quorum."""
+    node = next((one.name for one in status.nodes if one.local), "")
+    since_ms = None if status.quorate else _find_isolation_start(report, node)
+    if since_ms is None:
+        return report
+    online = {one.name for one in status.nodes if one.online}
+    return mark_unknown(report, (row.name for row in rows if row.name not in online), since_ms, NO_QUORUM)
+
+
+def mark_unknown(report: _Report, names: Iterable[str], since_ms: int, why: str) -> _Report:
+    """Mark the report's services, and the services and nodes in `names`, as unknown from `since_ms` on.
+
+    An outage that this node has seen begin later is kept, but its end is unknown.
+    """
+    if since_ms >= report.until_ms:
+        return report
+    starts = dict.fromkeys((*report.services, *names), max(since_ms, report.since_ms))
+    for one in report.outages:
+        if (name := get_outage_subject(one.service)) in starts:
+            starts[name] = max(starts[name], one.until_ms or one.from_ms)
+    earlier = (
+        replace(one, until_ms=min(one.until_ms, starts.get(get_outage_subject(one.service), one.until_ms)))
+        for one in report.unknown
+    )
+    added = (UnknownPeriod(name, from_ms, report.until_ms, why) for name, from_ms in starts.items())
+    return replace(
+        report,
+        unknown_since_ms=since_ms,
+        unknown=tuple(one for one in (*earlier, *added) if one.ms > 0),
+        outages=tuple(_cut_outage(one, since_ms) for one in report.outages),
+        degraded=tuple(_cut_outage(one, since_ms) for one in report.degraded if one.from_ms < since_ms),
+    )
+
+
+def cut_rows(rows: Iterable[TimelineRow], report: Report) -> Iterator[TimelineRow]:
+    """Yield the rows of a timeline without the states that `mark_unknown` has found to be unknown."""
+    ends = {one.service: one.from_ms for one in report.unknown if one.why in ISOLATION_REASONS}
+    for row in rows:
+        end_ms = ends.get(row.name, report.until_ms)
+        known = (
+            replace(one, until_ms=min(one.until_ms, end_ms)) for one in row.stretches if one.from_ms < end_ms
+        )
+        yield TimelineRow(row.name, tuple(known))
+
+
+def get_known_end_ms(report: Report, node: str) -> int | None:
+    """Return the time from which the report does not know the state of a node, or None if it knows it throughout."""
+    is_unknown = any(one.service == node and one.why in ISOLATION_REASONS for one in report.unknown)
+    return report.unknown_since_ms if is_unknown else None
+
+
+def _find_isolation_start(report: Report, node: str) -> int | None:
+    """Return since when a node has had no quorum or no daemon without interruption; None if that is not recorded."""
+    periods = [
+        *((one.from_ms, one.until_ms) for one in report.blackouts if one.node == node),
+        *((one.from_ms - one.unsure_ms, one.until_ms) for one in report.absences if one.node == node),
+    ]
+    start_ms = None
+    for from_ms, until_ms in sorted(periods, key=lambda period: period[0], reverse=True):
+        if until_ms is None or (start_ms is not None and until_ms >= start_ms):
+            start_ms = from_ms
+    return start_ms
+
+
+def _cut_outage(outage: Outage, end_ms: int) -> Outage:
+    """Count an outage that has no recorded end only up to `end_ms`."""
+    if outage.until_ms is not None or outage.restored_ms is not None:
+        return outage
+    ms = left_ms = min(outage.ms, max(0, end_ms - outage.from_ms))
+    shares: list[OutageShare] = []
+    for share in outage.shares:
+        if left_ms or not shares:
+            shares.append(replace(share, ms=min(share.ms, left_ms)))
+            left_ms -= shares[-1].ms
+    planned_ms = sum(share.ms for share in shares if share.is_planned)
+    return replace(outage, is_end_unknown=True, ms=ms, shares=tuple(shares), planned_ms=planned_ms)
