@@ -39,6 +39,7 @@ STATUS = b"""[{"role":"Primary","devices":[{"volume":0,"disk-state":"UpToDate"}]
 "name":"b","peer-role":"Unknown","peer_devices":[{"volume":0,"peer-disk-state":"DUnknown"}]}]}]"""
 DRBD_TEXT = b"""12CB2A566EFEDB5B:CFDEC96DA6238E65:0000000000000000:0000000000000000:1:1:0:0:0:1:0
         protocol        \tC; # default
+r0 role:Primary suspended:user,fencing
       size:16344 read:0 written:0 out-of-sync:8000"""
 
 
@@ -47,6 +48,7 @@ def read_drbd_state(data: bytes) -> drbd_state.DrbdState:
     assert all(generation.current % 2 == 0 for generation in drbd_state.parse_generations(text))
     assert 0 <= drbd_state.parse_sync_percent(text) <= 100
     assert all(name and value for name, value in drbd_state.parse_options(text))
+    assert "no" not in drbd_state.parse_suspension_reasons(text)
     return drbd_state.parse_status(text)
 
 

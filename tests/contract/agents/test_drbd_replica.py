@@ -234,6 +234,29 @@ def test_handler_waits_until_the_record_says_that_the_primary_is_alone(copy: Cop
     assert finish(handler) == 4
 
 
+@both_releases
+def test_agent_resumes_io_after_a_failed_handler_once_the_primary_is_alone(copy: Copy) -> None:
+    copy.change(role="Primary", peer="")
+    for order in (PRIMARY, PRIMARY, ALONE, PRIMARY | {"is_relied_on": False}, ALONE):
+        assert "writes are suspended" in copy.report(**order).problem
+    assert copy.report(**ALONE).problem == "not connected to its peer"
+    assert copy.report(**PRIMARY).has_drifted  # although the peer's disk state is still unknown
+    assert copy.bench.state["calls"] == ["resume-io"]
+
+
+@both_releases
+def test_agent_does_not_end_other_suspensions(copy: Copy) -> None:
+    copy.change(role="Primary", peer="")
+    copy.report(**ALONE)
+    for state in (
+        {"suspended": ["user", "fencing"]},
+        {"suspended": ["fencing", "quorum"]},
+        {"suspended": ["fencing"], "disks": "UpToDate/DUnknown Diskless/DUnknown"},
+    ):
+        copy.change(**state)
+        assert (copy.report(**ALONE).state, copy.bench.state["calls"]) == ("primary", [])
+
+
 def test_handler_refuses_a_secondary_that_the_cluster_is_not_promoting(copy: Copy) -> None:
     assert copy.call("promote", **ALONE)[0] == 0
     copy.change(role="Secondary", peer="")

@@ -1,6 +1,7 @@
 """The drbd-replica resource: one of the two copies of a DRBD resource, in a clone with replication.
 
-The cluster chooses the primary. The agent passes on to the fence-peer handler whether it may write without its peer.
+The cluster chooses the primary. The agent passes on to the fence-peer handler whether it may write without its peer,
+and resumes I/O itself if the handler has failed.
 Source: docs/dev/decisions/drbd-replication.md.
 """
 
@@ -190,13 +191,26 @@ def _replicate(copy: DrbdCopy, env: Mapping[str, str], out: TextIO) -> None:
 
 
 def _converge_primary(copy: DrbdCopy, env: Mapping[str, str], order: ReplicaOrder) -> ReplicaReport:
+    was_alone = copy.read_mode() is CopyMode.ALONE  # then the fence-peer handler has had its turn
     copy.set_mode(_choose_primary_mode(order))  # before the state is read, which makes that a barrier
     state = _require_state(copy)
     if not state.is_primary:
         return ReplicaReport(problem="DRBD is secondary")
+    if was_alone and _waits_only_for_handler(state) and copy.read_mode() is CopyMode.ALONE:
+        _run_drbdadm(env, "resume-io", copy.name)
+        state = _require_state(copy)
     if not state.is_connected and drbd_state.is_standalone(copy.name):
         _run_drbdadm(env, "connect", copy.name)  # after a split-brain, DRBD refuses the peer again
     return drbd_report.report_primary(copy.name, state, order)
+
+
+def _waits_only_for_handler(state: DrbdState) -> bool:
+    """Return whether a successful fence-peer handler would resume I/O. DRBD does not call it again after a failure.
+
+    `drbdadm resume-io` also ends a suspension by an operator, or for lack of data or quorum, so those must be absent.
+    """
+    is_current = all(volume.disk == UP_TO_DATE for volume in state.volumes)
+    return is_current and not state.is_connected and state.suspended_by == {drbd_state.FENCING}
 
 
 def _converge_secondary(copy: DrbdCopy, env: Mapping[str, str], order: ReplicaOrder) -> ReplicaReport:

@@ -18,8 +18,8 @@ def report_primary(name: str, state: DrbdState, order: ReplicaOrder) -> ReplicaR
     """Describe a primary. With protocol C, a peer whose volumes are all UpToDate has every write: that is the barrier."""
     problem = drbd_state.describe_unsafe_settings(name)
     is_mirrored = state.is_in_sync and not problem
-    # If the peer's disk state is unknown, DRBD has suspended I/O. In other states it writes alone without asking.
-    is_suspended = all(set(volume.peer_disks) == {drbd_state.UNKNOWN_DISK} for volume in state.volumes)
+    # Unless DRBD waits for the fence-peer handler, it writes alone without asking.
+    is_suspended = not state.is_connected and drbd_state.FENCING in state.suspended_by
     if not problem and not state.is_connected:
         problem = "not connected to its peer" + ("; writes are suspended" if is_suspended else "")
     return ReplicaReport(

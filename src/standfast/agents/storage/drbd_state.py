@@ -18,9 +18,10 @@ PACKAGE = "drbd-utils"
 PRIMARY = "Primary"
 UP_TO_DATE = "UpToDate"
 INCONSISTENT = "Inconsistent"
-UNKNOWN_DISK = "DUnknown"
 INTACT_DISKS = frozenset({UP_TO_DATE, "Consistent", "Outdated"})  # usable, though possibly old
 FAILED_DISKS = frozenset({"Diskless", "Failed"})
+
+FENCING = "fencing"  # the reason for which I/O is suspended until the fence-peer handler succeeds
 
 _JUST_CREATED = 4  # the current UUID after create-md
 _GENERATION = re.compile(r"^([0-9A-F]{16}):([0-9A-F]{16}):", re.MULTILINE)
@@ -53,11 +54,12 @@ class VolumeDiskStates(Struct, frozen=True):
 
 
 class DrbdState(Struct, frozen=True):
-    """A resource that is up on this host."""
+    """A resource that is up on this host. `suspended_by` says why a disconnected primary's I/O is suspended."""
 
     is_primary: bool
     peers: tuple[DrbdPeer, ...]
     volumes: tuple[VolumeDiskStates, ...]
+    suspended_by: frozenset[str] = frozenset()
 
     @property
     def is_connected(self) -> bool:
@@ -110,10 +112,26 @@ class _Device(Struct, frozen=True, rename="kebab"):
     client: bool = False
 
 
-class _Resource(Struct, frozen=True):
+class _Resource(Struct, frozen=True, rename="kebab"):
     role: str
     devices: tuple[_Device, ...]
     connections: tuple[_Connection, ...] = ()
+    suspended: bool = False
+    suspended_user: bool = False
+    suspended_no_data: bool = False
+    suspended_quorum: bool = False
+    suspended_fencing: bool | None = None
+
+    def list_suspension_reasons(self) -> frozenset[str]:
+        """Return the reasons as DRBD 8.4 names them. A suspension without a stated reason is for fencing."""
+        flags = {
+            "user": self.suspended_user,
+            "no-data": self.suspended_no_data,
+            "quorum": self.suspended_quorum,
+        }
+        is_unexplained = self.suspended and self.suspended_fencing is None and not any(flags.values())
+        flags[FENCING] = self.suspended_fencing or is_unexplained
+        return frozenset(reason for reason, is_set in flags.items() if is_set)
 
 
 def validate_name(name: str) -> str:
@@ -165,7 +183,10 @@ def _query_state(name: str) -> DrbdState | None:
             line.partition("/") for line in run_checked(("drbdadm", "dstate", name), package=PACKAGE).split()
         )
         volumes = tuple(VolumeDiskStates(own, (peer,)) for own, _, peer in pairs)
-        return DrbdState(role == PRIMARY, (DrbdPeer(peer_role),), volumes)
+        peer = DrbdPeer(peer_role)
+        is_alone = role == PRIMARY and not peer.is_connected
+        status = run_checked(("drbdsetup", "status", name), package=PACKAGE) if is_alone else ""
+        return DrbdState(role == PRIMARY, (peer,), volumes, parse_suspension_reasons(status))
     try:
         return parse_status(run_checked(("drbdsetup", "status", name, "--json"), package=PACKAGE))
     except UnreadableError as error:
@@ -185,7 +206,14 @@ def parse_status(text: str) -> DrbdState:
             )
             for own in resource.devices
         ),
+        resource.list_suspension_reasons(),
     )
+
+
+def parse_suspension_reasons(text: str) -> frozenset[str]:
+    """Read why I/O is suspended from the output of DRBD 8.4's `drbdsetup status RESOURCE`."""
+    found = re.search(r"\ssuspended:(\S+)", text)
+    return frozenset(found[1].split(",") if found else ()) - {"no"}
 
 
 def read_generations(name: str) -> tuple[Generation, ...] | None:
