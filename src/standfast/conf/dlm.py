@@ -50,16 +50,35 @@ def check_dlm(root: Element, resources: Sequence[Element]) -> Iterator[Finding]:
             "I301",
             'with the lock manager, the cluster name must be at most 32 letters, digits, "-" or "_"',
         )
-    has_altnames = any(node.elements("altname") for node in list_node_elements(root))
-    if has_altnames and read_keyword_attribute(section, "protocol") == "tcp":
+    yield from _check_protocol(root, section)
+    yield from _check_fencing(root, section)
+    yield from _check_lockspaces(root, section)
+    yield from _check_mounts(section, resources)
+
+
+def needs_sctp(root: Element) -> bool:
+    """Return True if the nodes have several links, of which the lock manager would use only the first with TCP."""
+    return any(node.elements("altname") for node in list_node_elements(root))
+
+
+def _check_protocol(root: Element, section: Element) -> Iterator[Finding]:
+    """SCTP is never chosen implicitly: a node of an earlier release would stay on TCP, and block all lockspaces."""
+    protocol = read_keyword_attribute(section, "protocol")
+    if protocol == "sctp" or not needs_sctp(root):
+        return
+    if protocol == "tcp":
         yield error(
             section.locate_attribute("protocol"),
             "I301",
             'the lock manager cannot use TCP on nodes with an altname; use protocol="sctp"',
         )
-    yield from _check_fencing(root, section)
-    yield from _check_lockspaces(root, section)
-    yield from _check_mounts(section, resources)
+    else:
+        yield warning(
+            section.spot,
+            "I305",
+            "the lock manager uses TCP, so GFS2 and shared LVM block if link 0 fails, and older kernels cannot start "
+            'them; set protocol="sctp" with: standfast config apply --full-stop FILE',
+        )
 
 
 def _read_options(section: Element, gfs_controld: Element) -> Iterator[tuple[str, str]]:

@@ -34,6 +34,11 @@ class Dlm(Struct, frozen=True, kw_only=True):
     lockspaces: tuple[LockspaceLayout, ...] = ()
     mounts: tuple[SharedMount, ...] = ()
 
+    @property
+    def uses_sctp(self) -> bool:
+        """Whether lock traffic uses SCTP. "detect" means TCP: it looks for a setting that corosync 3 does not have."""
+        return ("protocol", "sctp") in self.options
+
 
 def render_dlm_conf(dlm: Dlm, fence_proxy: str) -> Iterator[str]:
     """Yield the lines of dlm.conf."""

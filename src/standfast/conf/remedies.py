@@ -90,6 +90,7 @@ REMEDIES = {
     "I302": "Remove the attribute. Confirm that an absent node is off with `standfast fence confirm` instead.",
     "I303": "Name each lockspace once, after its file system, and use node names for its masters.",
     "I304": "Give each `mount` its own device and mount point. Services refer to it with `clusterfs`.",
+    "I305": 'Set `protocol="sctp"` in `dlm`, and open the port that `standfast cluster ports` then lists.',
     "I309": 'Add `lease="1"` to the fence device, or use another device.',
     "I310": 'Enable the feature once all nodes are upgraded, or set `enabled="0"` to keep it off.',
     "I311": "`standfast storage enable lvm` enables both.",

@@ -9,6 +9,7 @@ from pathlib import Path
 
 from msgspec import Struct
 
+from standfast.linux.distribution import read_distribution, suggest_install
 from standfast.linux.process_table import read_proc_file, read_process_stat
 from standfast.wire.health import WarningFields
 
@@ -71,29 +72,38 @@ def is_managed(name: str) -> bool:
     return False
 
 
-def list_missing_requirements(*, lvm: bool = False, gfs2: bool = False) -> list[WarningFields]:
+def list_missing_requirements(
+    *, lvm: bool = False, gfs2: bool = False, sctp: bool = False
+) -> list[WarningFields]:
     """Return a warning for each program or kernel module that this machine lacks. Loads nothing."""
     programs = {DLM_CONTROLD: "dlm-controld"}
     programs |= {LVMLOCKD: "lvm2-lockd"} if lvm else {}
     programs |= {"mkfs.gfs2": "gfs2-utils"} if gfs2 else {}  # the package also handles withdrawals
     missing = [
-        WarningFields(f"{program} is not installed", f"install it: apt-get install {package}")
+        WarningFields(f"{program} is not installed", suggest_install(package, "install it: "))
         for program, package in programs.items()
         if shutil.which(program, path=SYSTEM_PATH) is None
     ]
-    return missing + list_missing_modules(*(("dlm", "gfs2") if gfs2 else ("dlm",)))
+    modules = {"dlm": True, "gfs2": gfs2, "sctp": sctp}
+    return missing + list_missing_modules(*(name for name, is_needed in modules.items() if is_needed))
 
 
 def list_missing_modules(*modules: str) -> list[WarningFields]:
     """Return a warning for each of the kernel modules that this machine lacks. Loads nothing."""
     return [
-        WarningFields(
-            f"kernel {os.uname().release} has no module {module}",
-            "boot a kernel that has it, such as Debian's standard kernel",
-        )
+        WarningFields(f"kernel {os.uname().release} has no module {module}", _suggest_module_source(module))
         for module in modules
         if not Path("/sys/module", module).exists() and _run_query("modprobe", "--dry-run", module) is None
     ]
+
+
+def _suggest_module_source(module: str) -> str:
+    distribution = read_distribution()
+    if module in ("dlm", "gfs2") and not distribution.has_dlm:
+        return suggest_install("dlm-controld", distribution=distribution)
+    if module == "sctp" and distribution.installer == "dnf":
+        return suggest_install("kernel-modules-extra", "install it: ", distribution)
+    return "boot a kernel that has it, such as the distribution's standard kernel"
 
 
 def _run_query(*words: str) -> str | None:

@@ -32,7 +32,7 @@ _OTHERS: Mapping[str, ElementDescription] = {
         "The kernel's distributed lock manager, for GFS2 and shared LVM.",
         {
             "enabled": ("Run the lock manager on all nodes", "0"),
-            "protocol": ("tcp, sctp, or detect: SCTP if the nodes have several links", "detect"),
+            "protocol": ("Several links need sctp; detect means tcp", "detect"),
             "log_debug": ("Enable the kernel's debug messages", "0"),
             "enable_fencing": ("Recovery waits for fencing; cannot be turned off", "1"),
             "enable_quorum": ("Mounting and unmounting also wait for quorum", "0"),

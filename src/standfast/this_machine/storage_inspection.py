@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from hashlib import sha256
 from pathlib import Path
+from shlex import quote
 
 from msgspec import json
 
@@ -17,6 +18,7 @@ from standfast.linux.gfs2_disk import read_lock_table
 from standfast.linux.mount_table import list_mounts
 from standfast.linux.quorum_disk_device import find_quorum_disk
 from standfast.this_machine.lockspaces import list_active_volumes, list_shared_groups
+from standfast.this_machine.volume_groups import is_hidden_by_devices_file
 from standfast.wire.storage_inspection import (
     SAMPLE_BYTES,
     DiskContent,
@@ -36,9 +38,16 @@ def inspect_storage(question: InspectStorage) -> StorageFacts:
     try:
         if question.software:
             missing = list_missing_requirements(
-                lvm="lvm" in question.software, gfs2="gfs2" in question.software
+                lvm="lvm" in question.software,
+                gfs2="gfs2" in question.software,
+                sctp="sctp" in question.software,
             )
             problems += (one.text for one in missing)
+        if question.device and "lvm" in question.software and is_hidden_by_devices_file(question.device):
+            problems.append(
+                f"LVM ignores {question.device}, which is not in this node's devices file; "
+                f"run there: lvmdevices --adddev {quote(question.device)}"
+            )
         if question.mountpoint:
             problems += _check_mountpoint(question.mountpoint)
         if question.is_quorum_disk:

@@ -1,10 +1,14 @@
-"""LVM settings that keep a node from using a shared volume group; used by the lvm agent and by `standfast doctor`.
+"""LVM settings that keep a node from using a shared volume group; used by the lvm agent and by checks.
 
 Source: lvmsystemid(7), lvmdevices(8).
 """
 
 import os
+import re
+import subprocess
 from shlex import quote
+
+from standfast.linux.dlm import QUERY_S_MAX, SYSTEM_PATH
 
 DEVICES_FILE = "/etc/lvm/devices/system.devices"
 NO_SYSTEM_ID_REMEDY = 'set system_id_source = "uname" in /etc/lvm/lvm.conf'
@@ -20,3 +24,20 @@ def format_lvm_devices_file_hint(group: str) -> str:
     if not os.access(DEVICES_FILE, os.F_OK):
         return ""
     return f"if its disks are missing from {DEVICES_FILE}, run: lvm vgimportdevices --foreign {quote(group)}"
+
+
+def is_hidden_by_devices_file(device: str) -> bool:
+    """Return True if LVM on this node uses a devices file that does not list a disk."""
+    try:
+        result = subprocess.run(
+            ("lvm", "lvmdevices"),
+            env={**os.environ, "PATH": f"{os.environ.get('PATH', SYSTEM_PATH)}:{SYSTEM_PATH}", "LC_ALL": "C"},
+            capture_output=True,
+            errors="replace",
+            timeout=QUERY_S_MAX,
+            check=True,
+        )
+    except (OSError, subprocess.SubprocessError):
+        return False  # the file is turned off or does not exist, or LVM predates it
+    listed = re.findall(r"^ *Device (/\S+) ", result.stdout, re.MULTILINE)
+    return os.path.realpath(device) not in map(os.path.realpath, listed)

@@ -17,7 +17,9 @@ class InspectStorage(Struct, frozen=True, tag="inspect-storage", kw_only=True):
     gfs2_label: str = ""  # find the disks with this lock table
     quorum_label: str = ""  # describe the quorum disk with this label instead of `device`
     is_quorum_disk: bool = False  # the disk must have a valid quorum disk label
-    software: tuple[str, ...] = ()  # check the modules and programs for: dlm, lvm, gfs2
+    software: tuple[
+        str, ...
+    ] = ()  # check the modules and programs for: dlm, lvm, gfs2, sctp; and that LVM may use `device`
     mountpoint: str = ""  # check that a mount would hide nothing there
 
 

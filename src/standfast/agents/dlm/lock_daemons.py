@@ -31,7 +31,7 @@ POLL_S = 0.2
 def start_dlm_controld(settings: Dlm) -> None:
     """Write dlm.conf, start dlm_controld unless it is running, and wait until lockspaces can be joined."""
     if not (is_running := is_managed(DLM_CONTROLD)):
-        _require_software(lvm=False)
+        _require_software(sctp=settings.uses_sctp)
         if names := dlm.list_kernel_lockspaces():
             text = f"lockspaces that Standfast did not start are in use: {', '.join(names)}; stop their users"
             raise OperationError(Exit.GENERIC, text)
@@ -118,8 +118,8 @@ def _is_dlm_controld_ready() -> bool:
     return dlm.read_control_status().is_ready
 
 
-def _require_software(*, lvm: bool) -> None:
-    if missing := dlm.list_missing_requirements(lvm=lvm):
+def _require_software(*, lvm: bool = False, sctp: bool = False) -> None:
+    if missing := dlm.list_missing_requirements(lvm=lvm, sctp=sctp):
         raise OperationError(Exit.NOT_INSTALLED, missing[0].text)
 
 

@@ -17,6 +17,7 @@ from standfast.cli.storage.running_cluster import (
     FEATURE_ITEMS,
     RunningCluster,
     StorageError,
+    list_required_software,
     parse_path,
     parse_text,
 )
@@ -29,6 +30,7 @@ from standfast.errors import StandfastError
 from standfast.linux.block_device import UNKNOWN_DATA, read_signatures, require_suitable_disk
 from standfast.linux.cluster_disks import raise_node_problems
 from standfast.linux.command_wrapper import INTERRUPTED
+from standfast.linux.distribution import suggest_install
 from standfast.wire.gfs2_journals import JOURNAL_MIB_MIN, choose_journal_mib
 from standfast.wire.storage import StorageKind
 from standfast.wire.storage_inspection import InspectStorage
@@ -125,8 +127,10 @@ class _Creation:
         declared = {one.get("device"): one.get("mountpoint") for one in active.root.find_all("dlm", "mount")}
         if declared.get(source, args.mountpoint) != args.mountpoint:
             raise _build_conflict(f"cluster.conf already mounts it on {declared[source]}")
-        self._check_nodes(feature, "" if source in declared else args.mountpoint)
         enabled = enable_feature(active, feature)
+        self._check_nodes(
+            list_required_software(feature, enabled), "" if source in declared else args.mountpoint
+        )
         final = enabled if source in declared else add_mount(enabled, source, args.mountpoint, args.options)
         cluster.plan_config(final)
 
@@ -177,7 +181,7 @@ class _Creation:
             ) in ([], [args.name])
         return not args.lvm and (content.kind, content.label) == ("gfs2", self._table)
 
-    def _check_nodes(self, feature: StorageFeature, mountpoint: str) -> None:
+    def _check_nodes(self, software: tuple[str, ...], mountpoint: str) -> None:
         args, disks = self._args, self._cluster.disks
         question = self._empty_disk if self._is_new else InspectStorage()
         problems = {}
@@ -191,7 +195,11 @@ class _Creation:
             elif self._is_new and args.name in facts.lockspaces:
                 problems[node] = [f"a lockspace named {args.name} exists; choose another name"]
         raise_node_problems(problems)
-        disks.inspect(InspectStorage(software=(feature, "gfs2")))
+        disks.inspect(InspectStorage(software=(*software, "gfs2")))
+        if args.lvm:  # vgcreate adds the disk to this node's LVM devices file, but not to those of the others
+            self._cluster.remote_disks.inspect(
+                InspectStorage(software=(StorageFeature.LVM,), device=args.device)
+            )
         _find_program("mkfs.gfs2")
         if (
             args.lvm
@@ -241,7 +249,8 @@ def _find_program(name: str) -> str:
         return path
     package = "lvm2" if name == "lvm" else "gfs2-utils"
     raise StorageError(
-        f"{name} is not installed on this node; install the package {package}", code="storage-tool"
+        f"{name} is not installed on this node; {suggest_install(package, 'install it: ')}",
+        code="storage-tool",
     )
 
 

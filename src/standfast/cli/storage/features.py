@@ -9,6 +9,7 @@ from standfast.cli.storage.running_cluster import (
     STORAGE_PROTOCOL,
     RunningCluster,
     StorageError,
+    list_required_software,
     parse_path,
     parse_text,
 )
@@ -79,7 +80,7 @@ def enable(args: Invocation) -> int:
             InspectStorage(is_quorum_disk=True, quorum_label=label, device=device)
         )
     else:
-        cluster.disks.inspect(InspectStorage(software=(feature,)))
+        cluster.disks.inspect(InspectStorage(software=list_required_software(feature, document)))
     return _apply_change(args, cluster, document)
 
 

@@ -6,6 +6,7 @@ from contextlib import contextmanager
 
 from standfast.client import Client, ClientError
 from standfast.command_line.declaration import Invocation, Option
+from standfast.conf.dlm import read_dlm
 from standfast.conf.document import Document
 from standfast.conf.edit.versions import set_config_version
 from standfast.conf.model import StorageFeature
@@ -66,6 +67,12 @@ def parse_path(text: str) -> str:
     return "/" + "/".join(parts)
 
 
+def list_required_software(feature: StorageFeature, document: Document) -> tuple[str, ...]:
+    """Return what each node must have before a configuration that enables dlm or lvm becomes active."""
+    dlm = read_dlm(document.root)
+    return (feature, "sctp") if dlm and dlm.uses_sctp else (feature,)
+
+
 class RunningCluster:
     """A quorate cluster whose members all support shared storage. `disks` asks those members."""
 
@@ -86,6 +93,7 @@ class RunningCluster:
             )
         members = [node for node in status.nodes if node.online and node.manager and not node.estranged]
         self.disks = ClusterDisks(self._ask, (n.name for n in sorted(members, key=lambda n: not n.local)))
+        self.remote_disks = ClusterDisks(self._ask, (node.name for node in members if not node.local))
 
     def require_all_nodes(self) -> None:
         """Refuse to continue if a configured node cannot be checked."""

@@ -61,12 +61,8 @@ def list_required_ports(cluster: Cluster) -> tuple[Port, ...]:
 def _list_dlm_ports(cluster: Cluster) -> tuple[Port, ...]:
     if cluster.dlm is None:
         return ()
-    is_sctp = ("protocol", "sctp") in cluster.dlm.options or len(list_link_ports(cluster)) > 1
-    return (
-        Port(
-            port=dlm_model.PORT, protocol=Protocol.SCTP if is_sctp else Protocol.TCP, use="lock manager (DLM)"
-        ),
-    )
+    protocol = Protocol.SCTP if cluster.dlm.uses_sctp else Protocol.TCP
+    return (Port(port=dlm_model.PORT, protocol=protocol, use="lock manager (DLM)"),)
 
 
 def _format_links(numbers: list[int]) -> str:

@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping
 
+from standfast.conf.dlm import needs_sctp
 from standfast.conf.document import Document, Element
 from standfast.conf.edit.node_edits import PAIR
 from standfast.conf.edit.refusals import make_edit_error
@@ -9,13 +10,17 @@ from standfast.conf.edit.splice import append_at_path, append_child, change_attr
 from standfast.conf.messaging_build import find_quorum_device, list_node_elements
 from standfast.conf.model import StorageFeature
 from standfast.conf.nodes import read_node_votes
-from standfast.conf.storage_features import SECTIONS
+from standfast.conf.storage_features import SECTIONS, find_enabled_section
 
 
 def enable_feature(document: Document, feature: StorageFeature) -> Document:
-    """Enable a feature and what it requires. A quorum disk replaces two-node mode."""
+    """Enable a feature and what it requires: several links need SCTP, and a quorum disk replaces two-node mode."""
     if feature is StorageFeature.LVM:
         document = enable_feature(document, StorageFeature.DLM)
+    elif feature is StorageFeature.DLM:
+        # A running lock manager keeps its protocol, which only a full stop can change.
+        if needs_sctp(document.root) and find_enabled_section(document.root, feature) is None:
+            document = change_section(document, "dlm", {"protocol": "sctp"})
     elif feature is StorageFeature.QUORUM_DISK:
         if find_quorum_device(document.root) is not None:
             raise make_edit_error(

@@ -5,8 +5,10 @@ import pytest
 from standfast.conf.corosync.ports import list_required_ports
 from standfast.conf.corosync.reload import list_reload_obstacles
 from standfast.conf.dlm_model import SharedMount, render_dlm_conf
+from standfast.conf.edit.storage_edits import enable_feature
 from standfast.conf.load import load
-from standfast.conf.model import Cluster
+from standfast.conf.model import Cluster, StorageFeature
+from standfast.conf.parse import parse
 
 MOUNT = '<mount device="/dev/vg/a" mountpoint="/srv/a"/>'
 
@@ -53,6 +55,39 @@ def test_settings_that_nodes_must_share_need_a_full_stop() -> None:
     (obstacle,) = list_reload_obstacles(load_cluster(), new)
     assert obstacle.startswith("the lock manager's lockspace x, protocol changes: stop the cluster")
     assert (21064, "sctp") in {(port.port, port.protocol) for port in list_required_ports(new)}
+
+
+def build_file_with_two_links(dlm: str) -> bytes:
+    nodes = "".join(
+        f'<clusternode name="n{n}" nodeid="{n}"><altname name="n{n}-b"/></clusternode>' for n in (1, 2, 3)
+    )
+    return (
+        f'<cluster name="c" config_version="1"><clusternodes>{nodes}</clusternodes>{dlm}</cluster>'.encode()
+    )
+
+
+def describe_transport(data: bytes) -> tuple[str, str, bool]:
+    """Return the line of dlm.conf, the protocol of the listed port, and whether there is a warning."""
+    loaded = load("f", data)
+    (port,) = (port for port in list_required_ports(loaded.cluster) if port.port == 21064)
+    return next(render_dlm_conf(loaded.cluster.dlm, "")), port.protocol, "[I305]" in "".join(loaded.lines)
+
+
+@pytest.mark.parametrize("dlm", ["", '<dlm protocol="detect"/>', '<dlm enabled="0" protocol="tcp"/>'])
+@pytest.mark.parametrize("feature", [StorageFeature.DLM, StorageFeature.LVM])
+def test_enabling_the_lock_manager_on_two_links_selects_sctp(dlm: str, feature: StorageFeature) -> None:
+    enabled = enable_feature(parse("f", build_file_with_two_links(dlm)), feature)
+    assert describe_transport(enabled.text.encode()) == ("protocol=sctp", "sctp", False)
+
+
+def test_running_lock_manager_on_two_links_keeps_the_protocol_of_earlier_releases() -> None:
+    enabled = enable_feature(parse("f", build_file_with_two_links('<dlm enabled="1"/>')), StorageFeature.LVM)
+    assert describe_transport(enabled.text.encode()) == ("protocol=detect", "tcp", True)
+
+
+def test_one_link_uses_tcp() -> None:
+    enabled = enable_feature(parse("f", build_file().replace(b'enabled="1"', b"")), StorageFeature.DLM)
+    assert describe_transport(enabled.text.encode()) == ("protocol=detect", "tcp", False)
 
 
 @pytest.mark.parametrize(
