@@ -139,6 +139,7 @@ def test_daemon_stops_before_storage() -> None:
     unit = settings("Unit")
     assert {"drbd.service", "resource-agents-deps.target"} <= set(unit["After"].split())
     assert "resource-agents-deps.target" in unit["Wants"].split()
+    assert {"target.service", "rtslib-fb-targetctl.service"} <= set(unit["After"].split())
 
 
 def test_unit_is_installed_where_systemd_looks(tmp_path: Path) -> None:
@@ -161,6 +162,7 @@ def test_unit_is_installed_where_systemd_looks(tmp_path: Path) -> None:
         assert placed["system/corosync.service.d/standfast.conf"] == DROP_IN.read_bytes()
         assert placed["system/corosync-qdevice.service.d/standfast.conf"] == DEVICE.read_bytes()
         assert placed["system/libvirt-guests.service.d/standfast.conf"] == GUESTS.read_bytes()
+        assert b"\nBefore=standfastd.service\n" in placed["system/drbd@.service.d/standfast.conf"]
         (same,) = {placed[f"system/{name}.service.d/standfast.conf"] for name in LIBVIRT_UNITS}
         assert b"standfast claim-guests" in same
         assert placed["logind.conf.d/zz-standfast.conf"] == LOGIND.read_bytes()

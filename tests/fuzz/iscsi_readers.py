@@ -4,8 +4,10 @@ from hypothesis import strategies as st
 from tests.fuzz.reader import Reader
 from tests.fuzz.reading import plain
 
+from standfast.cli.doctor.device_conflicts import SAVED_TARGETS_BYTES_MAX, parse_saved_targets
 from standfast.conf import iscsi
 from standfast.conf.parse import BYTES_MAX
+from standfast.decoding import UnreadableError
 
 _VALUES = {
     "name": b"data",
@@ -41,5 +43,16 @@ ISCSI_READERS = (
         sound=st.sampled_from([*_VALUES.values(), b"10.1.4.1:3260"]),
         read=plain(_check_as_every_attribute),
         is_cut_before=True,
+    ),
+    Reader(
+        name="the saved iSCSI targets",
+        writer="`targetcli`",
+        bytes_max=SAVED_TARGETS_BYTES_MAX,
+        sound=st.just(
+            b'{"storage_objects": [], "targets": [{"fabric": "iscsi", "wwn": "iqn.2005-03.com.example:a"}]}'
+        ),
+        read=plain(parse_saved_targets),
+        refuses=(UnreadableError,),
+        covers=("cli/doctor/device_conflicts.py:parse_saved_targets",),
     ),
 )

@@ -47,6 +47,14 @@ class BlockDevice(Struct, frozen=True, kw_only=True):
     holders: tuple[str, ...]  # devices stacked on this one, such as a multipath map
 
 
+class MultipathMap(Struct, frozen=True):
+    """A device of multipathd. It claims its `paths`, which then cannot be mounted or exported."""
+
+    name: str
+    wwid: str
+    paths: tuple[str, ...]
+
+
 class Signature(Struct, frozen=True):
     """Recognized contents of a disk."""
 
@@ -142,10 +150,18 @@ def list_devices() -> list[BlockDevice]:
     devices = []
     for directory in _BY_NUMBER.glob("*"):
         with suppress(DiskError, OSError):
-            maps = (*directory.glob("holders/*/dm/uuid"), *directory.glob("../holders/*/dm/uuid"))
-            if not any(read_attribute(uuid).startswith("mpath-") for uuid in maps):
+            if find_multipath_map(directory) is None:
                 devices.append(inspect_device(_get_device_path(directory)))
     return sorted((device for device in devices if device.size), key=lambda device: device.path)
+
+
+def find_multipath_map(directory: Path) -> MultipathMap | None:
+    """Return the map of which a disk or partition is a path, given its directory in sysfs."""
+    for holder in (*directory.glob("holders/*"), *directory.glob("../holders/*")):
+        if (uuid := read_attribute(holder / "dm/uuid")).startswith("mpath-"):
+            paths = tuple(sorted(f"/dev/{path.name}" for path in holder.glob("slaves/*")))
+            return MultipathMap(read_attribute(holder / "dm/name"), uuid.removeprefix("mpath-"), paths)
+    return None
 
 
 def find_stable_path(path: str) -> str:

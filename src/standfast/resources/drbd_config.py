@@ -52,6 +52,7 @@ class DrbdConfig(Struct, frozen=True, kw_only=True):
     handler: tuple[str, ...]
     protocol: str = "C"
     ports: tuple[str, ...] = ()
+    has_wfc_timeout: bool = False  # without it, drbd.service waits for the peer forever
 
     @property
     def aliases(self) -> dict[str, str]:
@@ -90,6 +91,7 @@ def parse_config(text: str) -> dict[str, DrbdConfig]:
             handler=_split_command(_read_option(root, resource, "fence-peer")),
             protocol=_read_option(root, resource, "protocol") or "C",
             ports=tuple(address.get("port", "") for address in resource.iter("address")),
+            has_wfc_timeout=_read_option(root, resource, "wfc-timeout") not in ("", "0"),
         )
         for resource in root.iter("resource")
     }

@@ -47,7 +47,9 @@ def _start(env: Mapping[str, str], out: TextIO) -> None:
             text = (
                 f"{name} is not up, so this node has no data for it; run: drbdadm up {name}, and see: dmesg"
             )
-            raise contract.OperationError(contract.Exit.GENERIC, f"{text}. At boot: systemctl enable drbd")
+            raise contract.OperationError(
+                contract.Exit.GENERIC, f"{text}. At boot: systemctl enable drbd@{name}.target"
+            )
         if state.is_primary:
             _require_up_to_date_copy(name, state)
             return

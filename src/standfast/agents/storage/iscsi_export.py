@@ -32,7 +32,7 @@ class _Export:
     def __init__(self, env: Mapping[str, str]) -> None:
         self.target = parameter(env, "target")
         self.serial = sha256(self.target.encode()).hexdigest()[:32]  # determines the WWID: never change this
-        self.backstore = _CONFIGFS / f"target/core/iblock_7260/standfast-{self.serial}"
+        self.backstore = find_backstore(_CONFIGFS / "target/core", f"standfast-{self.serial}")
         self.group = _CONFIGFS / f"target/iscsi/{self.target}/tpgt_1"
         self.lun = self.group / "lun/lun_0"
         self.portal = self.group / "np" / normalize_portal(parameter(env, "portal"))
@@ -50,6 +50,11 @@ class _Export:
         for pattern in ("np/*", "acls/*/lun_*", "acls/*", "lun/lun_*"):
             _remove_directories(*self.group.glob(pattern))
         _remove_directories(self.group, self.group.parent, self.backstore)
+
+
+def find_backstore(core: Path, name: str) -> Path:
+    """Return where a backstore is, or else where to create it. targetcli restores a saved one under any HBA number."""
+    return min(core.glob(f"iblock_*/{name}"), default=core / "iblock_7260" / name)
 
 
 def start(env: Mapping[str, str], out: TextIO) -> None:

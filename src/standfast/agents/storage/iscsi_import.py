@@ -5,7 +5,7 @@ The daemon also runs this agent for each <import> of <iscsi>. Source: iscsiadm(8
 
 import os
 import re
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from pathlib import Path
 from typing import TextIO
 
@@ -16,7 +16,7 @@ from standfast.agents.programs import run_checked, run_program, summarize_failur
 from standfast.agents.storage.iscsi_common import load_kernel_modules, read_cluster, report_os_errors
 from standfast.conf import iscsi
 from standfast.conf.own_node import find_own_node
-from standfast.linux.block_device import is_in_use
+from standfast.linux.block_device import find_multipath_map, is_in_use
 from standfast.linux.iscsi_sessions import (
     find_session,
     get_interface_name,
@@ -67,6 +67,7 @@ def stop(env: Mapping[str, str], out: TextIO) -> None:
     name = parameter(env, "name")
     if (session := find_session(name)) is not None:
         disks = list_session_disks(session)
+        remove_multipath_maps(disks)
         if not contract.wait_until(lambda: not any(map(_is_disk_busy, disks)), _RELEASE_S_MAX, _POLL_S):
             text = f"the disk is still in use, so its session stays open; see: lsblk {' '.join(disks)}"
             raise OperationError(Exit.GENERIC, text)
@@ -88,6 +89,14 @@ def status(env: Mapping[str, str], out: TextIO) -> None:
         raise OperationError(
             Exit.GENERIC if find_session(parameter(env, "name")) else Exit.NOT_RUNNING, state.detail
         )
+
+
+def remove_multipath_maps(disks: Collection[str], sysfs: Path = Path("/sys/block")) -> None:
+    """Remove the maps that multipathd has put on these disks alone. multipath refuses to remove one that is in use."""
+    for disk in disks:
+        found = find_multipath_map(sysfs / Path(disk).name)
+        if found and set(found.paths) <= set(disks):
+            run_program(("multipath", "-f", found.name), package="multipath-tools", limit_s=_COMMAND_S_MAX)
 
 
 def _log_in(env: Mapping[str, str]) -> None:

@@ -1,11 +1,13 @@
-"""Checks that DRBD's hosts can be matched to cluster nodes, and that DRBD fences a peer before it writes alone."""
+"""Checks DRBD: its hosts match cluster nodes, it fences a peer before it writes alone, and it lets a node boot."""
 
 import os
 import re
 import shutil
 import subprocess
 from collections.abc import Collection, Iterator, Mapping, Sequence
+from pathlib import Path
 
+from standfast.cli.doctor.device_conflicts import is_unit_enabled
 from standfast.cli.doctor.findings import Finding, Grade
 from standfast.cli.subcommand_process import run_tool
 from standfast.conf.document import Element
@@ -28,7 +30,7 @@ _SETUP = (
 
 
 def check_drbd(
-    resources: Sequence[Element], nodes: Mapping[str, Collection[str]], path: str
+    resources: Sequence[Element], nodes: Mapping[str, Collection[str]], path: str, root: Path = Path("/")
 ) -> Iterator[Finding]:
     """Yield findings for the DRBD resources in cluster.conf. `nodes` has each node's addresses; `path` is a search path."""
     names = {
@@ -36,7 +38,8 @@ def check_drbd(
         for one in resources
         if (parameter := RESOURCE_PARAMETERS.get(one.name.lower())) and (name := one.get(parameter))
     }
-    if not names:
+    starts_all_resources = is_unit_enabled("drbd.service", root)
+    if not names and not starts_all_resources:
         return
     try:
         ended = run_tool(("drbdadm", "dump-xml", "all"), ANSWER_S_MAX, env={**os.environ, "PATH": path})
@@ -44,10 +47,20 @@ def check_drbd(
     except FileNotFoundError:
         return  # the check of cluster.conf reports a missing drbdadm
     except (OSError, subprocess.TimeoutExpired, UnreadableError):
-        yield Finding(Grade.WARNING, "drbd", "its configuration cannot be read", "see: drbdadm dump")
+        if names:
+            yield Finding(Grade.WARNING, "drbd", "its configuration cannot be read", "see: drbdadm dump")
         return
     for name in sorted(names & configs.keys()):
         yield from _check_resource(name, configs[name], nodes)
+    waiting = sorted(name for name, config in configs.items() if not config.has_wfc_timeout)
+    if starts_all_resources and waiting:
+        yield Finding(
+            Grade.WARNING,
+            "drbd",
+            f"at boot, drbd.service waits for the peer of {', '.join(waiting)} without a time limit, so Standfast "
+            "does not start while that peer is down",
+            "set wfc-timeout in the startup section of /etc/drbd.d/global_common.conf",
+        )
 
 
 def _check_resource(name: str, config: DrbdConfig, nodes: Mapping[str, Collection[str]]) -> Iterator[Finding]:

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 
+from standfast.cli.doctor.device_conflicts import check_device_conflicts
 from standfast.cli.doctor.findings import Finding, Grade
 from standfast.conf.model import Cluster
 from standfast.linux import dlm
@@ -18,9 +19,12 @@ SUBJECT = "storage"
 
 
 def check_storage_requirements(cluster: Cluster) -> Iterator[Finding]:
-    """Check that this machine has the programs and kernel modules of the enabled features."""
+    """Check that this machine has the programs and kernel modules of the enabled features, and its devices to itself."""
+    yield from check_device_conflicts(cluster)
     if cluster.dlm is not None:
-        missing = dlm.list_missing_requirements(lvm=cluster.dlm.lvm, gfs2=bool(cluster.dlm.mounts))
+        missing = dlm.list_missing_requirements(
+            lvm=cluster.dlm.lvm, gfs2=bool(cluster.dlm.mounts), sctp=cluster.dlm.uses_sctp
+        )
         yield from (Finding(Grade.ERROR, SUBJECT, one.problem, one.remedy) for one in missing)
         if not missing:
             yield Finding(Grade.OK, SUBJECT, "the lock manager's programs and kernel modules are installed")

@@ -1,0 +1,110 @@
+"""Finds other programs that claim a device of the cluster, now or at the next boot.
+
+Each finder takes the configuration and the root of the file system. None of them opens a device.
+"""
+
+import os
+from collections.abc import Iterator
+from pathlib import Path
+from shlex import quote
+
+from msgspec import Struct
+
+from standfast.cli.doctor.findings import Finding, Grade
+from standfast.conf import iscsi
+from standfast.conf.model import Cluster, ResourceElement, walk_resources
+from standfast.decoding import UnreadableError, from_json
+from standfast.linux.block_device import find_multipath_map
+from standfast.resources.drbd_config import LINBIT_AGENT, REPLICA_AGENT, RESOURCE_PARAMETERS
+
+SAVED_TARGETS_BYTES_MAX = 16 * 2**20
+_SAVED_TARGETS = ("etc/target/saveconfig.json", "etc/rtslib-fb-target/saveconfig.json")  # Red Hat, Debian
+_RESTORE_UNITS = ("target.service", "rtslib-fb-targetctl.service")
+_EXCLUSIVE_USERS = frozenset({"fs", "clusterfs", "ocf.heartbeat.filesystem", iscsi.EXPORT})
+
+
+class DeviceConflict(Struct, frozen=True):
+    """Another program's use of a device. `effect` is a predicate whose subject is `program`."""
+
+    program: str
+    effect: str
+    remedy: str
+
+
+class _SavedTarget(Struct, frozen=True):
+    wwn: str = ""
+
+
+class _SavedTargets(Struct, frozen=True):
+    targets: tuple[_SavedTarget, ...] = ()
+
+
+def check_device_conflicts(cluster: Cluster, root: Path = Path("/")) -> Iterator[Finding]:
+    """Yield a finding for each device in cluster.conf that another program uses."""
+    for find in (_find_multipath_maps, _find_saved_targets, _find_drbd_units):
+        for one in dict.fromkeys(find(cluster, root)):
+            yield Finding(Grade.ERROR, "devices", f"{one.program} {one.effect}", one.remedy)
+
+
+def is_unit_enabled(unit: str, root: Path) -> bool:
+    """Return True if systemd starts a unit at boot."""
+    return any(link.name == unit for link in root.glob("etc/systemd/system/*.wants/*"))
+
+
+def parse_saved_targets(data: bytes) -> set[str]:
+    """Return the target names in targetcli's saveconfig.json. Raises UnreadableError."""
+    return {one.wwn for one in from_json(data, _SavedTargets, bytes_max=SAVED_TARGETS_BYTES_MAX).targets}
+
+
+def _list_resources(cluster: Cluster, *types: str) -> list[ResourceElement]:
+    elements = walk_resources((*cluster.rm.resources, *(service.element for service in cluster.rm.services)))
+    return [one for one in elements if one.type.lower() in types]
+
+
+def _find_multipath_maps(cluster: Cluster, root: Path) -> Iterator[DeviceConflict]:
+    imports = (*cluster.iscsi_imports, *(one.get("name") for one in _list_resources(cluster, iscsi.IMPORT)))
+    for device in (
+        *(f"{iscsi.LINK_DIRECTORY}/{name}" for name in imports if name),
+        *(mount.device for mount in (cluster.dlm.mounts if cluster.dlm else ())),
+        *(one.get("device") or "" for one in _list_resources(cluster, *_EXCLUSIVE_USERS)),
+    ):
+        if not device.startswith("/dev/"):
+            continue
+        name = Path(os.path.realpath(root / device[1:])).name
+        if not os.access(directory := root / "sys/class/block" / name, os.F_OK):
+            continue
+        if found := find_multipath_map(directory):
+            remedy = f"replace it in cluster.conf with /dev/mapper/{found.name}, or with a partition of that"
+            if device.startswith(f"{iscsi.LINK_DIRECTORY}/"):
+                entry = f'wwid "{found.wwid}"'
+                remedy = f"add {entry} to the blacklist section of /etc/multipath.conf, and run: multipathd reconfigure"
+            yield DeviceConflict(
+                "multipathd", f"has claimed {device}, so it cannot be mounted or exported", remedy
+            )
+
+
+def _find_saved_targets(cluster: Cluster, root: Path) -> Iterator[DeviceConflict]:
+    """targetcli saves all targets when it exits, and its unit restores them at boot and removes them at shutdown."""
+    exported = {target for one in _list_resources(cluster, iscsi.EXPORT) if (target := one.get("target"))}
+    units = [unit for unit in _RESTORE_UNITS if is_unit_enabled(unit, root)]
+    for name in _SAVED_TARGETS if exported and units else ():
+        try:
+            with (root / name).open("rb") as file:
+                saved = parse_saved_targets(file.read(SAVED_TARGETS_BYTES_MAX + 1))
+        except (OSError, UnreadableError):
+            continue  # then the unit restores nothing either
+        for target in sorted(exported & saved):
+            yield DeviceConflict(
+                "targetcli",
+                f"has saved the export {target}, which this node then serves at boot without owning it",
+                f"remove the target and its backstore from /{name}, or run: systemctl disable {units[0]}",
+            )
+
+
+def _find_drbd_units(cluster: Cluster, root: Path) -> Iterator[DeviceConflict]:
+    """These agents bring their resource up and down themselves, unlike the plain drbd agent."""
+    for one in _list_resources(cluster, REPLICA_AGENT, LINBIT_AGENT):
+        name = one.get(RESOURCE_PARAMETERS[one.type.lower()])
+        if name and is_unit_enabled(unit := f"drbd@{name}.target", root):
+            effect = f"brings up the DRBD resource {name} at boot, outside the cluster"
+            yield DeviceConflict(unit, effect, f"run: systemctl disable {quote(unit)}")
