@@ -27,8 +27,10 @@ from standfast.cluster.tests.test_failure_forecast import of_kind, with_device, 
 from standfast.conf.load import load
 from standfast.conf.messaging import Messaging, QuorumDevice
 from standfast.conf.model import Altname, Cluster
+from standfast.errors import UnreachableError
 from standfast.ids import NodeId, ServiceName
 from standfast.linux.distribution import suggest_install
+from standfast.node.control.local_status import add_service_warnings
 from standfast.node.daemon.health_probes import (
     MissingProgramProbe,
     ProbeContext,
@@ -41,8 +43,12 @@ from standfast.node.daemon.storage_watch import list_storage_warnings
 from standfast.node.files.event_history import NodeHistory
 from standfast.node.services.resource_warnings import ResourceWarnings
 from standfast.node.stall_detection import StallDetector
+from standfast.operations.daemon_client import extract_status
+from standfast.resources.agent_call import AgentOperation
+from standfast.resources.resource import ResourceKey
+from standfast.resources.walk import RunAgent
 from standfast.this_machine.replaced_code import list_deleted_mapped_binaries
-from standfast.wire.control import Status
+from standfast.wire.control import Status, build_failure, decode_answer, encode_answer
 from standfast.wire.forecast import FailureKind
 from standfast.wire.health import STALLED, Check, HealthWarning, Severity, WarningFields
 from standfast.wire.ledger import DAY_MS, LedgerLine
@@ -137,6 +143,34 @@ def test_reworded_warning_keeps_its_problem_remedy_and_storage_item() -> None:
     assert (problem.state, problem.advice) == ("no I/O; /srv is withdrawn", "remount it")
     (finding,) = convert_health_warnings(status)
     assert (finding.what, finding.cure) == ("node2: no I/O; /srv is withdrawn", "remount it")
+
+
+def test_agents_warnings_keep_their_problems_and_remedies_apart_on_every_node() -> None:
+    story = ClusterStory()
+    for command in ("nodes 1 2 3", "service web", "begin"):
+        story.narrator(command)
+    warnings, web = ResourceWarnings(), ServiceName("web")
+    check = RunAgent(
+        key=ResourceKey("fs:a"), agent="fs", name="a", operation=AgentOperation.STATUS, timeout_s=1
+    )
+    warnings.record_outcome(web, check, 0, None, ("it is slow", "/a is full; enlarge it"))
+    WarningReporter(warnings, partial(story.world.feed, story.world.machines[NodeId(2)])).report_changes()
+    story.world.settle()
+    for nodeid, local in ((ONE, {}), (NodeId(2), warnings.get_warnings())):
+        add = partial(add_service_warnings, warnings=local)
+        node = story.world.machines[nodeid].daemon
+        status = build_cluster_status(node, 0, addresses={}, clients=0, add_local_facts=add)
+        (problem,) = (one for one in status.problems if one.key == "remark:web")
+        assert (problem.state, problem.advice) == ("it is slow; /a is full", "enlarge it")
+        assert problem.text == "web: it is slow; /a is full; enlarge it"
+
+
+def test_failed_status_request_is_parsed_only_without_fields() -> None:
+    current = build_failure("a; b", remedy="c", code="daemon-busy")
+    for failure, parts in ((current, ("a; b", "c")), (replace(current, fields=None), ("a", "b; c"))):
+        with pytest.raises(UnreachableError, match=r"^a; b; c$") as raised:
+            extract_status(decode_answer(encode_answer(failure)))
+        assert (raised.value.problem, raised.value.remedy) == parts
 
 
 def test_warning_fields_are_bounded_and_unknown_to_protocol_3() -> None:

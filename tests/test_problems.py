@@ -280,6 +280,11 @@ def test_freeze_is_planned():
     assert (problem.planned, problem.severity) == (True, Severity.HINT)
 
 
+def test_summary_says_that_a_frozen_service_is_not_monitored():
+    summary = render_summary(get_status(play(*CASES["frozen"][0])), SummaryStyle())
+    assert re.search(r"^\w+ +running +node\d +frozen \(not monitored\)$", summary, re.MULTILINE)
+
+
 def test_summary_shows_each_service_once_without_internal_names():
     status = get_status(play("ask -r service:db on=2 by=1", rm=DB + ROLES))
     status = replace(status, attributes=(build_ban_write(Ban("primary:web", "node3")),))

@@ -9,6 +9,7 @@ from collections.abc import Iterable, Sequence
 from msgspec.structs import replace
 
 from standfast.wire.health import Place, Problem, ProblemKind, Remedy, Severity, WarningFields
+from standfast.wire.legacy_warnings import decode_fields
 
 NAMES_SHOWN = 4  # further names are counted
 
@@ -48,6 +49,12 @@ def build_warning(
         state=warning.problem,
         advice=warning.remedy,
     )
+
+
+def build_remark_problem(service: str, text: str, fields: WarningFields | None) -> Problem:
+    """Return the problem for a node's warnings about a service. `fields` is None if an earlier release sent them."""
+    problem = build_warning(service, decode_fields(text, fields), topic="remark", page="services")
+    return replace(problem, text=f"{service}: {text}")
 
 
 def add_effects(problem: Problem, affected: Iterable[str], risks: Iterable[str] = ()) -> Problem:

@@ -9,7 +9,12 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.alerting.conditions import is_caused_by
-from standfast.alerting.problem_builder import add_effects, build_warning, shorten_service_name
+from standfast.alerting.problem_builder import (
+    add_effects,
+    build_remark_problem,
+    build_warning,
+    shorten_service_name,
+)
 from standfast.wire.control import CloneStatus, ServiceStatus, Status
 from standfast.wire.health import (
     Cause,
@@ -24,7 +29,6 @@ from standfast.wire.health import (
     Severity,
     WarningFields,
 )
-from standfast.wire.legacy_warnings import parse_warning_text
 from standfast.wire.replica_agent import ReplicaState
 from standfast.wire.replicas import FailoverRisk, ReplicaStatus
 from standfast.wire.status_rows import group_instances, list_all_rows
@@ -328,9 +332,9 @@ def _find_freezes_and_remarks(status: Status) -> Iterator[Problem]:
                 subject=shorten_service_name(name),
                 subjects=(name,),
                 state="frozen" if target == name else f"the copy on {target.rpartition('@')[2]} is frozen",
-                risk="it is not recovered if it fails",
+                risk="it is not monitored, and is not recovered if it fails",
             )
             frozen[target] = _add_remedy(problem, RemedyOperation.UNFREEZE, target)
         if row.remark:
-            yield build_warning(name, parse_warning_text(row.remark), topic="remark", page="services")
+            yield build_remark_problem(name, row.remark, row.remark_fields)
     yield from frozen.values()

@@ -20,6 +20,7 @@ from standfast.wire.fencing import FenceReport
 from standfast.wire.health import (
     ADVISORY,
     Check,
+    FencingPhase,
     HealthWarning,
     Place,
     Problem,
@@ -29,7 +30,7 @@ from standfast.wire.health import (
     Severity,
 )
 from standfast.wire.legacy_warnings import decode_warning
-from standfast.wire.maintenance import MAINTENANCE_NOTE, NOT_FENCED
+from standfast.wire.maintenance import MAINTENANCE_NOTE
 from standfast.wire.storage import DATA_KINDS, find_warning_item
 from standfast.wire.storage_overview import describe_locks
 
@@ -90,7 +91,8 @@ def sort_problems_by_severity(found: Iterable[Problem]) -> tuple[Problem, ...]:
 def describe_node_state(node: NodeStatus, *, quorate: bool) -> str:
     """Return a short, human-readable name for a node's state."""
     if node.victim:
-        return "absent" if NOT_FENCED in node.note else "being fenced"
+        is_suspended = node.fencing is not None and node.fencing.phase == FencingPhase.SUSPENDED
+        return "absent" if is_suspended else "being fenced"
     if not node.online:
         return "leaving" if node.membership.state is NodeState.LEAVING else "down"
     if node.drained:

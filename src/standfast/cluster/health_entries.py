@@ -16,7 +16,7 @@ class Remark(Struct, frozen=True, omit_defaults=True):
     service: ServiceName
     text: str
     check: str = ""  # a value of wire.health.Check, for a warning about the node
-    fields: WarningFields | None = None  # of a warning about the node
+    fields: WarningFields | None = None  # None before protocol 4
 
 
 class HealthReported(Struct, frozen=True, tag="Remarked", kw_only=True, omit_defaults=True):

@@ -16,9 +16,10 @@ from standfast.services.proposal import ServiceFact, ServiceMissing, StatusCheck
 from standfast.services.record import ServiceRecord, ServiceState
 from standfast.services.tasks import ServiceTask
 from standfast.services.work import ServiceWork
+from standfast.wire.health import AgentFailure
 
-Failures = tuple[tuple[ServiceName, str], ...]
-"""Services, each with the description of its failed status check."""
+Failures = tuple[tuple[ServiceName, str, AgentFailure | None], ...]
+"""Services, each with the description of its failed status check and its latest failed agent call."""
 
 
 def list_unreported_failures(session: Session, own_work: NodeWork) -> Failures:
@@ -30,7 +31,7 @@ def list_unreported_failures(session: Session, own_work: NodeWork) -> Failures:
         return ()
     services = index_instances(session.config)
     return tuple(
-        (work.name, text)
+        (work.name, text, work.agent_failure)
         for work in own_work.services
         if (text := work.failure or work.stopped_failure)
         and work.name in services

@@ -120,13 +120,13 @@ def inspect_device(path: str) -> BlockDevice:
         status = Path(path).stat()
     except (FileNotFoundError, NotADirectoryError, ValueError):
         raise DiskError(
-            f"disk {path} does not exist; list this node's disks with: lsblk", code="disk-missing"
+            f"disk {path} does not exist", remedy="list this node's disks with: lsblk", code="disk-missing"
         ) from None
     except OSError as error:
         raise _build_access_error(path, error) from None
     if not stat.S_ISBLK(status.st_mode):
         raise DiskError(
-            f"{path} is not a block device; list this node's disks with: lsblk", code="disk-missing"
+            f"{path} is not a block device", remedy="list this node's disks with: lsblk", code="disk-missing"
         )
     number = format_device_number(status.st_rdev)
     directory = (_BY_NUMBER / number).resolve()
@@ -286,4 +286,4 @@ def _require_complete(transferred: int, requested: int) -> None:
 def _build_access_error(path: str, error: OSError) -> DiskError:
     needs_root = isinstance(error, PermissionError) and os.geteuid() != 0
     remedy = "run this command as root" if needs_root else "check its connection and the kernel log: dmesg"
-    return DiskError(f"cannot access disk {path}: {error.strerror}; {remedy}", code="disk-unreadable")
+    return DiskError(f"cannot access disk {path}: {error.strerror}", remedy=remedy, code="disk-unreadable")

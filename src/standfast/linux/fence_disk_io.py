@@ -10,7 +10,6 @@ from standfast.linux.block_device import DirectDisk, DiskError
 from standfast.linux.process_table import list_other_pids, read_proc_file
 from standfast.wire.fence_disk_format import SECTORS, DiskContentError
 from standfast.wire.fence_mailbox import IO_MS_MAX, DiskProcedure, Read, T
-from standfast.wire.health import split_remedy
 
 
 def run_procedure(path: str, procedure: DiskProcedure[T], *, must_be_writable: bool = True) -> T | str:
@@ -42,8 +41,10 @@ def run_procedure(path: str, procedure: DiskProcedure[T], *, must_be_writable: b
         return result
     except OSError as failure:
         return failure.strerror or str(failure)
-    except (DiskError, DiskContentError) as failure:
-        return split_remedy(str(failure))[0]
+    except DiskError as failure:
+        return failure.problem
+    except DiskContentError as failure:
+        return str(failure)
 
 
 def run_procedures(

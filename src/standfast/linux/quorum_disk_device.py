@@ -81,25 +81,28 @@ def find_quorum_disk(label: str, device: str) -> FoundDisk:
     scan = scan_disks(label) if label else DiskScan([_read_label(device)], [])
     if not (disks := scan.disks):
         raise DiskError(
-            f'no readable disk has the label "{label}"{scan.describe_unreadable()}; '
-            "list this node's quorum disks with: standfast storage quorum-disk list",
+            f'no readable disk has the label "{label}"{scan.describe_unreadable()}',
+            remedy="list this node's quorum disks with: standfast storage quorum-disk list",
             code="quorum-disk-missing",
         )
     if len({_identify_device(disk.device) for disk in disks}) > 1:
         raise DiskError(
-            f'the label "{label}" is on several disks: {", ".join(disk.path for disk in disks)}; '
-            "relabel all but one with: standfast storage quorum-disk init",
+            f'the label "{label}" is on several disks: {", ".join(disk.path for disk in disks)}',
+            remedy="relabel all but one with: standfast storage quorum-disk init",
             code="quorum-disk-duplicate",
         )
     disk = disks[0]
     if disk.device.read_only:
         raise DiskError(
-            f"disk {disk.path} is read-only; give this node write access to it", code="disk-read-only"
+            f"disk {disk.path} is read-only",
+            remedy="give this node write access to it",
+            code="disk-read-only",
         )
     if disk.header.sector_size not in {0, disk.device.sector_size}:
         raise DiskError(
             f"disk {disk.path} has {disk.device.sector_size}-byte sectors, but was labelled with "
-            f"{disk.header.sector_size}-byte sectors; initialize it again with: standfast storage quorum-disk init",
+            f"{disk.header.sector_size}-byte sectors",
+            remedy="initialize it again with: standfast storage quorum-disk init",
             code="quorum-disk-invalid",
         )
     return disk
@@ -185,13 +188,15 @@ class StatusExchange:
             self._disk = DirectDisk(found.path, writable=True)
             if any(b.claim and b.cluster not in {0, block.cluster} for b in read_blocks(self._disk).values()):
                 raise DiskError(
-                    f"{found.path} belongs to another cluster; use another disk or, if that cluster no longer "
-                    "exists, initialize it again with: standfast storage quorum-disk init",
+                    f"{found.path} belongs to another cluster",
+                    remedy="use another disk or, if that cluster no longer exists, "
+                    "initialize it again with: standfast storage quorum-disk init",
                     code="quorum-disk-in-use",
                 )
         if layout.decode_header(self._disk.read(0, layout.HEADER_BYTES)) != found.header:
             raise DiskError(
-                f"the label on {found.path} was overwritten; see: standfast storage quorum-disk list",
+                f"the label on {found.path} was overwritten",
+                remedy="see: standfast storage quorum-disk list",
                 code="quorum-disk-missing",
             )
         offset = layout.compute_block_offset(self._nodeid, found.device.sector_size)
@@ -199,8 +204,8 @@ class StatusExchange:
         blocks = read_blocks(self._disk)
         if blocks[self._nodeid] != block:
             raise DiskError(
-                f"{found.path} did not return what this node wrote; check that no other machine uses it with "
-                f"node ID {self._nodeid}",
+                f"{found.path} did not return what this node wrote",
+                remedy=f"check that no other machine uses it with node ID {self._nodeid}",
                 code="quorum-disk-in-use",
             )
         return blocks
@@ -214,7 +219,8 @@ def _read_label(path: str) -> FoundDisk:
             raise _build_io_error(path, error) from None
     if header is None:
         raise DiskError(
-            f"{path} has no quorum disk label; check the path, or create one with: "
+            f"{path} has no quorum disk label",
+            remedy="check the path, or create one with: "
             f"standfast storage quorum-disk init {path} --label LABEL",
             code="quorum-disk-missing",
         )
@@ -243,6 +249,7 @@ def _identify_device(device: BlockDevice) -> str:
 
 def _build_io_error(path: str, error: OSError) -> DiskError:
     return DiskError(
-        f"cannot access disk {path}: {error.strerror}; check its connection and the kernel log: dmesg",
+        f"cannot access disk {path}: {error.strerror}",
+        remedy="check its connection and the kernel log: dmesg",
         code="disk-unreadable",
     )

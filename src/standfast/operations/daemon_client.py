@@ -7,7 +7,7 @@ from typing import Protocol
 from standfast.errors import StandfastError, UnreachableError
 from standfast.linux.control_client import send_daemon_request
 from standfast.wire.control import Acknowledged, Answer, Call, Failure, Status
-from standfast.wire.health import split_remedy
+from standfast.wire.legacy_warnings import decode_fields
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 
 ANSWER_S_MAX = 60.0  # longest wait for a status or a plan
@@ -29,8 +29,8 @@ def extract_status(answer: Answer) -> Status:
     if isinstance(answer, Status):
         return answer
     if isinstance(answer, Failure):
-        problem, remedy = split_remedy(answer.text)
-        raise UnreachableError(problem, remedy=remedy, code=answer.code)
+        fields = decode_fields(answer.text, answer.fields)
+        raise UnreachableError(fields.problem, remedy=fields.remedy, code=answer.code)
     raise UnreachableError(
         "unexpected response from the daemon", remedy="restart it", code="not-our-protocol"
     )

@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from standfast.ids import NodeId, ServiceName
 from standfast.services.record import Goal, ServiceRecord
+from standfast.wire.health import AgentFailure
 from standfast.wire.reason_encoding import parse_legacy_text, to_legacy_text
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 
@@ -23,6 +24,7 @@ class FailCount(Struct, frozen=True, kw_only=True):
     last_s: int
     nodeid: NodeId | None
     text: Reason
+    agent_failure: AgentFailure | None = None  # the call that `text` quotes
 
 
 def get_failure_reason(record: ServiceRecord) -> Reason:
@@ -48,7 +50,14 @@ def increment_fail_count(
         before = FailCount(
             service=record.name, times=0, since_s=now_s, last_s=now_s, nodeid=record.last_owner, text=text
         )
-    after = replace(before, times=before.times + 1, last_s=now_s, nodeid=record.last_owner, text=text)
+    after = replace(
+        before,
+        times=before.times + 1,
+        last_s=now_s,
+        nodeid=record.last_owner,
+        text=text,
+        agent_failure=record.agent_failure,
+    )
     return tuple(sorted((*clear_fail_count(fail_counts, record.name), after), key=lambda r: r.service))
 
 

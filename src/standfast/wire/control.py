@@ -292,6 +292,7 @@ class ServiceStatus(Struct, frozen=True, kw_only=True):
     cause: Cause | None = None
     preferred_node: str = ""  # the node that it prefers, if it runs on another
     has_blocker: bool = False  # `because` names what it waits for
+    remark_fields: WarningFields | None = None  # of `remark`
 
     @property
     def is_copy(self) -> bool:
@@ -434,11 +435,20 @@ class History(Struct, frozen=True, tag="history"):
     lines: tuple[HistoryLine, ...]
 
 
-class Failure(Struct, frozen=True, tag="failure", kw_only=True):
+class Failure(Struct, frozen=True, tag="failure", kw_only=True, omit_defaults=True):
     """An error response, with a `code` from docs/reference/errors.md and a human-readable `text`."""
 
     code: str
     text: str
+    fields: WarningFields | None = (
+        None  # `text` in parts, if a status request can fail so, or a retry can succeed
+    )
+
+
+def build_failure(problem: str, *, code: str, remedy: str = "") -> Failure:
+    """Return an error response that has its problem and remedy as fields too."""
+    fields = WarningFields(problem, remedy)
+    return Failure(code=code, text=fields.text, fields=fields)
 
 
 class Progress(Struct, frozen=True, tag="progress"):

@@ -265,6 +265,11 @@ def join_remedy(problem: str, remedy: str) -> str:
     return f"{problem}; {remedy}"
 
 
+def decode_agent_message(line: str) -> WarningFields:
+    """Decode a warning or error of a built-in agent. Agents are processes, and write `PROBLEM` or `PROBLEM; REMEDY`."""
+    return WarningFields(*split_remedy(line))
+
+
 def split_remedy(text: str) -> tuple[str, str]:
     """Return the problem and the remedy from a text in the layout of `join_remedy`."""
     return text.partition("; ")[::2]

@@ -13,6 +13,11 @@ def parse_warning_text(text: str) -> WarningFields:
     return WarningFields(*split_remedy(text))
 
 
+def decode_fields(text: str, fields: WarningFields | None) -> WarningFields:
+    """Return the fields that come with a text. An earlier release sends none, so its text is parsed."""
+    return parse_warning_text(text) if fields is None else fields
+
+
 def decode_worry_subjects(status: Status) -> tuple[str, ...]:
     """Return the subject of each line in `Status.worries`. An earlier release sends only "SUBJECT: TEXT"."""
     if status.worry_subjects is not None:

@@ -4,7 +4,7 @@ from enum import StrEnum
 
 from msgspec import Struct
 
-NOT_FENCED = "it is not fenced during maintenance"  # identifies the note about an absent node
+NOT_FENCED = "it is not fenced during maintenance"  # in an earlier release, identifies an absent node
 MAINTENANCE_NOTE = (
     "maintenance mode: services are not monitored or recovered, and no node is fenced; "
     "end it with: standfast cluster maintenance off"

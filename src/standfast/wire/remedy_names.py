@@ -8,30 +8,28 @@ import re
 
 PRIMARY_NAMES_SINCE = 4  # the protocol version of the first release that knows the primary names
 
-PRIMARY_COMMANDS = {  # for commands that were superseded, not renamed; the remaining arguments are the same
-    "clusvcadm -c": "standfast service repair",
-    "clusvcadm -u": "standfast service unlock",
-    "fence_ack_manual -O": "standfast fence confirm",
-    "fence_node -v": "standfast fence node",
-    "standfast drain": "standfast node standby",
-    "standfast undrain": "standfast node unstandby",
-}
+_FORMER_COMMANDS = (  # the former words, the primary ones, and whether both take the same arguments to the same effect
+    ("clusvcadm -c ", "standfast service repair ", True),
+    ("clusvcadm -d ", "standfast service disable ", False),
+    ("clusvcadm -e ", "standfast service enable ", False),
+    ("clusvcadm -r ", "standfast service move ", False),
+    ("clusvcadm -u", "standfast service unlock", True),
+    ("clusvcadm -U ", "standfast service unfreeze ", False),
+    ("clusvcadm -Z ", "standfast service freeze ", False),
+    ("fence_ack_manual -O ", "standfast fence confirm ", True),
+    ("fence_node -v ", "standfast fence node ", True),
+    ("run: fence_ack_manual ", "run: standfast fence confirm ", False),
+    ("or: fence_node ", "or: standfast fence node ", False),
+    ("standfast down", "standfast node stop", True),
+    ("standfast drain ", "standfast node standby ", True),
+    ("standfast maintenance off", "standfast cluster maintenance off", True),
+    ("standfast undrain ", "standfast node unstandby ", True),
+    ("standfast up", "standfast node start", True),
+)
+PRIMARY_COMMANDS = {old.strip(): new.strip() for old, new, is_equivalent in _FORMER_COMMANDS if is_equivalent}
+"""The primary commands that can be run in place of former ones."""
 
-_PRIMARY_PHRASES = {
-    "clusvcadm -c ": "standfast service repair ",
-    "clusvcadm -d ": "standfast service disable ",
-    "clusvcadm -e ": "standfast service enable ",
-    "clusvcadm -r ": "standfast service move ",
-    "clusvcadm -u": "standfast service unlock",
-    "clusvcadm -U ": "standfast service unfreeze ",
-    "clusvcadm -Z ": "standfast service freeze ",
-    "run: fence_ack_manual ": "run: standfast fence confirm ",
-    "or: fence_node ": "or: standfast fence node ",
-    "standfast down": "standfast node stop",
-    "standfast maintenance off": "standfast cluster maintenance off",
-    "standfast undrain ": "standfast node unstandby ",
-    "standfast up": "standfast node start",
-}
+_PRIMARY_PHRASES = {old: new for old, new, _ in _FORMER_COMMANDS}
 _RELEASED_PHRASE = re.compile("|".join(one if one.endswith(" ") else rf"{one}\b" for one in _PRIMARY_PHRASES))
 
 

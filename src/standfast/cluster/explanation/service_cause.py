@@ -1,6 +1,7 @@
 """The fields of a service's status that say why it is not running, and whether an operator intends that."""
 
 from standfast.alerting.legacy_failures import find_failure_cause
+from standfast.cluster.replication.releases import AGENT_FAILURE_SINCE
 from standfast.cluster.state import ClusterState
 from standfast.conf.instances import is_copy, is_primary, make_primary_name
 from standfast.services.operator_advice import explain_blocked_start
@@ -57,7 +58,7 @@ def find_service_cause(
         record.last_owner if record.owner is None or record.state is ServiceState.STARTING else record.owner
     )
     cause = convert_reason_to_cause(
-        record.because, "" if nodeid is None else state.name_of(nodeid), record.agent_failure
+        record.because, "" if nodeid is None else state.name_of(nodeid), record.agent_failure, state.protocol
     )
     if cause.kind == CauseKind.FAILURE or record.is_partial:
         return cause
@@ -65,17 +66,17 @@ def find_service_cause(
     return Cause(kind=CauseKind.OTHER.value, text=because.removeprefix(f"{record.because}; "))
 
 
-def convert_reason_to_cause(reason: Reason, node: str, failure: AgentFailure | None) -> Cause:
+def convert_reason_to_cause(reason: Reason, node: str, failure: AgentFailure | None, protocol: int) -> Cause:
     """Return the failure on `node` that a reason contains, or else the reason's text.
 
-    `failure` is the service's latest. It is used if the reason quotes it.
+    `failure` is used if the reason quotes it. The text is parsed only if `protocol` cannot carry a failure's fields.
     """
     inner: Reason | str | None = reason
     while isinstance(inner, Reason):
         text = str(inner.arguments.get("text", ""))
         if failure is not None and failure.text in text:
             return failure.to_cause(node)
-        if cause := find_failure_cause(text, node):
+        if protocol < AGENT_FAILURE_SINCE and (cause := find_failure_cause(text, node)):
             return cause
         if action := _FAILED_ACTIONS.get(inner.code):
             return Cause(kind=CauseKind.FAILURE.value, text=text, node=node, action=action)

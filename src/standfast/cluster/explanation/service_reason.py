@@ -84,7 +84,7 @@ def _describe_failed_stop(record: ServiceRecord, state: ClusterState) -> str:
     if not is_stuck(record) or record.last_owner is None or record.because.code is ReasonCode.ON_FAIL_BLOCK:
         return ""
     node = state.name_of(record.last_owner)
-    cause = convert_reason_to_cause(record.because, node, record.agent_failure)
+    cause = convert_reason_to_cause(record.because, node, record.agent_failure, state.protocol)
     resource = f' of {cause.resource_type} "{cause.resource}"' if cause.resource else ""
     return (
         f"the {cause.action or 'stop'}{resource} failed on {node}: {cause.text}; it may still run there until a reboot "

@@ -6,7 +6,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.alerting.node_problems import build_device_problem
-from standfast.alerting.problem_builder import build_warning
+from standfast.alerting.problem_builder import build_remark_problem, build_warning
 from standfast.alerting.service_problems import build_unstable_service_problem
 from standfast.cluster.explanation.service_cause import convert_reason_to_cause
 from standfast.cluster.explanation.service_reason import describe_handover_wait
@@ -27,7 +27,6 @@ from standfast.services.identity_cache import cache_by_identity
 from standfast.services.record import ServiceState
 from standfast.services.repeated_failures import FAIL_COUNT_EXPIRY_S, FailCount
 from standfast.wire.health import Check, HealthWarning, Problem, ProblemKind, Severity, WarningFields
-from standfast.wire.legacy_warnings import parse_warning_text
 from standfast.wire.storage import NodeStorage
 from standfast.wire.storage_overview import group_storage_items, list_disk_mismatches
 
@@ -207,7 +206,7 @@ def _list_repeated_failures(
         ):
             text = f"{fail_count.service}: {_describe_repeated_failure(fail_count, state, time_s)}"
             node = "" if fail_count.nodeid is None else state.name_of(fail_count.nodeid)
-            cause = convert_reason_to_cause(fail_count.text, node, record.agent_failure)
+            cause = convert_reason_to_cause(fail_count.text, node, fail_count.agent_failure, state.protocol)
             name = get_configured_name(record.name)
             problem = build_unstable_service_problem(name, fail_count.times, cause, text)
             yield StatusWarning(record.name, replace(problem, since_s=fail_count.since_s))
@@ -229,9 +228,7 @@ def _list_store_and_peer_warnings(state: ClusterState, me: NodeId) -> Iterator[P
             yield build_warning(state.name_of(member.nodeid), warning, topic="store")
         for remark in member.remarks:
             if remark.service and member.nodeid != me:
-                yield build_warning(
-                    remark.service, parse_warning_text(remark.text), topic="remark", page="services"
-                )
+                yield build_remark_problem(remark.service, remark.text, remark.fields)
 
 
 def _list_mixed_release_warnings(session: Session, state: ClusterState) -> Iterator[Problem]:

@@ -24,6 +24,7 @@ from standfast.services.transitions import (
     apply_service_report,
     update_state_dependent_fields,
 )
+from standfast.wire.health import AgentFailure
 from standfast.wire.maintenance import Difference, DifferenceKind, describe_omitted_node
 from standfast.wire.reasons import ReasonCode
 
@@ -41,6 +42,7 @@ class SurveyComparison:
         self._running: defaultdict[ServiceName, list[NodeId]] = defaultdict(list)
         self._partial: defaultdict[ServiceName, list[NodeId]] = defaultdict(list)
         self._failures: dict[tuple[ServiceName, NodeId], str] = {}
+        self._agent_failures: dict[str, AgentFailure] = {}  # by text
         promoted: defaultdict[ServiceName, list[NodeId]] = defaultdict(list)
         for member in state.members:
             if (survey := member.survey) is not None:
@@ -49,6 +51,7 @@ class SurveyComparison:
                 for name in survey.partial:
                     self._partial[name].append(member.nodeid)
                 self._failures.update(((name, member.nodeid), text) for name, text in survey.failures)
+                self._agent_failures.update((one.text, one) for one in survey.agent_failures)
                 for name in survey.promoted:
                     promoted[get_configured_name(name)].append(member.nodeid)
         for clone, nodes in promoted.items():
@@ -177,6 +180,7 @@ class SurveyComparison:
     def _apply_failure(self, record: ServiceRecord, owner: NodeId, text: str) -> ServiceRecord:
         report = StatusCheckFailed(service=record.name, generation=record.generation, text=text)
         failed = apply_service_report(record, report, owner, self._state.wall_s)
+        failed = replace(failed, agent_failure=self._agent_failures.get(text))
         return apply_on_fail(update_state_dependent_fields(record, failed), self._state.config, text)
 
     def _describe_partial_outcome(self, record: ServiceRecord, nodeid: NodeId, keeper: NodeId | None) -> str:

@@ -3,6 +3,7 @@
 from msgspec import Struct
 
 from standfast.ids import ServiceName
+from standfast.wire.health import AgentFailure
 
 
 class PendingChange(Struct, frozen=True, kw_only=True):
@@ -28,3 +29,4 @@ class Survey(Struct, frozen=True, tag=True, kw_only=True):
     failures: tuple[tuple[ServiceName, str], ...] = ()  # partial, with the answer of an essential resource
     changes: tuple[PendingChange, ...] = ()
     unanswered: tuple[ServiceName, ...] = ()  # copies whose agent did not report a role
+    agent_failures: tuple[AgentFailure, ...] = ()  # the calls that `failures` quote; only displayed

@@ -146,6 +146,8 @@ FIELDS_SINCE: dict[str, int] = {
     "FenceDomain.device_changes": 4,
     "Request.requester": 4,
     "ServiceRecord.agent_failure": 4,
+    "FailCount.agent_failure": 4,
+    "Survey.agent_failures": 4,
     "Ran.agent_failure": 4,
     "Failed.agent_failure": 4,
     "Gone.agent_failure": 4,

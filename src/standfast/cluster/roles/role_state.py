@@ -145,7 +145,8 @@ def _demote_without_copy(state: ClusterState, clone: ServiceName) -> ClusterStat
             if copy is None:
                 continue
             if copy.state is ServiceState.RECOVERABLE:
-                state = begin_demotion(state, primary, Goal.RECOVER, copy.because)
+                failed = replace(primary, agent_failure=copy.agent_failure)
+                state = begin_demotion(state, failed, Goal.RECOVER, copy.because)
             elif primary.frozen and copy.state in _DOWN and state.protocol >= SUSPENSION_SINCE:
                 # The scheduler, which does this for other roles, leaves a frozen one alone.
                 state = begin_demotion(state, primary, Goal.RECONFIGURE, copy.because)

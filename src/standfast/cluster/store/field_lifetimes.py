@@ -124,7 +124,7 @@ LIFETIMES: Mapping[str, Mapping[str, Lifetime]] = {
     "AgentFailure": _declare(STORED, "text action resource_type resource result agent_message"),
     "FailedStop": _declare(STORED, "goal owner"),
     "Dependency": _declare(STORED, "service role is_local is_required is_hard stops_last"),
-    "FailCount": _declare(_DISPLAY, "service times since_s last_s nodeid text"),
+    "FailCount": _declare(_DISPLAY, "service times since_s last_s nodeid text agent_failure"),
     "Member": {
         **_declare(_HELLO, "nodeid incarnation boot_id protocol"),
         **_declare(_LOG, "status away_until_ms joined_epoch store_index attribute_writes"),
@@ -142,7 +142,9 @@ LIFETIMES: Mapping[str, Mapping[str, Lifetime]] = {
         **_declare(_REPORT, "kind name condition detail remedy waits_for devices identity size_bytes"),
         **_declare(_REPORT, "lockspace volume_group journals votes is_master timeout_ms"),
     },
-    "Survey": _declare(_REQUEST, "key running partial promoted scope tolerated failures changes unanswered"),
+    "Survey": _declare(
+        _REQUEST, "key running partial promoted scope tolerated failures agent_failures changes unanswered"
+    ),
     "PendingChange": _declare(_REQUEST, "service stops starts"),
     "Ballot": {**_declare(_CONFIG, "table present quorum"), **_declare(_VOTES, "expects leaving")},
     "VoteTable": {

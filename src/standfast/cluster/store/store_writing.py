@@ -88,8 +88,8 @@ def start_store_write_if_needed(
     for node in session.config.nodes:
         if node.nodeid in view.members:
             records = expire_records(records, ABSENT, node.name)
-    for service, text in failures:
-        records = add_failure(records, service, session.me.nodeid, text)
+    for service, text, agent_failure in failures:
+        records = add_failure(records, service, session.me.nodeid, text, agent_failure)
     new = replace(new, view_id=view.view_id)
     if not is_due and records is session.store:
         return new, None

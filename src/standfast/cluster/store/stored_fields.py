@@ -30,6 +30,7 @@ from standfast.services.instance_index import resolve_instance_definitions
 from standfast.services.record import Goal, Intent, ServiceRecord, ServiceState
 from standfast.services.sorted_records import find_changed_records, upsert_record
 from standfast.services.targets import has_failed_in_place
+from standfast.wire.health import AgentFailure
 from standfast.wire.reason_encoding import decode_reason_hook, encode_reason
 from standfast.wire.reasons import ReasonCode
 
@@ -84,7 +85,9 @@ def encode_fields(state: ClusterState, service: ServiceRecord) -> StoredRecord:
     return _encode_values(state, service, _select_values(service, state.config))
 
 
-def add_failure(store: Store, service: ServiceName, owner: NodeId, text: str) -> Store:
+def add_failure(
+    store: Store, service: ServiceName, owner: NodeId, text: str, agent_failure: AgentFailure | None
+) -> Store:
     """Add a failed status check to the owner's copy of the store. Any later write by the cluster supersedes it."""
     old = get_record(store, FIELDS, service)
     values = (decode_value(old, dict[str, Any]) or {}) | {
@@ -93,6 +96,8 @@ def add_failure(store: Store, service: ServiceName, owner: NodeId, text: str) ->
         "intent": Intent(goal=Goal.RECOVER, origin=owner),
         "because": ReasonCode.CHECK_FAILED(text=text),
     }
+    if agent_failure is not None:
+        values["agent_failure"] = agent_failure
     record = StoredRecord(FIELDS, service, temporary=_encode_json(values))
     return store if record.value == old.value else put_record(store, record, RecordVersion())
 

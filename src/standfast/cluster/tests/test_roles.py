@@ -10,7 +10,12 @@ from standfast.cluster.explanation.why_not_elsewhere import explain_other_nodes
 from standfast.cluster.fence_race_history import has_fence_priority
 from standfast.cluster.forecast.move_plan import forecast_moves
 from standfast.cluster.leaving import describe_frozen_service
-from standfast.cluster.participant_events import AttributeSubmitted, NotifyEnded, RequestSubmitted
+from standfast.cluster.participant_events import (
+    AttributeSubmitted,
+    CheckFailed,
+    NotifyEnded,
+    RequestSubmitted,
+)
 from standfast.cluster.roles.role_state import is_check_suspended
 from standfast.cluster.scheduler_input import build_scheduler_context
 from standfast.cluster.state import ConfigRequest, DrainRequest
@@ -25,6 +30,7 @@ from standfast.services.promotion_score import INFINITY, compute_promotion_score
 from standfast.services.proposal import ServiceRequest
 from standfast.services.tasks import NotifyCopy, StartService, StopService
 from standfast.wire.attributes import NodeAttribute
+from standfast.wire.health import AgentFailure
 from standfast.wire.operations import Operation
 from standfast.wire.reasons import ReasonCode
 
@@ -189,6 +195,21 @@ def test_failed_switchover_returns_to_the_former_primary():
     db.run("start_fails primary:db 3", "ask -r primary:db by=2 on=3")
     assert db.locate() == [1]
     assert "RELOCATE_FAILED" in db.output
+
+
+def test_primary_takes_the_agent_failure_of_its_copy():
+    db = Database(1, 5, 5)
+    failure = AgentFailure(
+        text="it says 9",
+        action="status",
+        resource_type="sql",
+        resource="db",
+        result="9",
+        agent_message="no disk",
+    )
+    db.world.feed(db.world.machines[1], CheckFailed("copy:db@node1", failure.text, agent_failure=failure))
+    db.world.settle()
+    assert db.world.machines[1].daemon.session.state.service("primary:db").agent_failure == failure
 
 
 def test_failover_waits_for_fencing_and_announces_the_lost_node():

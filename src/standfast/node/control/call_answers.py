@@ -29,7 +29,7 @@ def build_request_failure(outcome: Outcome) -> control.Failure:
         case Code.NO_QUORUM:
             return control.Failure(code="not-quorate", text=f"{outcome.text}; start more nodes")
         case Code.AGAIN:
-            return control.Failure(code="not-synced", text=f"{outcome.text}; try again in a moment")
+            return control.build_failure(str(outcome.text), remedy="try again in a moment", code="not-synced")
         case Code.RUNNING:
             return control.Failure(code="node-busy", text=str(outcome.text))
         case _:

@@ -117,16 +117,22 @@ class ControlServer:
         for client in tuple(self._clients):
             client.abort()
 
-    def admit_client(self, client: "ClientConnection") -> str:
-        """Register a client and return "", or return the reason why it is refused."""
+    def admit_client(self, client: "ClientConnection") -> control.Failure | None:
+        """Register a client, or return the reason why it is refused."""
         counted = [other for other in self._clients if not other.is_streaming]
         same_class = sum(other.is_operator is client.is_operator for other in counted)
         if len(counted) >= CLIENTS_MAX or (not client.is_operator and same_class >= READ_ONLY_CLIENTS_MAX):
-            return "too many clients are connected; try again later"
+            return control.build_failure(
+                "too many clients are connected", remedy="try again later", code="daemon-busy"
+            )
         if self._reserve.is_in_use and same_class >= SHORT_CLIENTS_MAX:
-            return "the daemon is running out of file descriptors; see its log, and try again in a moment"
+            return control.build_failure(
+                "the daemon is running out of file descriptors",
+                remedy="see its log, and try again in a moment",
+                code="daemon-busy",
+            )
         self._clients.add(client)
-        return ""
+        return None
 
     def remove_client(self, client: "ClientConnection") -> None:
         """Unregister a client."""
@@ -204,7 +210,7 @@ class ClientConnection(asyncio.Protocol):
         level = peer_credentials.get_access_level(peer, self._server.gate.groups)
         self.caller = Caller(level, partial(identify_caller, peer))
         if refusal := self._server.admit_client(self):
-            self._send_failure_and_close(control.Failure(code="daemon-busy", text=refusal))
+            self._send_failure_and_close(refusal)
             return
         self._restart_idle_timer()
 
@@ -264,8 +270,10 @@ class ClientConnection(asyncio.Protocol):
             return
         line = control.encode_answer(answer)
         if len(line) > control.LINE_BYTES_MAX:
-            text = f"the response exceeds the limit of {control.LINE_BYTES_MAX} bytes; request less data"
-            line = control.encode_answer(control.Failure(code="answer-too-long", text=text))
+            text = f"the response exceeds the limit of {control.LINE_BYTES_MAX} bytes"
+            line = control.encode_answer(
+                control.build_failure(text, remedy="request less data", code="answer-too-long")
+            )
         self._transport.write(line)
         if not isinstance(answer, control.Progress):
             self._is_busy = False
@@ -281,8 +289,10 @@ class ClientConnection(asyncio.Protocol):
         if self.has_unsent:
             self.abort()
         elif self._transport is not None:
-            text = "too much client data is pending; try again in a moment"
-            self._send_failure_and_close(control.Failure(code="daemon-busy", text=text))
+            text = "too much client data is pending"
+            self._send_failure_and_close(
+                control.build_failure(text, remedy="try again in a moment", code="daemon-busy")
+            )
 
     def abort(self) -> None:
         """Abort the connection."""
@@ -297,8 +307,10 @@ class ClientConnection(asyncio.Protocol):
             end = self._buffer.find(b"\n")
             longest = control.LINE_BYTES_MAX if self.is_operator else READ_ONLY_LINE_BYTES_MAX
             if max(end, len(self._buffer) if end < 0 else 0) > longest:
-                text = f"the request exceeds the limit of {longest} bytes; send less data"
-                self._send_failure_and_close(control.Failure(code="call-too-long", text=text))
+                text = f"the request exceeds the limit of {longest} bytes"
+                self._send_failure_and_close(
+                    control.build_failure(text, remedy="send less data", code="call-too-long")
+                )
                 return
             if end >= 0:
                 with memoryview(self._buffer) as held:
@@ -316,14 +328,16 @@ class ClientConnection(asyncio.Protocol):
             call = control.decode_call(line) if version == control.PROTOCOL_VERSION else None
         except UnreadableError as failure:
             self._send_failure_and_close(
-                control.Failure(code="call-unreadable", text=f"malformed request: {failure}")
+                control.build_failure(f"malformed request: {failure}", code="call-unreadable")
             )
             return
         if call is None:
-            text = f"the request uses protocol version {version}, but the daemon uses {control.PROTOCOL_VERSION}; "
+            text = (
+                f"the request uses protocol version {version}, but the daemon uses {control.PROTOCOL_VERSION}"
+            )
             self._send_failure_and_close(
-                control.Failure(
-                    code="not-our-protocol", text=f"{text}use commands from the same release as the daemon"
+                control.build_failure(
+                    text, remedy="use commands from the same release as the daemon", code="not-our-protocol"
                 )
             )
             return

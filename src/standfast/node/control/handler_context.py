@@ -47,7 +47,7 @@ class DaemonContext(Protocol):
     def list_connectivity_warnings(self) -> tuple[WarningFields | None, ...]:
         """Return the warnings about the engine and connectivity; None stands for a check that passes."""
 
-    def get_service_warnings(self) -> Mapping[ServiceName, str]:
+    def get_service_warnings(self) -> Mapping[ServiceName, tuple[WarningFields, ...]]:
         """Return this node's warnings about services."""
 
     def stop_waiting_for_absent_nodes(self) -> None:

@@ -9,16 +9,20 @@ from msgspec.structs import replace
 
 from standfast.engine.votequorum_info import VoteCount
 from standfast.ids import ServiceName
+from standfast.node.services.resource_warnings import combine_warnings
 from standfast.wire.control import Status
 from standfast.wire.health import WarningFields
 
 
-def add_service_warnings(found: Status, warnings: Mapping[ServiceName, str]) -> Status:
+def add_service_warnings(found: Status, warnings: Mapping[ServiceName, tuple[WarningFields, ...]]) -> Status:
     """Return the status with the local warnings about services."""
     if not warnings or found.services is None:
         return found
-    services = tuple(replace(s, remark=warnings.get(s.name, "")) for s in found.services)
-    return replace(found, services=services)
+    services = []
+    for row in found.services:
+        text, fields = combine_warnings(warnings.get(row.name, ()))
+        services.append(replace(row, remark=text, remark_fields=fields) if text else row)
+    return replace(found, services=tuple(services))
 
 
 def add_quorum_device_votes(found: Status, count: VoteCount | None) -> Status:

@@ -379,7 +379,7 @@ class Daemon:
             return notice, describe_unreachable_nodes(self._dispatcher.participant)
         return notice, *self._corosync.list_connectivity_warnings()
 
-    def get_service_warnings(self) -> Mapping[ServiceName, str]:
+    def get_service_warnings(self) -> Mapping[ServiceName, tuple[WarningFields, ...]]:
         """Return this node's warnings about services."""
         return self._service_manager.get_warnings()
 

@@ -34,7 +34,7 @@ from standfast.node.daemon.runtime import DaemonRuntime
 from standfast.node.daemon.startup_inputs import build_helper_environment
 from standfast.node.files.files import replace_file
 from standfast.this_machine.dlm_state import DlmFiles, DlmPlan, build_dlm_plan
-from standfast.wire.health import split_remedy
+from standfast.wire.health import decode_agent_message
 from standfast.wire.storage import Condition, StorageItem, StorageKind
 
 POLL_S = 1.0
@@ -248,10 +248,14 @@ def probe_lock_daemons(context: ProbeContext) -> Iterator[StorageItem]:
     stopped = [name for name in names if not dlm.is_managed(name)]
     for name in names:
         if error and name == (stopped or names)[0]:
-            detail, remedy = split_remedy(error)
+            message = decode_agent_message(error)
             condition = Condition.FAILED if stopped else Condition.DEGRADED
             yield StorageItem(
-                kind=StorageKind.DAEMON, name=name, condition=condition, detail=detail, remedy=remedy
+                kind=StorageKind.DAEMON,
+                name=name,
+                condition=condition,
+                detail=message.problem,
+                remedy=message.remedy,
             )
         elif context.cluster.dlm or files.directory.exists():
             condition = Condition.INACTIVE if name in stopped else Condition.OK

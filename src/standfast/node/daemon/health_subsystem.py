@@ -25,7 +25,7 @@ from standfast.node.event_loop_yielding import compute_aligned_delay_s
 from standfast.node.files.addressbook import NodeAddressCache
 from standfast.node.files.boot_server_copy import BootServerConfigSync
 from standfast.node.files.event_history import NodeHistory
-from standfast.node.services.resource_warnings import ResourceWarnings
+from standfast.node.services.resource_warnings import ResourceWarnings, combine_warnings
 from standfast.node.stall_detection import StallDetector, read_boottime_ms
 from standfast.wire.health import ADVISORY, STALL_MS_MIN, STALLED, Check, WarningFields
 from standfast.wire.ledger import DAY_MS
@@ -79,23 +79,23 @@ class WarningReporter:
         found = [(check, fields) for source in self._sources for check, fields in source() if fields]
         found.sort(key=lambda pair: list(Check).index(pair[0]))
         warnings = [
-            *(_build_remark(check, fields) for check, fields in found),
+            *(_build_remark(ServiceName(""), fields.text, fields, check.value) for check, fields in found),
             *(
-                Remark(name, collapse_to_line(text, CHARS_MAX))
-                for name, text in sorted(self._warnings.get_warnings().items())
+                _build_remark(name, *combine_warnings(warnings))
+                for name, warnings in sorted(self._warnings.get_warnings().items())
             ),
         ]
         return tuple(sorted(warnings, key=lambda warning: warning.check in ADVISORY)[:WARNINGS_MAX])
 
 
-def _build_remark(check: Check, fields: WarningFields) -> Remark:
-    """Return a warning about the node with bounded, printable texts."""
+def _build_remark(service: ServiceName, text: str, fields: WarningFields, check: str = "") -> Remark:
+    """Return a warning with bounded, printable texts."""
     limited = replace(
         fields,
         problem=collapse_to_line(fields.problem, CHARS_MAX),
         remedy=collapse_to_line(fields.remedy, CHARS_MAX),
     )
-    return Remark(ServiceName(""), collapse_to_line(fields.text, CHARS_MAX), check.value, limited)
+    return Remark(service, collapse_to_line(text, CHARS_MAX), check, limited)
 
 
 def _strip_numbers_from_warning(warning: Remark) -> Remark:

@@ -10,6 +10,8 @@ from contextlib import suppress
 from functools import lru_cache
 from pathlib import Path
 
+from msgspec import json
+
 from standfast.conf import iscsi
 from standfast.conf.fencing.self_fencing import find_plan
 from standfast.conf.model import Cluster
@@ -20,8 +22,8 @@ from standfast.node.agents.executor import AgentCommand, AgentExecutor
 from standfast.node.agents.output import extract_last_line
 from standfast.node.daemon.health_probes import ProbeContext
 from standfast.node.daemon.runtime import DaemonRuntime
-from standfast.node.files.files import read_file
 from standfast.node.quorum_disk.run_files import STATE_FILE, State, read_run_file
+from standfast.wire.health import WarningFields, decode_agent_message
 from standfast.wire.paths import paths_under
 from standfast.wire.storage import Condition, StorageItem, StorageKind
 
@@ -29,6 +31,7 @@ _CHECK_S = 2.0
 _RETRY_S = 5.0
 _AGENT_MS_MAX = 180_000
 _WAIT_S_MAX = 30.0  # for each unfencing attempt
+_NO_FAILURE = WarningFields("")
 
 
 class IscsiImporter:
@@ -69,26 +72,28 @@ class IscsiImporter:
                 await asyncio.sleep(_CHECK_S)
                 continue
             initiator = iscsi.build_initiator_name(session.config.name, session.me.name)
-            failure = "" if wanted else await asyncio.to_thread(self._check_removal, name, session.config)
-            failure = failure or await self._run_agent(
-                "start" if wanted else "stop", name, {"initiator": initiator, **values}
+            failure = (
+                _NO_FAILURE if wanted else await asyncio.to_thread(self._check_removal, name, session.config)
             )
+            if not failure.problem:
+                operation = "start" if wanted else "stop"
+                failure = await self._run_agent(operation, name, {"initiator": initiator, **values})
             if failure != reported:
                 reported = failure
                 self._report_result(name, failure, is_wanted=bool(wanted))
-            if failure:
+            if failure.problem:
                 await asyncio.sleep(_RETRY_S)
             elif name not in self._runtime.get_participant().session.config.iscsi_imports and not wanted:
                 del self._imported[name]
                 return
 
-    def _check_removal(self, name: str, cluster: Cluster) -> str:
+    def _check_removal(self, name: str, cluster: Cluster) -> WarningFields:
         session, setup = find_session(name), self._runtime.setup
         disks = list_session_disks(session) if session else []
         return explain_needed_disk(disks, cluster, setup.paths.prefix)
 
-    async def _run_agent(self, operation: str, name: str, values: Mapping[str, str]) -> str:
-        """Return the agent's error message, or "" on success."""
+    async def _run_agent(self, operation: str, name: str, values: Mapping[str, str]) -> WarningFields:
+        """Return the agent's error, which is empty on success."""
         command = AgentCommand(
             program=iscsi.IMPORT,
             arguments=(operation,),
@@ -102,20 +107,21 @@ class IscsiImporter:
         )
         outcome = await self._executor.run(command, asyncio.get_running_loop().create_future())
         if outcome.exit_code == 0:
-            return ""
-        return extract_last_line(outcome.output).removeprefix(f"{name}: ") or "the agent did not finish"
+            return _NO_FAILURE
+        line = extract_last_line(outcome.output).removeprefix(f"{name}: ")
+        return decode_agent_message(line) if line else WarningFields("the agent did not finish")
 
-    def _report_result(self, name: str, failure: str, *, is_wanted: bool) -> None:
+    def _report_result(self, name: str, failure: WarningFields, *, is_wanted: bool) -> None:
         with suppress(OSError):
-            _locate_failure_file(self._runtime.setup.paths.prefix, name).write_text(failure)
-        if failure:
-            self._runtime.record_event("iscsi.failed", f"{name}: {failure}")
+            _locate_failure_file(self._runtime.setup.paths.prefix, name).write_bytes(json.encode(failure))
+        if failure.problem:
+            self._runtime.record_event("iscsi.failed", f"{name}: {failure.text}")
         else:
             self._runtime.record_event("iscsi.imported" if is_wanted else "iscsi.removed", name)
 
 
-def explain_needed_disk(disks: Iterable[str], cluster: Cluster, prefix: str) -> str:
-    """Return an error message if the quorum disk or a fence disk is on one of `disks`, otherwise "".
+def explain_needed_disk(disks: Iterable[str], cluster: Cluster, prefix: str) -> WarningFields:
+    """Return an error if the quorum disk or a fence disk is on one of `disks`, otherwise an empty one.
 
     The agent cannot detect this use, because neither is opened exclusively.
     """
@@ -134,8 +140,11 @@ def explain_needed_disk(disks: Iterable[str], cluster: Cluster, prefix: str) -> 
     names = {Path(disk).name for disk in disks}
     for path, role in needed.items():
         if Path(os.path.realpath(path)).name.rstrip("0123456789") in names:  # sdb1 is on sdb
-            return f"{role} {path} is on it, so its session stays open; restore the <import>, or stop using that disk"
-    return ""
+            return WarningFields(
+                f"{role} {path} is on it, so its session stays open",
+                "restore the <import>, or stop using that disk",
+            )
+    return _NO_FAILURE
 
 
 def probe_imports(context: ProbeContext) -> Iterator[StorageItem]:
@@ -143,11 +152,9 @@ def probe_imports(context: ProbeContext) -> Iterator[StorageItem]:
     for name, values in _read_imports(context.document).items():
         state = read_import_state(values)
         condition, detail, remedy, device = state.condition, state.detail, state.remedy, None
-        with suppress(OSError):
-            if condition is Condition.INACTIVE and (
-                failure := read_file(_locate_failure_file(context.prefix, name)).decode(errors="replace")
-            ):
-                condition, (detail, _, remedy) = Condition.FAILED, failure.partition("; ")
+        failure = read_run_file(_locate_failure_file(context.prefix, name), WarningFields)
+        if condition is Condition.INACTIVE and failure is not None and failure.problem:
+            condition, detail, remedy = Condition.FAILED, failure.problem, failure.remedy
         with suppress(DiskError):
             device = inspect_device(state.device)
         yield StorageItem(

@@ -9,6 +9,7 @@ from standfast.conf.messaging import QuorumDisk
 from standfast.decoding import UnreadableError
 from standfast.membership.disk_election import DiskElection
 from standfast.node.files.files import read_typed_json
+from standfast.wire.health import WarningFields
 
 SETTINGS_FILE, STATE_FILE, LOCK_FILE = "qdiskd-settings.json", "qdiskd-state.json", "qdiskd.lock"
 
@@ -36,6 +37,9 @@ class State(Struct, frozen=True, kw_only=True):
     error: str  # of the last cycle: "what is wrong; what to do"
     passing: tuple[bool | None, ...]  # for each heuristic; None before its first result
     is_fit: bool  # the score is sufficient
+    error_fields: WarningFields | None = (
+        None  # None without an error, or if an earlier release wrote the file
+    )
 
 
 def read_run_file(path: Path, kind: type[_Record]) -> _Record | None:

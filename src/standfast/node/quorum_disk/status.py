@@ -6,14 +6,14 @@ from collections.abc import Iterable
 from standfast.conf.messaging import QuorumDisk
 from standfast.node.quorum_disk.heuristics import compute_score
 from standfast.node.quorum_disk.run_files import State
+from standfast.wire.legacy_warnings import decode_fields
 from standfast.wire.quorum_disk import Claim
 from standfast.wire.storage import Condition, StorageItem, StorageKind
 
 
 def build_storage_item(disk: QuorumDisk, state: State) -> StorageItem:
     """Return this node's view of the quorum disk. `votes` counts only a lease of its own."""
-    condition, text = _diagnose(state)
-    detail, _, remedy = text.partition("; ")
+    condition, detail, remedy = _diagnose(state)
     return StorageItem(
         kind=StorageKind.QUORUM_DISK,
         name=disk.name,
@@ -28,7 +28,8 @@ def build_storage_item(disk: QuorumDisk, state: State) -> StorageItem:
     )
 
 
-def _diagnose(state: State) -> tuple[Condition, str]:
+def _diagnose(state: State) -> tuple[Condition, str, str]:
+    """Return the condition, the detail and the remedy."""
     election, disk = state.election, state.election.disk
     has_lease = election.own.claim is Claim.LEASE
     severity = Condition.DEGRADED if has_lease else Condition.FAILED
@@ -36,32 +37,37 @@ def _diagnose(state: State) -> tuple[Condition, str]:
         state.updated_ms - election.cycle_started_ms > disk.lease_ms // 2 and election.written is not None
     )
     if state.error:
-        return severity, state.error
+        error = decode_fields(state.error, state.error_fields)
+        return severity, error.problem, error.remedy
     if is_slow or 0 < election.valid_until_ms <= state.updated_ms:
-        return severity, "the disk does not respond in time; check its connection and the kernel log: dmesg"
+        return severity, "the disk does not respond in time", "check its connection and the kernel log: dmesg"
     if election.other_disk_users:
-        return severity, (
-            f"node ID {_join_numbers(election.other_disk_users)} uses a different disk; "
-            "compare on all nodes: standfast storage quorum-disk list"
+        return (
+            severity,
+            f"node ID {_join_numbers(election.other_disk_users)} uses a different disk",
+            "compare on all nodes: standfast storage quorum-disk list",
         )
     if failing := [number for number, passes in enumerate(state.passing, 1) if passes is False]:
-        return Condition.DEGRADED if state.is_fit else Condition.FAILED, (
-            f"heuristic {_join_numbers(failing)} fails (score {compute_score(disk, state.passing)} of "
-            f"{disk.max_score}, {disk.min_score} required); run it on this node, as listed by: standfast config show"
+        score = f"score {compute_score(disk, state.passing)} of {disk.max_score}, {disk.min_score} required"
+        return (
+            Condition.DEGRADED if state.is_fit else Condition.FAILED,
+            f"heuristic {_join_numbers(failing)} fails ({score})",
+            "run it on this node, as listed by: standfast config show",
         )
     if has_lease:
-        return Condition.OK, "master" if election.own.is_master else ""
+        return Condition.OK, "master" if election.own.is_master else "", ""
     rivals = election.rivals.keys() - election.own.members
     if rivals and election.own.claim:
-        return Condition.INACTIVE, f"waiting for the claim of node ID {_join_numbers(rivals)} to end"
+        return Condition.INACTIVE, f"waiting for the claim of node ID {_join_numbers(rivals)} to end", ""
     if rivals:
-        return Condition.BLOCKED, (
-            f"its votes are claimed by node ID {_join_numbers(rivals)}, which this node cannot reach; "
-            "check the cluster network"
+        return (
+            Condition.BLOCKED,
+            f"its votes are claimed by node ID {_join_numbers(rivals)}, which this node cannot reach",
+            "check the cluster network",
         )
     if state.is_fit and not election.is_eligible:
-        return Condition.INACTIVE, "its votes would not give this partition quorum"
-    return Condition.INACTIVE, "starting"
+        return Condition.INACTIVE, "its votes would not give this partition quorum", ""
+    return Condition.INACTIVE, "starting", ""
 
 
 def render_status_file(state: State) -> str:

@@ -25,6 +25,7 @@ from standfast.node.quorum_disk.heuristics import HeuristicRunner, compute_score
 from standfast.node.quorum_disk.run_files import SETTINGS_FILE, STATE_FILE, Settings, State, read_run_file
 from standfast.node.quorum_disk.status import build_storage_item, render_status_file
 from standfast.node.stall_detection import read_boottime_ms
+from standfast.wire.health import WarningFields
 from standfast.wire.quorum_disk import Claim, StatusBlock, hash_cluster_name
 
 POLLS_PER_VOTE_TIMEOUT = 6
@@ -50,7 +51,8 @@ class Voter:
         self._heuristics: list[HeuristicRunner] = []
         self._ring = 0
         self._is_fit = self._is_registered = False
-        self._error = self._file_error = self._summary = ""
+        self._error: WarningFields | None = None
+        self._file_error = self._summary = ""
 
     @property
     def has_pending_io(self) -> bool:
@@ -141,9 +143,9 @@ class Voter:
         if self._cycle is None or not self._cycle.done():
             return
         try:
-            blocks, self._error = self._cycle.result(), ""
+            blocks, self._error = self._cycle.result(), None
         except DiskError as error:
-            blocks, self._error = None, str(error)
+            blocks, self._error = None, WarningFields(error.problem, error.remedy)
         self._cycle = None
         self._election.finish_cycle(blocks, read_boottime_ms())
 
@@ -169,7 +171,8 @@ class Voter:
             election=self._election,
             path=found.path if found else "",
             identity=f"{found.header.label}@{found.header.host}:{found.header.created_s}" if found else "",
-            error=self._error,
+            error=self._error.text if self._error else "",
+            error_fields=self._error,
             passing=passing,
             is_fit=self._is_fit,
         )

@@ -32,6 +32,7 @@ from standfast.resources.resource import ResourceKey, ResourceNode, Tree, get_st
 from standfast.services.dependencies import DependencyGraph, build_dependency_graph, list_removed_edges
 from standfast.services.instance_index import index_instances
 from standfast.services.startup_action import StartupAction, choose_startup_action, find_known_stopped
+from standfast.wire.health import WarningFields
 
 Probe = asyncio.Task[tuple[bool | None, str]]
 """Finds out whether a service runs here (True), is stopped (None) or cannot be stopped (False, with the reason)."""
@@ -146,11 +147,12 @@ class LocalServiceManager:
         for runner in self._runners.values():
             runner.check_now(matches)
 
-    def get_warnings(self) -> dict[ServiceName, str]:
+    def get_warnings(self) -> dict[ServiceName, tuple[WarningFields, ...]]:
         """Return this node's warnings for each service: resource warnings and definitions that cannot be loaded."""
         start = "it cannot start on this node as configured in cluster.conf"
         missing = {
-            name: f"{start}: {why}" for name, why in self.definitions.find_unloadable_definitions().items()
+            name: (WarningFields(f"{start}: {why}"),)
+            for name, why in self.definitions.find_unloadable_definitions().items()
         }
         return {**self.walker.resource_warnings.get_warnings(), **missing}
 
@@ -207,6 +209,7 @@ class LocalServiceManager:
         }:
             self._stopped -= started  # otherwise the next daemon would report them as stopped
             self._save_initial_stop_record()
+        failures = {name: result.failure for name, result in found.items() if result.failure}
         self.dispatch(
             Survey(
                 key=key,
@@ -216,7 +219,8 @@ class LocalServiceManager:
                 scope=scope,
                 unanswered=tuple(name for name in names if found[name].is_role_unknown),
                 tolerated=tuple(name for name in names if found[name].is_tolerated),
-                failures=tuple((name, found[name].failure) for name in names if found[name].failure),
+                failures=tuple((name, failure.text) for name, failure in failures.items()),
+                agent_failures=tuple(failures.values()),
                 changes=tuple(filter(None, map(self._find_pending_change, names))),
             )
         )

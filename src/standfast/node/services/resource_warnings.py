@@ -6,11 +6,14 @@ cleared.
 
 from collections.abc import Callable, Collection
 
+from msgspec.structs import replace
+
 from standfast.ids import ServiceName
 from standfast.resources.agent_call import DEGRADED, RUNNING_PROMOTED, AgentOperation
 from standfast.resources.ocf_agents import PREFIX
 from standfast.resources.resource import ResourceKey
 from standfast.resources.walk import RunAgent
+from standfast.wire.health import WarningFields, decode_agent_message
 
 TEXT = "is running but degraded"
 START_WARNING = "start.warning"
@@ -22,8 +25,8 @@ class ResourceWarnings:
     """The current agent warnings for the resources on this node."""
 
     def __init__(self) -> None:
-        self._degraded: dict[tuple[ServiceName, ResourceKey], str] = {}
-        self._start_warnings: dict[tuple[ServiceName, ResourceKey], tuple[str, ...]] = {}
+        self._degraded: dict[tuple[ServiceName, ResourceKey], tuple[WarningFields, ...]] = {}
+        self._start_warnings: dict[tuple[ServiceName, ResourceKey], tuple[WarningFields, ...]] = {}
         self._full: dict[tuple[ServiceName, ResourceKey], str] = {}
 
     def record_outcome(
@@ -40,19 +43,21 @@ class ResourceWarnings:
         if call.operation is AgentOperation.NOTIFY:
             return
         place, name = (service, call.key), f"{call.agent}:{call.name}"
-        text = ""
+        decoded = tuple(map(decode_agent_message, warnings))
+        current: tuple[WarningFields, ...] = ()
         if call.operation is AgentOperation.STATUS:
             is_degraded = call.agent.startswith(PREFIX) and exit_code in DEGRADED
-            text = f"{name} {TEXT}" if is_degraded else "; ".join(warnings)
-        self._update_start_warnings(service, call, exit_code, note, warnings)
+            current = (WarningFields(f"{name} {TEXT}"),) if is_degraded else decoded
+        text, _ = combine_warnings(current)
+        self._update_start_warnings(service, call, exit_code, note, decoded)
         self._full.pop(place, "")
         if has_full_disk:
             self._full[place] = text
         if text:
             if place not in self._degraded and note is not None:
                 note("resource.degraded", service, text)
-            self._degraded[place] = text
-        elif self._degraded.pop(place, "") and exit_code in (0, RUNNING_PROMOTED) and note is not None:
+            self._degraded[place] = current
+        elif self._degraded.pop(place, ()) and exit_code in (0, RUNNING_PROMOTED) and note is not None:
             note("resource.well", service, f"{name} is no longer degraded")
 
     def _update_start_warnings(
@@ -61,18 +66,18 @@ class ResourceWarnings:
         call: RunAgent,
         exit_code: int | None,
         note: Note | None,
-        warnings: tuple[str, ...],
+        warnings: tuple[WarningFields, ...],
     ) -> None:
         place = (service, call.key)
         standing = self._start_warnings.pop(place, ())
         if call.operation is AgentOperation.START:
             standing = warnings if exit_code == 0 else ()
             if warnings and note is not None:
-                note(START_WARNING, service, "; ".join(warnings))
+                note(START_WARNING, service, combine_warnings(warnings)[0])
         elif call.operation is AgentOperation.STOP:
             standing = ()
         else:
-            standing = tuple(text for text in standing if text not in warnings)
+            standing = tuple(one for one in standing if one not in warnings)
         if standing:
             self._start_warnings[place] = standing
 
@@ -80,11 +85,19 @@ class ResourceWarnings:
         """Return the disk-full warning from the last check of one of these file systems, or "" if none is full."""
         return next((text for (name, key), text in self._full.items() if name == service and key in keys), "")
 
-    def get_warnings(self) -> dict[ServiceName, str]:
-        """Return the combined warning text for each service that has warnings."""
-        found: dict[ServiceName, list[str]] = {}
-        for (service, _), text in self._degraded.items():
-            found.setdefault(service, []).append(text)
-        for (service, _), texts in self._start_warnings.items():
-            found.setdefault(service, []).append(f"during start: {'; '.join(texts)}")
-        return {service: "; ".join(texts) for service, texts in found.items()}
+    def get_warnings(self) -> dict[ServiceName, tuple[WarningFields, ...]]:
+        """Return the warnings of each service that has any."""
+        found: dict[ServiceName, tuple[WarningFields, ...]] = {}
+        for (service, _), warnings in self._degraded.items():
+            found[service] = (*found.get(service, ()), *warnings)
+        for (service, _), (first, *others) in self._start_warnings.items():
+            labelled = replace(first, problem=f"during start: {first.problem}")
+            found[service] = (*found.get(service, ()), labelled, *others)
+        return found
+
+
+def combine_warnings(warnings: Collection[WarningFields]) -> tuple[str, WarningFields]:
+    """Return several warnings as one text, and as one problem with one remedy."""
+    remedies = dict.fromkeys(one.remedy for one in warnings if one.remedy)
+    fields = WarningFields("; ".join(one.problem for one in warnings), "; ".join(remedies))
+    return "; ".join(one.text for one in warnings), fields

@@ -6,13 +6,21 @@ from standfast.conf.policy_model import Role
 from standfast.node.services.running_tree import RunningTree
 from standfast.node.services.trees import TreePhase
 from standfast.node.services.walker import ResourceTreeWalker, WalkContext
-from standfast.resources.agent_call import PROMOTED, UNPROMOTED, AgentOperation, describe_exit, is_wrong_role
+from standfast.resources.agent_call import (
+    PROMOTED,
+    UNPROMOTED,
+    AgentOperation,
+    describe_exit,
+    describe_result,
+    is_wrong_role,
+)
 from standfast.resources.checks import build_probe_schedule
 from standfast.resources.failure_scope import find_independent_subtrees
-from standfast.resources.resource import ResourceKey, iter_subtree
+from standfast.resources.resource import ResourceKey, ResourceNode, iter_subtree
 from standfast.resources.roles import list_promotable
 from standfast.resources.walk import make_step
 from standfast.services.record import is_guest
+from standfast.wire.health import AgentFailure
 
 
 class ProbeResult(Struct, frozen=True, kw_only=True):
@@ -23,7 +31,7 @@ class ProbeResult(Struct, frozen=True, kw_only=True):
     is_promoted: bool = False
     is_role_unknown: bool = False  # a promotable resource gave no answer
     is_tolerated: bool = False  # it is partial, but lacks only independent or non-critical resources
-    failure: str = ""  # if it is partial: the answer of a failed resource that it cannot do without
+    failure: AgentFailure | None = None  # if it is partial: of a resource that it cannot do without
 
 
 async def probe_resources(walker: ResourceTreeWalker, context: WalkContext, tree: RunningTree) -> ProbeResult:
@@ -33,7 +41,7 @@ async def probe_resources(walker: ResourceTreeWalker, context: WalkContext, tree
     promotable = {node.key for node in list_promotable(root)} if root.clone else set()
     codes: list[int | None] = []  # None: the agent gave no answer
     is_promoted = is_role_unknown = False
-    missing: dict[ResourceKey, str] = {}  # with the agent's answer, or "" if there was none
+    missing: dict[ResourceKey, AgentFailure | None] = {}  # None: the agent gave no answer
     for node in iter_subtree(root):
         is_container = node is root and not is_guest(context.service)
         if node.key not in depths or is_container or tree.is_used_by_others(node):
@@ -42,9 +50,7 @@ async def probe_resources(walker: ResourceTreeWalker, context: WalkContext, tree
         code = None if outcome is None or outcome.timed_out else outcome.exit_code
         codes.append(code)
         if code not in PROMOTED and code not in UNPROMOTED:
-            missing[node.key] = (
-                "" if code is None else describe_exit(AgentOperation.STATUS, node.type, node.name, code)
-            )
+            missing[node.key] = None if code is None else _build_failure(node, code)
         if node.key in promotable:
             is_role_unknown |= code is None
             is_promoted |= tree.primary is not None if code is None else is_wrong_role(Role.SECONDARY, code)
@@ -63,5 +69,16 @@ async def probe_resources(walker: ResourceTreeWalker, context: WalkContext, tree
         is_promoted=is_promoted,
         is_role_unknown=is_role_unknown,
         is_tolerated=is_tolerated,
-        failure=next(filter(None, critical), "") if is_partial else "",
+        failure=next(filter(None, critical), None) if is_partial else None,
+    )
+
+
+def _build_failure(node: ResourceNode, exit_code: int) -> AgentFailure:
+    return AgentFailure(
+        text=describe_exit(AgentOperation.STATUS, node.type, node.name, exit_code),
+        action=AgentOperation.STATUS.value,
+        resource_type=node.type,
+        resource=node.name,
+        result=describe_result(node.type, exit_code, None),
+        agent_message="",
     )

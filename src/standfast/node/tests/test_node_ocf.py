@@ -23,6 +23,7 @@ from standfast.resources.checks import build_probe_schedule
 from standfast.resources.resource import iter_subtree
 from standfast.resources.tree import build_trees
 from standfast.resources.walk import WalkTransition, begin_start_walk, begin_status_walk, begin_stop_walk
+from standfast.wire.health import WarningFields
 
 AGENT = """#!/bin/sh
 if [ "$1" = meta-data ]; then cat <<END
@@ -174,7 +175,7 @@ def test_degraded_resource_works_and_is_told_once(tmp_path: Path) -> None:
         assert (await lamp.check()).ok
         assert (await lamp.check()).ok
         assert lamp.walker.resource_warnings.get_warnings() == {
-            SERVICE: "ocf.test.lamp:red is running but degraded"
+            SERVICE: (WarningFields("ocf.test.lamp:red is running but degraded"),)
         }
         lamp.ends("monitor", 0)
         assert (await lamp.check()).ok

@@ -10,6 +10,7 @@ from standfast.operations.daemon_client import describe_unexpected_response, ext
 from standfast.operations.operation import Context
 from standfast.text import replace_unprintable
 from standfast.wire.control import Acknowledged, Answer, Failure, GetStatus, Status
+from standfast.wire.legacy_warnings import decode_fields
 from standfast.wire.maintenance import (
     ChangeMaintenance,
     MaintenanceAction,
@@ -107,6 +108,6 @@ def send_request(context: Context, call: ChangeMaintenance) -> Answer:
             raise StandfastError(answer.text, code=answer.code)
         if answer.text != shown:
             shown = answer.text
-            context.reporter.report(f"Waiting: {shown.partition(';')[0]}")
+            context.reporter.report(f"Waiting: {decode_fields(answer.text, answer.fields).problem}")
         time.sleep(RETRY_S)
     return answer

@@ -66,8 +66,8 @@ class Around:
     def list_connectivity_warnings(self) -> tuple[WarningFields | None, ...]:
         return (None, WarningFields("no other node is heard"))
 
-    def get_service_warnings(self) -> dict[ServiceName, str]:
-        return {ServiceName("service:web"): "it is odd"}
+    def get_service_warnings(self) -> dict[ServiceName, tuple[WarningFields, ...]]:
+        return {ServiceName("service:web"): (WarningFields("it is odd"),)}
 
     def exit_without_leaving(self) -> None:
         self.has_ended = True

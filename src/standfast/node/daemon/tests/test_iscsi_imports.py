@@ -11,7 +11,7 @@ def test_quorum_and_fence_disks_are_found_through_links_and_partitions(tmp_path:
 
     def explain(disk: str, enabled: int = 1) -> str:
         cluster = load_config(DISK, 3, f'<quorumd enabled="{enabled}" device="{tmp_path}/link"/>').cluster
-        return explain_needed_disk([disk], cluster, str(tmp_path))
+        return explain_needed_disk([disk], cluster, str(tmp_path)).text
 
     assert explain("/dev/sdb").startswith("quorum disk")
     assert explain("/dev/sdc").startswith("fence disk /dev/sdc")

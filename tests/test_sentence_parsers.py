@@ -1,0 +1,36 @@
+"""Only the readers of earlier releases take sentences apart (docs/dev/decisions/reason-codes.md)."""
+
+import re
+from pathlib import Path
+
+import pytest
+
+ROOT = Path(__file__).resolve().parents[1] / "src/standfast"
+ALLOWED = {
+    r"\b(?:split_remedy|parse_warning_text)\b": {"wire/health.py"},
+    r"\bfind_failure_cause\b": {"cluster/explanation/service_cause.py"},  # if the protocol has no fields
+    r"\bdecode_agent_message\b": {  # where an agent's output enters the daemon
+        "wire/health.py",
+        "node/daemon/dlm_subsystem.py",
+        "node/daemon/iscsi_imports.py",
+        "node/services/resource_warnings.py",
+    },
+    r"""\.r?(?:partition|split)\(["']; ["']""": {
+        "wire/health.py",
+        "console/pages/timeline_events.py",  # the list of changes in a stored event
+    },
+}
+"""Each way to parse a sentence, with the modules that may use it besides those named legacy_*.py."""
+
+
+@pytest.fixture(scope="module")
+def sources() -> dict[str, str]:
+    files = (file.relative_to(ROOT) for file in ROOT.rglob("*.py") if not file.name.startswith("legacy_"))
+    return {str(file): (ROOT / file).read_text() for file in files if "tests" not in file.parts}
+
+
+@pytest.mark.parametrize("parser", ALLOWED)
+def test_parser_is_used_only_where_no_fields_can_exist(parser: str, sources: dict[str, str]) -> None:
+    users = {path for path, source in sources.items() if re.search(parser, source)}
+    assert users
+    assert users - ALLOWED[parser] == set()
