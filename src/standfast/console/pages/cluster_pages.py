@@ -35,6 +35,7 @@ from standfast.ids import ServiceName
 from standfast.wire.capacity import describe_capacity
 from standfast.wire.control import ServiceStatus
 from standfast.wire.forecast import FailureKind
+from standfast.wire.health import Problem, ProblemKind
 from standfast.wire.status_rows import collect_node_attributes
 from standfast.wire.storage import DISK_KINDS, StorageKind
 from standfast.wire.storage_overview import StorageOverview, build_storage_overview
@@ -141,8 +142,17 @@ def show_storage(visit: RequestContext, layout: str) -> Response:
         layout,
         "Storage",
         storage=storage,
+        problems=_select_storage_problems(cluster, storage),
         drawn=[shared for shared in storage.items if shared.kind in _DRAWN_KINDS],
     )
+
+
+def _select_storage_problems(cluster: ClusterPicture, storage: StorageOverview) -> list[Problem]:
+    """Return the problems that the page's own sections do not explain, and the lost nodes for which storage may wait."""
+    shown = {"application locks", *(shared.title for shared in storage.items)}
+    own = {one for one in select_problems(cluster, pages=["storage"]) if one.about not in shown}
+    losses = (ProblemKind.NODE_LOST, ProblemKind.FENCING_FAILED) if storage.items or storage.locks else ()
+    return [one for one in cluster.problems if one in own or one.kind in losses]
 
 
 def show_service(visit: RequestContext, layout: str) -> Response:

@@ -185,7 +185,8 @@ def _describe_move(move: Move) -> ServiceEffect:
             name, Badge("good", "starts"), f"on {move.target}" if move.target else "", move.because
         )
     if move.target is None:
-        return ServiceEffect(name, Badge("bad", "stops"), f"on {move.source}", move.because)
+        badge = Badge("warn" if move.is_redundant else "bad", "stops")
+        return ServiceEffect(name, badge, f"on {move.source}", move.because)
     stays, keeps_running = move.target == move.source, move.keeps_running
     if keeps_running is None:  # an earlier release sends only the text
         keeps_running = "restart" not in move.because if stays else move.because == "while it runs"
@@ -193,7 +194,9 @@ def _describe_move(move: Move) -> ServiceEffect:
         return ServiceEffect(
             name,
             Badge("off", "stays") if keeps_running else Badge("warn", "restarts"),
-            f"on {move.source}",
+            ""
+            if move.because and not keeps_running
+            else f"on {move.source}",  # a restart's text names the node
             move.because,
         )
     return ServiceEffect(

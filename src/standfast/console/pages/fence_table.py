@@ -3,8 +3,6 @@
 Pure.
 """
 
-from collections.abc import Iterator
-
 from msgspec import Struct
 from msgspec.structs import replace
 
@@ -15,6 +13,7 @@ from standfast.wire.fencing import FenceRecord, FenceReport, FenceRow, PathRepor
 from standfast.wire.health import ProblemKind
 
 LATELY_S = 24 * 3600
+_FAILED_TO_FENCE = Badge("bad", "failed to fence")
 _POWERED_OFF = frozenset({"agent", "external", "override"})  # the others came back by themselves, or had left
 
 
@@ -35,7 +34,7 @@ def fence_rows(report: FenceReport, status: Status | None = None) -> tuple[Fence
 
     A failure that `status` reports overrides the checks, which may be older. Its cause is left to the problem.
     """
-    failing = set(_list_failing_devices(status)) if status else set()
+    failing = _find_failing_devices(status) if status else {}
     found: dict[tuple[str, str], list[PathReport]] = {}
     for path in report.paths:
         found.setdefault((path.victim, path.path.device), []).append(path)
@@ -45,10 +44,8 @@ def fence_rows(report: FenceReport, status: Status | None = None) -> tuple[Fence
         *(FenceDeviceStatusRow(node=name, badge=Badge("bad", "cannot be fenced")) for name in bare),
         *(_build_unchecked_row(row, report) for row in unasked),
         *(
-            replace(row, badge=PROOFS[Proof.FAILED], text="") if (row.node, row.device) in failing else row
-            for row in (
-                _build_device_row(node, device, paths) for (node, device), paths in sorted(found.items())
-            )
+            _apply_failure(_build_device_row(*key, paths), failing.get(key))
+            for key, paths in sorted(found.items())
         ),
     )
 
@@ -77,12 +74,22 @@ def list_recent_fencings(cluster: ClusterPicture, now_ms: int) -> list[FenceReco
     return [one for one in reversed(history) if one.how in _POWERED_OFF and one.ended_s >= since_s]
 
 
-def _list_failing_devices(status: Status) -> Iterator[tuple[str, str]]:
-    """Yield each node together with a device that has failed to fence it, or has failed its check."""
-    yield from ((node.name, node.fencing.device) for node in status.nodes if node.fencing)
-    yield from (
-        (one.node, one.about) for one in status.problems or () if one.kind == ProblemKind.FENCE_DEVICE_FAILED
-    )
+def _find_failing_devices(status: Status) -> dict[tuple[str, str], Badge]:
+    """Return the state of each node's devices that have failed their check or, at a known time, a real fencing."""
+    found = {
+        (one.node, one.about): _FAILED_TO_FENCE if one.since_s else PROOFS[Proof.FAILED]
+        for one in status.problems or ()
+        if one.kind == ProblemKind.FENCE_DEVICE_FAILED
+    }
+    return found | {
+        (node.name, node.fencing.device): _FAILED_TO_FENCE for node in status.nodes if node.fencing
+    }
+
+
+def _apply_failure(row: FenceDeviceStatusRow, failure: Badge | None) -> FenceDeviceStatusRow:
+    if failure == _FAILED_TO_FENCE:  # the nodes and the time of the last check say nothing about that
+        row = replace(row, by="", at_s=0)
+    return row if failure is None else replace(row, badge=failure, text="")
 
 
 def _build_unchecked_row(node: FenceRow, report: FenceReport) -> FenceDeviceStatusRow:

@@ -4,6 +4,7 @@ Pure.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
+from itertools import zip_longest
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -16,7 +17,7 @@ from standfast.console.pages.timeline import QUIET_MS, TimelineReport, contains_
 from standfast.ids import ServiceName
 from standfast.ledger.absences import Absence
 from standfast.ledger.incidents import merge_repeated_outages
-from standfast.ledger.isolation import ISOLATION_REASONS, NO_QUORUM, get_known_end_ms
+from standfast.ledger.isolation import NO_QUORUM, get_known_end_ms
 from standfast.ledger.legacy_report import complete_action
 from standfast.ledger.outage_shares import OutageShare
 from standfast.ledger.report import (
@@ -28,7 +29,7 @@ from standfast.ledger.report import (
     Step,
     list_downtimes,
 )
-from standfast.ledger.unknown_time import UnknownPeriod
+from standfast.ledger.unknown_time import MAINTENANCE, UnknownPeriod
 from standfast.text import format_duration
 
 EVENTS_PER_PAGE = 100
@@ -87,7 +88,13 @@ def _label_services(event: Event) -> Event:
 
 def _iter_events(report: TimelineReport) -> Iterator[Event]:
     has_loss = any(one.until_ms is None for one in report.blackouts)  # which then lists the unknown states
-    yield from _iter_unknown_events(one for one in report.unknown if one.why != NO_QUORUM or not has_loss)
+    periods = (one for one in report.unknown if one.why != NO_QUORUM or not has_loss)
+    unmonitored: dict[OperatorAction, list[Event]] = {}
+    for event in _iter_unknown_events(periods, report.until_ms):
+        if request := _find_maintenance_request(event, report.deeds):
+            unmonitored.setdefault(request, []).append(replace(event, why=""))
+        else:
+            yield event
     caused: dict[_Cause, list[Outage]] = {}
     for group in _group_outages(merge_repeated_outages(list_downtimes(report.outages, report.degraded))):
         if cause := _find_cause(group, report):
@@ -97,7 +104,9 @@ def _iter_events(report: TimelineReport) -> Iterator[Event]:
     absences = list(report.absences)
     for fencing in report.fencings:
         effects = _build_effects(caused.get(fencing, ()))
-        if absence := next((one for one in absences if _coincides(one, fencing.node, fencing.from_ms)), None):
+        if absence := next(
+            (one for one in reversed(absences) if _coincides(one, fencing.node, fencing.from_ms)), None
+        ):
             absences.remove(absence)
             effects += _build_effects(caused.get(absence, ()))
             if fencing.ended_ms is not None:  # until then the node is lost, not offline
@@ -106,7 +115,9 @@ def _iter_events(report: TimelineReport) -> Iterator[Event]:
         yield replace(_build_fencing_event(fencing), effects=effects)
     for loss in report.blackouts:
         lasted = _format_period(loss.from_ms, loss.until_ms, report.until_ms)
-        unknown = _iter_unknown_events(one for one in report.unknown if one.why == NO_QUORUM)
+        unknown = _iter_unknown_events(
+            (one for one in report.unknown if one.why == NO_QUORUM), report.until_ms
+        )
         unknown_effects = [replace(one, why="") for one in unknown] if loss.until_ms is None else []
         yield Event(
             at_ms=loss.from_ms,
@@ -120,9 +131,27 @@ def _iter_events(report: TimelineReport) -> Iterator[Event]:
         effects = _build_effects(caused.get(absence, ()))
         yield replace(_build_absence_event(absence, report), effects=effects)
     yield from _iter_storage_and_config_events(report)
-    for action in report.deeds:
-        if not action.is_config_change:
-            yield _build_operator_event(action, caused.get(action, ()), report)
+    for action, following in zip_longest(report.deeds, report.deeds[1:]):
+        if not action.is_config_change and (action in caused or not _is_preparation(action, following)):
+            event = _build_operator_event(action, caused.get(action, ()), report)
+            yield replace(event, effects=(*event.effects, *unmonitored.get(action, ())))
+
+
+def _find_maintenance_request(unknown: Event, actions: Sequence[OperatorAction]) -> OperatorAction | None:
+    """Return the request that began an unknown period of maintenance mode."""
+    if unknown.why != MAINTENANCE:
+        return None
+    near = (one for one in reversed(actions) if 0 <= unknown.at_ms - one.at_ms <= CAUSE_MS)
+    return next((one for one in near if not one.refusal and not one.is_config_change), None)
+
+
+def _is_preparation(action: OperatorAction, following: OperatorAction | None) -> bool:
+    """Return True for a request with which a command prepares its next one, such as a probe."""
+    if following is None or action.refusal or not action.command or action.text == following.text:
+        return False
+    return all(
+        getattr(action, name) == getattr(following, name) for name in ("operator", "command", "subject")
+    )
 
 
 def _group_outages(outages: Iterable[Outage]) -> list[list[Outage]]:
@@ -168,7 +197,9 @@ def _find_cause(group: Sequence[Outage], report: TimelineReport) -> _Cause | Non
 
 
 def _coincides(absence: Absence, node: str, at_ms: int) -> bool:
-    return absence.node == node and abs(absence.from_ms - at_ms) <= CAUSE_MS
+    """Return True if the node was absent at this time. Its loss is detected only after the token timeout."""
+    has_ended = absence.until_ms is not None and absence.until_ms < at_ms - CAUSE_MS
+    return absence.node == node and absence.from_ms <= at_ms + CAUSE_MS and not has_ended
 
 
 def _format_period(from_ms: int, until_ms: int | None, now_ms: int) -> str:
@@ -176,7 +207,10 @@ def _format_period(from_ms: int, until_ms: int | None, now_ms: int) -> str:
 
 
 def _build_fencing_event(fencing: Fencing) -> Event:
-    if fencing.ended_ms is None:
+    result, attempts = fencing.how.removeprefix(f"{fencing.node} was "), fencing.attempts
+    if fencing.ended_ms is None and attempts:
+        text, result, attempts = "is lost, and could not be fenced yet", attempts[-1].text, attempts[:-1]
+    elif fencing.ended_ms is None:
         text = "is lost, and is waiting to be fenced"
     elif fencing.is_cancelled:
         text = "was to be fenced" if fencing.how == UNRECORDED_FENCING else "was not fenced"
@@ -187,8 +221,8 @@ def _build_fencing_event(fencing: Fencing) -> Event:
         subject=fencing.node,
         text=text,
         badge=Badge("bad" if fencing.ended_ms is None else "warn", "Fencing"),
-        why="; ".join(filter(None, (fencing.why, fencing.how.removeprefix(f"{fencing.node} was ")))),
-        steps=_omit_single_step(fencing.attempts),
+        why="; ".join(filter(None, (fencing.why, result))),
+        steps=attempts,
     )
 
 
@@ -258,7 +292,7 @@ def _iter_storage_and_config_events(report: TimelineReport) -> Iterator[Event]:
         )
 
 
-def _iter_unknown_events(unknown: Iterable[UnknownPeriod]) -> Iterator[Event]:
+def _iter_unknown_events(unknown: Iterable[UnknownPeriod], now_ms: int) -> Iterator[Event]:
     """Yield one event for the services whose state was unknown in the same period for the same reason."""
     groups: dict[tuple[int, str, str], list[UnknownPeriod]] = {}
     for period in unknown:
@@ -268,7 +302,7 @@ def _iter_unknown_events(unknown: Iterable[UnknownPeriod]) -> Iterator[Event]:
         names = sorted(
             {shorten_service_name(get_configured_name(ServiceName(one.service))) for one in periods}
         )
-        verbs = ("has been", "have been") if why in ISOLATION_REASONS else ("was", "were")
+        verbs = ("has been", "have been") if periods[0].until_ms >= now_ms else ("was", "were")
         yield Event(
             at_ms=from_ms,
             subject=format_names(names),

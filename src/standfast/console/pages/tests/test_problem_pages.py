@@ -3,8 +3,11 @@
 import pytest
 from msgspec.structs import replace
 
+from standfast.alerting.node_problems import build_device_problem
+from standfast.alerting.problem_builder import build_warning
 from standfast.alerting.status_problems import complete_status
 from standfast.console.cluster_view import build_cluster_status_view
+from standfast.console.pages.fence_table import fence_rows
 from standfast.console.pages.tests.example_clusters import (
     NOW_MS,
     NOW_S,
@@ -17,11 +20,13 @@ from standfast.console.pages.tests.example_clusters import (
 from standfast.console.pages.tests.test_cluster_pages import look, texts
 from standfast.console.pages.tests.visitor import Visitor
 from standfast.console.status_source import NodeObservation
+from standfast.node.daemon.storage_watch import list_storage_warnings
 from standfast.wire.bans import Ban, build_ban_write
 from standfast.wire.fencing import Proof
-from standfast.wire.health import FencingPhase, FencingProgress
+from standfast.wire.health import FencingPhase, FencingProgress, HealthWarning, WarningFields
 from standfast.wire.maintenance import Maintenance
 from standfast.wire.ricci import Daemon, NodeReport
+from standfast.wire.storage import NodeStorage, StorageItem
 
 ONE = "/clusters/shop"
 NODES = tuple(node(f"vapp{number}", number) for number in (1, 2, 3))
@@ -94,7 +99,7 @@ def read_page(visitor, path):
     parts = [page.find(".//main")]
     parts += (look(visitor, url).find_class("loaded")[0] for url in page.xpath("//@data-load"))
     for part in parts:
-        for folded in part.xpath(".//details[not(@open)]/*[not(self::summary)]"):
+        for folded in part.xpath(".//details[not(@open)]/*[not(self::summary)] | .//svg//title"):
             folded.drop_tree()
     return " ".join(part.text_content() for part in parts)
 
@@ -150,7 +155,7 @@ def test_node_that_the_console_cannot_reach_is_started_by_a_command(tmp_path):
 
 def test_device_that_failed_to_fence_is_not_shown_as_responding(tmp_path):
     page = look(visit(tmp_path, STATES["lost node"]), f"{ONE}/fencing")
-    assert texts(page, "state-cell") == ["responding", "responding", "failed"]
+    assert texts(page, "state-cell") == ["responding", "responding", "failed to fence"]
 
 
 def test_service_that_failed_to_stop_is_drawn_on_the_node_where_it_may_still_run(tmp_path):
@@ -184,3 +189,31 @@ def test_bans_are_listed_with_the_service_and_on_the_nodes_page(tmp_path):
     ]
     assert page.xpath("//p[@class='because ban']/time/@data-clock") == [str((NOW_S + 7200) * 1000)]
     assert look(visitor, f"{ONE}/nodes/vapp2").xpath("string(//*[@id='bans']//li)") == "db until removed"
+
+
+def test_failing_device_has_one_cause_one_button_and_no_time_of_an_earlier_check(tmp_path):
+    check = build_device_problem("vapp1", "power", "check failed", "login failed", "")
+    status = complete_status(replace(HEALTHY, nodes=(*NODES[:2], LOST)), (check,), None)
+    visitor = visit(tmp_path, status)
+    text = read_page(visitor, f"{ONE}/fencing")
+    assert (text.count("login failed"), text.count("Check all fence devices")) == (1, 1)
+    rows = [(row.badge.word, bool(row.at_s)) for row in fence_rows(CHECKS, status)]
+    assert rows == [("failed", True), ("responding", True), ("failed to fence", False)]
+
+
+def test_storage_page_has_each_cause_once_and_the_problems_that_no_row_shows(tmp_path):
+    blocked = StorageItem(kind="gfs2", name="/srv/a", condition="blocked", waits_for=("vapp3",))
+    items = blocked, replace(blocked, name="/srv/b")
+    warnings = tuple(
+        HealthWarning(node="vapp1", check=check, text=fields.text, fields=fields)
+        for check, fields in list_storage_warnings(items)
+    )
+    status = replace(
+        HEALTHY, nodes=(*NODES[:2], LOST), storage=(NodeStorage(node="vapp1", items=items),), health=warnings
+    )
+    mismatch = build_warning(
+        "", WarningFields("nodes see different disks", "attach one"), topic="disks", page="storage"
+    )
+    text = read_page(visit(tmp_path, complete_status(status, (mismatch,), None)), f"{ONE}/storage")
+    wanted = "waits for the fencing of vapp3", "login failed", "Confirm power-off", "different disks"
+    assert [text.count(words) for words in wanted] == [1, 1, 1, 1]

@@ -3,11 +3,13 @@
 from msgspec.structs import replace
 
 from standfast.console.pages.badges import Badge, label_services_in
-from standfast.console.pages.consequences import ServiceEffect
+from standfast.console.pages.consequences import ServiceEffect, build_plan_effects
 from standfast.console.pages.timeline import TimelineReport
 from standfast.console.pages.timeline_events import EFFECTS_MAX, list_events
 from standfast.ledger.absences import Absence
-from standfast.ledger.report import Fencing, OperatorAction, Outage, QuorumLoss
+from standfast.ledger.report import Fencing, OperatorAction, Outage, QuorumLoss, Step
+from standfast.ledger.unknown_time import MAINTENANCE, UnknownPeriod
+from standfast.wire.control import Move, Moves
 
 SILENT = "its machine does not answer"
 DB = Outage(
@@ -115,3 +117,38 @@ def test_only_internal_names_are_replaced():
     assert effect.explanation == "since it depends on api"
     output = "nginx.service:12: cannot copy: /srv/copy:1 of vm:guest"
     assert label_services_in(output) == output
+
+
+def test_node_whose_loss_is_detected_late_is_still_one_entry():
+    (entry,) = summarize(replace(LOST, fencings=(replace(PENDING, from_ms=30_000),)))
+    assert len(entry) == 4
+
+
+def test_failing_fencing_names_its_last_error():
+    attempts = Step(11_000, "attempt 1 failed: timeout"), Step(12_000, "attempt 2 failed: login failed")
+    (event,) = list_events(replace(LOST, fencings=(replace(PENDING, attempts=attempts),)))
+    assert (event.text, event.why, event.steps) == (
+        "is lost, and could not be fenced yet",
+        f"{SILENT}; attempt 2 failed: login failed",
+        attempts[:1],
+    )
+
+
+def test_maintenance_commands_are_one_entry_each():
+    on = OperatorAction(at_ms=10_000, operator="root", command="on", subject="shop", text="begin maintenance")
+    probe = replace(on, at_ms=30_000, command="off", text="probe all services")
+    unknown = (UnknownPeriod("service:db", 10_000, EMPTY.until_ms, MAINTENANCE),)
+    report = replace(EMPTY, deeds=(on, probe, replace(probe, text="end maintenance")), unknown=unknown)
+    assert summarize(report) == [
+        ["root asked to end maintenance"],
+        ["root asked to begin maintenance", "db has been in an unknown state for 40 s"],
+    ]
+
+
+def test_preview_names_the_node_of_a_restart_once_and_a_spare_copy_is_no_outage():
+    moves = (
+        Move(service="service:db", source="a", target="a", because="it is restarted on a"),
+        Move(service="copy:web@a", source="a", target=None, is_redundant=True),
+    )
+    effects = build_plan_effects(Moves(moves)).effects
+    assert [(one.badge.tone, one.place) for one in effects] == [("warn", ""), ("warn", "on a")]
