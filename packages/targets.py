@@ -63,6 +63,14 @@ TARGETS = (
         },
     ),
     Target(
+        name="ubuntu26.04",
+        form=Form.DEB,
+        suffix="1~ubuntu26.04",
+        python="3.14",
+        needs=("python3 (>= 3.14)", "python3 (<< 3.15)", *_DEBIAN),
+        provided={"jeepney": "python3-jeepney (>= 0.8)"},
+    ),
+    Target(
         name="el9",
         form=Form.RPM,
         suffix="1.el9",

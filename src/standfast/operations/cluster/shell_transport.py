@@ -37,6 +37,7 @@ _CLOSE_CONNECTIONS = (
     'read -r _; for path in "$1"/*; do [ -S "$path" ] && ssh -S "$path" -O exit unused; done; rm -rf "$1"'
 )
 _AS_ROOT = 'if [ "$(id -u)" = 0 ]; then exec "$@"; else exec env LC_MESSAGES=C sudo {options} -- "$@"; fi'
+_PASSWORD_REQUIRED = ("sudo: a password", "interactive authentication is required")  # from sudo, from sudo-rs
 _REMEDIES = (
     ("Host key verification", "verify its host key by logging in once with: ssh {node}"),
     ("resolve hostname", "check the name, or add it to /etc/hosts on every node"),
@@ -47,7 +48,10 @@ _REMEDIES = (
             "or use --ssh-user or --pair"
         ),
     ),
-    ("sudo: a password", "run this command on a terminal, or allow sudo without a password"),
+    *(
+        (text, "run this command on a terminal, or allow sudo without a password")
+        for text in _PASSWORD_REQUIRED
+    ),
     ("standfast: ", "install the same release of Standfast there"),
     ("sudo", "check the password and that the user may run standfast with sudo, or use --ssh-user root"),
     ("", 'check that it is up and runs sshd, or run "standfast node pair" there and use --pair {node}=CODE'),
@@ -180,7 +184,7 @@ class ShellTransport:
             return route, error
         if route.kind == "ssh" and ("Permission denied" in error or "Host key verification" in error):
             error = self._test_route(node, replace(route, may_prompt=True))
-        if "sudo: a password" in error:
+        if any(text in error for text in _PASSWORD_REQUIRED):
             route = replace(route, password=self._password)
             if not self._password or (error := self._test_route(node, route)):
                 with suppress(EOFError):
