@@ -16,6 +16,14 @@ _COMPARED = re.compile(r"""(?:\$\{?1\}?"?\s+==?\s+["']?|==\s*["'])status\b(?!-)"
 _CASE_ENDS = re.compile(r"\besac\b")  # identifies a shell script
 # Arguments forwarded to another program, which may implement more actions.
 _PASSED_ON = re.compile(r"\$[@*]|\$\{[@*]\}")
+_DEFAULT_LABEL = re.compile(r"(?:^|[\s(|;])\*\s*\)")
+_STATEMENT_END = re.compile(r"[\n;]|&&|\|\|")
+_QUOTED = re.compile(r""""[^"\n]*"|'[^'\n]*'""")
+# A statement that belongs to the rejection of an unknown action: a message, an assignment or a failure.
+_REJECTION = re.compile(
+    r"(?:echo|printf|log_\w+|\w*usage\w*|false)\b.*|\w+=\S*|(?:exit|return) +(?:[1-9]\d*|\$[\w{}]+)|:|",
+    re.IGNORECASE,
+)
 
 
 def has_status_action(text: str) -> bool | None:
@@ -24,4 +32,13 @@ def has_status_action(text: str) -> bool | None:
     if _STATUS.search(code) or _COMPARED.search(code):
         return True
     is_plain = _CASE_ENDS.search(code) and _START.search(code) and not _PASSED_ON.search(code)
-    return False if is_plain and "status" not in code.lower() else None
+    return False if is_plain and "status" not in code.lower() and not _has_working_default(code) else None
+
+
+def _has_working_default(code: str) -> bool:
+    """Return True if a `*)` branch does more than reject the action, so that it may implement `status`."""
+    for part in _DEFAULT_LABEL.split(_QUOTED.sub("", code))[1:]:
+        branch = _CASE_ENDS.split(part.partition(";;")[0], maxsplit=1)[0]
+        if not all(_REJECTION.fullmatch(one.strip()) for one in _STATEMENT_END.split(branch)):
+            return True
+    return False
