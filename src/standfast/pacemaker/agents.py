@@ -287,7 +287,9 @@ def _build_checks(
     has_depths = any(depth for _, depth in monitors)
     roles = {role for role, depth in monitors if not depth}
     if "" not in roles and roles != set(_ROLES.values()):
-        monitors = {("", 0): (0, probe_s or _TIMEOUT_MS // 1000), **monitors}
+        # By default, Pacemaker gives a probe the timeout of the most frequent monitor.
+        _, default_s = min(monitors.values(), default=(0, _TIMEOUT_MS // 1000))
+        monitors = {("", 0): (0, probe_s or default_s), **monitors}
     return [
         draft.build_element(
             "action",

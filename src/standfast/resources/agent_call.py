@@ -117,7 +117,7 @@ def build_agent_environment(
         ("PATH", path),
         ("OCF_ROOT", agent_directory),
         ("OCF_RA_VERSION_MAJOR", "1"),
-        ("OCF_RA_VERSION_MINOR", "0"),
+        ("OCF_RA_VERSION_MINOR", "1" if node.type.startswith(PREFIX) else "0"),
         ("OCF_RESOURCE_TYPE", strip_provider(node.type)),
         ("OCF_RESOURCE_INSTANCE", node.instance or f"{node.type}:{node.name}"),
         ("OCF_CHECK_LEVEL", str(depth)),

@@ -9,10 +9,16 @@ import re
 from msgspec import structs
 
 from standfast.conf.model import Arguments, ResourceElement, ResourceManager, Service, walk_resources
+from standfast.conf.policy_model import Role
 from standfast.resources.agent import Action, AgentMetadata, Parameter
 
 PREFIX = "ocf."
 ID_ATTRIBUTE = "__id"  # sets the instance id of an OCF resource, and names one that has no `name`
+# OCF agents search it after the system's directories. Differs from Pacemaker, which searches it first: a program that
+# an agent already finds must not change.
+LOCAL_PATH = "/usr/local/sbin:/usr/local/bin"
+EXIT_REASON_PREFIX = "ocf-exit-reason:"  # marks the line of an agent's output that explains its failure
+_ROLE_NAMES = {Role.PRIMARY: "Promoted", Role.SECONDARY: "Unpromoted"}
 FEATURE_SET = "3.19.0"  # agents choose the syntax of Pacemaker's commands by it
 ROOT = "/usr/lib/ocf"  # where distributions install OCF agents and their libraries
 
@@ -84,12 +90,19 @@ def _resolve_reference(element: ResourceElement, rm: ResourceManager) -> Resourc
 
 
 def build_pacemaker_environment(
-    kind: str, operation: str, *, timeout_s: int, interval_s: int, nodename: str, nodeid: int = 0
+    kind: str,
+    operation: str,
+    *,
+    timeout_s: int,
+    interval_s: int,
+    nodename: str,
+    nodeid: int = 0,
+    role: Role = Role.ANY,
 ) -> Arguments:
     """Return the environment variables that OCF agents expect from Pacemaker, with times in milliseconds.
 
     Agents derive their programs' time limits from the timeout. They treat a monitor with interval 0 as a probe for
-    a resource started outside the cluster.
+    a resource started outside the cluster. `role` is the one that a recurring monitor must report.
 
     Source: all agents of resource-agents 4.12; controld_execd.c and pcmk_sched_actions.c of Pacemaker 3.0.
     """
@@ -100,7 +113,10 @@ def build_pacemaker_environment(
         ("OCF_RESKEY_CRM_meta_interval", str(interval_s * 1000)),
         ("OCF_RESKEY_CRM_meta_on_node", nodename),
         ("OCF_RESKEY_CRM_meta_on_node_uuid", str(nodeid)),
+        *((("OCF_RESKEY_CRM_meta_role", _ROLE_NAMES[role]),) if interval_s and role in _ROLE_NAMES else ()),
         ("OCF_RESKEY_crm_feature_set", FEATURE_SET),
+        ("OCF_EXIT_REASON_PREFIX", EXIT_REASON_PREFIX),
+        ("OCF_OUTPUT_FORMAT", "text"),
     )
 
 

@@ -14,7 +14,7 @@ _DOCUMENT = re.compile(r"<\?xml(?:(?!<\?xml).)*?</resource-agent>", re.DOTALL)
 _HAS_ROLES = re.compile(r"<action\s[^>]{0,1000}name=[\"']?promote\b")
 # Matches a test for whether roles are in use; a negated test ("if not, fail") does not count.
 _ROLES_OPTIONAL = re.compile(
-    r"(?<![!\s])\s*\bocf_is_ms\b|^\s*ocf_is_ms\b|-n \"?\$\{?OCF_RESKEY_CRM_meta_(?:clone|master)_max",
+    r"(?<![!\s])\s*\bocf_is_ms\b|^\s*ocf_is_ms\b|-n \"?\$\{?OCF_RESKEY_CRM_meta_(?:clone|master|promoted)_max",
 )
 _NEEDS_PRIMARY = 'needs the primary role; put its service in <clone primaries="1">'
 _NEED_OTHER_COPIES = frozenset({"ocf.heartbeat.rabbitmq-cluster"})

@@ -10,7 +10,6 @@ from pathlib import Path
 from standfast.node.daemon.systemd_ordering import TEXT as STANDFAST_ORDERING
 from standfast.node.files.files import read_file, remove_file, replace_file, replace_file_durably
 from standfast.node.startstop.systemctl import RUNTIME_UNIT_DIR, Systemd
-from standfast.pacemaker.sysconfig import parse_environment_file
 from standfast.resources.drbd_config import HANDLER_SUBCOMMAND
 
 PACEMAKER_AGENT_STATE = Path("/run/resource-agents")  # HA_RSCTMP
@@ -41,14 +40,6 @@ def restore_drbd_handlers(text: str) -> str:
     """Undo `replace_drbd_handlers`, and keep any other change since."""
     lines = (line for line in text.split("\n") if not line.endswith(_REPLACEMENT))
     return "\n".join(line.removeprefix(_ORIGINAL) for line in lines)
-
-
-def read_environment(etc: Path, name: str) -> dict[str, str]:
-    """Return the variables of a daemon's environment file, wherever the distribution keeps it. Raises OSError."""
-    paths = (etc / directory / name for directory in ("default", "sysconfig"))
-    return parse_environment_file(
-        "\n".join(one.read_text(errors="replace") for one in paths if one.is_file())
-    )
 
 
 def list_drbd_files_to_convert(etc: Path) -> tuple[str, ...]:

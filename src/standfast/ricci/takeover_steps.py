@@ -37,6 +37,7 @@ from standfast.node.files import files
 from standfast.node.files.boot_and_epoch import read_boot_id
 from standfast.node.files.node_paths import NodePaths, create_node_directories
 from standfast.node.startstop.systemctl import COROSYNC_UNIT, DAEMON_UNIT, DEVICE_UNIT, Systemd
+from standfast.operations.takeover.environment_files import read_environment
 from standfast.pacemaker import sysconfig
 from standfast.ricci import node_checks, node_files, pacemaker_tools, takeover_files
 from standfast.wire import takeover_steps
@@ -89,10 +90,8 @@ def _inspect_node(step: takeover_steps.InspectTakeover, paths: NodePaths, name_o
         uses_dlm=any(Path("/sys/kernel/dlm").glob("*")) or systemd.is_busy("dlm.service"),
         uses_sbd=systemd.is_busy("sbd.service") or systemd.is_enabled("sbd.service"),
         drbd_files=takeover_files.list_drbd_files_to_convert(_ETC),
-        missing_sbd_settings=sysconfig.list_missing_sbd_settings(
-            takeover_files.read_environment(_ETC, "sbd")
-        ),
-        agent_variables=sysconfig.list_agent_variables(takeover_files.read_environment(_ETC, "pacemaker")),
+        missing_sbd_settings=sysconfig.list_missing_sbd_settings(read_environment(_ETC, "sbd")),
+        agent_variables=sysconfig.list_agent_variables(read_environment(_ETC, "pacemaker")),
     )
     if not step.conf:
         return StepResult(facts=facts, takeover=found)
@@ -119,7 +118,8 @@ def _check_configuration(
     if (unit_file := _ETC / "systemd/system" / PACEMAKER_UNIT).is_file():
         problems.append(f"{unit_file} prevents masking the unit; move its settings into a drop-in")
     loaded = load_with_machine_facts("cluster.conf", step.conf.encode(), os.environ)
-    if loaded.cluster is None or loaded.lacks_agents:
+    # Standfast neither probes nor starts an agent that needs a clone outside one, so its resource would not be found.
+    if loaded.cluster is None or loaded.lacks_agents or any(one.code == "I131" for one in loaded.findings):
         problems += loaded.lines
     else:
         others = [node for node in loaded.cluster.nodes if node.name != step.node]

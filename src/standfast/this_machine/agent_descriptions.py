@@ -17,7 +17,7 @@ from standfast.resources.agent import AgentMetadata
 from standfast.resources.agent_call import AGENT_PATH
 from standfast.resources.builtin import NON_OVERRIDABLE_AGENTS
 from standfast.resources.metadata import METADATA_BYTES_MAX, parse_metadata
-from standfast.resources.ocf_agents import PREFIX, adapt_ocf_metadata
+from standfast.resources.ocf_agents import LOCAL_PATH, PREFIX, adapt_ocf_metadata
 from standfast.resources.pacemaker_only import explain_pacemaker_dependency
 from standfast.this_machine.agent_files import (
     get_ocf_agent_file,
@@ -76,7 +76,7 @@ def capture_output(
 
 def build_metadata_call(file: Path, root: Path) -> tuple[tuple[str, ...], dict[str, str]]:
     """Return the command and the environment with which a resource agent describes itself. `root` is its OCF_ROOT."""
-    return (str(file), "meta-data"), {"PATH": AGENT_PATH, "OCF_ROOT": str(root)}
+    return (str(file), "meta-data"), {"PATH": f"{AGENT_PATH}:{LOCAL_PATH}", "OCF_ROOT": str(root)}
 
 
 def adapt_installed_ocf_agent(agent: AgentMetadata, file: Path, provider: str, name: str) -> AgentMetadata:

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Protocol
 
 from standfast.decoding import collapse_to_line, strip_terminal_codes
+from standfast.resources.ocf_agents import EXIT_REASON_PREFIX
 from standfast.wire.paths import make_failure_output_name
 
 OUTPUT_BYTES_MAX = 64 * 1024  # how much of an agent's output is kept, from its end
@@ -15,7 +16,6 @@ LINE_CHARS_MAX = 500  # longest line quoted in a message
 FILE_BYTES_MAX = 1024 * 1024  # a longer output file is emptied
 POLL_S = 1.0  # interval between size checks of the output file while its agent runs
 _READ_BYTES = 64 * 1024
-_OCF_REASON = "ocf-exit-reason:"  # how ocf_exit_reason of resource-agents 4.12 marks its line, for Pacemaker
 
 
 class OutputCapture(Protocol):
@@ -112,7 +112,7 @@ class FileOutput:
 def extract_last_line(output: str) -> str:
     """Return the last non-blank line, truncated to LINE_CHARS_MAX, or "" if there is none."""
     found = next((line for line in reversed(output.splitlines()) if line.strip()), "")
-    return collapse_to_line(found.removeprefix(_OCF_REASON), LINE_CHARS_MAX)
+    return collapse_to_line(found.removeprefix(EXIT_REASON_PREFIX), LINE_CHARS_MAX)
 
 
 def save_failure_output(directory: Path, service: str, text: str) -> None:

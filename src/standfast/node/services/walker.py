@@ -415,6 +415,7 @@ class ResourceTreeWalker:
                 interval_s=0 if context.is_search else action.interval_s,
                 nodename=self._nodename,
                 nodeid=self.nodes.get(self._nodename, 0),
+                role=call.role,
             ),
         )
 
@@ -447,7 +448,7 @@ class ResourceTreeWalker:
             depth=call.depth,
             refcount=agent_call.count_other_instances(node, context.running()),
             agent_directory=program.directory,
-            path=f"{self._ocf_commands}:{self._path}"
+            path=f"{self._ocf_commands}:{self._path}:{ocf_agents.LOCAL_PATH}"
             if node.type.startswith(ocf_agents.PREFIX)
             else self._path,
             is_builtin=is_served,

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from standfast.conf.load import load
+from standfast.conf.policy_model import Role
 from standfast.ids import ServiceName
 from standfast.node.agents.executor import AgentExecutor
 from standfast.node.agents.forkserver import ForkServer
@@ -20,6 +21,7 @@ from standfast.node.services.gate import AgentCallGate
 from standfast.node.services.walker import ResourceTreeWalker, WalkContext, WalkResult
 from standfast.resources.agent_call import AgentOperation, build_agent_environment
 from standfast.resources.checks import build_probe_schedule
+from standfast.resources.ocf_agents import build_pacemaker_environment
 from standfast.resources.resource import iter_subtree
 from standfast.resources.tree import build_trees
 from standfast.resources.walk import WalkTransition, begin_start_walk, begin_status_walk, begin_stop_walk
@@ -116,6 +118,22 @@ def with_lamp(folder: Path, work: Callable[[Lamp], Awaitable[None]], actions: st
     asyncio.run(run())
 
 
+@pytest.mark.parametrize(
+    ("role", "interval_s", "name"),
+    [
+        (Role.PRIMARY, 3, "Promoted"),
+        (Role.SECONDARY, 3, "Unpromoted"),
+        (Role.SECONDARY, 0, None),
+        (Role.ANY, 3, None),
+    ],
+)
+def test_recurring_monitor_is_told_its_role(role: Role, interval_s: int, name: str | None) -> None:
+    told = build_pacemaker_environment(
+        "ocf.test.lamp", "monitor", timeout_s=9, interval_s=interval_s, nodename="vapp1", role=role
+    )
+    assert dict(told).get("OCF_RESKEY_CRM_meta_role") == name
+
+
 def test_agent_is_told_its_time_and_its_place_as_pacemaker_tells_them(tmp_path: Path) -> None:
     async def work(lamp: Lamp) -> None:
         assert (await lamp.check()).ok
@@ -129,6 +147,8 @@ def test_agent_is_told_its_time_and_its_place_as_pacemaker_tells_them(tmp_path: 
         assert (
             checked["OCF_RESKEY_CRM_meta_interval"] == "10000"
         )  # 0 would ask for what ran before the cluster
+        assert told["PATH"].endswith(":/usr/local/sbin:/usr/local/bin")
+        assert (told["OCF_RA_VERSION_MINOR"], told["OCF_EXIT_REASON_PREFIX"]) == ("1", "ocf-exit-reason:")
         assert stat.S_IMODE(Path(told["HA_RSCTMP"]).stat().st_mode) == 0o1755
 
     with_lamp(tmp_path, work, '<action name="stop" timeout="5m"/>')

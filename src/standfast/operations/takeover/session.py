@@ -107,7 +107,7 @@ class TakeoverSession:
         self.context.access.run_step(self.local, step, STAGE_S_MAX)
 
     @contextmanager
-    def explain_failure(self, advice: str) -> Iterator[None]:
+    def explain_failure(self, *advice: str) -> Iterator[None]:
         """Add the cluster's condition and the way forward to an error or interruption."""
         try:
             yield
@@ -115,7 +115,8 @@ class TakeoverSession:
             failure.add_note(
                 "This command has stopped no resource, but failures may not be recovered until it is complete."
             )
-            failure.add_note(advice)
+            for line in advice:
+                failure.add_note(line)
             raise
 
     def _read_local_journal(self) -> Journal:

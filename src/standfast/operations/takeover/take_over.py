@@ -89,7 +89,7 @@ class TakeOverCluster(Struct, frozen=True):
         session, stages = plan.session, list(plan.stages)
         if not stages:
             return ClusterResult(plan.summary)
-        with session.explain_failure(f"Continue with: {TAKEOVER}\nOr return to Pacemaker with: {REVERT}"):
+        with session.explain_failure(f"Continue with: {TAKEOVER}", f"Or return to Pacemaker with: {REVERT}"):
             for stage in session.run_stages(stages):
                 if stage is Stage.PAUSE_PACEMAKER:
                     _pause_pacemaker(session)

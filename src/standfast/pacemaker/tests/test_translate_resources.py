@@ -102,6 +102,13 @@ def test_meta_attributes_become_the_policy_of_the_service(meta, attributes, tag,
     assert_findings(translation, *findings)
 
 
+def test_probe_gets_the_timeout_of_the_most_frequent_monitor():
+    level = pairs("instance_attributes", "deep", "OCF_CHECK_LEVEL=10")
+    own = f'<operations><op id="deep" name="monitor" interval="45" timeout="90">{level}</op></operations>'
+    actions = find_elements(import_cib(primitive("a", inside=own)), "action")
+    assert '<action name="monitor" depth="0" interval="0" timeout="90s"/>' in actions
+
+
 def test_operations_keep_their_times_and_get_pacemakers_defaults():
     deep = f'<op id="deep" name="monitor" interval="45">{pairs("instance_attributes", "deep", "OCF_CHECK_LEVEL=10")}</op>'
     own = operations('name="start" interval="0" timeout="2min"', MONITOR).replace("</op", f"{deep}</op")

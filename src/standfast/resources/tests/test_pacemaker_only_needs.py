@@ -28,6 +28,7 @@ REFUSED = {
         (ROLES + "check() {\n  if ! ocf_is_ms; then\n    exit 6\n  fi\n}", "role"),
         (ROLES + "start() {\n  ocf_is_ms && demote\n}", ""),
         (ROLES + 'start() {\n  if [ -n "$OCF_RESKEY_CRM_meta_clone_max" ]; then join; fi\n}', ""),
+        (ROLES + '[ -n "$OCF_RESKEY_CRM_meta_promoted_max" ] && join', ""),
         ("start() {\n  crm_attribute -N a --query --name b\n}", ""),
         (ROLES + "# ocf_is_ms is not used", "role"),
     ],
