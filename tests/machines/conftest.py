@@ -17,7 +17,7 @@ from tests.machines.debian_kernel import Machine
 from standfast.errors import StandfastError
 from standfast.lab.demo_output import Narrator
 from standfast.lab.emulated.boot_site import BootSite, build_rack_hardware, create_netboot_lab
-from standfast.lab.emulated.hardware import Firmware, Hardware
+from standfast.lab.emulated.hardware import Firmware, Hardware, Watchdog
 from standfast.lab.emulated.storage_lab import StorageLab, create_storage_lab
 
 COLD_STARTS = int(os.environ.get("STANDFAST_COLD_STARTS", "2"))
@@ -41,11 +41,13 @@ def site_of(machines: Sequence[Hardware], *packages: str) -> Iterator[BootSite]:
 
 
 @contextmanager
-def boot_storage_lab(nodes: int = 2, disks_mib: Sequence[int] = (1024,)) -> Iterator[StorageLab]:
+def boot_storage_lab(
+    nodes: int = 2, disks_mib: Sequence[int] = (1024,), watchdog: Watchdog = Watchdog.I6300ESB
+) -> Iterator[StorageLab]:
     """Boot machines with shared disks. On exit, print their logs, which pytest shows if a test failed."""
     with (
         tempfile.TemporaryDirectory(prefix="sfstorage") as directory,
-        create_storage_lab(Path(directory), nodes, disks_mib) as lab,
+        create_storage_lab(Path(directory), nodes, disks_mib, watchdog=watchdog) as lab,
     ):
         try:
             yield lab

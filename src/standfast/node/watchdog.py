@@ -10,6 +10,7 @@ import os
 import socket
 import struct
 import time
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Protocol
 
@@ -36,6 +37,11 @@ RESET, POWER_OFF = b"b", b"o"  # SysRq commands
 SET_TIMEOUT = b"T"  # to a lab watchdog, followed by one byte of seconds
 _PET = b"\0"
 _SYSRQ = Path("/proc/sysrq-trigger")
+# ipmi_watchdog predates the kernel's watchdog core: it reports no options, although it implements magic close, has no
+# entry in /sys/class/watchdog, and starts its timer at the first keepalive. Source: drivers/char/ipmi/ipmi_watchdog.c.
+_IPMI = "IPMI"
+_IPMI_PARAMETERS = Path("/sys/module/ipmi_watchdog/parameters")
+_IPMI_RESETS = ("reset", "power_cycle", "power_off")  # values of its parameter `action`
 _MISC_DEVICE = (10, 130)  # /dev/watchdog, which is another name of /dev/watchdog0
 
 logger = logging.getLogger(__name__)
@@ -77,7 +83,8 @@ class DeviceWatchdog:
                 raise _make_unusable_error(
                     path, text, f"at least {TIMEOUT_S_MIN} s are needed; use another device"
                 )
-            self._log_limitations(path)
+            if self._log_limitations(path) == _IPMI and descriptor is None:
+                self.pet()
         except OSError as failure:
             self.disarm()
             reason = failure.strerror or str(failure)
@@ -121,20 +128,22 @@ class DeviceWatchdog:
     def _open(self, path: Path) -> int:
         return _open_device_with_retry(path)
 
-    def _log_limitations(self, path: Path) -> None:
-        """Log a warning for each limitation of the device."""
+    def _log_limitations(self, path: Path) -> str:
+        """Log a warning for each limitation of the device, and return its identity."""
         answer = fcntl.ioctl(self.descriptor, encode_getsupport_ioctl(), bytes(_INFO.size))
-        options, _, identity = _INFO.unpack(answer)
-        fields = {"device": self.name, "identity": identity.split(b"\0")[0].decode(errors="replace")}
-        if options & OPTION_ALARM_ONLY:
-            self.defect = "it does not reset the machine"
-            logger.warning("watchdog.alarm-only", extra={**fields, "text": self.defect})
-        if not options & OPTION_MAGIC_CLOSE:
-            self.defect = "it is disarmed when the daemon is killed, and then does not reset the machine"
-            logger.warning("watchdog.stops-on-close", extra={**fields, "text": self.defect})
-        if _cannot_be_disarmed(path):
+        options, _, padded = _INFO.unpack(answer)
+        identity: str = padded.split(b"\0")[0].decode(errors="replace")
+        fields = {"device": self.name, "identity": identity}
+        for event, text in list_defects(options, identity, _read_sysfs(_IPMI_PARAMETERS / "action")):
+            self.defect = text
+            logger.warning(event, extra={**fields, "text": text})
+        if _read_sysfs((_IPMI_PARAMETERS if identity == _IPMI else _locate_in_sysfs(path)) / "nowayout") in (
+            "1",
+            "Y",
+        ):
             text = "it cannot be disarmed (nowayout): the machine is reset after the daemon exits"
             logger.warning("watchdog.no-way-out", extra={**fields, "text": text})
+        return identity
 
 
 class LabWatchdog(DeviceWatchdog):
@@ -154,8 +163,30 @@ class LabWatchdog(DeviceWatchdog):
             connection.connect(str(path))
             return connection.detach()
 
-    def _log_limitations(self, path: Path) -> None:  # type: ignore[explicit-override]
+    def _log_limitations(self, path: Path) -> str:  # type: ignore[explicit-override]
         logger.info("watchdog.simulated", extra={"device": str(path)})
+        return "lab"
+
+
+def list_defects(options: int, identity: str, ipmi_action: str) -> Iterator[tuple[str, str]]:
+    """Yield a log event and an explanation for each reason why other nodes cannot rely on a device's reset.
+
+    `options` and `identity` are from WDIOC_GETSUPPORT. `ipmi_action` is ipmi_watchdog's parameter, or "" if unknown.
+    """
+    if identity == _IPMI:
+        if ipmi_action not in _IPMI_RESETS:
+            yield (
+                "watchdog.alarm-only",
+                "it does not reset the machine unless ipmi_watchdog has the parameter action=reset",
+            )
+        return
+    if options & OPTION_ALARM_ONLY:
+        yield "watchdog.alarm-only", "it does not reset the machine"
+    if not options & OPTION_MAGIC_CLOSE:
+        yield (
+            "watchdog.stops-on-close",
+            "it is disarmed when the daemon is killed, and then does not reset the machine",
+        )
 
 
 def open_watchdog_device(path: Path, descriptor: int | None = None) -> DeviceWatchdog:
@@ -227,15 +258,20 @@ def _get_ioctl_write_bit() -> int:
     return 4 << 29 if _has_legacy_ioctl_layout() else 1 << 30
 
 
-def _cannot_be_disarmed(path: Path) -> bool:
-    """Return True if sysfs reports `nowayout` for the device; False if it is unset or unknown."""
+def _locate_in_sysfs(path: Path) -> Path:
     number = path.stat().st_rdev
     device = (os.major(number), os.minor(number))
-    directory = "class/watchdog/watchdog0" if device == _MISC_DEVICE else f"dev/char/{device[0]}:{device[1]}"
+    return Path(
+        "/sys", "class/watchdog/watchdog0" if device == _MISC_DEVICE else f"dev/char/{device[0]}:{device[1]}"
+    )
+
+
+def _read_sysfs(file: Path) -> str:
+    """Return the value of a sysfs attribute, or "" if it cannot be read."""
     try:
-        return Path("/sys", directory, "nowayout").read_text().strip() == "1"
+        return file.read_text().strip()
     except OSError:
-        return False
+        return ""
 
 
 def _make_unusable_error(path: Path, text: str, remedy: str) -> RefusedError:
@@ -245,7 +281,10 @@ def _make_unusable_error(path: Path, text: str, remedy: str) -> RefusedError:
 def _suggest_remedy(failure: OSError) -> str:
     match failure:
         case FileNotFoundError():
-            return "load its driver (softdog if there is no hardware watchdog), or start with --watchdog none"
+            return (
+                "name its driver as STANDFAST_WATCHDOG_MODULE in /etc/default/standfast (softdog if there is no "
+                "hardware watchdog), or start with --watchdog none"
+            )
         case PermissionError():
             return "start the daemon as root"
         case _ if failure.errno == errno.EBUSY:

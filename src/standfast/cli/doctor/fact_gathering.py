@@ -19,6 +19,7 @@ from standfast.cli.doctor.boot_server import fetch_boot_server_status
 from standfast.cli.doctor.findings import Finding, Grade
 from standfast.cli.doctor.machine_checks import MachineFacts
 from standfast.cli.doctor.probes import gather_machine_facts
+from standfast.cli.doctor.sbd_checks import SBD_UNIT
 from standfast.cli.doctor.shutdown_delay import find_delay_config_file
 from standfast.cli.doctor.stalls import read_longest_stall
 from standfast.cli.doctor.storage_checks import check_storage_requirements
@@ -34,6 +35,7 @@ from standfast.errors import UnreachableError
 from standfast.linux.disk_space import list_required_writable_dirs, measure_disk_usage
 from standfast.linux.distribution import read_distribution
 from standfast.operations.daemon_client import DaemonRequestSender, extract_status
+from standfast.operations.takeover.environment_files import read_environment
 from standfast.release import release
 from standfast.resources.agent_call import AGENT_DIRECTORY
 from standfast.this_machine.conf_file import read_file
@@ -44,6 +46,7 @@ from standfast.this_machine.node_settings import (
     read_settings_file,
 )
 from standfast.this_machine.required_programs import describe_missing_programs, list_required_programs
+from standfast.this_machine.watchdog_module import MODULE_VARIABLE, find_transient_module
 from standfast.wire.control import GetStatus, Status
 from standfast.wire.daemon import DaemonReport, GetDaemon
 from standfast.wire.paths import PREFIX_VARIABLE, VERSION_SUFFIX, list_config_versions, paths_under
@@ -66,6 +69,7 @@ def gather_facts(ask: DaemonRequestSender, environ: Mapping[str, str]) -> node_c
     conf, conf_error = _load_conf(path, environ)
     status, report, daemon_refusal = _fetch_daemon_status(ask)
     cluster = None if conf is None else conf.cluster
+    watchdog = environ.get("STANDFAST_WATCHDOG") or read_setting("STANDFAST_WATCHDOG", prefix)
     return node_checks.NodeFacts(
         conf_path=path,
         conf=conf,
@@ -96,7 +100,10 @@ def gather_facts(ask: DaemonRequestSender, environ: Mapping[str, str]) -> node_c
         disks=measure_disk_usage(paths_under(prefix)),
         offline_health=tuple(_run_checks_without_daemon(cluster, environ)) if status is None else (),
         storage_requirements=() if cluster is None else tuple(check_storage_requirements(cluster)),
-        watchdog_setting=environ.get("STANDFAST_WATCHDOG") or read_setting("STANDFAST_WATCHDOG", prefix),
+        watchdog_setting=watchdog,
+        watchdog_module=read_setting(MODULE_VARIABLE, prefix),
+        transient_module="" if prefix else find_transient_module(watchdog),
+        sbd_settings=None if prefix or cluster is None else read_sbd_settings(),
         systemd_watchdog="" if prefix else read_systemd_watchdog(),
         longest_stall=read_longest_stall(prefix),
         has_drifted=status is not None
@@ -200,12 +207,20 @@ def _capture_stdout(command: Sequence[str]) -> str | None:
         return None
 
 
-def read_unit_state() -> str | None:
-    """Return the state of the daemon's systemd unit: "" for an unknown unit, None without systemd."""
+def read_sbd_settings() -> dict[str, str] | None:
+    """Return the variables of sbd's environment file, or None if sbd is not enabled or the file is unreadable."""
+    with suppress(OSError):
+        if read_unit_state(SBD_UNIT) == "enabled":
+            return read_environment(Path("/etc"), "sbd")
+    return None
+
+
+def read_unit_state(unit: str = UNIT) -> str | None:
+    """Return the state of a systemd unit: "" for an unknown unit, None without systemd."""
     program = shutil.which("systemctl", path=_SYSTEM_PATH)
     if program is None or not BOOTED.is_dir():
         return None
-    said = _capture_stdout((program, "is-enabled", UNIT))
+    said = _capture_stdout((program, "is-enabled", unit))
     return None if said is None else said.strip()
 
 

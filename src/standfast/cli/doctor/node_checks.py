@@ -12,6 +12,7 @@ from standfast.alerting.status_problems import assess_status
 from standfast.cli.doctor.boot_server import BootServerStatus, check_boot_server
 from standfast.cli.doctor.findings import Finding, Grade
 from standfast.cli.doctor.machine_checks import MachineFacts, check_machine_facts
+from standfast.cli.doctor.sbd_checks import check_sbd, is_same_watchdog
 from standfast.cli.doctor.settings_checks import check_settings_file
 from standfast.cli.doctor.shutdown_delay import explain_short_delay
 from standfast.cli.doctor.stalls import Stall, assess_stall
@@ -24,6 +25,7 @@ from standfast.conf.own_node import find_own_node
 from standfast.conf.remedies import REMEDIES
 from standfast.linux.disk_space import FilesystemUsage
 from standfast.linux.distribution import suggest_install
+from standfast.this_machine.watchdog_module import MODULE_VARIABLE
 from standfast.wire.control import Status
 from standfast.wire.daemon import DaemonReport
 from standfast.wire.health import Check, ProblemKind, Severity
@@ -35,6 +37,10 @@ KEY_BYTES_MIN, KEY_BYTES_MAX = 128, 4096  # corosync.conf(5), keyfile
 KEY_MODE = 0o600
 GROUP, SERVICE_GROUP = "standfast", "standfast-services"
 MANUAL_AGENTS = frozenset({"fence_manual", "fence_ack_manual"})
+_LOAD_WATCHDOG = (
+    f"set STANDFAST_WATCHDOG=/dev/watchdog and {MODULE_VARIABLE}=softdog (or its hardware's driver) in "
+    "/etc/default/standfast, and restart the daemon"
+)
 ENGINE_PROGRAM = "corosync"
 SHUTDOWN_S_MIN = 60.0  # a shorter wait for this node is not enough for most services
 
@@ -88,6 +94,9 @@ class NodeFacts(Struct, frozen=True, kw_only=True):
     offline_health: tuple[Finding, ...] = ()  # in place of the health warnings, while the daemon is down
     storage_requirements: tuple[Finding, ...] = ()
     watchdog_setting: str = ""  # STANDFAST_WATCHDOG
+    watchdog_module: str = ""  # STANDFAST_WATCHDOG_MODULE
+    transient_module: str = ""  # the module that provides the watchdog, if nothing loads it at boot
+    sbd_settings: dict[str, str] | None = None  # None unless sbd is enabled
     systemd_watchdog: str = ""  # the device that RuntimeWatchdogSec applies to
     longest_stall: Stall | None = None
     has_drifted: bool = False  # the file has the active version number but different content
@@ -96,6 +105,11 @@ class NodeFacts(Struct, frozen=True, kw_only=True):
     def cluster(self) -> Cluster | None:
         """The configuration on this node's disk, None where it cannot be used."""
         return None if self.conf is None else self.conf.cluster
+
+    @property
+    def watchdog(self) -> str:
+        """The watchdog device that the daemon uses, or would use if it ran; "" for none."""
+        return self.watchdog_setting if self.report is None else self.report.watchdog
 
     @property
     def needs_corosync(self) -> bool:
@@ -259,21 +273,21 @@ def check_watchdog(facts: NodeFacts) -> Iterator[Finding]:
     """Check that a watchdog exists and that the daemon uses it and sends keepalives."""
     report = facts.report
     there = ", ".join(facts.watchdog_devices)
-    if _needs_watchdog(facts) and not (facts.watchdog_setting if report is None else report.watchdog):
+    if _needs_watchdog(facts) and not facts.watchdog:
         remedy = "set STANDFAST_WATCHDOG=/dev/watchdog in /etc/default/standfast, and restart the daemon"
         yield Finding(
             Grade.ERROR, "watchdog", "this node's fence device needs a watchdog, but none is set", remedy
         )
     elif report is None:
-        if not there:
-            remedy = "load its driver, or softdog: modprobe softdog"
+        if not there and not (facts.watchdog_setting and facts.watchdog_module):
+            remedy = _LOAD_WATCHDOG
             grade = Grade.ERROR if _needs_watchdog(facts) else Grade.WARNING
             yield Finding(grade, "watchdog", "no watchdog device found", remedy)
     elif not report.watchdog:
         what = f"{there} exists but is not used" if there else "no watchdog device found"
         device = facts.watchdog_devices[0] if there else "/dev/watchdog"
         remedy = f"set STANDFAST_WATCHDOG={device} in /etc/default/standfast, and restart the daemon"
-        remedy = remedy if there else f"load its driver, or softdog: modprobe softdog; then {remedy}"
+        remedy = remedy if there else _LOAD_WATCHDOG
         yield Finding(Grade.WARNING, "watchdog", f"{what}; this node will not be reset if it hangs", remedy)
     elif not report.is_petted:
         what = f"{report.watchdog} no longer receives keepalives; this node is about to be reset"
@@ -285,14 +299,21 @@ def check_watchdog(facts: NodeFacts) -> Iterator[Finding]:
 
 def check_systemd_watchdog(facts: NodeFacts) -> Iterator[Finding]:
     """Check that systemd does not keep the daemon's watchdog alive, which it does as soon as the device is free."""
-    ours = facts.watchdog_setting if facts.report is None else facts.report.watchdog
-    names = {"/dev/watchdog": "/dev/watchdog0"}  # two names of one device
-    if ours and names.get(ours, ours) == names.get(facts.systemd_watchdog, facts.systemd_watchdog):
+    if is_same_watchdog(facts.watchdog, facts.systemd_watchdog):
         yield Finding(
             Grade.ERROR,
             "watchdog",
-            f"systemd is also set to use {ours}, and would prevent the reset of this node",
+            f"systemd is also set to use {facts.watchdog}, and would prevent the reset of this node",
             "set RuntimeWatchdogSec=0 in /etc/systemd/system.conf, and run: systemctl daemon-reexec",
+        )
+
+
+def check_watchdog_module(facts: NodeFacts) -> Iterator[Finding]:
+    """Check that the watchdog's driver is loaded again after a reboot."""
+    if (module := facts.transient_module) and module != facts.watchdog_module.replace("-", "_"):
+        what = f"nothing loads {module} at boot, so the daemon will not start after a reboot"
+        yield Finding(
+            Grade.WARNING, "watchdog", what, f"set {MODULE_VARIABLE}={module} in /etc/default/standfast"
         )
 
 
@@ -517,7 +538,9 @@ CHECKS: tuple[Callable[[NodeFacts], Iterator[Finding]], ...] = (
     check_fencing_configured,
     check_agents,
     check_watchdog,
+    check_watchdog_module,
     check_systemd_watchdog,
+    lambda facts: check_sbd(facts.sbd_settings, facts.watchdog),
     check_memory_protection,
     check_start_at_boot,
     check_shutdown_delay,

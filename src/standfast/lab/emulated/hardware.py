@@ -26,6 +26,7 @@ class Watchdog(StrEnum):
     """The model of a machine's watchdog device."""
 
     NONE = ""
+    IPMI = "ipmi-bmc-sim"  # has no device file until ipmi_watchdog is loaded
     I6300ESB = "i6300esb"
 
 

@@ -131,6 +131,8 @@ def _build_smbios_options(machine: Hardware) -> Sequence[str]:
 def _build_watchdog_options(machine: Hardware) -> Sequence[str]:
     if machine.watchdog is Watchdog.NONE:
         return ()
+    if machine.watchdog is Watchdog.IPMI:
+        return ("-device", f"{machine.watchdog.value},id=bmc", "-device", "isa-ipmi-kcs,bmc=bmc")
     return ("-device", machine.watchdog.value, "-action", "watchdog=reset")
 
 

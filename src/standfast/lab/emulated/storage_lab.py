@@ -153,6 +153,8 @@ def create_storage_lab(
     disks_mib: Sequence[int] = (1024,),
     progress: Callable[[str], None] = print,
     guard: Callable[[Path], AbstractContextManager[object]] = nullcontext,
+    *,
+    watchdog: Watchdog = Watchdog.I6300ESB,
 ) -> Iterator[StorageLab]:
     """Boot machines that share empty disks of the given sizes, and power them off on exit.
 
@@ -170,7 +172,7 @@ def create_storage_lab(
         with Path(disk.file).open("wb") as file:
             file.truncate(size * 1024 * 1024)
     hardware = [
-        structs.replace(machine, system=system, disks=disks, watchdog=Watchdog.I6300ESB, has_ipxe=False)
+        structs.replace(machine, system=system, disks=disks, watchdog=watchdog, has_ipxe=False)
         for machine, system in zip(build_rack_hardware(nodes), systems, strict=True)
     ]
     kvm = has_kvm(cache, progress)

@@ -64,6 +64,7 @@ from standfast.node.watchdog import (
 )
 from standfast.resources.agent_call import AGENT_DIRECTORY
 from standfast.this_machine.node_settings import find_name_override
+from standfast.this_machine.watchdog_module import load_watchdog_module
 from standfast.wire.paths import PREFIX_VARIABLE
 
 # The same timeout as for a first start. Source: sd_notify(3), EXTEND_TIMEOUT_USEC, which also applies to WatchdogSec=.
@@ -348,6 +349,7 @@ def _open_configured_watchdog(
     if (watcher := setup.paths.get_watcher_socket(setup.me.boot_id)).exists():
         return WatcherClient(watcher, str(device or watcher))
     if device is not None:
+        load_watchdog_module(environ, device)
         return open_watchdog(device)
     if find_plan(setup.config, setup.me.nodeid) is not None:
         raise RefusedError(WATCHDOG_REQUIRED, code="watchdog-unusable")

@@ -18,6 +18,7 @@ from standfast.node.watchdog import (
     encode_getsupport_ioctl,
     encode_gettimeout_ioctl,
     encode_settimeout_ioctl,
+    list_defects,
 )
 
 HEADER = Path("/usr/include/linux/watchdog.h")
@@ -74,7 +75,7 @@ def test_device_is_used_only_where_somebody_named_it(
 
 def test_missing_device_is_named_with_what_to_do() -> None:
     with pytest.raises(
-        RefusedError, match=r"/nonexistent/watchdog: No such file or directory; load its driver"
+        RefusedError, match=r"/nonexistent/watchdog: No such file or directory; name its driver"
     ):
         DeviceWatchdog(Path("/nonexistent/watchdog"))
 
@@ -99,3 +100,21 @@ def test_socket_in_the_place_of_the_device_is_refused(tmp_path: Path) -> None:
         listener.bind(str(tmp_path / "s"))
         with pytest.raises(RefusedError, match="No such device or address"):
             DeviceWatchdog(tmp_path / "s")
+
+
+@pytest.mark.parametrize(
+    ("options", "identity", "action", "events"),
+    [
+        (0x8180, "i6300ESB timer", "", []),
+        (0x8080, "pcwd", "reset", ["watchdog.stops-on-close"]),
+        (0x8580, "alarm", "reset", ["watchdog.alarm-only"]),
+        (0, "IPMI", "reset", []),
+        (0, "IPMI", "power_cycle", []),
+        (0, "IPMI", "none", ["watchdog.alarm-only"]),
+        (0, "IPMI", "", ["watchdog.alarm-only"]),
+    ],
+)
+def test_only_a_device_that_resets_the_machine_has_no_defect(
+    options: int, identity: str, action: str, events: list[str]
+) -> None:
+    assert [event for event, _ in list_defects(options, identity, action)] == events

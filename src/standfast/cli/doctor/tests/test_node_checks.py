@@ -142,7 +142,7 @@ def test_node_that_is_well_has_nothing_but_good_findings() -> None:
             replace(AWAY, watchdog_devices=()),
             "warning",
             "no watchdog device",
-            "modprobe softdog",
+            "STANDFAST_WATCHDOG_MODULE=softdog",
         ),
         (
             check_start_at_boot,
@@ -198,7 +198,7 @@ def test_node_that_is_well_has_nothing_but_good_findings() -> None:
             replace(WELL, watchdog_devices=(), report=replace(REPORT, watchdog="")),
             "warning",
             "no watchdog device found",
-            "modprobe softdog; then set STANDFAST_WATCHDOG=/dev/watchdog",
+            "STANDFAST_WATCHDOG=/dev/watchdog and STANDFAST_WATCHDOG_MODULE=softdog",
         ),
         (
             check_watchdog,

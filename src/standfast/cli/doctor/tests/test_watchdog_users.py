@@ -1,0 +1,55 @@
+"""What doctor reports about the watchdog's module and the sbd daemon."""
+
+import pytest
+from msgspec.structs import replace
+
+from standfast.cli.doctor.findings import Grade
+from standfast.cli.doctor.node_checks import NodeFacts, run_node_checks
+from standfast.cli.doctor.tests.well_node import AWAY, REPORT, WELL
+
+WITHOUT_WATCHDOG = replace(WELL, report=replace(REPORT, watchdog=""))
+DISK = {"SBD_DEVICE": "/dev/sdb", "SBD_PACEMAKER": "no"}
+READY = DISK | {"SBD_SYNC_RESOURCE_STARTUP": "no"}
+
+
+def list_remedies(facts: NodeFacts, subject: str) -> list[str]:
+    return [
+        one.cure for one in run_node_checks(facts) if one.subject == subject and one.grade is not Grade.OK
+    ]
+
+
+@pytest.mark.parametrize(
+    ("facts", "remedies"),
+    [
+        (
+            replace(WELL, transient_module="softdog"),
+            ["set STANDFAST_WATCHDOG_MODULE=softdog in /etc/default/standfast"],
+        ),
+        (replace(WELL, transient_module="ipmi_watchdog", watchdog_module="ipmi-watchdog"), []),
+        (replace(AWAY, watchdog_devices=(), watchdog_setting="/dev/watchdog", watchdog_module="softdog"), []),
+    ],
+)
+def test_module_must_be_loaded_at_each_start(facts: NodeFacts, remedies: list[str]) -> None:
+    assert list_remedies(facts, "watchdog") == remedies
+
+
+@pytest.mark.parametrize(
+    ("facts", "remedies"),
+    [
+        (
+            replace(AWAY, sbd_settings=DISK),
+            ["set SBD_SYNC_RESOURCE_STARTUP=no in /etc/sysconfig/sbd or /etc/default/sbd"],
+        ),
+        (replace(WITHOUT_WATCHDOG, sbd_settings={}), ["systemctl disable sbd, and reboot this node"]),
+        (replace(WITHOUT_WATCHDOG, sbd_settings=READY), []),
+        (replace(WELL, sbd_settings=READY | {"SBD_WATCHDOG_DEV": "/dev/watchdog1"}), []),
+        (
+            replace(AWAY, sbd_settings=READY, watchdog_setting="/dev/watchdog0"),
+            [
+                "unset STANDFAST_WATCHDOG if you use fence_sbd; otherwise systemctl disable sbd, and reboot this node"
+            ],
+        ),
+    ],
+)
+def test_enabled_sbd_must_start_without_pacemaker(facts: NodeFacts, remedies: list[str]) -> None:
+    assert list_remedies(facts, "sbd") == remedies
