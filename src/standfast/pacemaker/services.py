@@ -37,7 +37,10 @@ def translate_services(draft: Draft) -> list[Member]:
             else:
                 members.append(member)
         _add_services(draft, top, members)
-    draft.sections += [draft.build_element(name, {"enabled": 1}) for name in sorted(sections, reverse=True)]
+    draft.sections += [
+        draft.build_element(name, {"enabled": 1, "protocol": "sctp" if _needs_sctp(draft, name) else None})
+        for name in sorted(sections, reverse=True)
+    ]
     _disable_dependents_of_stopped_daemons(draft)
     return devices
 
@@ -90,6 +93,16 @@ def _replace_storage_daemon(draft: Draft, top: Resource, member: Member, section
     draft.log.add_difference(
         member.resource.source,
         f'<{section} enabled="1"/> replaces this resource: Standfast runs the daemon on every node, with default options',
+    )
+    if _needs_sctp(draft, section):
+        text = "the lock manager uses SCTP, since there are several links; see: standfast cluster ports"
+        draft.log.add_difference(member.resource.source, text)
+
+
+def _needs_sctp(draft: Draft, section: str) -> bool:
+    """Return True for the lock manager's section if there are several links, of which TCP would use only the first."""
+    return section == "dlm" and any(
+        child.name == "altname" for node in draft.nodes for child in node.children
     )
 
 

@@ -309,3 +309,16 @@ def test_fail_count_is_a_difference_for_the_service_and_its_leader():
     translation = import_text(cib.replace("</cib>", f"{status}</cib>"))
     assert_findings(translation, "different a: its failures are not imported")
     assert [one.resources for one in translation.findings if one.affects_placement] == [("a", "b")]
+
+
+def test_lock_manager_uses_sctp_on_several_links():
+    nodes = "".join(
+        f"node {{\nname: n{n}\nnodeid: {n}\nring0_addr: 192.0.2.{n}\nring1_addr: 198.51.100.{n}\n}}\n"
+        for n in (1, 2, 3)
+    )
+    cib = build_cib(
+        clone("dlm-clone", primitive("dlm", agent='class="ocf" provider="pacemaker" type="controld"'))
+    )
+    translation = import_text(cib, f"totem {{\ncluster_name: shop\n}}\nnodelist {{\n{nodes}}}\n")
+    assert find_elements(translation, "dlm") == ['<dlm enabled="1" protocol="sctp"/>']
+    assert any("uses SCTP" in finding.text for finding in translation.findings)
