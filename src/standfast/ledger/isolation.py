@@ -12,7 +12,7 @@ from standfast.ledger.clone_outages import get_outage_subject
 from standfast.ledger.outage_shares import OutageShare
 from standfast.ledger.report import Outage, Report
 from standfast.ledger.timeline_rows import TimelineRow
-from standfast.ledger.unknown_time import UnknownPeriod
+from standfast.ledger.unknown_time import UNSURE_MS, UnknownPeriod
 from standfast.wire.control import Status
 
 NO_QUORUM = "no quorum"
@@ -53,7 +53,9 @@ def mark_unknown(report: _Report, names: Iterable[str], since_ms: int, why: str)
         unknown_since_ms=since_ms,
         unknown=tuple(one for one in (*earlier, *added) if one.ms > 0),
         outages=tuple(_cut_outage(one, since_ms) for one in report.outages),
-        degraded=tuple(_cut_outage(one, since_ms) for one in report.degraded if one.from_ms < since_ms),
+        degraded=tuple(
+            _cut_outage(one, since_ms) for one in report.degraded if one.from_ms + UNSURE_MS <= since_ms
+        ),
     )
 
 

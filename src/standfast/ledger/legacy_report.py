@@ -4,7 +4,7 @@ from msgspec.structs import replace
 
 from standfast.ledger import legacy_text
 from standfast.ledger.line_fields import describe_operation
-from standfast.ledger.report import NewConfig, OperatorAction
+from standfast.ledger.report import NewConfig, OperatorAction, Outage
 from standfast.wire.ledger import LedgerLine
 
 
@@ -21,6 +21,13 @@ def complete_action(action: OperatorAction) -> OperatorAction:
         origin=requester.origin,
         failure=legacy_text.strip_failed_stop_advice(action.refusal),
     )
+
+
+def is_caused_by(outage: Outage, action: OperatorAction) -> bool:
+    """Return True if a request is the root cause of an outage. An earlier release says so only in its text."""
+    if outage.request and action.request:
+        return outage.request == action.request
+    return outage.request is None and outage.why.endswith(f"asked to {action.operation}")
 
 
 def complete_config_change(change: NewConfig) -> NewConfig:

@@ -98,6 +98,11 @@ def parse_fence_agents(text: str) -> str:
     return text.partition("agent ")[2]
 
 
+def strip_placement_choice(reason: str) -> str:
+    """Return a reason from `not_on` in `standfast why --json` without the choice at the service's start."""
+    return reason.partition("; when it started: ")[0]
+
+
 def strip_agent_call(text: str) -> str:
     """Return an agent's message without the description of the failed call that precedes it."""
     return _AGENT_CALL.sub("", text)

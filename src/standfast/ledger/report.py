@@ -65,6 +65,9 @@ class Outage(Struct, frozen=True, kw_only=True):
     wanted: int = 0
     setback: str = ""  # the first failure during planned work, such as "its stop failed on vapp2"
     origin: str = ""  # of an unplanned outage: the node or service whose fault caused it
+    request: str | None = (
+        None  # the ID of the request that is the root cause, or ""; None from an earlier release
+    )
     is_end_unknown: bool = False  # it may have ended unnoticed, and `ms` is the part that is known
 
     @property
@@ -110,6 +113,7 @@ class OperatorAction(Struct, frozen=True, kw_only=True):
     operation: str = ""  # `text` in the words of today's commands
     user: str = ""  # with `origin`, the parts of `operator`
     origin: str = ""
+    request: str = ""  # its ID
     failure: str = ""  # `refusal` without remedies
 
     @property
@@ -314,6 +318,7 @@ def _build_outage(
         is_planned=is_planned,
         origin="" if is_planned else find_outage_origin(one, causes, lines),
         shares=shares,
+        request=causes[0].request,
         planned_ms=sum(share.ms for share in shares if share.is_planned),
         restored_ms=restored_ms,
         is_failure=one.first.event in FAILURE_EVENTS,
@@ -432,6 +437,7 @@ def _build_operator_action(line: LedgerLine, refusal: LedgerLine | None) -> Oper
         failure="" if refusal is None else get_refusal(refusal),
         operation=describe_operation(line),
         user=user,
+        request=line.request,
         origin=origin,
         previous=line.previous,
         node=line.node,

@@ -110,6 +110,7 @@ class ServiceExplanation(Struct, frozen=True, kw_only=True):
     since_ms: int | None = None  # when the service entered its state
     cause: str = ""  # the root cause in one clause
     request: CausingRequest | None = None
+    current_reasons: dict[str, str] = {}  # by node: its entry in `not_on`, without the choice at the start
 
 
 @Command(
@@ -235,6 +236,8 @@ def explain_service(ask: DaemonRequestSender, known: FactsAtTime, name: str) -> 
         history = ask(control.GetHistory(LINES_MAX), timeout_s=ANSWER_S_MAX)
         lines = history.lines if isinstance(history, control.History) else ()
         then = _get_logged_state_if_current(service, then)
+        answer = ask(GetAlternativeNodes(ServiceName(name)), timeout_s=ANSWER_S_MAX)
+        places = answer.places if isinstance(answer, AlternativeNodes) else None
         found = ServiceExplanation(
             service=service,
             causes=list_events_since_prior_start(service, lines, known.lines),
@@ -242,7 +245,8 @@ def explain_service(ask: DaemonRequestSender, known: FactsAtTime, name: str) -> 
             is_past=False,
             sentence=_add_remedy(_describe_current_location(service, then, known), name, status),
             steps=() if then is None else _build_cause_chain(then),
-            not_on=_explain_other_nodes(ask, service, known, then),
+            not_on=_explain_other_nodes(places, service, known, then),
+            current_reasons={place.node: place.because for place in places or ()},
             notes=known.notes,
         )
         return found if then is None else _add_cause_fields(found, then)
@@ -478,13 +482,14 @@ def _describe_command(line: LedgerLine) -> str:
 
 
 def _explain_other_nodes(
-    ask: DaemonRequestSender, service: control.ServiceStatus, known: FactsAtTime, then: ServiceLocation | None
+    places: Sequence[AlternativeNode] | None,
+    service: control.ServiceStatus,
+    known: FactsAtTime,
+    then: ServiceLocation | None,
 ) -> tuple[AlternativeNode, ...]:
-    answer = ask(GetAlternativeNodes(ServiceName(service.name)), timeout_s=ANSWER_S_MAX)
-    if isinstance(answer, AlternativeNodes):
+    if places is not None:
         return tuple(
-            AlternativeNode(place.node, _add_placement_reason(place, then), place.could)
-            for place in answer.places
+            AlternativeNode(place.node, _add_placement_reason(place, then), place.could) for place in places
         )
     if then is None:
         return ()

@@ -20,6 +20,7 @@ from standfast.console.pages.paging import select_page
 from standfast.console.pages.timeline import SPANS, TimelineReport, build_chart, prepare_report
 from standfast.console.pages.timeline_events import EVENTS_PER_PAGE, list_events
 from standfast.console.web.request_context import RequestContext
+from standfast.ledger.legacy_text import strip_placement_choice
 from standfast.text import format_duration
 from standfast.wire.control import History
 
@@ -35,8 +36,9 @@ async def explain_placement(visit: RequestContext) -> Response:
         visit, ("standfast", "why", service.name, "--json"), ServiceExplanation
     )
     alternatives: dict[tuple[bool, str], list[str]] = {}
+    reasons = found.current_reasons if found else {}  # an earlier release sends none
     for place in found.not_on if found else ():
-        current_reason = place.because.partition("; when it started: ")[0]
+        current_reason = reasons.get(place.node) or strip_placement_choice(place.because)
         alternatives.setdefault((place.could, current_reason), []).append(place.node)
     return render_cluster_tab(
         visit, "why.html", "Services", service=service, why=found, alternatives=alternatives, error=error

@@ -16,6 +16,7 @@ from standfast.console.pages.badges import (
 )
 from standfast.console.pages.service_table import WORDS_MAX
 from standfast.ledger.absences import Absence
+from standfast.ledger.clone_outages import get_outage_subject
 from standfast.ledger.isolation import cut_rows, mark_unknown_without_quorum
 from standfast.ledger.report import Report
 from standfast.ledger.timeline_rows import TimelineRow
@@ -26,6 +27,7 @@ HUES = 8  # of nodes, by their names; the style sheet has as many
 SPANS = (("6h", "6 hours"), ("24h", "24 hours"), ("7d", "7 days"), ("30d", "30 days"))
 TICKS_MAX = 6
 LANES_MAX = 30  # for services; of more, those with the most downtime are drawn
+LETTER_PERCENT = 1.0  # the width of a letter in a lane; a label that does not fit is left to the tooltip
 QUIET_MS = 1000  # a shorter total downtime is not highlighted
 _STEPS_MS = [
     10_000,
@@ -122,7 +124,9 @@ def build_chart(report: TimelineReport, search: str = "") -> Chart:
                 hue=hues.get(one.label if ":" in row.name else row.name, 0),
                 is_up=one.is_up,
                 is_planned=one.is_planned,
-                label=one.label,
+                label=one.label
+                if 100 * (one.until_ms - one.from_ms) / length > len(one.label) * LETTER_PERCENT
+                else "",
                 text=label_services_in(one.text or one.label or "down"),
             )
             for one in row.stretches
@@ -138,7 +142,7 @@ def build_chart(report: TimelineReport, search: str = "") -> Chart:
             word = f"down {format_duration(unplanned_ms)}, planned {format_duration(down_ms - unplanned_ms)}"
         if degraded_ms := degraded.get(row.name):
             word = f"{f'{word}, ' if down_ms else ''}degraded {format_duration(degraded_ms)}"
-        unknown_ms = sum(one.ms for one in report.unknown if one.service == row.name)
+        unknown_ms = _sum_unknown_ms(report, row.name)
         unknown_ms += sum(
             one.unsure_ms for one in report.absences if one.node == row.name and is_uncertain(one)
         )
@@ -160,6 +164,15 @@ def is_uncertain(absence: Absence) -> bool:
     return absence.until_ms is not None and absence.unsure_ms >= max(
         QUIET_MS, absence.until_ms - absence.from_ms
     )
+
+
+def _sum_unknown_ms(report: TimelineReport, name: str) -> int:
+    """Return how long the state of a row was unknown. The copies of a clone are unknown together, and count once."""
+    totals = Counter[str]()
+    for period in report.unknown:
+        if get_outage_subject(period.service) == name:
+            totals[period.service] += period.ms
+    return max(totals.values(), default=0)
 
 
 def _sum_unplanned_ms(row: TimelineRow) -> int:

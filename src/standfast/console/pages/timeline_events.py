@@ -18,7 +18,7 @@ from standfast.ids import ServiceName
 from standfast.ledger.absences import Absence
 from standfast.ledger.incidents import merge_repeated_outages
 from standfast.ledger.isolation import NO_QUORUM, get_known_end_ms
-from standfast.ledger.legacy_report import complete_action
+from standfast.ledger.legacy_report import complete_action, is_caused_by
 from standfast.ledger.outage_shares import OutageShare
 from standfast.ledger.report import (
     UNRECORDED_FENCING,
@@ -183,7 +183,7 @@ def _find_cause(group: Sequence[Outage], report: TimelineReport) -> _Cause | Non
         return None
     for action in reversed(report.deeds):
         is_near = 0 <= first.from_ms - action.at_ms <= CAUSE_MS and not action.is_config_change
-        if is_near and first.why.endswith(f"asked to {action.operation}"):
+        if is_near and is_caused_by(first, action):
             return action
     sources = {one.source for one in group if not one.planned_ms}
     losses: tuple[Fencing | QuorumLoss | Absence, ...] = (

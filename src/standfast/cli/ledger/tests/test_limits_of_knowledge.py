@@ -18,6 +18,7 @@ from standfast.cli.ledger.tests.test_agreement_with_status import (
 from standfast.cli.ledger.tests.test_report import keep
 from standfast.cli.ledger.why import summarize_services
 from standfast.cli.tests.daemon_double import Answers, seen
+from standfast.console.pages.timeline import TimelineReport, build_chart
 from standfast.errors import UnreachableError
 from standfast.ledger.instance_names import replace_instance_names
 from standfast.ledger.isolation import NO_DAEMON, NO_QUORUM, cut_rows, mark_unknown_without_quorum
@@ -161,3 +162,12 @@ def test_internal_names_remain_only_in_commands() -> None:
         "a copy of service:db runs on a; the copy of service:db on b and primary 2 of service:db wait for the primary "
         "of service:db; run: standfast service cleanup primary:db"
     )
+
+
+def test_chart_counts_the_unknown_time_of_a_clone_once() -> None:
+    lines = told(*start_copies(3), (10, "maintenance.on", "shop", {}), (40, "maintenance.off", "shop", {}))
+    report = build_report(lines, START_MS, END_MS)
+    shown = TimelineReport(
+        since_ms=START_MS, until_ms=END_MS, unknown=report.unknown, timeline=build_rows(lines, report)
+    )
+    assert build_chart(shown).lanes[0].word == "unknown 30 s"
