@@ -223,7 +223,10 @@ def _clone_checkout(system: Path) -> None:
     clone = system / CLONE
     if _run_tool("git", "-C", CHECKOUT, "status", "--porcelain"):
         _say("uncommitted changes are not part of the clone")
-    _run_tool("git", "init", "--quiet", clone)
+    if not clone.exists():  # copying the objects is much faster than fetching them
+        _run_tool(
+            "git", "clone", "--quiet", "--no-hardlinks", "--dissociate", "--no-checkout", CHECKOUT, clone
+        )
     _run_tool("git", "-C", clone, "fetch", "--quiet", "--tags", "--update-shallow", CHECKOUT, "HEAD")
     _run_tool("git", "-C", clone, "checkout", "--quiet", "--force", "--detach", "FETCH_HEAD")
 
