@@ -12,6 +12,7 @@ import ast
 import fcntl
 import os
 import re
+import select
 import shutil
 import signal
 import subprocess
@@ -104,13 +105,20 @@ def _run_inside(system: Path, words: Sequence[str], environment: Mapping[str, st
         try:
             return process.wait()
         except KeyboardInterrupt:
-            # The end of process 1 ends the namespace, and unshare waits for that.
-            with suppress(OSError):
-                for pid in Path(f"/proc/{process.pid}/task/{process.pid}/children").read_text().split():
-                    os.kill(int(pid), signal.SIGKILL)
-                    process.wait()
-            process.kill()
+            _end_namespace(process)
             raise
+
+
+def _end_namespace(unshare: subprocess.Popen[bytes]) -> None:
+    """Kill unshare, and wait for the namespace's process 1, which ends after all its other processes."""
+    children = []
+    with suppress(OSError):  # it has ended already
+        pids = Path(f"/proc/{unshare.pid}/task/{unshare.pid}/children").read_text().split()
+        children = [os.pidfd_open(int(pid)) for pid in pids]
+    unshare.kill()  # --kill-child passes this on
+    for child in children:
+        select.select([child], [], [])
+        os.close(child)
 
 
 def select_pip_settings(listing: str) -> dict[str, str]:
