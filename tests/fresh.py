@@ -25,6 +25,7 @@ from pathlib import Path
 
 from standfast.boot.image.apt import prepare_apt_state
 from standfast.errors import StandfastError
+from standfast.linux.kernel_calls import open_pidfd
 
 CHECKOUT = Path(__file__).parents[1]
 CACHE = Path("/var/cache/standfast-fresh")
@@ -114,7 +115,7 @@ def _end_namespace(unshare: subprocess.Popen[bytes]) -> None:
     children = []
     with suppress(OSError):  # it has ended already
         pids = Path(f"/proc/{unshare.pid}/task/{unshare.pid}/children").read_text().split()
-        children = [os.pidfd_open(int(pid)) for pid in pids]
+        children = [open_pidfd(int(pid)) for pid in pids]
     unshare.kill()  # --kill-child passes this on
     for child in children:
         select.select([child], [], [])
