@@ -29,6 +29,7 @@ from standfast.ledger.report import (
     Step,
     list_downtimes,
 )
+from standfast.ledger.storage_periods import StoragePeriod
 from standfast.ledger.unknown_time import MAINTENANCE, UnknownPeriod
 from standfast.text import format_duration
 
@@ -269,15 +270,9 @@ def _build_operator_event(action: OperatorAction, outages: Sequence[Outage], rep
 
 
 def _iter_storage_and_config_events(report: TimelineReport) -> Iterator[Event]:
-    for problem in report.storage:
-        lasted = _format_period(problem.from_ms, problem.until_ms, report.until_ms)
-        yield Event(
-            at_ms=problem.from_ms,
-            subject=problem.item,
-            text=f"{problem.condition} on {problem.node} for {lasted}{' so far' if problem.until_ms is None else ''}",
-            badge=Badge(get_storage_badge(problem.condition).tone, "Storage"),
-            why=problem.why,
-        )
+    for first, *others in _group_storage_periods(report.storage, report.until_ms):
+        effects = tuple(_build_storage_event(one, report.until_ms) for one in others)
+        yield replace(_build_storage_event(first, report.until_ms), why=first.why, effects=effects)
     for loss in report.lost_locks:
         yield Event(
             at_ms=loss.at_ms, subject="A lock", text="was lost", badge=Badge("warn", "Lock"), why=loss.text
@@ -290,6 +285,29 @@ def _iter_storage_and_config_events(report: TimelineReport) -> Iterator[Event]:
             badge=Badge("hint", "Configuration"),
             why="; ".join(filter(None, (*map(shorten_change, config.changes.split("; ")), config.operator))),
         )
+
+
+def _group_storage_periods(periods: Iterable[StoragePeriod], now_ms: int) -> list[list[StoragePeriod]]:
+    """Group the periods that have the same cause and begin before the first of them has ended."""
+    groups: list[list[StoragePeriod]] = []
+    latest: dict[str, list[StoragePeriod]] = {}
+    for period in sorted(periods, key=lambda one: one.from_ms):
+        group = latest.get(period.why)
+        if group is None or not period.why or period.from_ms > (group[0].until_ms or now_ms):
+            group = latest[period.why] = []
+            groups.append(group)
+        group.append(period)
+    return groups
+
+
+def _build_storage_event(period: StoragePeriod, now_ms: int) -> Event:
+    lasted = _format_period(period.from_ms, period.until_ms, now_ms)
+    return Event(
+        at_ms=period.from_ms,
+        subject=period.item,
+        text=f"{period.condition} on {period.node} for {lasted}{' so far' if period.until_ms is None else ''}",
+        badge=Badge(get_storage_badge(period.condition).tone, "Storage"),
+    )
 
 
 def _iter_unknown_events(unknown: Iterable[UnknownPeriod], now_ms: int) -> Iterator[Event]:

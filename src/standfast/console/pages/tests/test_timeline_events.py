@@ -8,6 +8,7 @@ from standfast.console.pages.timeline import TimelineReport
 from standfast.console.pages.timeline_events import EFFECTS_MAX, list_events
 from standfast.ledger.absences import Absence
 from standfast.ledger.report import Fencing, OperatorAction, Outage, QuorumLoss, Step
+from standfast.ledger.storage_periods import StoragePeriod
 from standfast.ledger.unknown_time import MAINTENANCE, UnknownPeriod
 from standfast.wire.control import Move, Moves
 
@@ -152,3 +153,14 @@ def test_preview_names_the_node_of_a_restart_once_and_a_spare_copy_is_no_outage(
     )
     effects = build_plan_effects(Moves(moves)).effects
     assert [(one.badge.tone, one.place) for one in effects] == [("warn", ""), ("warn", "on a")]
+
+
+def test_disk_that_fails_on_several_nodes_is_one_entry():
+    first = StoragePeriod(
+        item="disk", node="vapp1", condition="failed", from_ms=1000, until_ms=3000, why="EIO"
+    )
+    later = replace(first, from_ms=40_000, until_ms=None)
+    assert summarize(replace(EMPTY, storage=(first, replace(first, node="vapp2", from_ms=2000), later))) == [
+        ["disk failed on vapp1 for 10 s so far: EIO"],
+        ["disk failed on vapp1 for 2.0 s: EIO", "disk failed on vapp2 for 1.0 s"],
+    ]
