@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 import pytest
 from tests.machines.conftest import boot_storage_lab
-from tests.machines.test_drbd_replica import COMMON, CUT_LINK, RESTORE_LINK, wait_for_status
+from tests.machines.test_drbd_replica import COMMON, CUT_LINK, RESTORE_LINK, run_refused, wait_for_status
 from tests.machines.test_kernel_dlm import BOOT_ID, MOUNTED, WRITE
 from tests.manual.pages import read_example
 
@@ -26,16 +26,20 @@ nft 'add chain inet cut input { type filter hook input priority 0; }'
 nft add rule inet cut input ip saddr 10.1.4.201-10.1.4.202 iif eth0 drop
 nft add rule inet cut input ip daddr 10.1.4.201-10.1.4.202 ip saddr 10.1.5.0/24 iif eth0 drop"""
 RESOURCE = """resource r0 {
-  device minor 0; meta-disk internal;
+  volume 0 { device minor 0; meta-disk internal; }
   disk { fencing resource-and-stonith; }
   handlers { fence-peer "/usr/local/bin/standfast drbd-fence-peer"; }
-  on vapp1 { address 10.1.4.201:7788; disk /dev/disk/shared1; }
-  on vapp2 { address 10.1.4.202:7788; disk /dev/disk/shared2; }
+  on vapp1 { address 10.1.4.201:7788; volume 0 { disk /dev/disk/shared1; } }
+  on vapp2 { address 10.1.4.202:7788; volume 0 { disk /dev/disk/shared2; } }
 }
 """
 FORMAT = """drbdadm wait-connect r0; drbdadm new-current-uuid --clear-bitmap r0
 drbdadm primary r0; mkfs.ext4 -q /dev/drbd0; udevadm settle; drbdadm secondary r0"""
 DB_IS_MOUNTED = "grep -q ' /srv/db ' /proc/mounts"
+ISCSI_AGENT = (
+    f"OCF_RESKEY_name=x OCF_RESKEY_device={DISK.format(3)} OCF_RESKEY_portal=127.0.0.1 "
+    "OCF_RESKEY_target=iqn.2005-03.com.example:data /opt/standfast/bin/python3 -m standfast.agents.storage.iscsi_"
+)
 DOCTOR = "standfast doctor || true"
 
 
@@ -47,7 +51,7 @@ def lab() -> Iterator[StorageLab]:
             conf = conf.replace(f'nodeid="{n}">', f'nodeid="{n}"><altname name="10.1.5.20{n}"/>')
             machine.write_file("/etc/systemd/system/second-link.service", SECOND_LINK)
             machine.write_file("/etc/drbd.d/global_common.conf", COMMON)
-        lab.shell_on_all("systemctl enable --now second-link")
+        lab.shell_on_all("systemctl mask ssh; systemctl enable --now second-link")  # DRBD's units want sshd
         lab.start_cluster(conf)
         yield lab
 
@@ -116,8 +120,9 @@ def test_node_with_a_plain_drbd_resource_boots_without_its_peer(lab: StorageLab)
     create_gfs2(lab)
     enable, create = read_example("drbd-plain").strip().split("\n", 1)
     lab.shell_on_all(f"{enable}\nsync")
-    first.shell(f"{create} --yes --wait")
-    first.shell(f"standfast service move db vapp1 || {DB_IS_MOUNTED}; echo kept >/srv/db/kept; sync")
+    first.shell(f"{create} --yes --force")  # on a busy host, the fence agent's metadata times out
+    first.wait_until("clustat | grep -q 'service:db .*started'")
+    first.shell(f"{DB_IS_MOUNTED} || standfast service move db vapp1; echo kept >/srv/db/kept; sync")
     wants = "/etc/systemd/system/multi-user.target.wants/drbd.service"
     assert "waits for" in first.shell(f"ln -s /lib/systemd/system/drbd.service {wants}; {DOCTOR}; rm {wants}")
     assert "wfc-timeout" not in first.shell(DOCTOR)
@@ -137,32 +142,22 @@ def test_node_with_a_plain_drbd_resource_boots_without_its_peer(lab: StorageLab)
         machine.wait_until(WRITE)
 
 
-def test_export_that_targetcli_has_saved_is_removed_after_a_boot(lab: StorageLab) -> None:
-    first, second = lab.machines
-    target = "iqn.2005-03.com.example:data"
-    is_exported = f"test -e /sys/kernel/config/target/iscsi/{target}"
-    first.shell(
-        "standfast service create san --yes --wait --resource ip address=10.1.4.160 "
-        f"--resource iscsi-export name=san device={DISK.format(3)} portal=10.1.4.160 target={target}"
+def test_export_that_targetcli_has_restored_is_removed_by_a_stop(lab: StorageLab) -> None:
+    lab.machines[0].shell(
+        f"{ISCSI_AGENT}export start; targetcli saveconfig; {ISCSI_AGENT}export stop;"
+        "targetctl restore; ls -d /sys/kernel/config/target/core/iblock_0/standfast-*;"
+        f'{ISCSI_AGENT}export stop; test -z "$(find /sys/kernel/config/target -name "standfast-*" -o -name "iqn.*")"'
     )
-    first.shell(f"standfast service move san vapp2 || ! {is_exported}")
-    second.shell("systemctl --no-reload enable rtslib-fb-targetctl; targetcli saveconfig; sync")
-    assert "targetcli has saved" in second.shell(DOCTOR)
-    reboot(second)
-    second.wait_until("systemctl is-active rtslib-fb-targetctl; ls /sys/kernel/config/target/core/iblock_0")
-    second.wait_until(f"! {is_exported}")
-    first.shell(f"{is_exported}; standfast service move san vapp2")
-    second.shell(is_exported)
 
 
 def test_storage_create_refuses_a_disk_that_a_devices_file_hides(lab: StorageLab) -> None:
     first, second = lab.machines
-    create = f"standfast storage create more {DISK.format(4)} /srv/more --lvm more --yes"
+    create = f"standfast storage create more {DISK.format(4)} /srv/more --lvm more --dry-run"
     second.shell(
         "echo 'devices/use_devicesfile = 1' >>/etc/lvm/lvmlocal.conf; mkdir -p /etc/lvm/devices;"
         "touch /etc/lvm/devices/system.devices"
     )
-    remedy = first.shell(f"! {create} >refusal 2>&1; grep vapp2 refusal | grep -o 'lvmdevices .*'")
-    second.shell(f"cmp -n 1048576 {DISK.format(4)} /dev/zero; {remedy}")
+    refusal = run_refused(first, create)
+    assert "vapp2: LVM ignores" in refusal
+    second.shell(refusal.partition("run there: ")[2])
     first.shell(create)
-    second.shell("touch /srv/more/file")

@@ -46,7 +46,7 @@ def inspect_storage(question: InspectStorage) -> StorageFacts:
         if question.device and "lvm" in question.software and is_hidden_by_devices_file(question.device):
             problems.append(
                 f"LVM ignores {question.device}, which is not in this node's devices file; "
-                f"run there: lvmdevices --adddev {quote(question.device)}"
+                f"run there: lvm lvmdevices --adddev {quote(question.device)}"
             )
         if question.mountpoint:
             problems += _check_mountpoint(question.mountpoint)

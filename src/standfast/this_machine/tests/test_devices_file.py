@@ -27,4 +27,4 @@ def test_disk_must_be_in_an_existing_devices_file(
     (disk := tmp_path / "wwn-1").symlink_to("/dev/null")
     monkeypatch.setenv("PATH", str(tmp_path))
     problems = inspect_storage(InspectStorage(software=("lvm",), device=str(disk))).problems
-    assert any(text.endswith(f"lvmdevices --adddev {disk}") for text in problems) is is_refused
+    assert any(text.endswith(f": lvm lvmdevices --adddev {disk}") for text in problems) is is_refused
