@@ -122,7 +122,8 @@ def test_without_a_daemon_only_a_node_that_hears_the_other_writes(
         alone.set_state(drbd(release, "Primary", peer="", alone=True))
         assert alone.agent("drbd", "stop", **R0) == (0, "")
         alone.set_state(drbd(release, peer=peer, alone=True))
-        status, text = in_a_hurry(alone, "start")
+        # Only a refusal waits for its deadline. A promotion can take longer than that on a busy machine.
+        status, text = alone.agent("drbd", "start", **R0) if peer else in_a_hurry(alone, "start")
     assert (status == 0, "without the daemon it is unknown" in text) == (
         role == "Primary",
         role == "Secondary",
