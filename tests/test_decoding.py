@@ -28,8 +28,8 @@ class Pet(Struct, frozen=True):
 @pytest.mark.parametrize(
     ("data", "said"),
     [
-        (b'{"name":"' + b"x" * 10_000 + b'"}', "it is longer than 10000 bytes"),
-        (b'{"name":"rex","more":' + b"[" * 5000, "it is nested too deeply"),
+        pytest.param(b'{"name":"' + b"x" * 30_000 + b'"}', "it is longer than 30000 bytes", id="long"),
+        pytest.param(b'{"name":"rex","more":' + b"[" * 20_000, "it is nested too deeply", id="deep"),
         (b'{"name":"\xff"}', "it has text that is not UTF-8"),
         (b'{"name":1}', "Expected `str`, got `int` - at `$.name`"),
         (b'{"name"', "Input data was truncated"),
@@ -37,7 +37,7 @@ class Pet(Struct, frozen=True):
 )
 def test_what_cannot_be_read_is_said_in_one_way(data: bytes, said: str) -> None:
     with pytest.raises(UnreadableError) as caught:
-        from_json(data, Pet, bytes_max=10_000)
+        from_json(data, Pet, bytes_max=30_000)
     assert str(caught.value) == said
 
 
