@@ -34,6 +34,7 @@ from standfast.conf.parse import BYTES_MAX
 from standfast.errors import UnreachableError
 from standfast.linux.disk_space import list_required_writable_dirs, measure_disk_usage
 from standfast.linux.distribution import read_distribution
+from standfast.linux.fence_disk_io import describe_running_sbd
 from standfast.operations.daemon_client import DaemonRequestSender, extract_status
 from standfast.operations.takeover.environment_files import read_environment
 from standfast.release import release
@@ -70,6 +71,7 @@ def gather_facts(ask: DaemonRequestSender, environ: Mapping[str, str]) -> node_c
     status, report, daemon_refusal = _fetch_daemon_status(ask)
     cluster = None if conf is None else conf.cluster
     watchdog = environ.get("STANDFAST_WATCHDOG") or read_setting("STANDFAST_WATCHDOG", prefix)
+    sbd_settings = None if prefix or cluster is None else read_sbd_settings()
     return node_checks.NodeFacts(
         conf_path=path,
         conf=conf,
@@ -103,7 +105,8 @@ def gather_facts(ask: DaemonRequestSender, environ: Mapping[str, str]) -> node_c
         watchdog_setting=watchdog,
         watchdog_module=read_setting(MODULE_VARIABLE, prefix),
         transient_module="" if prefix else find_transient_module(watchdog),
-        sbd_settings=None if prefix or cluster is None else read_sbd_settings(),
+        sbd_settings=sbd_settings,
+        is_sbd_running=sbd_settings is not None and bool(describe_running_sbd()),
         systemd_watchdog="" if prefix else read_systemd_watchdog(),
         longest_stall=read_longest_stall(prefix),
         has_drifted=status is not None

@@ -97,6 +97,7 @@ class NodeFacts(Struct, frozen=True, kw_only=True):
     watchdog_module: str = ""  # STANDFAST_WATCHDOG_MODULE
     transient_module: str = ""  # the module that provides the watchdog, if nothing loads it at boot
     sbd_settings: dict[str, str] | None = None  # None unless sbd is enabled
+    is_sbd_running: bool = False
     systemd_watchdog: str = ""  # the device that RuntimeWatchdogSec applies to
     longest_stall: Stall | None = None
     has_drifted: bool = False  # the file has the active version number but different content
@@ -540,7 +541,9 @@ CHECKS: tuple[Callable[[NodeFacts], Iterator[Finding]], ...] = (
     check_watchdog,
     check_watchdog_module,
     check_systemd_watchdog,
-    lambda facts: check_sbd(facts.sbd_settings, facts.watchdog),
+    lambda facts: check_sbd(
+        facts.sbd_settings, facts.watchdog, is_absent=facts.status is not None and not facts.is_sbd_running
+    ),
     check_memory_protection,
     check_start_at_boot,
     check_shutdown_delay,

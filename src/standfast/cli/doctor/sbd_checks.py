@@ -13,8 +13,11 @@ _SUBJECT = "sbd"
 _DISABLE = "systemctl disable sbd, and reboot this node"
 
 
-def check_sbd(settings: Mapping[str, str] | None, watchdog: str) -> Iterator[Finding]:
-    """Check the `settings` of sbd, which are None unless its unit is enabled. `watchdog` is the daemon's device, or ""."""
+def check_sbd(settings: Mapping[str, str] | None, watchdog: str, *, is_absent: bool) -> Iterator[Finding]:
+    """Check the `settings` of sbd, which are None unless its unit is enabled. `watchdog` is the daemon's device, or "".
+
+    `is_absent` means that the node is up without sbd. That happens if sbd fails, since corosync does not wait for it.
+    """
     if settings is None:
         return
     if not settings.get("SBD_DEVICE"):
@@ -33,6 +36,9 @@ def check_sbd(settings: Mapping[str, str] | None, watchdog: str) -> Iterator[Fin
         what = "sbd is enabled and depends on Pacemaker, so this node may not start"
         remedy = f"set {' and '.join(missing)} in /etc/sysconfig/sbd or /etc/default/sbd"
         yield Finding(Grade.ERROR, _SUBJECT, what, remedy)
+    elif is_absent:
+        what = "sbd is enabled but not running, so fence_sbd would not reset this node"
+        yield Finding(Grade.ERROR, _SUBJECT, what, "run: standfast node stop; standfast node start")
     else:
         yield Finding(Grade.OK, _SUBJECT, "starts with corosync, and does not need Pacemaker")
 

@@ -41,8 +41,9 @@ def test_module_must_be_loaded_at_each_start(facts: NodeFacts, remedies: list[st
             ["set SBD_SYNC_RESOURCE_STARTUP=no in /etc/sysconfig/sbd or /etc/default/sbd"],
         ),
         (replace(WITHOUT_WATCHDOG, sbd_settings={}), ["systemctl disable sbd, and reboot this node"]),
-        (replace(WITHOUT_WATCHDOG, sbd_settings=READY), []),
-        (replace(WELL, sbd_settings=READY | {"SBD_WATCHDOG_DEV": "/dev/watchdog1"}), []),
+        (replace(WITHOUT_WATCHDOG, sbd_settings=READY, is_sbd_running=True), []),
+        (replace(WITHOUT_WATCHDOG, sbd_settings=READY), ["run: standfast node stop; standfast node start"]),
+        (replace(WELL, sbd_settings=READY | {"SBD_WATCHDOG_DEV": "/dev/watchdog1"}, is_sbd_running=True), []),
         (
             replace(AWAY, sbd_settings=READY, watchdog_setting="/dev/watchdog0"),
             [

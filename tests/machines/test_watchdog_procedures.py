@@ -1,0 +1,113 @@
+"""The manual's procedures for watchdog modules and for the sbd daemon, through reboots of one emulated machine."""
+
+import json
+
+import pytest
+from tests.machines.conftest import boot_storage_lab
+
+from standfast.lab.emulated.hardware import Watchdog
+from standfast.lab.emulated.storage_lab import DISK, Machine
+
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(1800)]
+
+SETTINGS = "/etc/default/standfast"
+CONF = """<cluster name="shop" config_version="1">
+  <totem token="10000"/>
+  <clusternodes>
+    <clusternode name="vapp1" nodeid="1"><fence><method name="1"><device name="d"{port}/></method></fence></clusternode>
+  </clusternodes>
+  <fencedevices><fencedevice name="d" {device}/></fencedevices>
+</cluster>"""
+UUID = "0b5e7a52-6f3c-4d0e-9a41-2c8d1e7f5b90"
+BOOT_ID = "cat /proc/sys/kernel/random/boot_id"
+IS_QUORATE = "systemctl -q is-active standfastd; clustat -Q"
+FIND_WATCHER = "grep -la 'fencing[.]watcher' /proc/[0-9]*/cmdline | cut -d/ -f3 | grep ."
+FIND_DAEMON = "systemctl show --value --property=MainPID standfastd"
+
+
+def diagnose(node: Machine, subject: str) -> str:
+    """Return doctor's warnings and errors about a subject."""
+    findings = json.loads(node.run("standfast doctor --json").stdout)
+    return "\n".join(
+        f"{one['what']}; {one['cure']}" for one in findings if one["subject"] == subject and one["cure"]
+    )
+
+
+def reset_and_await_quorum(node: Machine, script: str) -> None:
+    """Run a script that must cause a reset, and wait until the node is back."""
+    boot_id = node.shell(f"sync -f /; {BOOT_ID}")
+    node.shell(f"systemd-run --on-active=2 --timer-property=AccuracySec=1ms {script}")
+    node.wait_until(f'[ "$({BOOT_ID})" != {boot_id} ]; {IS_QUORATE}')
+
+
+def hang_until_reset(node: Machine) -> None:
+    """Suspend the daemon and its watcher, so that only the watchdog can reset the machine."""
+    node.wait_until(FIND_WATCHER)
+    reset_and_await_quorum(node, f"kill -STOP $({FIND_DAEMON}) $({FIND_WATCHER})")
+
+
+def test_watchdog_modules_are_loaded_again_after_a_reset() -> None:
+    with boot_storage_lab(1, (16,), Watchdog.IPMI) as lab:
+        (node,) = lab.machines
+        node.shell(f"standfast fence disk init --uuid {UUID} {DISK.format(0)}")
+        device = f'agent="fence_disk" devices="{DISK.format(0)}" uuids="{UUID}" watchdog_timeout="20"'
+        node.write_file("/etc/cluster/cluster.conf", CONF.format(port="", device=device), 0o600)
+        node.write_file("/etc/modprobe.d/as-ubuntu.conf", "blacklist softdog\nblacklist ipmi_watchdog\n")
+        node.write_file("/etc/modules-load.d/ineffective.conf", "softdog\n")
+        node.write_file(SETTINGS, "STANDFAST_WATCHDOG=/dev/watchdog\n")
+        assert node.run("standfast node start --engine corosync").returncode != 0
+        node.wait_until(
+            "journalctl -u standfastd | grep 'name its driver as STANDFAST_WATCHDOG_MODULE'", timeout_s=60
+        )
+
+        node.shell("modprobe softdog; systemctl enable standfastd; standfast node start --engine corosync")
+        assert "nothing loads softdog at boot" in diagnose(node, "watchdog")
+        node.shell(f"echo STANDFAST_WATCHDOG_MODULE=softdog >>{SETTINGS}")
+        hang_until_reset(node)
+        assert node.shell("cat /sys/class/watchdog/watchdog0/identity") == "Software Watchdog"
+        assert diagnose(node, "watchdog") == ""
+
+        node.shell(f"standfast node stop; sed -i s/softdog/ipmi_watchdog/ {SETTINGS}")
+        node.wait_until("modprobe -r softdog")
+        node.write_file("/etc/modules-load.d/bmc.conf", "ipmi_si\n")  # elsewhere udev loads the BMC's driver
+        node.shell("modprobe ipmi_si; modprobe ipmi_watchdog action=none")
+        node.run("standfast node start --engine corosync")
+        node.wait_until("journalctl -b -u standfastd | grep 'cannot be used for fencing.*action=reset'")
+        node.wait_until("! systemctl -q is-active standfastd && modprobe -r ipmi_watchdog")
+        node.shell("standfast node start --engine corosync")
+        hang_until_reset(node)
+        assert (
+            node.shell("ls /sys/class/watchdog; cat /sys/module/ipmi_watchdog/parameters/action") == "reset"
+        )
+        assert diagnose(node, "watchdog") == ""
+        assert "sysrq: Resetting" not in lab.read_console_output(node.name)
+
+
+def test_sbd_daemon_starts_without_pacemaker_only_with_both_settings() -> None:
+    """The machine is in the state that a takeover leaves: sbd is enabled with its package's file, and Pacemaker is gone."""
+    disk = DISK.format(0)
+    with boot_storage_lab(1, (16,)) as lab:
+        (node,) = lab.machines
+        conf = CONF.format(port=' port="vapp1"', device=f'agent="fence_sbd" devices="{disk}"')
+        node.write_file("/etc/cluster/cluster.conf", conf, 0o600)
+        node.shell(f"sbd -d {disk} -1 30 -4 60 create; systemctl enable sbd standfastd")
+        node.shell(f"printf '%s\\n' SBD_DEVICE={disk} SBD_PACEMAKER=no >>/etc/default/sbd")
+        assert node.run("standfast node start --engine corosync").returncode != 0
+        node.shell("journalctl -u sbd | grep 'Set SBD_PACEMAKER=yes'")
+        assert "set SBD_SYNC_RESOURCE_STARTUP=no in" in diagnose(node, "sbd")
+
+        node.shell("echo SBD_SYNC_RESOURCE_STARTUP=no >>/etc/default/sbd")
+        # corosync has survived sbd's failure, so systemd does not start sbd again.
+        node.wait_until("systemctl -q is-active corosync")
+        node.shell("standfast node start --engine corosync")
+        assert "sbd is enabled but not running" in diagnose(node, "sbd")
+        node.shell("standfast node stop")
+        node.shell("standfast node start --engine corosync --maintenance --no-wait")
+        node.wait_until(f"systemctl -q is-active sbd; {IS_QUORATE}")
+        node.shell("standfast cluster maintenance off --yes --wait")
+        assert diagnose(node, "sbd") == ""
+
+        reset_and_await_quorum(node, f"sbd -d {disk} message vapp1 reset")
+        node.shell("systemctl is-active sbd")
+        node.shell("standfast node stop")
+        node.wait_until("grep -x inactive /sys/class/watchdog/watchdog0/state")
