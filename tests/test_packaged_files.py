@@ -7,8 +7,10 @@ from io import StringIO
 from pathlib import Path
 
 import pytest
+from packages.contents import CONFIGURATION
 from tests.corosync.booted import CONF
 from tests.manual.pages import read_example
+from tests.releases import COMMITS, extract_release
 
 from standfast.cli.rollout.operator_command import LOG
 from standfast.command_line.dispatch import dispatch_command
@@ -61,3 +63,10 @@ def test_documented_apt_command_installs_new_kernels_and_never_prompts() -> None
     lines = read_example("rollout-apt").splitlines()
     command = next(line for line in lines if line.startswith("standfast cluster rollout"))
     assert {"--with-new-pkgs", "Dpkg::Options::=--force-confold"} <= set(command.split())
+
+
+def test_configuration_files_are_as_released(tmp_path: Path) -> None:
+    """If the package and the operator have both changed one, dpkg stops the upgrade to ask, which fails a rollout."""
+    released = extract_release(max(COMMITS), tmp_path / "old", "packages/files") / "packages/files"
+    for name in CONFIGURATION:
+        assert (FILES / name).read_text() == (released / name).read_text()
