@@ -24,6 +24,7 @@ EXEMPT_PATHS = {
         "command_line/rhcs.py cli/config/ccs cli/membership/cman_ cli/services/clu cli/fencing/fence_tool.py ricci/old/"
     ),
     "the names themselves": "command_line/table.py command_line/remote_table.py wire/remedy_names.py conf/redact_output.py",
+    "it recognizes commands in other texts": "ledger/instance_names.py",
     "command lines for nodes that may run an earlier release": "lab/ boot/running_nodes.py",
     "stored texts": "wire/legacy_reasons.py node/control/caller_identity.py ricci/takeover_files.py wire/takeover_steps.py",
 }

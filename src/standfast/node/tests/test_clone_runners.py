@@ -128,7 +128,7 @@ def test_wrong_role_is_never_tolerated(run_daemon, is_primary, degraded, wrong):
         node.configure('__max_failures="5" __failure_expire_time="600"')
         await node.start(COPY, *[PRIMARY] * is_primary)
         await node.check(degraded)
-        assert "degraded" in node.services.get_warnings()[COPY]
+        assert "degraded" in node.services.get_warnings()[COPY][0].problem
         await node.check(wrong)
         failed = await node.wait_for(CheckFailed)
         assert (failed.service, f"exit code {wrong})" in failed.text) == (COPY, True)
