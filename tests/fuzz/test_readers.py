@@ -62,7 +62,7 @@ KERNELS = {
     "node/startstop/unit_handover.py:is_in_unit",
     "node/files/boot_and_epoch.py:read_boot_id",
     "node/agents/memory_privilege.py:_oom_score",
-    "node/watchdog.py:_cannot_be_disarmed",
+    "node/watchdog.py:_read_sysfs",
 }
 """Functions of the daemon that read files of the kernel as a whole."""
 
