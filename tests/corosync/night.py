@@ -1,5 +1,6 @@
 """A night in which much goes wrong in a cluster on corosync, for whoever asks about it the next morning."""
 
+import json
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
@@ -12,6 +13,8 @@ from tests.corosync.test_storm_of_agents import STUBBORN
 from tests.corosync.waiting import eventually
 
 from standfast.errors import StandfastError
+from standfast.wire.ledger import HEARTBEAT_FILE
+from standfast.wire.paths import paths_under
 
 QUEUE = "queue"
 WORDS = "the queue's index is damaged"  # what its agent says when it fails
@@ -54,6 +57,7 @@ def night() -> Iterator[Night]:
         unable = _fail_to_start(town)
         _lose_power(town, dead)
         calm_s = time.time()
+        _await_heartbeats_after(town, int(calm_s) + 1)
         dark = town.owner()
         _leave_alone(town, dark)
         hit = town.owner()
@@ -119,6 +123,19 @@ def _lose_power(town: Town, dead: str) -> None:
     unplugged.rename(power)
     town.logs(f"fence.done subject={dead}")
     _wait_for_all(town)
+
+
+def _await_heartbeats_after(town: Town, time_s: int) -> None:
+    """Wait until every node has recorded that it was alive then. A power loss casts doubt on the time after the record."""
+    read = f"cat {paths_under('').ledger}/{HEARTBEAT_FILE}"
+
+    def has_recorded(name: str) -> bool:
+        with suppress(ValueError):  # the file is being written
+            return json.loads(town.shell(name, read))["at_ms"] > time_s * 1000
+        return False
+
+    for name in town.names:
+        eventually(partial(has_recorded, name), what=f"a heartbeat of {name}")
 
 
 def _leave_alone(town: Town, dark: str) -> None:
