@@ -147,6 +147,7 @@ def test_no_seed_with_mixed_releases_breaks_a_rule(
 
 # Locks are left out: the lock manager is not part of the core that `ReleasedCore` runs.
 @pytest.mark.parametrize("kind", ["structure", "clones", "maintenance", "replication"])
+@pytest.mark.timeout(600)  # 40 s of CPU time, beside five other workers
 def test_replicas_of_the_last_release_never_diverge(cores: Cores, kind: str) -> None:
     first = 1_000_000 + 10_000 * list(ScenarioFamily).index(kind)
     results = [
