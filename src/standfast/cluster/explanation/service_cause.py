@@ -4,9 +4,11 @@ from standfast.alerting.legacy_failures import find_failure_cause
 from standfast.cluster.replication.releases import AGENT_FAILURE_SINCE
 from standfast.cluster.state import ClusterState
 from standfast.conf.instances import is_copy, is_primary, make_primary_name
+from standfast.services.coordinator_decisions import decide_next_step
 from standfast.services.operator_advice import explain_blocked_start
 from standfast.services.placement import find_unmet_dependency
 from standfast.services.primaries import find_promotion_obstacle
+from standfast.services.proposal import Start
 from standfast.services.record import Goal, ServiceRecord, ServiceState
 from standfast.services.scheduler_context import SchedulerContext
 from standfast.wire.health import AgentFailure, Cause, CauseKind
@@ -54,6 +56,8 @@ def find_service_cause(
     is_vacant = record.state in (ServiceState.STOPPED, ServiceState.RECOVERING) and not record.parked
     if is_vacant and (wait := _find_wait(record, state, context)):
         return wait
+    if is_vacant and because == str(record.because) and _is_first_start_due(record, state, context):
+        return Cause(kind=CauseKind.PROBE.value, text="its probes have just finished")
     nodeid = (
         record.last_owner if record.owner is None or record.state is ServiceState.STARTING else record.owner
     )
@@ -95,6 +99,14 @@ def find_preferred_node(record: ServiceRecord, context: SchedulerContext) -> str
     priorities = {one.name: (one.priority or 0) if domain.ordered else 0 for one in domain.members}
     best = min(priorities, key=priorities.__getitem__)
     return "" if priorities.get(context.placement.names.get(record.owner, "")) == priorities[best] else best
+
+
+def _is_first_start_due(record: ServiceRecord, state: ClusterState, context: SchedulerContext) -> bool:
+    """Return True for a new service whose probes have finished, until the coordinator's decision to start it arrives."""
+    service = context.placement.services.get(record.name)
+    if not record.is_new or service is None or state.maintenance is not None:
+        return False
+    return isinstance(decide_next_step(record, service, None, context), Start)
 
 
 def _find_wait(record: ServiceRecord, state: ClusterState, context: SchedulerContext) -> Cause | None:
