@@ -24,6 +24,7 @@ NEEDS_PACKAGES = (
     "src/*/test_pacemaker_only_needs.py",
     "src/*/test_samba_users.py",
     "src/*/test_served_texts.py",
+    "src/*/test_takeover_clone_agent_checks.py",
     "tests/golden/place/",
     "tests/golden/ports/",
     "tests/golden/rg_test/*::test_agent_of_the_distribution",
