@@ -2,13 +2,20 @@
 
 import pytest
 from tests.machines.conftest import boot_storage_lab
+from tests.machines.test_drbd_replica import RESTORE_LINK
 from tests.machines.test_kernel_dlm import MOUNTED, STOPPED, WRITE, edit_config
+from tests.processes.daemon.town import eventually
 
 from standfast.lab.emulated.storage_lab import Machine, StorageLab
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(3600)]
 
 STATUS = "standfast storage status"
+CUT_LINK = """nft add table inet cut
+nft 'add chain inet cut input { type filter hook input priority 0; }'
+nft 'add chain inet cut output { type filter hook output priority 0; }'
+nft add rule inet cut input ip saddr 10.1.4.201-10.1.4.202 drop
+nft add rule inet cut output ip daddr 10.1.4.201-10.1.4.202 drop"""
 
 
 def list_fencings(lab: StorageLab) -> list[str]:
@@ -55,6 +62,23 @@ def merge_three_partitions(lab: StorageLab) -> None:
     assert sorted(list_fencings(lab)) == ["vapp2", "vapp3"]
 
 
+def merge_in_stages(lab: StorageLab) -> None:
+    """Each merge ends a node's corosync, so the last node has no quorum to fence the others: their watchdogs must act."""
+    *others, third = lab.machines
+    lab.shell_on_all(
+        "echo STANDFAST_WATCHDOG=/dev/watchdog >>/etc/default/standfast; sync -f /; standfast node restart-daemon"
+    )
+    lab.set_partition(*(node.name for node in lab.machines))
+    for node in lab.machines:
+        node.wait_until("test $(dlm_tool status | grep -c '^node . X') = 2")
+    third.shell(CUT_LINK)
+    lab.set_partition()
+    eventually(lambda: any(node.run("pidof corosync").returncode for node in others), within_s=300)
+    third.shell(RESTORE_LINK)
+    for node in lab.machines:
+        node.wait_until(WRITE, timeout_s=900)
+
+
 def add_missing_journal(lab: StorageLab) -> None:
     first = lab.machines[0]
     first.shell("mkfs.gfs2 -O -t VMCluster:small -j 2 /dev/disk/shared1")
@@ -77,3 +101,4 @@ def test_three_nodes() -> None:
         abandon_query(lab.machines[0])
         merge_three_partitions(lab)
         add_missing_journal(lab)
+        merge_in_stages(lab)

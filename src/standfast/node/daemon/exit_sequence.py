@@ -24,6 +24,7 @@ from standfast.node.files.node_paths import build_node_paths
 from standfast.node.files.store_files import remove_volatile_store
 from standfast.node.services.all_services import LocalServiceManager
 from standfast.node.startstop.systemctl import find_systemd
+from standfast.this_machine.dlm_state import DlmFiles
 from standfast.wire.control import Acknowledged, Failure
 
 FLUSH_S_MAX = 5.0  # timeout for flushing queued messages to the engine
@@ -134,7 +135,14 @@ class ExitSequence:
                 await self._engine.close()
             case _:
                 assert_never(exit_reason)
+        if isinstance(exit_reason, exits.EngineLost | exits.GaveWay) and not keeps_services:
+            self._leave_watchdog_armed_if_locks_remain()
         return exit_reason
+
+    def _leave_watchdog_armed_if_locks_remain(self) -> None:
+        """Only a reset clears the lockspaces of a node that dropped out, and the rest may lack the quorum to fence it."""
+        if DlmFiles(self._prefix).list_lockspaces():
+            self._watchdog_keeper.record_stop_result(everything=False)
 
     async def _is_system_stopping(self) -> bool:
         """Return True during a shutdown that bypassed logind. Services should then stop in order."""
