@@ -99,8 +99,9 @@ def test_sbd_daemon_starts_without_pacemaker_only_with_both_settings() -> None:
         node.shell("echo SBD_SYNC_RESOURCE_STARTUP=no >>/etc/default/sbd")
         # corosync has survived sbd's failure, so systemd does not start sbd again.
         node.wait_until("systemctl -q is-active corosync")
-        node.shell("standfast node start --engine corosync")
-        assert "sbd is enabled but not running" in diagnose(node, "sbd")
+        refusal = node.run("standfast node start --engine corosync")
+        assert refusal.returncode != 0
+        assert "sbd daemon is not running" in refusal.stdout + refusal.stderr
         node.shell("standfast node stop")
         node.shell("standfast node start --engine corosync --maintenance --no-wait")
         node.wait_until(f"systemctl -q is-active sbd; {IS_QUORATE}")

@@ -15,9 +15,12 @@ NAME_VARIABLE = "CMAN_NODENAME"
 
 def find_name_override(environ: Mapping[str, str], option: str = "") -> str:
     """Return the node name from --name, else the environment, else the settings file; "" if the host name decides."""
-    return (
-        option or environ.get(NAME_VARIABLE) or read_setting(NAME_VARIABLE, environ.get(PREFIX_VARIABLE, ""))
-    )
+    return option or find_setting(NAME_VARIABLE, environ)
+
+
+def find_setting(name: str, environ: Mapping[str, str]) -> str:
+    """Return a variable from the environment, else from the settings file, which only systemd loads by itself."""
+    return environ.get(name) or read_setting(name, environ.get(PREFIX_VARIABLE, ""))
 
 
 def find_node_name(environ: Mapping[str, str]) -> str:

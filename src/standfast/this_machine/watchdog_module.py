@@ -11,7 +11,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from standfast.errors import RefusedError
-from standfast.this_machine.node_settings import DEFAULTS
+from standfast.this_machine.node_settings import DEFAULTS, find_setting
 
 MODULE_VARIABLE = "STANDFAST_WATCHDOG_MODULE"
 LOAD_S_MAX = 30.0
@@ -26,7 +26,7 @@ def load_watchdog_module(environ: Mapping[str, str], device: Path) -> None:
 
     Unlike modules-load.d, modprobe loads a blacklisted module that it is given by name. Ubuntu blacklists all watchdogs.
     """
-    if not (name := environ.get(MODULE_VARIABLE, "")):
+    if not (name := find_setting(MODULE_VARIABLE, environ)):
         return
     if not re.fullmatch(r"\w[\w-]{0,63}", name, re.ASCII):
         raise RefusedError(

@@ -240,3 +240,26 @@ stop) rm -f "$place" ;;
 status) [ -f "$place" ] ;;
 esac
 """
+
+
+def test_watchdog_of_the_settings_file_is_used_without_systemd() -> None:
+    with town("vapp1") as cluster:
+        node = one_node(cluster)
+        (node.root / "etc/default").mkdir(parents=True, exist_ok=True)
+        (node.root / "etc/default/standfast").write_text("STANDFAST_WATCHDOG=/dev/null\n")
+        assert "/dev/null: not a watchdog device" in start_and_fail(node)
+
+
+def test_node_without_the_sbd_daemon_neither_starts_with_fence_sbd_nor_accepts_it() -> None:
+    with town("vapp1") as cluster:
+        node = one_node(cluster)
+        conf = node.conf.read_text()
+        with_sbd = conf.replace('agent="fence_lab"', 'agent="fence_sbd" devices="/dev/null"')
+        node.conf.write_text(with_sbd)
+        assert "sbd daemon is not running" in start_and_fail(node)
+
+        node.conf.write_text(conf)
+        node.start()
+        cluster.wait_online(node)
+        answer = node.ask(UpdateConfig(with_sbd.replace('config_version="1"', 'config_version="2"')))
+        assert "sbd daemon is not running" in repr(answer)

@@ -43,6 +43,7 @@ from standfast.this_machine.conf_file import read_file
 from standfast.this_machine.facts import build_search_path, find_fence_agent, load_with_machine_facts
 from standfast.this_machine.node_settings import (
     find_name_override,
+    find_setting,
     read_setting,
     read_settings_file,
 )
@@ -70,7 +71,7 @@ def gather_facts(ask: DaemonRequestSender, environ: Mapping[str, str]) -> node_c
     conf, conf_error = _load_conf(path, environ)
     status, report, daemon_refusal = _fetch_daemon_status(ask)
     cluster = None if conf is None else conf.cluster
-    watchdog = environ.get("STANDFAST_WATCHDOG") or read_setting("STANDFAST_WATCHDOG", prefix)
+    watchdog = find_setting("STANDFAST_WATCHDOG", environ)
     sbd_settings = None if prefix or cluster is None else read_sbd_settings()
     return node_checks.NodeFacts(
         conf_path=path,

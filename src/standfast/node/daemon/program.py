@@ -31,6 +31,8 @@ from standfast.engine.corosync import corosync as corosync_engine
 from standfast.engine.corosync.corosync import CorosyncEngine
 from standfast.engine.solo import SoloEngine
 from standfast.errors import ConfError, RefusedError, StandfastError
+from standfast.fencing.sbd import SBD_REQUIRED, needs_sbd_daemon
+from standfast.linux.fence_disk_io import describe_running_sbd
 from standfast.membership.votes import build_vote_table
 from standfast.node.agents.memory_privilege import reset_inherited_process_state
 from standfast.node.control.control_socket import open_control_socket
@@ -63,7 +65,7 @@ from standfast.node.watchdog import (
     open_watchdog_device,
 )
 from standfast.resources.agent_call import AGENT_DIRECTORY
-from standfast.this_machine.node_settings import find_name_override
+from standfast.this_machine.node_settings import find_name_override, find_setting
 from standfast.this_machine.watchdog_module import load_watchdog_module
 from standfast.wire.paths import PREFIX_VARIABLE
 
@@ -122,7 +124,7 @@ def main(
     Option(
         "--watchdog <device-file>",
         f'The watchdog that resets a hung node, such as {DEFAULT_DEVICE}, or "none". The default, "auto", uses the '
-        f"environment variable {WATCHDOG_VARIABLE}, and no watchdog if that is unset",
+        f"variable {WATCHDOG_VARIABLE} from the environment or /etc/default/standfast, and no watchdog if that is unset",
         default=AUTO,
     ),
     exit_status="0 after leaving the cluster; 1 after an internal error, the loss of the engine, or a failed stop without "
@@ -143,6 +145,7 @@ def _start_daemon(options: Invocation, open_watchdog: Callable[[Path], Watchdog]
         setup = load_startup_inputs(
             environ, signals, name=options.name, engine=options.engine, agent_directories=agents
         )
+        _refuse_start_without_sbd(setup)
         stall_detector = StallDetector()
         with asyncio.Runner(
             loop_factory=lambda: PrestartedExecutorLoop(StallDetectingSelector(stall_detector))
@@ -179,8 +182,21 @@ def _try_systemd_handover(options: Invocation, environ: Mapping[str, str]) -> bo
     if options.engine != "corosync":
         return False
     paths = build_node_paths(environ.get(PREFIX_VARIABLE, ""))
-    device = choose_watchdog_device(options.watchdog, environ.get(WATCHDOG_VARIABLE, ""))
+    device = choose_watchdog_device(options.watchdog, find_setting(WATCHDOG_VARIABLE, environ))
     return hand_over_to_unit(paths, find_name_override(environ, options.name), device)
+
+
+def _refuse_start_without_sbd(setup: StartupInputs) -> None:
+    """Raise RefusedError if fencing this node would report success without resetting it.
+
+    A daemon that finds services running starts regardless: its absence would cause exactly that fencing.
+    """
+    if (
+        not setup.found_running
+        and needs_sbd_daemon(setup.config, setup.me.nodeid)
+        and not describe_running_sbd()
+    ):
+        raise RefusedError(SBD_REQUIRED, code="sbd-not-running")
 
 
 async def _run_with_watchdog(
@@ -343,7 +359,7 @@ def _open_configured_watchdog(
     open_watchdog: Callable[[Path], Watchdog],
 ) -> Watchdog | None:
     """Open the watchdog or connect to the watcher that owns it, or log that there is none. Raises RefusedError."""
-    device = choose_watchdog_device(options.watchdog, environ.get(WATCHDOG_VARIABLE, ""))
+    device = choose_watchdog_device(options.watchdog, find_setting(WATCHDOG_VARIABLE, environ))
     if device is not None and setup.found_running:
         refuse_start_if_reset_due(setup.paths.grace_period_file, setup.me.boot_id)
     if (watcher := setup.paths.get_watcher_socket(setup.me.boot_id)).exists():

@@ -9,6 +9,7 @@ from standfast.cluster.participant_events import EntryDelivered, Event, Watchdog
 from standfast.conf.fencing.self_fencing import SelfFencingPlan, find_plan
 from standfast.conf.model import Cluster
 from standfast.fencing.keepalive_rule import WatcherState, may_send_keepalive, needs_lease
+from standfast.fencing.sbd import SBD_REQUIRED, needs_sbd_daemon
 from standfast.fencing.watcher_report import describe_timeout_mismatch, list_watcher_items
 from standfast.linux.dlm import list_kernel_lockspaces
 from standfast.linux.fence_disk_io import describe_running_sbd
@@ -49,6 +50,8 @@ class SelfFencingSubsystem:
 
     async def stage_config(self, cluster: Cluster) -> str:
         """Wait until a proposed configuration's plan is armed and its new disks work. Return "" or the obstacle."""
+        if self._adds_sbd_device(cluster) and not describe_running_sbd():
+            return SBD_REQUIRED
         plan = find_plan(cluster, self._me.nodeid)
         if plan is None or plan == self._plan:
             return ""
@@ -72,6 +75,10 @@ class SelfFencingSubsystem:
         """Yield the state of the watchdog and the fence disks."""
         if (plan := self._plan) is not None:
             yield from self._list_items(plan, is_starting=read_boottime_ms() < self._started_ms + ARM_MS_MAX)
+
+    def _adds_sbd_device(self, cluster: Cluster) -> bool:
+        active, nodeid = self._runtime.get_participant().session.config, self._me.nodeid
+        return needs_sbd_daemon(cluster, nodeid) and not needs_sbd_daemon(active, nodeid)
 
     def _list_items(self, plan: SelfFencingPlan, *, is_starting: bool) -> Iterator[StorageItem]:
         name = "" if self._client is None else self._client.name
