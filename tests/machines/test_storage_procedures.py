@@ -33,7 +33,7 @@ RESOURCE = """resource r0 {
   on vapp2 { address 10.1.4.202:7788; volume 0 { disk /dev/disk/shared2; } }
 }
 """
-FORMAT = """drbdadm wait-connect r0; drbdadm new-current-uuid --clear-bitmap r0
+FORMAT = """drbdadm wait-connect r0; drbdadm new-current-uuid --clear-bitmap r0/0
 drbdadm primary r0; mkfs.ext4 -q /dev/drbd0; udevadm settle; drbdadm secondary r0"""
 DB_IS_MOUNTED = "grep -q ' /srv/db ' /proc/mounts"
 ISCSI_AGENT = (
