@@ -10,7 +10,7 @@ pytestmark = MARKS
 
 
 def test_demo_loses_no_row_in_a_switchover_and_a_failover() -> None:
-    command = (Path(__file__).parents[2] / "run", "demo", "--postgres")
+    command = (Path(__file__).parents[3] / "run", "demo", "--postgres")
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
     assert re.search("fenced vapp2.*promoted its standby.*vapp1 acknowledged row", done.stdout, re.DOTALL)
