@@ -6,6 +6,7 @@ import secrets
 import shlex
 import subprocess
 import tarfile
+import time
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager, contextmanager, nullcontext
@@ -28,6 +29,7 @@ TIMEOUT_S = 600.0  # default for a command or a wait
 TOKEN_MS = 10000  # emulated machines on a busy host stall for seconds
 DISK = "/dev/disk/shared{}"  # a link to the shared disk with this index
 _POLL_S = 1.0
+_REST_S_MAX = 8.0
 
 
 class Machine:
@@ -63,10 +65,15 @@ class Machine:
         """Repeat a script until it succeeds. The machine may be off or restart meanwhile."""
 
         def succeeds() -> bool:
+            began = time.monotonic()
             try:
-                return self.run(script, timeout_s=timeout_s).returncode == 0
+                if self.run(script, timeout_s=timeout_s).returncode == 0:
+                    return True
             except StandfastError:
                 return False
+            # An emulated machine needs seconds for one command, so constant polling would starve what is awaited.
+            time.sleep(min(2 * (time.monotonic() - began), _REST_S_MAX))
+            return False
 
         wait_until(f"this succeeds on {self.name}: {script}", succeeds, timeout_s=timeout_s, pause_s=_POLL_S)
 
