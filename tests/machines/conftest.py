@@ -10,7 +10,7 @@ import pytest
 from msgspec import structs
 from tests.console.chromium import running_chromium
 from tests.emulated.conftest import kernel  # noqa: F401 - a fixture
-from tests.lab_logs import report_lab_logs
+from tests.lab_logs import report_lab_logs, report_logs
 from tests.machines.console_site import Site, User
 from tests.machines.debian_kernel import Machine
 
@@ -44,24 +44,25 @@ def site_of(machines: Sequence[Hardware], *packages: str) -> Iterator[BootSite]:
 def boot_storage_lab(
     nodes: int = 2, disks_mib: Sequence[int] = (1024,), watchdog: Watchdog = Watchdog.I6300ESB
 ) -> Iterator[StorageLab]:
-    """Boot machines with shared disks. On exit, print their logs, which pytest shows if a test failed."""
+    """Boot machines with shared disks. The report of a failed test shows their logs."""
     with (
         tempfile.TemporaryDirectory(prefix="sfstorage") as directory,
         create_storage_lab(Path(directory), nodes, disks_mib, watchdog=watchdog) as lab,
+        report_logs(lambda: read_machine_logs(lab)),
     ):
-        try:
-            yield lab
-        finally:
-            print(*lab.list_power_events(), sep="\n")
-            for one in lab.machines:
-                print(f"--- {one.name}\n{lab.read_console_output(one.name)[-3000:]}")
-                with suppress(StandfastError):
-                    print(
-                        one.shell(
-                            "journalctl -n 300 _TRANSPORT=stdout _TRANSPORT=syslog _TRANSPORT=journal",
-                            timeout_s=60,
-                        )
-                    )
+        yield lab
+
+
+def read_machine_logs(lab: StorageLab) -> dict[str, str]:
+    """Return the power events, and each machine's console output and journal."""
+    logs = {"power": "\n".join(lab.list_power_events())}
+    for one in lab.machines:
+        logs[f"{one.name} console"] = lab.read_console_output(one.name)[-3000:]
+        with suppress(StandfastError):
+            logs[f"{one.name} journal"] = one.shell(
+                "journalctl -n 300 _TRANSPORT=stdout _TRANSPORT=syslog _TRANSPORT=journal", timeout_s=60
+            )
+    return logs
 
 
 @pytest.fixture(scope="session")

@@ -64,6 +64,8 @@ def expect_fencings(lab: StorageLab, count: int) -> Iterator[list[Machine]]:
 
 def test_daemon_restarts_do_not_disturb_the_mount(lab: StorageLab) -> None:
     with expect_fencings(lab, 0) as (_, node):
+        # An emulated daemon needs longer than the grace period to restart.
+        edit_config(node, 's|<fence_daemon|& post_fail_delay="120"|')
         node.shell(
             "systemd-run --unit user --working-directory /srv/web sleep infinity; standfast daemon restart"
         )
@@ -71,6 +73,8 @@ def test_daemon_restarts_do_not_disturb_the_mount(lab: StorageLab) -> None:
         node.shell(f"systemctl restart dlm lvmlockd lvmlocks; kill -9 $(cat /run/lvmlockd.pid); {WRITE}")
         node.wait_until("lvmlockctl --info | grep -q 'LK LV sh'")
         node.shell("systemctl is-active user; systemctl stop user")
+        node.wait_until("standfast wait")
+        edit_config(node, 's| post_fail_delay="120"||')
 
 
 def test_layers_stop_and_start_in_order(lab: StorageLab) -> None:

@@ -65,9 +65,10 @@ def merge_three_partitions(lab: StorageLab) -> None:
 def merge_in_stages(lab: StorageLab) -> None:
     """Each merge ends a node's corosync, so the last node has no quorum to fence the others: their watchdogs must act."""
     *others, third = lab.machines
-    lab.shell_on_all(
-        "echo STANDFAST_WATCHDOG=/dev/watchdog >>/etc/default/standfast; sync -f /; standfast node restart-daemon"
-    )
+    lab.shell_on_all("echo STANDFAST_WATCHDOG=/dev/watchdog >>/etc/default/standfast; standfast down")
+    lab.start_cluster()
+    for node in lab.machines:
+        node.wait_until(WRITE)
     lab.set_partition(*(node.name for node in lab.machines))
     for node in lab.machines:
         node.wait_until("test $(dlm_tool status | grep -c '^node . X') = 2")
