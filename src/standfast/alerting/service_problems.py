@@ -15,6 +15,7 @@ from standfast.alerting.problem_builder import (
     build_warning,
     shorten_service_name,
 )
+from standfast.alerting.replica_problems import find_condition_problems
 from standfast.wire.control import CloneStatus, ServiceStatus, Status
 from standfast.wire.health import (
     Cause,
@@ -30,7 +31,7 @@ from standfast.wire.health import (
     WarningFields,
 )
 from standfast.wire.replica_agent import ReplicaState
-from standfast.wire.replicas import FailoverRisk, ReplicaStatus
+from standfast.wire.replicas import CopyStatus, FailoverRisk, ReplicaStatus
 from standfast.wire.status_rows import group_instances, list_all_rows
 
 _NO_CAUSE = Cause(kind=CauseKind.OTHER.value, text="")
@@ -40,6 +41,7 @@ _CLUSVCADM_OPTIONS = {
     RemedyOperation.REPAIR: "-c",
     RemedyOperation.UNFREEZE: "-U",
 }
+_NO_FAILOVER = "no failover is possible"
 _SEEDING = frozenset({ReplicaState.EMPTY, ReplicaState.SEEDING})
 
 
@@ -274,18 +276,29 @@ def _attribute_to_dependencies(
 
 
 def _assess_replication(status: Status, found: ServiceProblems) -> None:
-    """Add a problem or an effect for each primary that no secondary could replace."""
+    """Add a problem or an effect for each condition of a copy, and each primary that no secondary could replace."""
     clones = {str(clone.name): clone for clone in status.clones}
     absent = {node.name for node in status.nodes if node.condition != NodeCondition.ONLINE}
     for replica in status.replicas if status.maintenance is None else ():
         clone = clones.get(replica.service)
-        if not replica.primary or replica.failover is not FailoverRisk.UNAVAILABLE or clone is None:
+        if clone is None:
             continue
-        if replica.primary not in clone.primaries:  # its node is lost
+        reported = list(find_condition_problems(replica, clone.copies))
+        found.problems.extend(reported)
+        # The primary is not among `primaries` if its node is lost.
+        if replica.primary not in clone.primaries or replica.failover is not FailoverRisk.UNAVAILABLE:
             continue
+        if any(one.severity is Severity.DOWN for one in reported):  # it says that writes are blocked
+            continue
+        severity = Severity.DOWN if replica.blocks_writes else Severity.DANGER
         label = shorten_service_name(replica.service)
         lacking = [copy.node for copy in replica.copies if not copy.is_primary and not copy.is_synchronous]
-        if lacking and absent.issuperset(lacking):
+        unready = {c.node for c in replica.copies if not c.is_primary and _has_promotion_blocker(c)}
+        causes = [one for one in reported if one.node in unready and one.severity is Severity.DANGER]
+        if causes and not replica.blocks_writes:
+            found.problems[found.problems.index(causes[0])] = add_effects(causes[0], (), (_NO_FAILOVER,))
+            continue
+        if lacking and absent.issuperset(lacking) and not replica.blocks_writes:
             risk = f"{label}: {replica.text}"
             found.effects.append(NodeEffect(lacking[0], replica.service, Severity.DANGER, risk))
             continue
@@ -295,14 +308,23 @@ def _assess_replication(status: Status, found: ServiceProblems) -> None:
             topic="replication",
             page="services",
             kind=ProblemKind.REPLICATION,
+            severity=severity,
         )
         is_seeding = _is_first_seed(replica)
-        state = "the first secondary is being seeded" if is_seeding else "no failover is possible"
-        problem = replace(problem, state=state, cause=replica.text, node=replica.primary)
+        state, cause = _NO_FAILOVER, replica.text
+        if is_seeding:
+            state = "the first secondary is being seeded"
+        elif replica.blocks_writes:
+            state, cause = "writes are blocked", "too few synchronous secondaries are available"
+        problem = replace(problem, state=state, cause=cause, node=replica.primary or "")
         is_planned = is_seeding or clone.planned
         found.problems.append(
             replace(problem, severity=Severity.HINT, planned=True) if is_planned else problem
         )
+
+
+def _has_promotion_blocker(copy: CopyStatus) -> bool:
+    return copy.report is not None and any(one.prevents_promotion for one in copy.report.conditions)
 
 
 def _is_first_seed(replica: ReplicaStatus) -> bool:

@@ -22,6 +22,7 @@ from standfast.wire.replica_agent import (
     BRANCHES_MAX,
     REPORT_PREFIX,
     Branch,
+    ReplicaCondition,
     ReplicaOrder,
     ReplicaReport,
     ReplicaState,
@@ -48,6 +49,8 @@ class Server:
         self.barrier = 0
         self.ready_ms = 0  # the end of its recovery or seed
         self.stalled_until_ms = 0
+        self.conditions: tuple[ReplicaCondition, ...] = ()
+        self.replay_lag = 0
 
     @property
     def is_up(self) -> bool:
@@ -96,6 +99,10 @@ class ReplicatedDatabase:
         first = self._rng.choice(list(self._servers.values()))
         first.data_id, first.log, first.history = "first", [0], (Branch("first", 0),)
         time.call_in(TICK_MS, self._tick)
+
+    def impair(self, node: str, *conditions: ReplicaCondition, replay_lag: int = 0) -> None:
+        """Make a copy report these conditions, and this much to replay, from now on."""
+        self._servers[node].conditions, self._servers[node].replay_lag = conditions, replay_lag
 
     def erase(self, machine: Machine, *, data: bool, records: bool) -> None:
         """Erase files of a machine that is off. The last copy of the data is spared."""
@@ -167,6 +174,8 @@ class ReplicatedDatabase:
             data_id=server.data_id,
             history=server.history[-BRANCHES_MAX:],
             position=len(server.log),
+            replay_lag=server.replay_lag,
+            conditions=server.conditions,
         )
         if server.is_writable:
             self._write(server)

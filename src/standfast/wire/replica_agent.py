@@ -12,6 +12,7 @@ from msgspec import Meta, Struct
 ORDER_VARIABLE = "STANDFAST_REPLICA_ORDER"
 REPORT_PREFIX = "replica-report: "
 BRANCHES_MAX = 32
+CONDITIONS_MAX = 8  # further ones in a report are ignored
 
 Position = Annotated[int, Meta(ge=0, le=2**63 - 1)]
 """An offset in the log of writes, in bytes."""
@@ -72,6 +73,35 @@ class StandbyLink(Struct, frozen=True):
     lag: Position = 0
 
 
+class ConditionKind(StrEnum):
+    """The kinds of condition that have a title in the status. An agent may report others."""
+
+    ARCHIVE_BACKLOG = "archive-backlog"
+    ARCHIVE_FAILED = "archive-failed"
+    CONFIG_INVALID = "config-invalid"
+    CONFIG_FALLBACK = "config-fallback"  # the server runs with the last files that worked
+    SLOTS_UNSYNCHRONIZED = "slots-unsynchronized"
+    SLOTS_ORPHANED = "slots-orphaned"
+    UNRESPONSIVE = "unresponsive"  # added by the daemon to a report of the state `unknown`
+    REPLAY_PAUSED = "replay-paused"
+    REPLAY_BLOCKED = "replay-blocked"
+    NOT_STREAMING = "not-streaming"
+    COMMITS_WAITING = "commits-waiting"
+
+
+class ReplicaCondition(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """Something that is wrong with a copy. It is a problem in the status for as long as every report repeats it."""
+
+    kind: str  # at most one of each kind counts
+    text: str  # the cause
+    remedy: str = ""
+    since_s: Annotated[int, Meta(ge=0, le=2**33)] = 0  # Unix time; by default, when the daemon first saw it
+    grace_s: Annotated[int, Meta(ge=0, le=86400)] = 0  # the daemon ignores it until it has lasted this long
+    prevents_promotion: bool = False  # the copy does not make a failover safe, and is no switchover target
+    blocks_writes: bool = False  # an outage
+    is_advisory: bool = False  # shown, but sends no alert
+
+
 class ReplicaReport(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The state of one copy, measured during the call that reports it.
 
@@ -96,6 +126,8 @@ class ReplicaReport(Struct, frozen=True, kw_only=True, omit_defaults=True):
     # afterwards, under this revision.
     has_passed_barrier: bool = False
     has_drifted: bool = False  # the server's setting is not the one that the agent made last
+
+    conditions: tuple[ReplicaCondition, ...] = ()
 
     # For display.
     progress: Annotated[int, Meta(ge=0, le=100)] | None = None  # of a seed or rewind, in percent

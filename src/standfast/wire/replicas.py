@@ -65,3 +65,4 @@ class ReplicaStatus(Struct, frozen=True, kw_only=True):
     text: str
     copies: tuple[CopyStatus, ...]
     promotions: tuple[Promotion, ...] = ()  # the latest ones, oldest first
+    blocks_writes: bool = False  # commits wait for standbys that are missing; `text` says which

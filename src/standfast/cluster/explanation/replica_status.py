@@ -1,10 +1,14 @@
 """Describes replicated clones: the state of each copy, and what a failover would mean."""
 
+from collections.abc import Mapping
+
 from standfast.cluster.replicas.clone_view import CloneView, index_replicated_clones
+from standfast.cluster.replicas.conditions import find_promotion_blocker
 from standfast.cluster.replicas.promotion_rule import has_enough_standbys, has_final_position, join_nodes
 from standfast.cluster.replicas.replica_set import DataCopy, ReplicaSet, ReplicationRecord
 from standfast.cluster.state import ClusterState
 from standfast.conf.policy_model import ReplicationPolicy
+from standfast.wire.replica_agent import ReplicaReport, ReplicaState
 from standfast.wire.replicas import CopyStatus, FailoverRisk, ReplicaStatus
 
 _NO_RECORD = ReplicationRecord(primary=DataCopy("", ""))
@@ -17,11 +21,18 @@ def list_replica_statuses(state: ClusterState) -> tuple[ReplicaStatus, ...]:
 
 
 def list_replica_warnings(clones: tuple[ReplicaStatus, ...]) -> list[tuple[str, str]]:
-    """Return the service and a warning for each primary that no standby could replace."""
-    return [
+    """Return the service and a warning for each primary that no standby could replace, and for each condition."""
+    warnings = [
         (c.service, f"{c.service}: {c.text}")
         for c in clones
         if c.primary and c.failover is FailoverRisk.UNAVAILABLE
+    ]
+    return warnings + [
+        (clone.service, f"{clone.service} on {copy.node}: {condition.text}")
+        for clone in clones
+        for copy in clone.copies
+        for condition in (copy.report.conditions if copy.report else ())
+        if not condition.is_advisory and condition.text not in clone.text
     ]
 
 
@@ -50,8 +61,9 @@ def _build_status(state: ClusterState, view: CloneView) -> ReplicaStatus:
     }
     synchronous = {copy.node for copy in record.standbys if record.guaranteed and copy in present}
     failover, text = FailoverRisk.UNAVAILABLE, _describe_wait(state, replicas, view)
-    if not text:
-        failover, text = _assess_failover(record, present, view)
+    blockage = _describe_blocked_writes(record, reports) if not text else ""
+    if not (text := text or blockage):
+        failover, text = _assess_failover(record, present, reports, view)
     return ReplicaStatus(
         service=view.name,
         policy=view.settings.policy.value,
@@ -72,6 +84,7 @@ def _build_status(state: ClusterState, view: CloneView) -> ReplicaStatus:
             for node in view.nodes
         ),
         promotions=record.promotions,
+        blocks_writes=bool(blockage),
     )
 
 
@@ -86,18 +99,37 @@ def _describe_wait(state: ClusterState, replicas: ReplicaSet, view: CloneView) -
     return str(replicas.obstacle) or f"no copy is promoted; see: standfast why {view.name.partition(':')[2]}"
 
 
-def _assess_failover(
-    record: ReplicationRecord, present: set[DataCopy], view: CloneView
-) -> tuple[FailoverRisk, str]:
-    if len(record.wait_for) < record.wait_count:
-        text = (
-            f"writes are blocked: {len(record.wait_for)} of {record.wait_count} required standbys are in sync"
+def _describe_blocked_writes(record: ReplicationRecord, reports: Mapping[str, ReplicaReport]) -> str:
+    """Return why the record makes commits wait for standbys that are missing, or ""."""
+    if (count := len(record.wait_for)) < record.wait_count:
+        return f"writes are blocked: {count} of {record.wait_count} required standbys are in sync"
+    own = reports.get(record.primary.node)
+    if own is None or own.state is not ReplicaState.UNKNOWN or not own.conditions:
+        return ""
+    # The setting of a primary that cannot be managed stays as it is.
+    gone = [copy.node for copy in record.wait_for if copy.node not in reports]
+    if count - len(gone) < record.wait_count:
+        return (
+            f"writes are blocked: {record.primary.node} cannot be told to continue without {join_nodes(gone)}"
         )
-        return FailoverRisk.UNAVAILABLE, text
-    if has_enough_standbys(record, present):
+    return ""
+
+
+def _assess_failover(
+    record: ReplicationRecord, present: set[DataCopy], reports: Mapping[str, ReplicaReport], view: CloneView
+) -> tuple[FailoverRisk, str]:
+    blockers = {
+        copy.node: blocker
+        for copy in record.standbys
+        if copy.node in reports and (blocker := find_promotion_blocker(reports[copy.node]))
+    }
+    ready = {copy for copy in present if copy.node not in blockers}
+    if has_enough_standbys(record, ready):
         return FailoverRisk.SAFE, "a failover would lose no acknowledged write"
-    if view.settings.policy is ReplicationPolicy.ASYNC and present.intersection(record.standbys):
+    if view.settings.policy is ReplicationPolicy.ASYNC and ready.intersection(record.standbys):
         return FailoverRisk.LOSSY, "a failover would lose the writes that no standby has received"
+    for node, blocker in blockers.items():
+        return FailoverRisk.UNAVAILABLE, f"the copy on {node} cannot be promoted now: {blocker.text}"
     return (
         FailoverRisk.UNAVAILABLE,
         f"too few standbys are in sync: if {view.owner} fails, the cluster waits for it",

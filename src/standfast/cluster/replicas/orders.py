@@ -18,6 +18,7 @@ class Assignment(Struct, frozen=True):
     key: str
     order: ReplicaOrder
     is_urgent: bool
+    generation: int  # of the copy
 
 
 def build_assignment(state: ClusterState, name: ServiceName, me: NodeId) -> Assignment | None:
@@ -28,9 +29,8 @@ def build_assignment(state: ClusterState, name: ServiceName, me: NodeId) -> Assi
         return None
     record = replicas.record
     is_settled = record and (record.standbys, record.guaranteed) == (record.wait_for, record.wait_count)
-    return Assignment(
-        key, order, replicas.is_electing or not is_settled or len(replicas.scores) < len(view.running)
-    )
+    is_urgent = replicas.is_electing or not is_settled or len(replicas.scores) < len(view.running)
+    return Assignment(key, order, is_urgent, view.copies[node].generation)
 
 
 def build_order(state: ClusterState, view: CloneView, me: NodeId) -> ReplicaOrder | None:

@@ -7,6 +7,11 @@ from msgspec.structs import replace
 from standfast.cluster.entry import Joiner
 from standfast.cluster.replicas import record_changes
 from standfast.cluster.replicas.clone_view import CloneView, index_replicated_clones
+from standfast.cluster.replicas.conditions import (
+    find_promotion_blocker,
+    omit_unpromotable_standbys,
+    select_fastest_candidates,
+)
 from standfast.cluster.replicas.promotion_rule import (
     Election,
     elect_by_comparison,
@@ -21,6 +26,7 @@ from standfast.cluster.replicas.stored_record import (
     put_replica_set,
     store_record,
 )
+from standfast.cluster.replication.releases import REPLICA_CONDITIONS_SINCE, reset_newer_protocol_fields
 from standfast.cluster.roles.role_state import begin_demotion
 from standfast.cluster.state import ClusterState
 from standfast.cluster.store.durable_store import REPLICATION, StoredRecord
@@ -57,14 +63,14 @@ def apply_replica_report(state: ClusterState, fact: ReplicaReported, sender: Nod
     if not is_report_needed(state, fact, sender):
         return state
     replicas = state.replicas[fact.service]
-    reports = replicas.reports | {state.name_of(sender): fact}
+    reports = replicas.reports | {state.name_of(sender): reset_newer_protocol_fields(fact, state.protocol)}
     return put_replica_set(state, fact.service, replace(replicas, reports=reports))
 
 
 def is_report_needed(state: ClusterState, fact: ReplicaReported, sender: NodeId) -> bool:
     """Return True if a report is current and not yet in the state."""
     replicas, node = state.replicas.get(fact.service), state.name_of(sender)
-    if replicas is None or replicas.reports.get(node) == fact:
+    if replicas is None or replicas.reports.get(node) == reset_newer_protocol_fields(fact, state.protocol):
         return False
     return fact.key == CloneView(state, fact.service).get_key(replicas, node)
 
@@ -117,6 +123,7 @@ def _advance_record(state: ClusterState, view: CloneView) -> ClusterState:
             record = record_changes.apply_primary_report(record, replicas.reports[record.primary.node])
         selected = record_changes.select_standbys(record, replicas.reports, view.running, view.settings)
         selected = [copy for copy in selected if copy not in replicas.discards]
+        selected = omit_unpromotable_standbys(selected, replicas.reports, view.settings)
         record = record_changes.change_setting(record, selected, view.settings)
     elif replicas.is_electing and reports.keys() - {record.primary.node}:
         record = replace(record, is_sole=False)
@@ -137,7 +144,11 @@ def _update_scores(state: ClusterState, view: CloneView) -> ReplicaSet:
         return replace(replicas, scores=_score_for_switchover(replicas, view), obstacle=NO_REASON)
     election, record = _hold_election(state, replicas, view), replicas.record
     forced = record.primary.node if record and record.is_forced else None
-    scores = {node: 1 + (node == forced) for node in election.candidates}
+    fastest: Collection[str] = election.candidates
+    if state.protocol >= REPLICA_CONDITIONS_SINCE:
+        reports = view.select_current_reports(replicas)
+        fastest = select_fastest_candidates(fastest, reports, view.settings.max_lag)
+    scores = {node: 2 if node == forced else int(node in fastest) for node in election.candidates}
     return replace(replicas, scores=scores, obstacle=election.obstacle)
 
 
@@ -170,6 +181,7 @@ def _score_for_switchover(replicas: ReplicaSet, view: CloneView) -> dict[str, in
     for link in () if own is None else own.report.links:
         if (fact := replicas.reports.get(link.node)) and fact.report.state is ReplicaState.STREAMING:
             copy, lag = DataCopy(link.node, fact.report.data_id), link.lag + fact.report.replay_lag
-            if copy in record.standbys and copy in record.wait_for and lag <= view.settings.max_lag:
+            is_ready = lag <= view.settings.max_lag and find_promotion_blocker(fact.report) is None
+            if copy in record.standbys and copy in record.wait_for and is_ready:
                 scores[link.node] = 1
     return scores

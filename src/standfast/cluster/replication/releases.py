@@ -48,6 +48,7 @@ DEFINITION_SINCE = 4  # a copy's definition includes the settings of its clone
 DEVICE_CHANGES_SINCE = 4  # the state records which configuration last changed each fence device
 EVENT_FIELDS_SINCE = 4  # the log has all values of an event log line as fields
 NODE_REMOVAL_SINCE = 4  # a removed node takes its records with it, and a renamed service keeps its decisions
+REPLICA_CONDITIONS_SINCE = 4  # replicas report conditions, and an election prefers the least replay
 STORED_RECORDS_SINCE = 4  # blocks, paused changes and passed-over nodes survive a restart of all daemons
 SUSPENSION_SINCE = 4  # a freeze and maintenance mode end with a probe of all roles
 UNIT_PLACEMENT_SINCE = 4  # services that must run together are placed as one unit
@@ -143,6 +144,7 @@ FIELDS_SINCE: dict[str, int] = {
     "Evaluated.awaited_nodes": 4,
     "Evaluated.attempt_on": 4,
     "Remark.fields": 4,
+    "ReplicaReport.conditions": 4,
     "FenceDomain.device_changes": 4,
     "Request.requester": 4,
     "ServiceRecord.agent_failure": 4,
@@ -257,6 +259,7 @@ KINDS_SINCE: dict[str, int] = {
     "ConfirmStop": 4,
     "PendingChange": 4,
     "WarningFields": 4,
+    "ReplicaCondition": 4,
     "AgentFailure": 4,
     "Operation.confirm-stopped": 4,
 }
@@ -317,6 +320,9 @@ def _reset_nested_newer_fields(value: object, protocol: int) -> object:
     if isinstance(value, tuple):
         items = tuple(_reset_nested_newer_fields(item, protocol) for item in value)
         return value if items == value else items
+    if isinstance(value, dict):
+        mapping = {key: _reset_nested_newer_fields(item, protocol) for key, item in value.items()}
+        return value if mapping == value else mapping
     return value
 
 

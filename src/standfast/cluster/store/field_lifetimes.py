@@ -242,8 +242,11 @@ LIFETIMES: Mapping[str, Mapping[str, Lifetime]] = {
     "ReplicaReported": _declare(_REPORT, "service key report lost"),
     "ReplicaReport": {
         **_declare(_REPORT, "state identity data_id history position replay_lag links"),
-        **_declare(_REPORT, "has_passed_barrier has_drifted progress pending_restart problem"),
+        **_declare(_REPORT, "has_passed_barrier has_drifted progress pending_restart problem conditions"),
     },
+    "ReplicaCondition": _declare(
+        _REPORT, "kind text remedy since_s grace_s prevents_promotion blocks_writes is_advisory"
+    ),
     "Branch": _declare(_REPORT, "name start origin"),
     "StandbyLink": _declare(_REPORT, "node lag"),
 }

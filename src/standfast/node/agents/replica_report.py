@@ -6,9 +6,10 @@ from msgspec.structs import replace
 from standfast.decoding import UnreadableError, collapse_to_line, from_json
 from standfast.node.agents.executor import AgentOutcome
 from standfast.node.agents.output import LINE_CHARS_MAX, extract_last_line
-from standfast.wire.replica_agent import REPORT_PREFIX, ReplicaReport
+from standfast.wire.replica_agent import CONDITIONS_MAX, REPORT_PREFIX, ReplicaCondition, ReplicaReport
 
 REPORT_BYTES_MAX = 16 * 1024
+KIND_CHARS_MAX = 40
 
 _decoder = json.Decoder(ReplicaReport)
 
@@ -26,4 +27,18 @@ def parse_replica_report(outcome: AgentOutcome) -> ReplicaReport:
         report = from_json(lines[-1].removeprefix(REPORT_PREFIX), _decoder, bytes_max=REPORT_BYTES_MAX)
     except UnreadableError as error:
         report = ReplicaReport(problem=f"the agent's report is invalid: {error}")
-    return replace(report, problem=collapse_to_line(report.problem, LINE_CHARS_MAX))
+    by_kind = {one.kind: one for one in map(_shorten_condition, report.conditions)}
+    return replace(
+        report,
+        problem=collapse_to_line(report.problem, LINE_CHARS_MAX),
+        conditions=tuple(by_kind.values())[:CONDITIONS_MAX],
+    )
+
+
+def _shorten_condition(condition: ReplicaCondition) -> ReplicaCondition:
+    return replace(
+        condition,
+        kind=collapse_to_line(condition.kind, KIND_CHARS_MAX),
+        text=collapse_to_line(condition.text, LINE_CHARS_MAX),
+        remedy=collapse_to_line(condition.remedy, LINE_CHARS_MAX),
+    )

@@ -7,8 +7,10 @@ from msgspec.structs import replace
 
 from standfast.cluster.participant import Participant, compute_permission
 from standfast.cluster.replicas.clone_view import CloneView
+from standfast.cluster.replicas.conditions import Onset, track_conditions
 from standfast.cluster.replicas.orders import Assignment, build_assignment, build_order
 from standfast.cluster.replicas.replica_set import ReplicaReported
+from standfast.cluster.replication.replica import cluster_now_ms
 from standfast.conf.instances import get_configured_name
 from standfast.ids import ServiceName
 from standfast.node.services.all_services import LocalServiceManager
@@ -34,6 +36,8 @@ class ReplicaDriver:
         self._assignments: dict[ServiceName, Assignment | None] = {}
         self._wakeups: dict[ServiceName, asyncio.Event] = {}  # of the loops that are running
         self._missing_since: dict[ServiceName, dict[tuple[int, str], float]] = {}  # by term and standby
+        self._onsets: dict[ServiceName, dict[str, Onset]] = {}  # by kind of condition
+        self._generations: dict[ServiceName, int] = {}  # of the copy that had these conditions
 
     def get_order(self, instance: ServiceName) -> ReplicaOrder:
         """Return the order for an action other than `replicate`."""
@@ -85,8 +89,20 @@ class ReplicaDriver:
             pause_s = min(pause_s * BACKOFF, POLL_S) if is_same else URGENT_POLL_S
         del self._wakeups[name]
 
+    def _read_clock(self) -> Onset:
+        session, now_s = self._get_participant().session, self._loop.time()
+        if (state := session.state) is None:
+            return Onset(now_s, 0)
+        return Onset(
+            now_s, state.wall_s + (cluster_now_ms(session, int(now_s * 1000)) - state.now_ms) // 1000
+        )
+
     def _submit_report(self, name: ServiceName, assignment: Assignment, report: ReplicaReport) -> None:
         order, now_s = assignment.order, self._loop.time()
+        # A copy that has restarted has new grace periods.
+        onsets = self._onsets.get(name, {}) if self._generations.get(name) == assignment.generation else {}
+        report, self._onsets[name] = track_conditions(report, onsets, self._read_clock())
+        self._generations[name] = assignment.generation
         fact = ReplicaReported(service=name, key=assignment.key, report=report)
         before = self._missing_since.pop(name, {})
         if report.state is ReplicaState.PRIMARY:

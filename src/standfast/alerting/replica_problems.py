@@ -1,0 +1,53 @@
+"""Finds the problems that the copies of a replicated clone report.
+
+Pure.
+"""
+
+from collections.abc import Collection, Iterator
+
+from standfast.alerting.problem_builder import shorten_service_name
+from standfast.wire.health import Place, Problem, ProblemKind, Severity
+from standfast.wire.replica_agent import ConditionKind, ReplicaCondition
+from standfast.wire.replicas import ReplicaStatus
+
+_STATES: dict[str, str] = {
+    ConditionKind.ARCHIVE_BACKLOG: "the WAL archive is behind on {}",
+    ConditionKind.ARCHIVE_FAILED: "WAL archiving fails on {}",
+    ConditionKind.CONFIG_INVALID: "the configuration files on {} are invalid",
+    ConditionKind.CONFIG_FALLBACK: "the copy on {} runs with earlier configuration files",
+    ConditionKind.SLOTS_UNSYNCHRONIZED: "replication slots on {} would not survive a failover",
+    ConditionKind.SLOTS_ORPHANED: "unused replication slots retain WAL on {}",
+    ConditionKind.UNRESPONSIVE: "the copy on {} cannot be managed",
+    ConditionKind.REPLAY_PAUSED: "replay is paused on {}",
+    ConditionKind.REPLAY_BLOCKED: "replay is blocked on {}",
+    ConditionKind.NOT_STREAMING: "the copy on {} does not replicate",
+}
+
+
+def find_condition_problems(replica: ReplicaStatus, running: Collection[str]) -> Iterator[Problem]:
+    """Yield a problem for each condition of the copies on the nodes `running`."""
+    for copy in replica.copies:
+        for condition in copy.report.conditions if copy.report and copy.node in running else ():
+            yield _build_problem(replica.service, copy.node, condition)
+
+
+def _build_problem(service: str, node: str, condition: ReplicaCondition) -> Problem:
+    state = _STATES.get(condition.kind, "the copy on {} needs attention").format(node)
+    severity = Severity.HINT if condition.is_advisory else Severity.DANGER
+    if condition.blocks_writes:
+        state, severity = f"writes are blocked on {node}", Severity.DOWN
+    return Problem(
+        severity=severity,
+        text="; ".join(filter(None, (f"{service}: {state}: {condition.text}", condition.remedy))),
+        place=Place("services", service),
+        about=f"{node} {condition.kind}",
+        key=f"replica:{service}:{node}:{condition.kind}",
+        kind=ProblemKind.REPLICATION.value,
+        subject=shorten_service_name(service),
+        subjects=(service,),
+        state=state,
+        cause=condition.text,
+        node=node,
+        since_s=condition.since_s,
+        advice=condition.remedy,
+    )

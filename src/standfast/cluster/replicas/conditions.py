@@ -1,0 +1,76 @@
+"""The conditions of a copy: since when each has lasted, and what they mean for a promotion.
+
+Conditions only narrow or order the choice among the copies that the promotion rule allows.
+"""
+
+from collections.abc import Collection, Mapping
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from standfast.cluster.replicas.promotion_rule import Reports
+from standfast.cluster.replicas.replica_set import DataCopy, ReplicaReported
+from standfast.conf.policy_model import Replication
+from standfast.wire.replica_agent import ConditionKind, ReplicaCondition, ReplicaReport, ReplicaState
+
+UNRESPONSIVE_S = 15  # how long a copy's state may be unknown before that is a problem
+
+
+class Onset(Struct, frozen=True):
+    """When a node first saw a condition, on its monotonic clock and as Unix time."""
+
+    local_s: float
+    wall_s: int
+
+
+def track_conditions(
+    report: ReplicaReport, onsets: Mapping[str, Onset], now: Onset
+) -> tuple[ReplicaReport, dict[str, Onset]]:
+    """Return a report with the conditions that have outlasted their grace period, and the onset of each kind.
+
+    `onsets` is the result for the previous report. The texts are repeated in `problem`, which every release shows.
+    """
+    found = report.conditions
+    if report.state is ReplicaState.UNKNOWN and not any(one.prevents_promotion for one in found):
+        text = report.problem or "the server does not answer"
+        found += (
+            ReplicaCondition(
+                kind=ConditionKind.UNRESPONSIVE, text=text, prevents_promotion=True, grace_s=UNRESPONSIVE_S
+            ),
+        )
+    onsets = {one.kind: onsets.get(one.kind, now) for one in found}
+    lasting = tuple(
+        replace(one, since_s=one.since_s or onsets[one.kind].wall_s, grace_s=0)
+        for one in found
+        if now.local_s - onsets[one.kind].local_s >= one.grace_s
+    )
+    notes = [one.text for one in lasting if report.history and one.text not in report.problem]
+    problem = "; ".join(filter(None, (report.problem, *notes)))
+    return replace(report, conditions=lasting, problem=problem), dict(onsets)
+
+
+def find_promotion_blocker(report: ReplicaReport) -> ReplicaCondition | None:
+    """Return a condition because of which a copy cannot be promoted now."""
+    return next((one for one in report.conditions if one.prevents_promotion), None)
+
+
+def omit_unpromotable_standbys(
+    standbys: Collection[DataCopy], facts: Mapping[str, ReplicaReported], settings: Replication
+) -> list[DataCopy]:
+    """Return the standbys without those that would hold up a failover, if the others are enough for the commits."""
+    ready = [
+        copy
+        for copy in standbys
+        if copy.node not in facts or find_promotion_blocker(facts[copy.node].report) is None
+    ]
+    return ready if len(ready) >= settings.sync_standbys else list(standbys)
+
+
+def select_fastest_candidates(candidates: Collection[str], reports: Reports, tolerance: int) -> list[str]:
+    """Return the candidates that can accept writes soonest.
+
+    Up to `tolerance` more bytes to replay make no difference, so that the operator's preferences still apply.
+    """
+    ready = [node for node in candidates if find_promotion_blocker(reports[node]) is None] or candidates
+    least = min((reports[node].replay_lag for node in ready), default=0)
+    return [node for node in ready if reports[node].replay_lag <= least + tolerance]

@@ -1,0 +1,40 @@
+"""Grace periods of conditions, and the order among the candidates of an election."""
+
+import pytest
+
+from standfast.cluster.replicas.conditions import (
+    UNRESPONSIVE_S,
+    Onset,
+    select_fastest_candidates,
+    track_conditions,
+)
+from standfast.wire.replica_agent import ReplicaCondition, ReplicaReport, ReplicaState
+
+BLOCKED = (ReplicaCondition(kind="blocked", text="a query blocks it", prevents_promotion=True),)
+
+
+def track_reports(*reports):
+    """Return the conditions of the last of several reports, which are UNRESPONSIVE_S apart."""
+    onsets = {}
+    for number, report in enumerate(reports):
+        tracked, onsets = track_conditions(report, onsets, Onset(number * UNRESPONSIVE_S, 100 + number))
+    return [(one.kind, one.text, one.since_s) for one in tracked.conditions]
+
+
+def test_unknown_state_becomes_a_condition_only_if_it_lasts():
+    unknown, known = ReplicaReport(problem="no login"), ReplicaReport(state=ReplicaState.PRIMARY)
+    assert track_reports(known, unknown, unknown) == [("unresponsive", "no login", 101)]
+    assert track_reports(unknown, known, unknown) == []
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "expected"),
+    [
+        (ReplicaReport(replay_lag=15), ReplicaReport(replay_lag=5), ["a", "b"]),
+        (ReplicaReport(replay_lag=16), ReplicaReport(replay_lag=5), ["b"]),
+        (ReplicaReport(replay_lag=99), ReplicaReport(conditions=BLOCKED), ["a"]),
+        (ReplicaReport(conditions=BLOCKED), ReplicaReport(replay_lag=99, conditions=BLOCKED), ["a"]),
+    ],
+)
+def test_candidate_with_the_least_to_replay_is_preferred(first, second, expected):
+    assert select_fastest_candidates("ab", {"a": first, "b": second}, 10) == expected
