@@ -86,7 +86,10 @@ class DeviceWatchdog:
             if self._log_limitations(path) == _IPMI and descriptor is None:
                 self.pet()
         except OSError as failure:
-            self.disarm()
+            if path.is_file() or path.is_block_device():  # the magic character would overwrite its first byte
+                self.abandon()
+            else:
+                self.disarm()
             reason = failure.strerror or str(failure)
             raise _make_unusable_error(
                 path, f"not a watchdog device: {reason}", 'specify a watchdog device, or "none"'

@@ -88,6 +88,13 @@ def test_something_else_than_a_watchdog_is_refused(name: str, tmp_path: Path) ->
         DeviceWatchdog(device)
 
 
+def test_file_in_the_place_of_the_device_is_not_changed(tmp_path: Path) -> None:
+    (file := tmp_path / "file").write_text("data")
+    with pytest.raises(RefusedError):
+        DeviceWatchdog(file)
+    assert file.read_text() == "data"
+
+
 def test_refused_device_is_not_left_open(tmp_path: Path) -> None:
     before = len(os.listdir("/proc/self/fd"))  # noqa: PTH208
     with pytest.raises(RefusedError):
