@@ -179,6 +179,21 @@ def test_triggers_stop_with_their_unit_and_enabled_ones_return_with_it(node: Boo
     assert "systemctl disable winch.timer" in agent(node, "systemd", "status", unit="winch").stdout
 
 
+def test_trigger_that_is_a_resource_loses_its_ordering_and_returns_with_its_unit(node: BootedMachine) -> None:
+    node.write("/run/systemd/system/sling.service", "[Service]\nExecStart=/bin/sleep 9999\n")
+    node.write("/run/systemd/system/sling.socket", "[Socket]\nListenStream=/run/sling.socket\n")
+
+    def run_steps(*steps: str) -> tuple[str, bool]:
+        for operation, unit in map(str.split, steps):
+            assert agent(node, "systemd", operation, unit=unit).returncode == 0
+        return node.unit("sling.socket", "ActiveState"), "standfastd" in node.unit("sling.socket", "Before")
+
+    # With the ordering, the socket's stop would wait for a daemon that is shutting down.
+    assert run_steps("start sling.socket", "start sling", "stop sling") == ("inactive", False)
+    assert run_steps("start sling") == ("active", True)
+    assert run_steps("stop sling", "stop sling.socket", "start sling") == ("inactive", False)
+
+
 def test_configured_start_timeout_replaces_the_default_of_systemd(node: BootedMachine) -> None:
     node.write("/etc/systemd/system.conf.d/start.conf", "[Manager]\nDefaultTimeoutStartSec=8s\n")
     node.write("/run/systemd/system/jib.service", "[Service]\nExecStartPre=sleep 9\nExecStart=sleep 9999\n")

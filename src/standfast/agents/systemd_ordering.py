@@ -15,6 +15,9 @@ from standfast.agents.programs import run_checked
 UNITS = Path("/run/systemd/system")  # exists only if the machine was booted with systemd
 INIT_SCRIPTS = Path("/etc/init.d")
 DROP_IN = "standfast.conf"
+SUSPENDED = (
+    "standfast.suspended"  # replaces a trigger's drop-in, and names the unit with which it was stopped
+)
 TEXT = "# The cluster has started this, and stops it before the machine shuts down.\n[Unit]\nBefore=standfastd.service\n"
 
 
@@ -39,11 +42,33 @@ def remove_shutdown_ordering(unit: str, units: Path = UNITS) -> None:
 
 def delete_ordering_drop_in(unit: str, units: Path = UNITS) -> bool:
     """Delete a unit's ordering drop-in, effective at systemd's next reload. Return False if it has none."""
+    with suppress(OSError):
+        (units / f"{unit}.d" / SUSPENDED).unlink()
     try:
         (units / f"{unit}.d" / DROP_IN).unlink()
     except OSError:
         return False
     return True
+
+
+def suspend_trigger_ordering(trigger: str, unit: str, units: Path = UNITS) -> None:
+    """Remove the ordering of a trigger that the cluster has started, before the trigger is stopped with its unit."""
+    if (units / f"{trigger}.d" / DROP_IN).exists():
+        remove_shutdown_ordering(trigger, units)
+        with suppress(OSError):
+            (units / f"{trigger}.d" / SUSPENDED).write_text(unit)
+
+
+def resume_trigger_orderings(unit: str, units: Path = UNITS) -> list[str]:
+    """Restore the ordering of the triggers that were stopped with a unit and not by their own resource. Return them."""
+    triggers = []
+    for file in sorted(units.glob(f"*.d/{SUSPENDED}")):
+        with suppress(OSError):
+            if file.read_text() == unit:
+                file.unlink()
+                triggers.append(file.parent.stem)
+                add_shutdown_ordering(file.parent.stem, units)
+    return triggers
 
 
 def find_init_script_unit(script: Path, units: Path = UNITS) -> str:

@@ -6,7 +6,8 @@ as Debian's postgresql.service does: then those are checked, and awaited. Source
 A unit gets the resource's stop timeout instead of systemd's default of 90 seconds, unless it sets TimeoutStopSec=.
 SendSIGKILL=no acts as kill="no". A reload applies a new timeout to a running stop (systemd.kill(5); tested with 252).
 A configured start timeout replaces systemd's default likewise. The sockets, timers and paths that trigger a unit stop
-with it, since they would start it again on a node that no longer owns it.
+with it, since they would start it again on a node that no longer owns it. One that is a resource itself starts again
+with the unit.
 """
 
 import math
@@ -105,7 +106,11 @@ def _start(env: Mapping[str, str], out: TextIO) -> None:
             Exit.NOT_INSTALLED, f"{unit} is {found.get('LoadState', 'unknown')} on this node; install it"
         )
     if found.get("ActiveState") != "active":
-        for trigger in _list_enabled_triggers(env, found):  # a socket cannot start after its service
+        # A socket cannot start after its service.
+        for trigger in (
+            *systemd_ordering.resume_trigger_orderings(unit),
+            *_list_enabled_triggers(env, found),
+        ):
             _change_unit_state(env, "start", trigger, UNIT_UP)
         if trouble := _start_unit(env, unit, found):
             raise OperationError(Exit.GENERIC, _explain_failed_start(env, unit, found, trouble))
@@ -214,6 +219,8 @@ def _stop_unit(env: Mapping[str, str], out: TextIO, unit: str, found: Mapping[st
     else:
         systemd_ordering.remove_shutdown_ordering(unit)
     if triggers := _list_triggers(found):  # do not wait: they may be ordered to stop after the unit
+        for trigger in triggers:
+            systemd_ordering.suspend_trigger_ordering(trigger, unit)
         _request_stop(env, *triggers)
     ended = _stop_with_timeout(env, unit, min(QUICK_S, wait_s))
     if ended is None:
