@@ -167,11 +167,12 @@ def test_triggers_stop_with_their_unit_and_enabled_ones_return_with_it(node: Boo
         "winch.service": "[Unit]\nRequires=winch.socket\n[Service]\nExecStart=/bin/sleep 9999\n",
         "winch.socket": "[Socket]\nListenStream=/run/winch.socket\n",
         "winch.timer": "[Timer]\nOnActiveSec=1h\n[Install]\nWantedBy=timers.target\n",
-        "winch.path": "[Path]\nPathExists=/run/winch.flag\n",
+        r"winch\x2dflag.path": "[Path]\nPathExists=/run/winch.flag\nUnit=winch.service\n",
     }
     for name, text in units.items():
         node.write(f"/run/systemd/system/{name}", text)
-    node.must("sh", "-c", "systemctl enable --runtime --now winch.timer && systemctl start winch.path winch")
+    node.must("systemctl", "enable", "--runtime", "--now", "winch.timer")
+    node.must("systemctl", "start", r"winch\x2dflag.path", "winch")
     assert agent(node, "systemd", "stop", unit="winch").returncode == 0
     assert node.run("systemctl", "is-active", *units).stdout.split() == ["inactive"] * 4
     assert agent(node, "systemd", "start", unit="winch").returncode == 0

@@ -153,9 +153,15 @@ def _explain_failed_start(env: Mapping[str, str], unit: str, found: Mapping[str,
     )
 
 
+def _list_units(found: Mapping[str, str], name: str) -> list[str]:
+    """Return the sorted units of a property. systemctl quotes a name that contains an escape sequence."""
+    words = found.get(name, "").split()
+    return sorted(word[1:-1].replace("\\\\", "\\") if word.startswith('"') else word for word in words)
+
+
 def _list_triggers(found: Mapping[str, str]) -> list[str]:
     """Return the sockets, timers and paths that can start a unit. systemd lists only those that are loaded."""
-    return sorted(found.get("TriggeredBy", "").split())
+    return _list_units(found, "TriggeredBy")
 
 
 def _list_enabled_triggers(env: Mapping[str, str], found: Mapping[str, str]) -> list[str]:
@@ -175,14 +181,14 @@ def _is_grouping_unit(found: Mapping[str, str]) -> bool:
 
 
 def _list_wrapped_units(found: Mapping[str, str]) -> list[str]:
-    return sorted(set(found.get("ConsistsOf", "").split()) & set(found.get("Wants", "").split()))
+    return sorted(set(_list_units(found, "ConsistsOf")) & set(_list_units(found, "Wants")))
 
 
 def _check_wrapped_units(
     env: Mapping[str, str], unit: str, found: Mapping[str, str], out: TextIO
 ) -> dict[str, str]:
     """Return the properties of a wrapper's running unit. Raises OperationError if one failed or none runs."""
-    parts = {part: _read_unit_properties(env, part) for part in sorted(found.get("ConsistsOf", "").split())}
+    parts = {part: _read_unit_properties(env, part) for part in _list_units(found, "ConsistsOf")}
     running = [part for part, said_of in parts.items() if said_of.get("ActiveState") in UNIT_UP]
     wanted = _list_wrapped_units(found)
     meant = wanted or running or [*parts] or [unit.replace(".service", "@NAME.service")]
@@ -201,7 +207,7 @@ def _stop(env: Mapping[str, str], out: TextIO) -> None:
     found = _read_unit_properties(env, unit)
     if found.get("LoadState") == "not-found":
         raise OperationError(Exit.NOT_INSTALLED, f"{unit} is not installed on this node")
-    for part in found.get("ConsistsOf", "").split() if _is_grouping_unit(found) else ():
+    for part in _list_units(found, "ConsistsOf") if _is_grouping_unit(found) else ():
         _stop_unit(env, out, part, _read_unit_properties(env, part))  # systemd would not wait for it
     _stop_unit(env, out, unit, found)
     server_process.forget_main_process(env)
