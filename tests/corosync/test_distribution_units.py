@@ -1,11 +1,14 @@
 """Debian's own units and logrotate, on a machine that systemd has booted, with servers that the cluster runs."""
 
 import sys
+import time
 from collections.abc import Iterator
 from subprocess import CompletedProcess
 
 import pytest
 from tests.corosync.booted import BootedMachine, eventually, two_machines
+
+from standfast.wire.agent_calls import DEADLINE_VARIABLE
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
 
@@ -206,3 +209,13 @@ def test_configured_start_timeout_replaces_the_default_of_systemd(node: BootedMa
         assert (started.returncode, node.unit("jib", "TimeoutStartUSec")) == (0, "8s"), started.stdout
     finally:
         node.must("sh", "-c", "rm /etc/systemd/system.conf.d/start.conf; systemctl daemon-reload")
+
+
+def test_start_that_is_masked_or_times_out_names_its_remedy(node: BootedMachine) -> None:
+    node.write("/run/systemd/system/boom.service", "[Service]\nExecStartPre=sleep 99\nExecStart=sleep 9999\n")
+    node.must("systemctl", "mask", "--runtime", "hook.service")
+    assert "run: systemctl unmask hook.service" in agent(node, "systemd", "start", unit="hook").stdout
+    variables = ("OCF_RESKEY_unit=boom", f"{DEADLINE_VARIABLE}={time.monotonic() + 2}")
+    late = node.run("env", *variables, sys.executable, "-m", "standfast.agents.servers.systemd", "start")
+    assert "within the resource's start.timeout; see: journalctl -u boom.service" in late.stdout
+    assert agent(node, "systemd", "stop", unit="boom").returncode == 0

@@ -101,6 +101,10 @@ def _change_unit_state(
 def _start(env: Mapping[str, str], out: TextIO) -> None:
     unit = _get_unit_name(env)
     found = _read_unit_properties(env, unit)
+    if found.get("LoadState") == "masked":
+        raise OperationError(
+            Exit.NOT_INSTALLED, f"{unit} is masked on this node; run: systemctl unmask {unit}"
+        )
     if found.get("LoadState") != "loaded":
         raise OperationError(
             Exit.NOT_INSTALLED, f"{unit} is {found.get('LoadState', 'unknown')} on this node; install it"
@@ -112,7 +116,15 @@ def _start(env: Mapping[str, str], out: TextIO) -> None:
             *_list_enabled_triggers(env, found),
         ):
             _change_unit_state(env, "start", trigger, UNIT_UP)
-        if trouble := _start_unit(env, unit, found):
+        over_at = time.monotonic() + time_left_s(env)
+        try:
+            trouble = _start_unit(env, unit, found)
+        except OperationError:
+            if time.monotonic() < over_at:
+                raise
+            text = f"{unit} did not start within the resource's start.timeout; see: journalctl -u {unit}"
+            raise OperationError(Exit.GENERIC, text) from None
+        if trouble:
             raise OperationError(Exit.GENERIC, _explain_failed_start(env, unit, found, trouble))
         found = _read_unit_properties(env, unit)
     systemd_ordering.add_shutdown_ordering(unit)  # only now: it takes systemd longer than most starts
