@@ -11,6 +11,8 @@ from standfast.this_machine.process_settings import (
     parse_environment_file,
 )
 
+VARIABLES_BYTES_MAX = 64 * 1024  # execve(2) may fail from 128 KiB, for one variable or for all
+
 
 def locate_site_environment(prefix: str) -> Path:
     """Return the path of the agents' environment file. `prefix` is the node's root directory."""
@@ -32,6 +34,10 @@ def read_site_environment(path: Path) -> Arguments:
         return ()
     except OSError as error:
         raise ValueError(f"{error.strerror}; make it a file that root can read") from None
+    if sum(len(os.fsencode(f"{name}={value}")) for name, value in variables.items()) > VARIABLES_BYTES_MAX:
+        raise ValueError(
+            f"its variables exceed {VARIABLES_BYTES_MAX // 1024} KiB; move long values to files of their own"
+        )
     return tuple(pair for pair in variables.items() if not pair[0].startswith(RESERVED_PREFIXES))
 
 

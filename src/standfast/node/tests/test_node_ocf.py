@@ -248,7 +248,12 @@ def test_agent_gets_the_variables_of_the_node_and_its_secrets_are_masked(tmp_pat
 
 
 @pytest.mark.parametrize(
-    ("more", "mode", "cause"), [("", 0o666, "other users can change it"), ('A="', 0o600, "no closing quote")]
+    ("more", "mode", "cause"),
+    [
+        ("", 0o666, "other users can change it"),
+        ('A="', 0o600, "no closing quote"),
+        pytest.param("A=" + "x" * 200_000, 0o600, "exceed 64 KiB", id="long"),
+    ],
 )
 def test_unusable_environment_file_is_logged_once_and_prevents_no_stop(
     tmp_path: Path, caplog: pytest.LogCaptureFixture, more: str, mode: int, cause: str
