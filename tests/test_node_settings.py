@@ -10,7 +10,7 @@ from hypothesis import given, seed
 from hypothesis import strategies as st
 from tests.corosync.booted import CONF, eventually, some_machines
 
-from standfast.cli.doctor.settings_checks import check_settings_file
+from standfast.cli.doctor.settings_checks import check_agents_environment, check_settings_file
 from standfast.this_machine.node_settings import DEFAULTS, find_name_override, parse_settings
 
 FILES = {  # content, and what doctor says about it
@@ -74,3 +74,22 @@ def test_commands_take_the_node_name_from_the_file(tmp_path: Path) -> None:
     assert "the daemon is not running" in run("ccs", "-h", "127.0.0.2", "--getversion")
     assert find_name_override(environ | {"CMAN_NODENAME": "b"}) == "b"
     assert find_name_override(environ | {"CMAN_NODENAME": "b"}, "c") == "c"
+
+
+@pytest.mark.parametrize(
+    ("text", "mode", "remedies"),
+    [
+        ("\ufeffA=1\n", 0o600, []),
+        ("export A=1\nB=2 # two\n", 0o600, ['remove "export"', "move it to a line of its own"]),
+        ("A=1\n", 0o664, ["give it the owner root and the mode 600"]),
+        ('A="1\n', 0o600, ["write each setting as NAME=value"]),
+    ],
+)
+def test_doctor_reports_variables_that_do_not_reach_the_agents(
+    tmp_path: Path, text: str, mode: int, remedies: list[str]
+) -> None:
+    file = tmp_path / "agents.env"
+    assert not list(check_agents_environment(file))
+    file.write_text(text)
+    file.chmod(mode)
+    assert [one.cure for one in check_agents_environment(file)] == remedies

@@ -20,6 +20,7 @@ from standfast.cli.doctor.findings import Finding, Grade
 from standfast.cli.doctor.machine_checks import MachineFacts
 from standfast.cli.doctor.probes import gather_machine_facts
 from standfast.cli.doctor.sbd_checks import SBD_UNIT
+from standfast.cli.doctor.settings_checks import check_agents_environment
 from standfast.cli.doctor.shutdown_delay import find_delay_config_file
 from standfast.cli.doctor.stalls import read_longest_stall
 from standfast.cli.doctor.storage_checks import check_storage_requirements
@@ -35,6 +36,7 @@ from standfast.errors import UnreachableError
 from standfast.linux.disk_space import list_required_writable_dirs, measure_disk_usage
 from standfast.linux.distribution import read_distribution
 from standfast.linux.fence_disk_io import describe_running_sbd
+from standfast.node.agents.site_environment import locate_site_environment
 from standfast.operations.daemon_client import DaemonRequestSender, extract_status
 from standfast.operations.takeover.environment_files import read_environment
 from standfast.release import release
@@ -81,6 +83,7 @@ def gather_facts(ask: DaemonRequestSender, environ: Mapping[str, str]) -> node_c
         hostname=os.uname().nodename,
         wanted_name=find_name_override(environ),
         settings_file=read_settings_file(prefix),
+        agents_environment=tuple(check_agents_environment(locate_site_environment(prefix))),
         status=status,
         report=report,
         daemon_refusal=daemon_refusal,

@@ -73,6 +73,7 @@ class NodeFacts(Struct, frozen=True, kw_only=True):
     hostname: str
     wanted_name: str = ""  # the name that the operator gave this node
     settings_file: bytes = b""  # /etc/default/standfast
+    agents_environment: tuple[Finding, ...] = ()
     status: Status | None
     report: DaemonReport | None
     daemon_refusal: tuple[str, str] = ("", "")  # why the daemon does not answer, and the remedy
@@ -533,6 +534,7 @@ def _check_corosync_key_file(key: CorosyncKeyInfo) -> Finding:
 CHECKS: tuple[Callable[[NodeFacts], Iterator[Finding]], ...] = (
     check_conf,
     lambda facts: check_settings_file(facts.settings_file),
+    lambda facts: iter(facts.agents_environment),
     check_membership_in_conf,
     check_daemon,
     check_daemon_version_current,
