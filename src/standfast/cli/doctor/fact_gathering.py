@@ -110,7 +110,7 @@ def gather_facts(ask: DaemonRequestSender, environ: Mapping[str, str]) -> node_c
         watchdog_module=read_setting(MODULE_VARIABLE, prefix),
         transient_module="" if prefix else find_transient_module(watchdog),
         sbd_settings=sbd_settings,
-        is_sbd_running=sbd_settings is not None and bool(describe_running_sbd()),
+        is_sbd_running=bool(describe_running_sbd()),
         systemd_watchdog="" if prefix else read_systemd_watchdog(),
         longest_stall=read_longest_stall(prefix),
         has_drifted=status is not None

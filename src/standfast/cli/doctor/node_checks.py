@@ -12,7 +12,7 @@ from standfast.alerting.status_problems import assess_status
 from standfast.cli.doctor.boot_server import BootServerStatus, check_boot_server
 from standfast.cli.doctor.findings import Finding, Grade
 from standfast.cli.doctor.machine_checks import MachineFacts, check_machine_facts
-from standfast.cli.doctor.sbd_checks import check_sbd, is_same_watchdog
+from standfast.cli.doctor.sbd_checks import check_sbd, is_same_watchdog, report_disabled_sbd
 from standfast.cli.doctor.settings_checks import check_settings_file
 from standfast.cli.doctor.shutdown_delay import explain_short_delay
 from standfast.cli.doctor.stalls import Stall, assess_stall
@@ -23,6 +23,7 @@ from standfast.conf.load import LoadedConfig
 from standfast.conf.model import Cluster
 from standfast.conf.own_node import find_own_node
 from standfast.conf.remedies import REMEDIES
+from standfast.fencing.sbd import needs_sbd_daemon
 from standfast.linux.disk_space import FilesystemUsage
 from standfast.linux.distribution import suggest_install
 from standfast.this_machine.watchdog_module import MODULE_VARIABLE
@@ -319,6 +320,15 @@ def check_watchdog_module(facts: NodeFacts) -> Iterator[Finding]:
         )
 
 
+def check_sbd_enabled(facts: NodeFacts) -> Iterator[Finding]:
+    """Check that a node that fence_sbd fences has an sbd daemon."""
+    if (cluster := facts.cluster) is None or facts.sbd_settings is not None or facts.is_sbd_running:
+        return
+    me = find_own_node(cluster, facts.wanted_name, facts.hostname)
+    if me is not None and needs_sbd_daemon(cluster, me.nodeid):
+        yield report_disabled_sbd()
+
+
 def _needs_watchdog(facts: NodeFacts) -> bool:
     if (cluster := facts.cluster) is None:
         return False
@@ -543,6 +553,7 @@ CHECKS: tuple[Callable[[NodeFacts], Iterator[Finding]], ...] = (
     check_watchdog,
     check_watchdog_module,
     check_systemd_watchdog,
+    check_sbd_enabled,
     lambda facts: check_sbd(
         facts.sbd_settings, facts.watchdog, is_absent=facts.status is not None and not facts.is_sbd_running
     ),

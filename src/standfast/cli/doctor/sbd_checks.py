@@ -43,6 +43,17 @@ def check_sbd(settings: Mapping[str, str] | None, watchdog: str, *, is_absent: b
         yield Finding(Grade.OK, _SUBJECT, "starts with corosync, and does not need Pacemaker")
 
 
+def report_disabled_sbd() -> Finding:
+    """Return the finding for a node that fence_sbd fences, and on which sbd is neither enabled nor running."""
+    what = "this node is fenced by fence_sbd, but sbd is not enabled, so the node does not start"
+    return Finding(
+        Grade.ERROR,
+        _SUBJECT,
+        what,
+        "enable and configure sbd, and run: standfast node stop; standfast node start",
+    )
+
+
 def is_same_watchdog(first: str, second: str) -> bool:
     """Return True if both paths name the same watchdog device."""
     names = {"/dev/watchdog": "/dev/watchdog0"}

@@ -6,9 +6,14 @@ from msgspec.structs import replace
 from standfast.cli.doctor.findings import Grade
 from standfast.cli.doctor.node_checks import NodeFacts, run_node_checks
 from standfast.cli.doctor.tests.well_node import AWAY, REPORT, WELL
+from standfast.conf.load import load
 
 WITHOUT_WATCHDOG = replace(WELL, report=replace(REPORT, watchdog=""))
 DISK = {"SBD_DEVICE": "/dev/sdb", "SBD_PACEMAKER": "no"}
+SBD_CONF = b"""<cluster name="one" config_version="1"><clusternodes><clusternode name="vapp1" nodeid="1"><fence>
+<method name="1"><device name="d" port="vapp1"/></method></fence></clusternode></clusternodes>
+<fencedevices><fencedevice name="d" agent="fence_sbd" devices="/dev/sdb"/></fencedevices></cluster>"""
+WITH_FENCE_SBD = replace(AWAY, conf=load("cluster.conf", SBD_CONF), hostname="vapp1")
 READY = DISK | {"SBD_SYNC_RESOURCE_STARTUP": "no"}
 
 
@@ -40,6 +45,8 @@ def test_module_must_be_loaded_at_each_start(facts: NodeFacts, remedies: list[st
             replace(AWAY, sbd_settings=DISK),
             ["set SBD_SYNC_RESOURCE_STARTUP=no in /etc/sysconfig/sbd or /etc/default/sbd"],
         ),
+        (WITH_FENCE_SBD, ["enable and configure sbd, and run: standfast node stop; standfast node start"]),
+        (replace(WITH_FENCE_SBD, is_sbd_running=True), []),
         (replace(WITHOUT_WATCHDOG, sbd_settings={}), ["systemctl disable sbd, and reboot this node"]),
         (replace(WITHOUT_WATCHDOG, sbd_settings=READY, is_sbd_running=True), []),
         (replace(WITHOUT_WATCHDOG, sbd_settings=READY), ["run: standfast node stop; standfast node start"]),
