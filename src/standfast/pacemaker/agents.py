@@ -87,7 +87,7 @@ def accept_parameter(
     if setting.value == "lrm://":
         text = "the value is stored outside the CIB; read it with cibsecret, and add it to cluster.conf"
         draft.log.add_unsupported(setting.source, text, ids)
-    elif setting.value == HIDDEN:
+    elif setting.value.startswith(HIDDEN) and not setting.value.strip("*"):  # crm report writes six asterisks
         text = (
             f"the value is masked as {HIDDEN}, as in a crm_report or sos report; import the output of "
             '"cibadmin --query", or add the real value to cluster.conf'

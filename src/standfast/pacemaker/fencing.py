@@ -248,9 +248,11 @@ def _guess_target(draft: Draft, member: Member) -> list[str]:
 def _translate_plugin(draft: Draft, device: _Device, plugin: str, settings: dict[str, Setting]) -> None:
     names, lost = _PLUGINS[plugin][1], []
     for name in [name for name in settings if not name.startswith("pcmk_")]:
-        value = settings.pop(name).value
+        setting = settings.pop(name)
+        value = setting.value
         if name in names:
-            device.options[names[name]] = value.replace(";", ",") if name == "sbd_device" else value
+            if accept_parameter(draft, setting, ()):
+                device.options[names[name]] = value.replace(";", ",") if name == "sbd_device" else value
         elif (name, value) == ("interface", "lanplus"):
             device.options["lanplus"] = "1"
         elif (name, value) == ("passwd_method", "file"):

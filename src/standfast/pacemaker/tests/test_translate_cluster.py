@@ -297,6 +297,13 @@ def test_fence_agent_gets_the_time_that_pacemaker_allows(agent, parameters, prop
     assert_findings(translation, *findings)
 
 
+@pytest.mark.parametrize(("value", "cause"), [("******", "masked as"), ("lrm://", "stored outside the CIB")])
+def test_missing_password_of_a_fence_plugin_is_unsupported(value, cause):
+    translation = import_cib(fencing=device("d", f"hostname=n1 ipaddr=bmc passwd={value}", "external/ipmi"))
+    assert f"the value is {cause}" in render_report(translation)
+    assert "password=" not in translation.text
+
+
 def test_masked_password_is_unsupported_with_its_cause_and_remedy():
     translation = import_cib(primitive("a", parameters="passwd=****"))
     assert_findings(translation, "unsupported a-passwd: the value is masked as ****, as in a crm_report")
