@@ -112,7 +112,9 @@ class NodeFacts(Struct, frozen=True, kw_only=True):
     @property
     def watchdog(self) -> str:
         """The watchdog device that the daemon uses, or would use if it ran; "" for none."""
-        return self.watchdog_setting if self.report is None else self.report.watchdog
+        if self.report is not None:
+            return self.report.watchdog
+        return "" if self.watchdog_setting == "none" else self.watchdog_setting
 
     @property
     def needs_corosync(self) -> bool:
@@ -282,7 +284,7 @@ def check_watchdog(facts: NodeFacts) -> Iterator[Finding]:
             Grade.ERROR, "watchdog", "this node's fence device needs a watchdog, but none is set", remedy
         )
     elif report is None:
-        if not there and not (facts.watchdog_setting and facts.watchdog_module):
+        if not there and not (facts.watchdog and facts.watchdog_module):
             remedy = _LOAD_WATCHDOG
             grade = Grade.ERROR if _needs_watchdog(facts) else Grade.WARNING
             yield Finding(grade, "watchdog", "no watchdog device found", remedy)

@@ -371,6 +371,7 @@ def test_node_whose_engine_is_another_needs_no_corosync() -> None:
         (AWAY, "needs a watchdog, but none is set"),
         (replace(WELL, report=replace(REPORT, watchdog="")), "needs a watchdog, but none is set"),
         (replace(AWAY, watchdog_setting="/dev/watchdog", watchdog_devices=()), "no watchdog device found"),
+        (replace(AWAY, watchdog_setting="none"), "none is set"),
     ],
 )
 def test_missing_watchdog_is_an_error_with_self_fencing(facts: NodeFacts, what: str) -> None:
