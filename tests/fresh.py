@@ -74,7 +74,10 @@ def main(argv: Sequence[str]) -> int:
     )
     parser.add_argument("--keep", type=Path, metavar="DIRECTORY", help="create or reuse the system here")
     parser.add_argument("release", choices=CODENAMES)
-    parser.add_argument("command", help="a command of ./run, such as demo")
+    commands = re.findall(r"^command_([\w-]+)\(\)", (CHECKOUT / "run").read_text(), re.MULTILINE)
+    parser.add_argument(
+        "command", choices=commands, metavar="command", help="a command of ./run, such as demo"
+    )
     parser.add_argument("arguments", nargs=argparse.REMAINDER, default=[])
     options = parser.parse_args(argv)
     for number in (signal.SIGTERM, signal.SIGHUP):

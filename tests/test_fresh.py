@@ -3,7 +3,7 @@
 from pathlib import Path
 
 import pytest
-from tests.fresh import FreshError, require_no_mounts, select_pip_settings
+from tests.fresh import FreshError, main, require_no_mounts, select_pip_settings
 
 
 def test_pip_settings_follow_their_precedence_and_name_no_local_index() -> None:
@@ -25,3 +25,9 @@ def test_mount_point_in_a_tree_prevents_its_removal() -> None:
     require_no_mounts(Path("/srv/my"), table)
     with pytest.raises(FreshError, match="/srv/my tree/dev is a mount point"):
         require_no_mounts(Path("/srv/my tree"), table)
+
+
+def test_unknown_command_is_refused_before_a_system_is_prepared(tmp_path: Path) -> None:
+    (tmp_path / "other").touch()  # a directory in which no system can be prepared
+    with pytest.raises(SystemExit, match="2"):
+        main(["--keep", str(tmp_path), "debian13", "tset"])
