@@ -36,7 +36,6 @@ from standfast.errors import UnreachableError
 from standfast.linux.disk_space import list_required_writable_dirs, measure_disk_usage
 from standfast.linux.distribution import read_distribution
 from standfast.linux.fence_disk_io import describe_running_sbd
-from standfast.node.agents.site_environment import locate_site_environment
 from standfast.operations.daemon_client import DaemonRequestSender, extract_status
 from standfast.operations.takeover.environment_files import read_environment
 from standfast.release import release
@@ -50,6 +49,7 @@ from standfast.this_machine.node_settings import (
     read_settings_file,
 )
 from standfast.this_machine.required_programs import describe_missing_programs, list_required_programs
+from standfast.this_machine.site_environment import locate_site_environment
 from standfast.this_machine.watchdog_module import MODULE_VARIABLE, find_transient_module
 from standfast.wire.control import GetStatus, Status
 from standfast.wire.daemon import DaemonReport, GetDaemon

@@ -7,9 +7,9 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from standfast.cli.doctor.findings import Finding, Grade
-from standfast.node.agents.site_environment import read_site_environment
 from standfast.this_machine.node_settings import DEFAULTS, parse_settings
 from standfast.this_machine.process_settings import parse_environment_file
+from standfast.this_machine.site_environment import read_site_environment
 
 SUBJECT = "settings"
 

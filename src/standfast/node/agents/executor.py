@@ -31,10 +31,10 @@ from standfast.node.agents.process import (
     terminate_group,
 )
 from standfast.node.agents.running_agents import record_pending_start, record_pid, terminate_orphaned_agents
-from standfast.node.agents.site_environment import merge_site_environment, read_site_environment
 from standfast.node.files.files import remove_file
 from standfast.resources.agent_call import CANNOT_EXECUTE
 from standfast.resources.builtin import BUILTIN_AGENTS
+from standfast.this_machine.site_environment import merge_site_environment, read_site_environment
 from standfast.wire import agent_calls
 
 SERVED_PROGRAMS = frozenset(

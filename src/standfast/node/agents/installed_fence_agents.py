@@ -20,8 +20,8 @@ from standfast.engine.corosync.blocking import call_in_thread_with_timeout
 from standfast.fencing.metadata import AgentMetadata, read_agent_metadata
 from standfast.node.agents import private_hosts
 from standfast.node.agents.executor import AgentCommand, AgentExecutor
-from standfast.node.agents.site_environment import locate_site_environment
 from standfast.node.files.name_resolver import SLOW_WAIT_S, get_resolver
+from standfast.this_machine.site_environment import locate_site_environment
 from standfast.wire.agent_calls import SERVED_FENCE_AGENTS
 from standfast.wire.paths import PREFIX_VARIABLE
 

@@ -18,7 +18,6 @@ from standfast.ids import ServiceName
 from standfast.node.agents.executor import AgentCommand, AgentExecutorProtocol, AgentOutcome
 from standfast.node.agents.installed_agents import AgentProgram
 from standfast.node.agents.output import extract_last_line, save_failure_output
-from standfast.node.agents.site_environment import locate_site_environment
 from standfast.node.files.log import FailureStreak
 from standfast.node.files.node_paths import append_own_bin_directory, build_node_paths
 from standfast.node.services.clone_environment import build_clone_environment
@@ -46,6 +45,7 @@ from standfast.resources.walk import (
 )
 from standfast.services.clone_plan import ClonePlan
 from standfast.services.tasks import NotifyCopy
+from standfast.this_machine.site_environment import locate_site_environment
 from standfast.wire.agent_calls import (
     ADDRESSES_VARIABLE,
     DEADLINE_VARIABLE,

@@ -16,9 +16,9 @@ from standfast.node.agents import password_sources
 from standfast.node.agents.executor import AgentExecutor
 from standfast.node.agents.forkserver import ForkServer
 from standfast.node.agents.installed_fence_agents import FenceAgentCatalog, build_agent_search_path
-from standfast.node.agents.site_environment import locate_site_environment
 from standfast.node.fencing.devices import FenceDeviceController, FenceOperationResult
 from standfast.node.services.gate import AgentCallGate
+from standfast.this_machine.site_environment import locate_site_environment
 from standfast.wire.fencing import Result
 
 WAIT_S_MAX = 60.0

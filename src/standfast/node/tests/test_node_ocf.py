@@ -15,7 +15,6 @@ from standfast.ids import ServiceName
 from standfast.node.agents.executor import AgentExecutor
 from standfast.node.agents.forkserver import ForkServer
 from standfast.node.agents.installed_agents import add_ocf_agents, find_agents
-from standfast.node.agents.site_environment import locate_site_environment
 from standfast.node.files.node_paths import build_node_paths, create_node_directories
 from standfast.node.services.gate import AgentCallGate
 from standfast.node.services.walker import ResourceTreeWalker, WalkContext, WalkResult
@@ -25,6 +24,7 @@ from standfast.resources.ocf_agents import build_pacemaker_environment
 from standfast.resources.resource import iter_subtree
 from standfast.resources.tree import build_trees
 from standfast.resources.walk import WalkTransition, begin_start_walk, begin_status_walk, begin_stop_walk
+from standfast.this_machine.site_environment import locate_site_environment
 from standfast.wire.health import WarningFields
 
 AGENT = """#!/bin/sh
