@@ -10,7 +10,7 @@ from msgspec import Struct
 
 from standfast.conf.fencing.fence_effects import OffProof, get_fence_effect
 from standfast.conf.fencing.fence_option_names import normalize_option_name
-from standfast.conf.model import Cluster, FenceStep
+from standfast.conf.model import FenceStep
 from standfast.fencing.metadata import AgentMetadata
 from standfast.fencing.plug_identity import get_configured_plugs
 
@@ -46,13 +46,6 @@ def find_sbd_target(step: FenceStep, metadata: AgentMetadata | None, nodename: s
         disks=tuple(dict.fromkeys(filter(None, disks))),
         slots=get_configured_plugs(step.arguments) or (nodename,),
     )
-
-
-def needs_sbd_daemon(cluster: Cluster, nodeid: int) -> bool:
-    """Return True if a node has a fence device that relies on the sbd daemon of that node."""
-    methods = (method for node in cluster.nodes if node.nodeid == nodeid for method in node.methods)
-    steps = (step for method in methods for step in method.steps)
-    return any(get_fence_effect(step).proof is OffProof.SBD_MESSAGE for step in steps)
 
 
 def parse_slot_message(listing: str, slot: str) -> str:

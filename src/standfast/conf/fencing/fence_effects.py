@@ -8,7 +8,7 @@ from enum import Enum, auto
 from msgspec import Struct
 
 from standfast.conf.fencing.fence_option_names import normalize_option_name
-from standfast.conf.model import FenceStep
+from standfast.conf.model import Cluster, FenceStep
 from standfast.conf.values import read_flag
 
 
@@ -70,3 +70,10 @@ def get_fence_effect(step: FenceStep) -> FenceEffect:
         if effect is not None and read_flag(value.strip()) is not False:
             return effect
     return _EFFECTS.get(agent, _POWER)
+
+
+def needs_sbd_daemon(cluster: Cluster, nodeid: int) -> bool:
+    """Return True if a node has a fence device that relies on the sbd daemon of that node."""
+    methods = (method for node in cluster.nodes if node.nodeid == nodeid for method in node.methods)
+    steps = (step for method in methods for step in method.steps)
+    return any(get_fence_effect(step).proof is OffProof.SBD_MESSAGE for step in steps)

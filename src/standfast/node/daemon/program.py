@@ -25,13 +25,14 @@ from standfast.cluster.maintenance.local_mode import may_keep_services
 from standfast.cluster.replication.replica import Session
 from standfast.command_line.declaration import Command, Invocation, Option, UsageError
 from standfast.command_line.dispatch import dispatch_command
+from standfast.conf.fencing.fence_effects import needs_sbd_daemon
 from standfast.conf.fencing.self_fencing import find_plan
 from standfast.engine.contract import Engine
 from standfast.engine.corosync import corosync as corosync_engine
 from standfast.engine.corosync.corosync import CorosyncEngine
 from standfast.engine.solo import SoloEngine
 from standfast.errors import ConfError, RefusedError, StandfastError
-from standfast.fencing.sbd import SBD_REQUIRED, needs_sbd_daemon
+from standfast.fencing.sbd import SBD_REQUIRED
 from standfast.linux.fence_disk_io import describe_running_sbd
 from standfast.membership.votes import build_vote_table
 from standfast.node.agents.memory_privilege import reset_inherited_process_state

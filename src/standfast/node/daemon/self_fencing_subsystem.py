@@ -6,10 +6,11 @@ from collections.abc import Iterator
 from standfast.cluster.fence_lease import LeaseNegotiator, is_fencing_under_way
 from standfast.cluster.participant import Participant
 from standfast.cluster.participant_events import EntryDelivered, Event, WatchdogArmed
+from standfast.conf.fencing.fence_effects import needs_sbd_daemon
 from standfast.conf.fencing.self_fencing import SelfFencingPlan, find_plan
 from standfast.conf.model import Cluster
 from standfast.fencing.keepalive_rule import WatcherState, may_send_keepalive, needs_lease
-from standfast.fencing.sbd import SBD_REQUIRED, needs_sbd_daemon
+from standfast.fencing.sbd import SBD_REQUIRED
 from standfast.fencing.watcher_report import describe_timeout_mismatch, list_watcher_items
 from standfast.linux.dlm import list_kernel_lockspaces
 from standfast.linux.fence_disk_io import describe_running_sbd
