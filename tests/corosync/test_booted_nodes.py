@@ -171,6 +171,10 @@ def test_daemon_that_is_refused_is_not_started_again(node: BootedMachine) -> Non
     assert node.run("systemctl", "start", "standfastd").returncode == 1
     assert (node.unit("standfastd", "SubState"), node.unit("standfastd", "ExecMainStatus")) == ("failed", "3")
     node.must("sed", "-i", 's/name="other"/name="booted"/', "/etc/cluster/cluster.conf")
+    node.must("sh", "-c", "echo STANDFAST_WATCHDOG=/dev/null >>/etc/default/standfast")
+    refusal = node.run("standfast", "node", "start", "--engine", "corosync")
+    assert "refuses to start: /dev/null: not a watchdog device" in refusal.stdout + refusal.stderr
+    node.must("sed", "-i", "$d", "/etc/default/standfast")
     node.must("systemctl", "start", "standfastd")
 
 

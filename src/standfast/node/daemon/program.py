@@ -41,6 +41,7 @@ from standfast.node.corosync.corosync_process import CONF
 from standfast.node.corosync.node_list_server import serve_node_list
 from standfast.node.daemon import exit_reason as exits
 from standfast.node.daemon.assembly import Daemon
+from standfast.node.daemon.sd_notify import send_final_status
 from standfast.node.daemon.start_signals import EarlySignalHandlers, block_signals_for_exec
 from standfast.node.daemon.startup_inputs import StartupInputs, load_startup_inputs
 from standfast.node.daemon.watchdog_keeper import WatchdogKeeper, refuse_start_if_reset_due
@@ -160,8 +161,10 @@ def _start_daemon(options: Invocation, open_watchdog: Callable[[Path], Watchdog]
             sys.stderr.write(f"{line}\n")
         return exits.ExitStatus.REFUSED
     except StandfastError as failure:
+        if isinstance(failure, RefusedError):
+            return _report_refusal(str(failure), environ)
         print_daemon_message(str(failure))
-        return exits.ExitStatus.REFUSED if isinstance(failure, RefusedError) else exits.ExitStatus.FAILURE
+        return exits.ExitStatus.FAILURE
     except OSError as failure:
         where = f"{failure.filename}: " if failure.filename else ""
         print_daemon_message(f"{where}{failure.strerror or failure}; the daemon cannot run without it")
@@ -176,7 +179,7 @@ def _start_daemon(options: Invocation, open_watchdog: Callable[[Path], Watchdog]
             build_node_paths(environ.get(PREFIX_VARIABLE, "")), traceback.format_exc()
         )
         return exits.ExitStatus.FAILURE
-    return _exit_or_restart(exit_reason)
+    return _exit_or_restart(exit_reason, environ)
 
 
 def _try_systemd_handover(options: Invocation, environ: Mapping[str, str]) -> bool:
@@ -379,13 +382,19 @@ def _open_configured_watchdog(
     return None
 
 
-def _exit_or_restart(exit_reason: exits.ExitReason) -> int:
+def _report_refusal(text: str, environ: Mapping[str, str]) -> int:
+    """Print why the daemon does not run, and leave it as the unit's status, which `standfast node start` quotes."""
+    print_daemon_message(text)
+    send_final_status(environ, text)
+    return exits.ExitStatus.REFUSED
+
+
+def _exit_or_restart(exit_reason: exits.ExitReason, environ: Mapping[str, str]) -> int:
     match exit_reason:
         case exits.Left() | exits.Detached() | exits.Told(at_once=False):
             return exits.ExitStatus.CLEAN
         case exits.Refused(text=text):
-            print_daemon_message(text)
-            return exits.ExitStatus.REFUSED
+            return _report_refusal(text, environ)
         case exits.EngineLost(text=text) | exits.GaveWay(reason=text) | exits.Stuck(text=text):
             print_daemon_message(text)
             return exits.ExitStatus.FAILURE

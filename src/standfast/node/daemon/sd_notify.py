@@ -17,6 +17,7 @@ WATCHDOG_VARIABLE = "WATCHDOG_USEC"
 WATCHDOG_PID_VARIABLE = "WATCHDOG_PID"
 STATUS_CHARACTERS_MAX = 500  # a longer status is truncated
 UNSENT_MAX = 64  # notifications queued while systemd does not read; the oldest is dropped first
+FINAL_S_MAX = 2.0  # how long the last notification waits for a full queue
 RETRY_S = 0.1  # delay before queued notifications are retried
 
 logger = logging.getLogger(__name__)
@@ -38,10 +39,17 @@ def read_notify_settings(environ: Mapping[str, str], pid: int) -> NotifySettings
     return NotifySettings(address=address, alive_ms=int(limit) // 1000 if is_limited else None)
 
 
-class SystemdNotifier:
-    """Sends notifications in order without blocking. A failed socket is logged once and closed."""
+def send_final_status(environ: Mapping[str, str], text: str) -> None:
+    """Set the status that the unit keeps after the daemon has exited. This needs no event loop."""
+    notifier = SystemdNotifier(environ.get(ADDRESS_VARIABLE, ""), is_blocking=True)
+    notifier.send_status(text)
+    notifier.close()
 
-    def __init__(self, address: str) -> None:
+
+class SystemdNotifier:
+    """Sends notifications in order, by default without blocking. A failed socket is logged once and closed."""
+
+    def __init__(self, address: str, *, is_blocking: bool = False) -> None:
         """`address` is a path, an abstract socket name that starts with "@", or "" to disable notifications."""
         self._address = f"\0{address[1:]}" if address.startswith("@") else address
         self._socket: socket.socket | None = None
@@ -50,7 +58,7 @@ class SystemdNotifier:
         self._timer: asyncio.TimerHandle | None = None
         if address:
             self._socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
-            self._socket.setblocking(False)
+            self._socket.settimeout(FINAL_S_MAX if is_blocking else 0)
 
     @property
     def is_enabled(self) -> bool:

@@ -37,6 +37,8 @@ from standfast.this_machine.node_settings import DEFAULTS, NAME_VARIABLE, read_s
 from standfast.wire.maintenance import Maintenance
 from standfast.wire.paths import SEQUENCER_VARIABLE
 
+_REFUSED = "3"  # the exit status of a daemon that refuses to run
+
 
 class NodeStartSequence:
     """Runs the steps that start this node."""
@@ -206,10 +208,23 @@ class NodeStartSequence:
     def _start_daemon(self, me: ClusterNode, engine: str) -> None:
         """Start the daemon through its systemd unit if there is one for this engine, otherwise directly."""
         if engine == "corosync" and self._manager is not None and self._manager.is_installed(DAEMON_UNIT):
-            self._manager.start(DAEMON_UNIT)
+            _start_daemon_unit(self._manager)
             return
         where = ("--sequencer", self._sequencer) if engine == "local" else ()
         launch_daemon(("--engine", engine, *where, "--name", me.name), self._options.environ, self._logs)
+
+
+def _start_daemon_unit(manager: Systemd) -> None:
+    """Start the daemon's unit. Raises EngineError, which quotes the daemon's reason if it has refused to start."""
+    before = manager.read_property(DAEMON_UNIT, "ExecMainStartTimestampMonotonic")
+    try:
+        manager.start(DAEMON_UNIT)
+    except EngineError as failure:
+        has_run = manager.read_property(DAEMON_UNIT, "ExecMainStartTimestampMonotonic") != before
+        is_refused = has_run and manager.read_property(DAEMON_UNIT, "ExecMainStatus") == _REFUSED
+        if is_refused and (reason := manager.read_property(DAEMON_UNIT, "StatusText")):
+            raise EngineError(f"standfastd refuses to start: {reason}", code="unit-failed") from failure
+        raise
 
 
 def _check_unit_node_name(cluster: Cluster, me: ClusterNode) -> None:
