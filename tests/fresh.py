@@ -166,7 +166,7 @@ def _open_system(release: str, kept: Path | None) -> Iterator[Path]:
     kept = kept.resolve()
     if not kept.exists():
         kept.mkdir(mode=0o700, parents=True)  # its set-user-ID programs are not for this machine's users
-    if not any(kept.iterdir()):
+    if kept.is_dir() and not any(kept.iterdir()):
         _run_tool("cp", "--archive", "--reflink=auto", _prepare_tree(release), kept / "root")
     marker = kept / "root" / MARKER
     if not marker.is_file() or marker.read_text() != release:

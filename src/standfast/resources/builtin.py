@@ -23,7 +23,14 @@ from standfast.resources.declaration import (
     declare_actions,
     declare_boolean_parameter,
 )
-from standfast.resources.value_rules import PATH, WAIT, ParameterRole, Rule, make_identity_parameter_rule
+from standfast.resources.value_rules import (
+    PATH,
+    WAIT,
+    ParameterRole,
+    Rule,
+    expect_choice,
+    make_identity_parameter_rule,
+)
 
 
 def _check_virtual_ip(name: str, text: str, _values: Mapping[str, str]) -> str:
@@ -108,6 +115,7 @@ _IP = AgentDeclaration(
         "address": make_identity_parameter_rule(_check_virtual_ip),
         "family": Rule(ParameterRole.START, _check_address_family),
         "sleeptime": WAIT,
+        "arp_probe": Rule(ParameterRole.TUNING, expect_choice("0 1 no yes false true off on", str.lower)),
     },
 )
 

@@ -52,7 +52,7 @@ _DOWN = frozenset(("inactive", "failed"))
 _SIGNALLED = frozenset(("stop-sigterm", "final-sigterm"))  # substates: waiting for processes to exit
 _PROPERTIES = (
     "LoadState,ActiveState,SubState,Result,MainPID,UnitFileState,"
-    "ExecStart,ConsistsOf,Wants,FragmentPath,TimeoutStartUSec,TimeoutStopUSec,SendSIGKILL,TriggeredBy"
+    "ExecStart,ConsistsOf,Wants,FragmentPath,TimeoutStartUSec,TimeoutStopUSec,SendSIGKILL,TriggeredBy,Job"
 )
 _ENABLED = frozenset(("enabled", "enabled-runtime"))
 
@@ -151,6 +151,9 @@ def _start_unit(env: Mapping[str, str], unit: str, found: Mapping[str, str]) -> 
     if _has_default_timeout(found, "Start"):
         _lift_timeout(unit, "Start")
     try:
+        now = _read_unit_properties(env, unit)
+        if now.get("ActiveState") == "failed" and not now.get("Job"):  # a new request would repeat the start
+            return "the unit has failed"
         return _change_unit_state(env, "start", unit, UNIT_UP)[1]  # joins the job that is under way
     finally:
         _restore_timeout(unit, "Start")

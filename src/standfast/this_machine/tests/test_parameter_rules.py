@@ -39,6 +39,7 @@ def test_rules_name_declared_parameters_and_accept_their_defaults() -> None:
             'sleeptime "2s" is not a number of seconds from 0 to 3600',
         ),
         ('<ip address="10.1.4.150" family="inet6"/>', "remove family or write inet "),
+        ('<ip address="10.1.4.150" arp_probe="flase"/>', 'arp_probe "flase" is not one of'),
         ('<ip address="fd00::1" family="inet"/>', "remove family or write inet6"),
         ('<process name="p" command="/a" stop_signal="STOPP"/>', "is not a signal name"),
         ('<process name="p" command="a secret"/>', "does not begin with an absolute path"),
