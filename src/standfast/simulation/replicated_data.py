@@ -28,7 +28,7 @@ from standfast.wire.replica_agent import (
     ReplicaState,
     StandbyLink,
 )
-from standfast.wire.replicas import ChangeReplica, ReplicaAction
+from standfast.wire.replicas import ChangeReplica, ReplicaAction, make_declared_identity
 
 TICK_MS = 200
 PATIENCE_MS = 6_000  # how long the operator watches a complete cluster without a primary
@@ -40,7 +40,7 @@ class Server:
 
     def __init__(self, machine: Machine) -> None:
         self.machine = machine
-        self.data_id = ""
+        self.identity, self.data_id = IDENTITY, ""
         self.log: list[int] = []
         self.history: tuple[Branch, ...] = ()
         self.order = ReplicaOrder(node=machine.name)  # the one in effect
@@ -115,6 +115,22 @@ class ReplicatedDatabase:
             server.data_id, server.log, server.history = "", [], ()
             self._has_lost_data = True
 
+    def restore(self, machine: Machine, length: int, term: int) -> None:
+        """Cut a stopped copy's log to `length`, and declare that it is the database."""
+        server, token = self._servers[machine.name], str(next(self._numbers))
+        server.identity, server.data_id = make_declared_identity(IDENTITY, token), token
+        server.log, server.history = server.log[:length], tuple(b for b in server.history if b.start < length)
+        self._acknowledged.intersection_update(server.log)
+        change = ChangeReplica(
+            action=ReplicaAction.DECLARE,
+            service=machine.disk.rm.services[0].name,
+            node=machine.name,
+            data_id=token,
+            identity=server.identity,
+            term=term,
+        )
+        self._ask(machine, change)
+
     def finish_action(
         self, machine: Machine, operation: AgentOperation, order: ReplicaOrder, outcome: AgentOutcome
     ) -> AgentOutcome:
@@ -170,7 +186,7 @@ class ReplicatedDatabase:
         if not server.log:
             return ReplicaReport(state=ReplicaState.EMPTY)
         report = ReplicaReport(
-            identity=IDENTITY,
+            identity=server.identity,
             data_id=server.data_id,
             history=server.history[-BRANCHES_MAX:],
             position=len(server.log),
@@ -193,8 +209,12 @@ class ReplicatedDatabase:
         return replace(report, state=ReplicaState.STREAMING if is_streaming else ReplicaState.STANDBY)
 
     def _rebuild_if_needed(self, server: Server, source: Server) -> None:
-        if server.log and source.log[: len(server.log)] == server.log:
+        if server.log and server.identity != source.identity:
+            if server.order.discard != server.data_id:
+                return
+        elif server.log and source.log[: len(server.log)] == server.log:
             return
+        server.identity = source.identity
         self._counts["replicas: rebuilt"] += 1
         server.data_id, server.history = str(next(self._numbers)), source.history
         server.log = source.log[: max(1, len(source.log) - self._rng.randrange(20))]
@@ -208,6 +228,7 @@ class ReplicatedDatabase:
             for server in self._servers.values()
             if server.order.source == source.machine.name
             and self._are_connected(server, source)
+            and server.identity == source.identity
             and 0 < len(server.log) <= len(source.log)
             and server.log[-1] == source.log[len(server.log) - 1]
         ]

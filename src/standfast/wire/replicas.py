@@ -12,15 +12,28 @@ class ReplicaAction(StrEnum):
 
     FORCE = "force"
     RESEED = "reseed"
+    DECLARE = "declare"
+
+
+ACTION_VERBS = {
+    ReplicaAction.FORCE: "force the promotion of",
+    ReplicaAction.RESEED: "reseed",
+    ReplicaAction.DECLARE: "declare the data of",
+}
 
 
 class ChangeReplica(Struct, frozen=True, tag="change-replica", kw_only=True):
-    """Force the promotion of a copy, or replace its data. It is refused unless the copy still has `data_id`."""
+    """Force the promotion of a copy, or replace its data. It is refused unless the copy still has `data_id`.
+
+    A declaration names data that need not be in place yet. It is refused unless the record still has `term`.
+    """
 
     action: ReplicaAction
     service: str
     node: str
     data_id: str
+    identity: str = ""  # of the declared data, from `make_declared_identity`
+    term: int = 0
 
 
 class FailoverRisk(StrEnum):
@@ -66,3 +79,13 @@ class ReplicaStatus(Struct, frozen=True, kw_only=True):
     copies: tuple[CopyStatus, ...]
     promotions: tuple[Promotion, ...] = ()  # the latest ones, oldest first
     blocks_writes: bool = False  # commits wait for standbys that are missing; `text` says which
+
+
+def make_declared_identity(base: str, token: str) -> str:
+    """Return the identity of data that carry a declaration's token, which no earlier copy of the database has."""
+    return f"{base}/{token}" if token else base
+
+
+def get_base_identity(identity: str) -> str:
+    """Return an identity without the token of a declaration, such as PostgreSQL's system identifier."""
+    return identity.partition("/")[0]

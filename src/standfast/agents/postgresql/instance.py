@@ -26,9 +26,11 @@ from standfast.decoding import UnreadableError, from_json
 from standfast.linux.file_replacement import replace_file_durably
 from standfast.wire.paths import PREFIX_VARIABLE
 from standfast.wire.replica_agent import ORDER_VARIABLE, ReplicaOrder
+from standfast.wire.replicas import make_declared_identity
 
 VERSION_MIN = 15
 JSON_BYTES_MAX = 4 * 2**20
+DECLARATION_FILE = "standfast_declaration"  # in the data directory, so that seeds and rewinds copy its token
 
 _DEBIAN_DATA = re.compile(r"/var/lib/postgresql/([0-9]+/[^/]+)")
 _BINDIRS = ("/usr/lib/postgresql/{}/bin", "/usr/pgsql-{}/bin")
@@ -166,7 +168,13 @@ class Instance:
             identity, state, checkpoint = _CONTROL.unpack_from((self.data / "global/pg_control").read_bytes())
         except (FileNotFoundError, NotADirectoryError, struct.error):
             return ControlFile()
-        return ControlFile(str(identity), state == _DB_SHUTDOWNED, state == _DB_IN_PRODUCTION, checkpoint)
+        token = "".join(filter(str.isalnum, read_text(self.data / DECLARATION_FILE)[:32]))
+        return ControlFile(
+            make_declared_identity(str(identity), token),
+            state == _DB_SHUTDOWNED,
+            state == _DB_IN_PRODUCTION,
+            checkpoint,
+        )
 
     def refresh_data_id(self) -> None:
         """Assign a new `data_id` if the files were replaced or set back. The server must not be running."""

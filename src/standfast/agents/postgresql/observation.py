@@ -13,6 +13,7 @@ from standfast.agents.postgresql import sql
 from standfast.agents.postgresql.instance import JSON_BYTES_MAX, Instance, read_text
 from standfast.agents.postgresql.timelines import History, parse_history, parse_lsn
 from standfast.decoding import from_json
+from standfast.wire.replicas import get_base_identity
 
 BUNDLE = "standfast_config.json"  # in the data directory; see shared_config.py
 
@@ -169,7 +170,7 @@ def observe_source(instance: Instance) -> SourceView:
     """Query the order's source. Raises OperationError unless it is a primary with the cluster's data."""
     order = instance.order
     view = sql.query_row(instance, _SOURCE, SourceView, sql.build_conninfo(instance, order.source))
-    if view.identity != order.identity:
+    if view.identity != get_base_identity(order.identity):
         raise OperationError(
             Exit.GENERIC, f"{order.source} has system identifier {view.identity}, not {order.identity}"
         )
@@ -187,7 +188,7 @@ def read_source_history(instance: Instance, position: int) -> History:
     conninfo = f"{sql.build_conninfo(instance, instance.order.source)} replication=database"
     system, _, history_file = sql.run_sql(instance, _SOURCE_HISTORY, conninfo).partition("\n")
     identity, timeline, end = system.split()
-    if identity != instance.read_control_file().identity or parse_lsn(end) < position:
+    if identity != get_base_identity(instance.read_control_file().identity) or parse_lsn(end) < position:
         return ()
     return parse_history(int(timeline), history_file.partition("|")[2])
 

@@ -24,7 +24,7 @@ from standfast.services.proposal import ServiceRequest
 from standfast.wire.ledger import RequestKind
 from standfast.wire.maintenance import MaintenanceAction
 from standfast.wire.operations import Operation
-from standfast.wire.replicas import ReplicaAction
+from standfast.wire.replicas import ACTION_VERBS
 
 
 def get_request_subject(request: OperatorRequest, state: ClusterState) -> str:
@@ -105,8 +105,7 @@ def describe_request(request: OperatorRequest, state: ClusterState) -> str:
         case MaintenanceRequest(action=action, purpose=purpose):
             return f"turn maintenance mode {action}{f' ({purpose})' if purpose else ''}"
         case ReplicaRequest(change=change):
-            verb = "reseed" if change.action is ReplicaAction.RESEED else "force the promotion of"
-            return f"{verb} {name} on {change.node}"
+            return f"{ACTION_VERBS[change.action]} {name} on {change.node}"
         case LockRequest(locked=locked):
             return "start no service" if locked else "start services again"
         case DrainRequest(drained=drained):

@@ -6,6 +6,7 @@ from msgspec.structs import replace
 from standfast.cluster.replicas.clone_view import CloneView
 from standfast.cluster.replicas.promotion_rule import contains_log, has_final_position
 from standfast.cluster.replicas.replica_set import ReplicaSet
+from standfast.cluster.replicas.requests import find_discarded_data
 from standfast.cluster.state import ClusterState
 from standfast.conf.instances import get_configured_name, is_primary
 from standfast.ids import NodeId, ServiceName
@@ -56,7 +57,7 @@ def build_order(state: ClusterState, view: CloneView, me: NodeId) -> ReplicaOrde
             is_relied_on=record.guaranteed > 0,
         )
     may_rebuild = view.is_promoted and view.owner in view.running and bool(record.identity)
-    discard = next((copy.data_id for copy in replicas.discards if copy.node == node and may_rebuild), "")
+    discard = find_discarded_data(replicas, node) if may_rebuild else ""
     return replace(order, source=record.primary.node, may_rebuild=may_rebuild, discard=discard)
 
 

@@ -15,6 +15,7 @@ from standfast.wire.replica_agent import ReplicaReport, ReplicaState
 from standfast.wire.replicas import Promotion
 
 PROMOTIONS_MAX = 16  # in a record's history
+SUPERSEDED_MAX = 16  # a copy that has missed more declarations needs a manual reseed
 
 
 def begin_term(last: ReplicationRecord | None, primary: DataCopy, identity: str) -> ReplicationRecord:
@@ -28,7 +29,15 @@ def begin_term(last: ReplicationRecord | None, primary: DataCopy, identity: str)
         revision=last.revision,
         epoch_offset=last.epoch_offset,
         promotions=last.promotions,
+        superseded=last.superseded,
     )
+
+
+def declare_primary(last: ReplicationRecord | None, primary: DataCopy, identity: str) -> ReplicationRecord:
+    """Return the record in which only `primary` holds the database. `identity` must be new."""
+    record = begin_term(last, primary, identity)
+    superseded = (*record.superseded, last.identity) if last and last.identity else record.superseded
+    return replace(record, is_forced=True, superseded=superseded[-SUPERSEDED_MAX:])
 
 
 def add_to_history(

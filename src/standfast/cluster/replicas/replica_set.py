@@ -35,6 +35,7 @@ class ReplicationRecord(Struct, frozen=True, kw_only=True):
     is_forced: bool = False  # an operator has chosen `primary`, which is not promoted yet
     epoch_offset: int = 0  # added to the epoch in the record's version
     promotions: tuple[Promotion, ...] = ()  # for display; the latest ones, oldest first
+    superseded: tuple[str, ...] = ()  # identities that declarations have replaced; such copies are reseeded
 
 
 class ReplicaReported(Struct, frozen=True, tag=True, kw_only=True):
@@ -47,7 +48,7 @@ class ReplicaReported(Struct, frozen=True, tag=True, kw_only=True):
 
 
 class ReplicaRequest(Struct, frozen=True, tag=True, kw_only=True):
-    """An operator's request for a forced promotion or a reseed."""
+    """An operator's request for a forced promotion, a reseed or a declaration."""
 
     id: str
     asked_by: NodeId

@@ -1,18 +1,18 @@
-"""Forced promotions and reseeds. Part of `apply`."""
+"""Forced promotions, reseeds and declarations. Part of `apply`."""
 
 from msgspec.structs import replace
 
 from standfast.cluster.replicas.clone_view import CloneView
 from standfast.cluster.replicas.promotion_rule import has_final_position, join_nodes
-from standfast.cluster.replicas.record_changes import begin_term
-from standfast.cluster.replicas.replica_set import DataCopy, ReplicaRequest
+from standfast.cluster.replicas.record_changes import begin_term, declare_primary
+from standfast.cluster.replicas.replica_set import DataCopy, ReplicaRequest, ReplicaSet
 from standfast.cluster.replicas.stored_record import may_write_record, put_replica_set, store_record
 from standfast.cluster.state import ClusterState, finish_request
 from standfast.ids import ServiceName
 from standfast.wire.operations import Code
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 from standfast.wire.replica_agent import ReplicaState
-from standfast.wire.replicas import ChangeReplica, ReplicaAction
+from standfast.wire.replicas import ChangeReplica, ReplicaAction, get_base_identity
 
 
 def apply_replica_request(state: ClusterState, request: ReplicaRequest) -> ClusterState:
@@ -25,10 +25,21 @@ def apply_replica_request(state: ClusterState, request: ReplicaRequest) -> Clust
         state = put_replica_set(
             state, name, replace(replicas, discards=tuple(sorted({*replicas.discards, copy})))
         )
+    elif change.action is ReplicaAction.DECLARE:
+        record = declare_primary(replicas.record, copy, change.identity)
+        state = store_record(state, name, record, overrides=True)
     else:
         record = begin_term(replicas.record, copy, replicas.reports[copy.node].report.identity)
         state = store_record(state, name, replace(record, is_forced=True), overrides=True)
     return finish_request(state, request.id, Code.SUCCESS)
+
+
+def find_discarded_data(replicas: ReplicaSet, node: str) -> str:
+    """Return the `data_id` on a node that an operator's reseed or a declaration has given up, or ""."""
+    record, fact = replicas.record, replicas.reports.get(node)
+    if record and fact and fact.report.identity in set(record.superseded) - {record.identity}:
+        return fact.report.data_id
+    return next((copy.data_id for copy in replicas.discards if copy.node == node), "")
 
 
 def _find_refusal(state: ClusterState, change: ChangeReplica) -> Reason:
@@ -36,6 +47,8 @@ def _find_refusal(state: ClusterState, change: ChangeReplica) -> Reason:
         return ReasonCode.IN_MAINTENANCE()
     name, unusable = ServiceName(change.service), ReasonCode.REPLICA_UNUSABLE(node=change.node)
     replicas = state.replicas.get(name)
+    if replicas is not None and change.action is ReplicaAction.DECLARE:
+        return _find_declaration_refusal(state, CloneView(state, name), change)
     fact = None if replicas is None else replicas.reports.get(change.node)
     if replicas is None or fact is None or not change.data_id or fact.report.data_id != change.data_id:
         return unusable
@@ -50,3 +63,25 @@ def _find_refusal(state: ClusterState, change: ChangeReplica) -> Reason:
         return ReasonCode.REPLICA_FORCE_NEEDLESS(nodes=join_nodes(replicas.scores))
     is_unconfirmed = fact.report.state is ReplicaState.UNCONFIRMED and bool(fact.report.identity)
     return NO_REASON if is_unconfirmed or has_final_position(fact.report) else unusable
+
+
+def _find_declaration_refusal(state: ClusterState, view: CloneView, change: ChangeReplica) -> Reason:
+    replicas = state.replicas[view.name]
+    record = replicas.record
+    used = (record.identity, *record.superseded) if record else ()
+    is_new = change.identity not in (get_base_identity(change.identity), *used)
+    if not is_new or not change.data_id or change.node not in view.copies.keys() & view.nodes:
+        return ReasonCode.REPLICA_UNUSABLE(node=change.node)
+    if state.fence.victims:
+        return ReasonCode.PROMOTION_AWAITS_FENCING(node=state.name_of(state.fence.victims[0].nodeid))
+    if not replicas.is_electing or any(
+        one.owner is not None or one.may_run_on for one in view.copies.values()
+    ):
+        return ReasonCode.REPLICA_NOT_STOPPED(service=view.name)
+    if change.term != (record.term if record else 0):
+        return ReasonCode.REPLICA_TERM_CHANGED()
+    # With an arbiter, a node whose own record says that it runs alone needs no other node after a cold start.
+    absent = set(view.nodes) - view.copies.keys() if state.ballot.table.arbiter else set()
+    if record and replicas.is_verified:
+        absent &= {record.primary.node}
+    return ReasonCode.REPLICA_MAY_RETURN(nodes=join_nodes(absent)) if absent else NO_REASON

@@ -5,11 +5,11 @@ Part of `apply`. Source: docs/dev/decisions/replicated-data.md.
 
 from collections.abc import Collection
 
-from msgspec import json
 from msgspec.structs import replace
 
 from standfast.cluster.entry import Joiner
 from standfast.cluster.replicas.replica_set import ReplicaSet, ReplicationRecord
+from standfast.cluster.replication.releases import CLONES_SINCE, encode_for_protocol
 from standfast.cluster.state import ClusterState
 from standfast.cluster.store.durable_store import (
     REPLICATION,
@@ -48,7 +48,8 @@ def store_record(
     last = get_record(state.store, REPLICATION, name).version
     offset = max(record.epoch_offset, last.epoch - state.epoch, state.wall_s * 1000 if overrides else 0)
     record = replace(record, revision=record.revision + 1, epoch_offset=offset)
-    stored = StoredRecord(REPLICATION, name, permanent=json.encode(record).decode())
+    text = encode_for_protocol(record, CLONES_SINCE, lossless=True).decode()  # the same in every release
+    stored = StoredRecord(REPLICATION, name, permanent=text)
     store = put_record(state.store, stored, RecordVersion(state.epoch + offset))
     replicas = replace(
         state.replicas[name],

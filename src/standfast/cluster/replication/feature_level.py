@@ -8,9 +8,11 @@ from collections.abc import Iterator
 
 from msgspec import Struct
 
+from standfast.cluster.replicas.replica_set import ReplicationRecord
 from standfast.cluster.replication.releases import (
     CLONES_SINCE,
     CONFIRMED_STOP_SINCE,
+    DECLARATION_SINCE,
     EXCLUSION_SINCE,
     LOCKS_SINCE,
     MAINTENANCE_SINCE,
@@ -31,9 +33,12 @@ from standfast.cluster.store.durable_store import (
     ENABLED,
     FREEZE,
     MAINTENANCE,
+    REPLICATION,
     SERVICE,
     Store,
+    decode_value,
     get_record,
+    select_kind,
 )
 from standfast.conf.fencing.self_fencing import uses_self_fencing
 from standfast.conf.instances import get_configured_name
@@ -46,6 +51,7 @@ from standfast.services.instance_index import (
 )
 from standfast.services.proposal import ServiceRequest
 from standfast.wire.operations import Operation
+from standfast.wire.replicas import get_base_identity
 
 
 class Requirement(Struct, frozen=True, order=True):
@@ -134,6 +140,11 @@ def _list_stored_features(config: Cluster, store: Store) -> Iterator[Requirement
         yield Requirement(CLONES_SINCE, "durable node attributes are set")
     if get_record(store, MAINTENANCE).value:
         yield Requirement(MAINTENANCE_SINCE, "maintenance mode is on")
+    for stored in select_kind(store, REPLICATION):
+        if (found := decode_value(stored, ReplicationRecord)) and found.identity != get_base_identity(
+            found.identity
+        ):
+            yield Requirement(DECLARATION_SINCE, f"the data of {stored.name} were restored or upgraded")
     decided = [record for record in store if record.permanent and record.kind in (SERVICE, FREEZE)]
     if not decided:
         return

@@ -15,6 +15,7 @@ from msgspec.structs import FieldInfo, fields, replace
 from standfast.wire.operations import Operation
 from standfast.wire.reason_encoding import encode_reason, parse_legacy_text, to_legacy_text
 from standfast.wire.reasons import Reason
+from standfast.wire.replicas import ChangeReplica
 
 # The protocol version that introduced each behaviour.
 CONFIG_OFFER_SINCE = 2  # a node that starts late offers its newer configuration
@@ -44,6 +45,7 @@ STORE_SINCE = 3  # the durable store
 TWO_NODE_TIMERS_SINCE = 3  # a short consensus timeout for two nodes
 AGENT_FAILURE_SINCE = 4  # a failed agent call is reported as fields beside its text
 CONFIRMED_STOP_SINCE = 4  # an operator confirms a stop, and a service causes at most one fencing
+DECLARATION_SINCE = 4  # an operator declares which data are the database
 DEFINITION_SINCE = 4  # a copy's definition includes the settings of its clone
 DEVICE_CHANGES_SINCE = 4  # the state records which configuration last changed each fence device
 EVENT_FIELDS_SINCE = 4  # the log has all values of an event log line as fields
@@ -128,6 +130,9 @@ FIELDS_SINCE: dict[str, int] = {
     "Tick.protocol": 3,
     "ServiceRecord.has_left_last_owner": 4,
     "NotifyBarrier.late": 4,
+    "ReplicationRecord.superseded": 4,
+    "change-replica.identity": 4,
+    "change-replica.term": 4,
     "Survey.changes": 4,
     "Survey.failures": 4,
     "Survey.scope": 4,
@@ -255,6 +260,7 @@ KINDS_SINCE: dict[str, int] = {
     "StorageFeature": 3,
     "StoreKept": 3,
     "StoredRecord": 3,
+    "ReplicaAction.declare": 4,
     "RequestWithdrawn": 4,
     "ConfirmStop": 4,
     "PendingChange": 4,
@@ -277,7 +283,10 @@ def get_min_protocol_for_type(record: Struct) -> int:
     """Return the first protocol version that can read this type of entry, fact, request or proposal."""
     if isinstance(operation := getattr(record, "operation", None), Operation):
         return KINDS_SINCE.get(f"Operation.{operation}", 1)
-    return KINDS_SINCE.get(get_record_name(type(record)), 1)
+    since = KINDS_SINCE.get(get_record_name(type(record)), 1)
+    if isinstance(change := getattr(record, "change", None), ChangeReplica):
+        return KINDS_SINCE.get(f"ReplicaAction.{change.action}", since)
+    return since
 
 
 def encode_for_protocol(part: object, protocol: int, *, lossless: bool = False) -> bytes:

@@ -202,7 +202,7 @@ LIFETIMES: Mapping[str, Mapping[str, Lifetime]] = {
     "MaintenanceRequest": _declare(_REQUEST, "id asked_by action purpose plan force is_entering"),
     "DrainRequest": _declare(_REQUEST, "id asked_by nodeid drained"),
     "ReplicaRequest": _declare(_REQUEST, "id asked_by change"),
-    "ChangeReplica": _declare(_REQUEST, "action service node data_id"),
+    "ChangeReplica": _declare(_REQUEST, "action service node data_id identity term"),
     "Outcome": _declare(_REQUEST, "request asked_by code owner text reason old_version new_version"),
     "Staging": _declare(_UPDATE, "request deadline_ms waiting failures"),
     "Distribution": _declare(
@@ -235,7 +235,7 @@ LIFETIMES: Mapping[str, Mapping[str, Lifetime]] = {
     },
     "ReplicationRecord": {
         **_declare(STORED, "identity term revision primary standbys guaranteed wait_for wait_count"),
-        **_declare(STORED, "is_sole is_forced epoch_offset promotions"),
+        **_declare(STORED, "is_sole is_forced epoch_offset promotions superseded"),
     },
     "DataCopy": _declare(STORED, "node data_id"),
     "Promotion": _declare(STORED, "term node time_s timeline position is_forced"),

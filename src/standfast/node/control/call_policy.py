@@ -23,7 +23,7 @@ from standfast.wire.maintenance import ChangeMaintenance, MaintenanceAction
 from standfast.wire.monitoring import GetMonitoring
 from standfast.wire.node_maintenance import MAINTENANCE_ATTRIBUTE
 from standfast.wire.objections import GetObjections
-from standfast.wire.replicas import ChangeReplica, ReplicaAction
+from standfast.wire.replicas import ACTION_VERBS, ChangeReplica
 from standfast.wire.storage_inspection import InspectStorage
 from standfast.wire.support import GatherSupport
 from standfast.wire.why_not_elsewhere import GetAlternativeNodes
@@ -134,9 +134,8 @@ def _list_maintenance_changes(call: ChangeMaintenance, context: CallContext) -> 
 
 
 def _list_replica_changes(call: ChangeReplica, context: CallContext) -> Iterator[Change]:
-    verb = "reseed" if call.action is ReplicaAction.RESEED else "force the promotion of"
     previous = _describe_instances(call.service, context.session.state)
-    yield Change(call.service, f"{verb} {call.service} on {call.node}", previous)
+    yield Change(call.service, f"{ACTION_VERBS[call.action]} {call.service} on {call.node}", previous)
 
 
 def _list_config_changes(

@@ -7,7 +7,12 @@ from standfast.cluster.explanation.why_not_elsewhere import explain_other_nodes
 from standfast.cluster.participant import compute_permission
 from standfast.cluster.replicas.replica_set import ReplicaRequest
 from standfast.cluster.replication.feature_level import Requirement, describe_unmet_requirement
-from standfast.cluster.replication.releases import MAINTENANCE_SINCE, STORE_SINCE, get_min_protocol_for_type
+from standfast.cluster.replication.releases import (
+    DECLARATION_SINCE,
+    MAINTENANCE_SINCE,
+    STORE_SINCE,
+    get_min_protocol_for_type,
+)
 from standfast.cluster.state import (
     ClusterState,
     DrainRequest,
@@ -29,7 +34,7 @@ from standfast.services.proposal import ServiceRequest
 from standfast.wire import control
 from standfast.wire.maintenance import ChangeMaintenance, MaintenanceAction
 from standfast.wire.operations import Code
-from standfast.wire.replicas import ChangeReplica
+from standfast.wire.replicas import ChangeReplica, ReplicaAction
 from standfast.wire.why_not_elsewhere import AlternativeNodes
 
 SERVICE_CHARS_MAX = 255  # limit on a requested service name, which the cluster's answer repeats
@@ -114,10 +119,21 @@ class ServiceHandler:
         self._forecaster.predict_service_moves(tuple(requests.values()), reply, handle_plan)
 
     def change_replica(self, call: ChangeReplica, reply: ReplyCallback) -> None:
-        """Submit a forced promotion or a reseed."""
+        """Submit a forced promotion, a reseed or a declaration."""
         state = self._context.get_participant().session.state
-        if state is None or call.service not in state.replicas or len(call.node) > SERVICE_CHARS_MAX:
+        if (
+            state is None
+            or call.service not in state.replicas
+            or max(map(len, (call.node, call.data_id, call.identity))) > SERVICE_CHARS_MAX
+        ):
             reply(build_invalid_value_failure("no such replicated copy; see: standfast replica status"))
+            return
+        if call.action is ReplicaAction.DECLARE and (
+            unmet := describe_unmet_requirement(
+                Requirement(DECLARATION_SINCE, "a declaration of data"), state
+            )
+        ):
+            reply(control.Failure(code="upgrade-needed", text=unmet))
             return
         request = ReplicaRequest(
             id=self._context.requests.allocate_id(), asked_by=self._context.nodeid, change=call
