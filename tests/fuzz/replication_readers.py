@@ -2,6 +2,7 @@
 
 import os
 import pwd
+from contextlib import suppress
 from pathlib import Path
 
 from hypothesis import strategies as st
@@ -9,7 +10,15 @@ from tests.fuzz.reader import Reader, made
 from tests.fuzz.reading import plain
 
 from standfast.agents.contract import OperationError
-from standfast.agents.postgresql import file_settings, health, settings, shared_config, standby, timelines
+from standfast.agents.postgresql import (
+    config_includes,
+    config_snapshots,
+    file_settings,
+    health,
+    shared_config,
+    standby,
+    timelines,
+)
 from standfast.agents.postgresql.instance import JSON_BYTES_MAX, Instance, LocalState
 from standfast.agents.programs import REPORT_BYTES_MAX
 from standfast.agents.storage import drbd_state
@@ -87,12 +96,15 @@ def read_copy_files(data: bytes, directory: Path) -> object:
     assert instance.find_postmaster() is None
     instance.read_control_file()
     file_settings.compute_digest(instance)
+    with suppress(OperationError):
+        config_includes.ConfigReader(instance.data).expand_rules(instance.config.name)
+    file_settings.describe_settings_error(os.fsdecode(data), [])
     return instance.state
 
 
 def read_bundle(data: bytes) -> list[str]:
     return [
-        settings.remove_overrides(os.fsdecode(one))
+        config_snapshots.remove_overrides(os.fsdecode(one))
         for one in shared_config.parse_bundle(os.fsdecode(data)).values()
     ]
 
@@ -126,6 +138,7 @@ REPLICATION_READERS = (
             [
                 b"seeding 42",
                 b"include_dir = 'global'\ninclude 'a'\n",
+                b'local @PG_VERSION,"a b" all peer\ninclude_if_exists "a"\n',
                 b"1\n/data\n0\n5432\n/run\n*\n1 1\nready\n",
             ]
         ),

@@ -452,7 +452,7 @@ def test_settings_reach_the_standby_unless_they_are_invalid(pair: list[Copy]) ->
 
     (a.config / "pg_hba.conf").write_text(hba + "nonsense\n")
     a.query("select pg_reload_conf()")
-    a.wait_for(lambda report: "pg_hba.conf is invalid" in report.problem)
+    a.wait_for(lambda report: any("pg_hba.conf is invalid" in one.text for one in report.conditions))
 
 
 def test_server_starts_after_max_connections_was_lowered(template: Path) -> None:

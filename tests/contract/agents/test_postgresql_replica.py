@@ -81,9 +81,9 @@ def test_leftover_recovery_settings_and_unreadable_files_do_not_affect_the_role(
 
         (a.config / "pg_ident.conf").chmod(0)
         a.promote()
-        assert "pg_ident.conf" in a.reach(ReplicaState.PRIMARY).problem
+        assert "pg_ident.conf" in a.reach(ReplicaState.PRIMARY).conditions[0].text
         (a.config / "conf.d/typo.conf").write_text("shared_bufers = 1GB\n")
-        assert "typo.conf, line 1" in a.reach(ReplicaState.PRIMARY).problem
+        assert "typo.conf, line 1" in a.reach(ReplicaState.PRIMARY).conditions[0].text
 
 
 def test_primary_is_recognized_and_stopped_whatever_its_files_say(template: Path) -> None:

@@ -19,9 +19,7 @@ BUNDLE = "standfast_config.json"  # in the data directory; see shared_config.py
 
 _TIMELINE_HEX = "left(pg_walfile_name(pg_current_wal_lsn()), 8)"
 _TIMELINE = f"('x' || {_TIMELINE_HEX})::bit(32)::int as timeline"
-_CONFIG_STATE = """array(select name from pg_settings where pending_restart) as pending_restart,
-    coalesce((select format('the server cannot reload its settings: %s, line %s: %s', sourcefile, sourceline, error)
-        from pg_file_settings where error ~ '^(syntax|unrecognized|could not)' limit 1), '') as config_error"""
+_CONFIG_STATE = "array(select name from pg_settings where pending_restart) as pending_restart"
 _OWN_SLOTS = (
     f"from pg_replication_slots where starts_with(slot_name, '{sql.NAME_PREFIX}') and slot_type = 'physical'"
 )
@@ -105,7 +103,6 @@ class PrimaryView(Struct, frozen=True):
     has_tablespaces: bool
     senders: tuple[Sender, ...]
     pending_restart: tuple[str, ...]
-    config_error: str
 
 
 class StandbyView(Struct):
@@ -118,7 +115,6 @@ class StandbyView(Struct):
     sender: str  # the node that it streams from
     received: int | None
     pending_restart: tuple[str, ...]
-    config_error: str
     replayed: int = 0
     timeline: int = 0
     position: int = 0  # the greater of replayed and received, on `timeline`

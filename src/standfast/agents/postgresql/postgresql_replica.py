@@ -15,7 +15,7 @@ from msgspec import json, structs
 
 from standfast.agents import contract
 from standfast.agents.contract import Exit, OperationError, log_line, time_left_s
-from standfast.agents.postgresql import primary, processes, settings, sql, standby
+from standfast.agents.postgresql import config_monitor, primary, processes, settings, sql, standby
 from standfast.agents.postgresql.instance import Instance, switch_user, update_file
 from standfast.agents.servers import server_process
 from standfast.agents.servers.server_agent import ANSWER_DEPTH
@@ -201,9 +201,10 @@ def _converge(instance: Instance, out: TextIO) -> ReplicaReport:
                 instance.env
             ).exists():  # a rebuild failed before it stopped the server
                 server_process.record_main_process(instance.env, server.pid)
+        config_monitor.repair_access(instance)
         if not instance.is_standby():
-            return primary.converge_primary(instance)
-    return standby.converge_standby(instance, out)
+            return config_monitor.add_config_conditions(instance, primary.converge_primary(instance))
+    return config_monitor.add_config_conditions(instance, standby.converge_standby(instance, out))
 
 
 main = contract.build_agent_entry_point(

@@ -9,6 +9,7 @@ from typing import TextIO
 from standfast.agents.contract import Exit, OperationError, retry_generic_errors, time_left_s, wait_until
 from standfast.agents.postgresql import settings, sql
 from standfast.agents.postgresql.instance import Instance, read_text, update_file
+from standfast.agents.postgresql.lowered_limits import apply_lowered_limits
 from standfast.agents.postgresql.observation import (
     BUNDLE,
     PrimaryView,
@@ -41,7 +42,7 @@ def promote(instance: Instance, out: TextIO) -> None:
         or is_worker_running(instance, "rebuild")
     ):
         raise OperationError(Exit.GENERIC, f"{instance.data} is not an intact copy of the cluster's database")
-    if instance.is_standby():
+    if was_standby := instance.is_standby():
         _prepare_timeline(instance, out)
         state.source = ""
         _reset_checkpoint(instance)
@@ -69,6 +70,8 @@ def promote(instance: Instance, out: TextIO) -> None:
         return server is None or (server.status == "ready" and not instance.is_standby())
 
     wait_until(has_left_recovery, time_left_s(instance.env), POLL_S)
+    if was_standby:
+        apply_lowered_limits(instance, out)
     script = sql.build_role_script(instance)
     retry_generic_errors(lambda: sql.run_sql(instance, script, limit_s=RELOAD_S_MAX), RELOAD_S_MAX, POLL_S)
     if not (instance.data / BUNDLE).exists():  # the first seed needs it
@@ -130,7 +133,7 @@ def converge_primary(instance: Instance) -> ReplicaReport:
         has_passed_barrier=has_passed,
         has_drifted=bool(drift),
         pending_restart=view.pending_restart,
-        problem=view.config_error or problem,
+        problem=problem,
     )
 
 

@@ -9,6 +9,7 @@ import pwd
 import re
 import signal
 import sys
+from collections.abc import Sequence
 from contextlib import AbstractContextManager, suppress
 from typing import TextIO
 
@@ -23,6 +24,7 @@ from standfast.agents.postgresql.instance import (
     switch_user,
     update_file,
 )
+from standfast.agents.postgresql.start_fallback import start_with_fallback
 from standfast.agents.servers import postgres_8, server_agent, server_process
 from standfast.agents.servers.resource_processes import resume_processes
 from standfast.linux.process_table import read_proc_file, scan_other_processes
@@ -45,7 +47,11 @@ def start_standby(instance: Instance, out: TextIO) -> None:
             Exit.NOT_INSTALLED,
             f'{instance.data} has version "{version}"; replication needs PostgreSQL {VERSION_MIN} or later',
         )
-    state, config, user = instance.state, str(instance.config), instance.account.pw_name
+    start_with_fallback(instance, out, lambda: _launch_standby(instance, out))
+
+
+def _launch_standby(instance: Instance, out: TextIO) -> None:
+    state = instance.state
     configured = read_settings(instance, settings.START_SETTINGS)
     state.hba_file = configured["hba_file"]
     state.source, state.barrier = "", None
@@ -53,13 +59,20 @@ def start_standby(instance: Instance, out: TextIO) -> None:
     state.standby_names = state.loaded_standby_names = settings.format_standby_names((), 1)
     update_file(instance.data / "standby.signal", "")
     settings.write_settings(instance)
-    words: tuple[str, ...] = (
-        instance.find_program("postgres"),
-        *settings.build_server_arguments(instance, configured),
-    )
-    for setting in settings.list_lowered_capacities(instance, configured):
+    kept = settings.list_lowered_capacities(instance, configured)
+    for setting in kept:
         warn(out, f"PostgreSQL keeps {setting}, because a standby cannot start with a lower value")
-        words += (f"--{setting}",)
+    launch_server(instance, out, kept)
+
+
+def launch_server(instance: Instance, out: TextIO, overrides: Sequence[str]) -> None:
+    """Run postgres in the role and with the files that are on disk, and with further settings as NAME=VALUE."""
+    config, user = str(instance.config), instance.account.pw_name
+    words = (
+        instance.find_program("postgres"),
+        *settings.build_server_arguments(instance, read_settings(instance, settings.START_SETTINGS)),
+        *(f"--{setting}" for setting in overrides),
+    )
     postgres_8.remove_stale_lock(instance.data, out)
     # Debian's parser is slow to start, and the file usually has only comments.
     has_variables = re.search(

@@ -1,4 +1,7 @@
-"""Runs SQL on the local server and on other copies, and defines the role that copies log in with.
+"""Runs SQL on the local server and on other copies, and defines the roles that the agent logs in with.
+
+Clients can use up max_connections, but a replication connection counts against max_wal_senders and runs SQL as well.
+Queries on other copies always use one, and local queries use one if an ordinary connection is refused.
 
 Source: psql(1); pg_rewind(1), "Notes"; the PostgreSQL documentation, "Connection Strings" and pg_authid; RFC 5802.
 """
@@ -8,17 +11,31 @@ import hashlib
 import hmac
 import os
 import re
+import time
 from collections.abc import Mapping
+from contextlib import suppress
 from typing import TypeVar
 
 from standfast.agents.contract import Exit, OperationError, parameter
-from standfast.agents.postgresql.instance import JSON_BYTES_MAX, Instance
+from standfast.agents.postgresql.instance import JSON_BYTES_MAX, Instance, read_text, update_file
 from standfast.decoding import from_json
 
 ROLE = "standfast_replication"
+AGENT_ROLE = "standfast_agent"  # a superuser without a password, for the local socket only
 NAME_PREFIX = "standfast_"
 QUERY_S_MAX = 3.0  # an election waits for the report of a copy whose server hangs
+FALLBACK_LOGIN_S = 60.0  # after this time, the agent tries its own role and an ordinary connection again
 
+_LOGIN = "login"  # in the agent's directory: the login that works, if the preferred one does not
+_REPLICATION = "replication=database"
+_NO_FILE = "/dev/null/none"
+_AGENT_ROLE_SCRIPT = f"""
+    select 'create role {AGENT_ROLE}' where to_regrole('{AGENT_ROLE}') is null \\gexec
+    select 'alter role {AGENT_ROLE} login superuser replication' from pg_roles
+        where rolname = '{AGENT_ROLE}' and not (rolcanlogin and rolsuper and rolreplication) \\gexec
+    select 'grant pg_use_reserved_connections to {ROLE}'
+        where not pg_has_role(to_regrole('{ROLE}'), to_regrole('pg_use_reserved_connections'), 'usage') \\gexec
+"""
 _SCRAM_ITERATIONS = 4096
 _SESSION = (
     "-c search_path=pg_catalog -c statement_timeout=0 -c default_transaction_isolation=read\\ committed"
@@ -40,24 +57,26 @@ def quote_value(value: object) -> str:
 def build_conninfo(instance: Instance, node: str, application: str = "standfast") -> str:
     """Return the connection string for another copy.
 
-    With channel binding, the server proves that it knows the password, so its certificate needs no authority.
+    With channel binding, the server proves that it knows the password, so its certificate needs no authority. libpq
+    would verify it, and send a client certificate, if it found the files of these names in ~/.postgresql.
     """
     return (
         f"host={quote_value(node)} port={instance.port} user={ROLE} dbname=postgres application_name={application} "
         f"passfile={quote_value(instance.work / 'pgpass')} sslmode=require channel_binding=require gssencmode=disable "
+        f"sslrootcert={_NO_FILE} sslcert={_NO_FILE} "
         "connect_timeout=10 keepalives_idle=10 keepalives_interval=5 keepalives_count=4"
     )
 
 
 def build_local_conninfo(instance: Instance) -> str:
     """Return the connection string for the local server's socket. Raises OperationError if it is not running."""
-    if (server := instance.find_postmaster()) is None:
-        raise OperationError(Exit.NOT_RUNNING, "PostgreSQL is not running")
-    return f"host={quote_value(server.socket_directory)} port={quote_value(server.port)} dbname=postgres"
+    return f"{_build_local_address(instance)} {_list_logins(instance)[0]}"
 
 
 def build_psql_command(instance: Instance, conninfo: str) -> tuple[str, ...]:
     """Return a psql command that prints only values and ends at the first error."""
+    if f" user={ROLE} " in conninfo:
+        conninfo = f"{_REPLICATION} {conninfo}"
     return (
         instance.find_program("psql"),
         "-XAtqw",
@@ -68,9 +87,48 @@ def build_psql_command(instance: Instance, conninfo: str) -> tuple[str, ...]:
 
 def run_sql(instance: Instance, script: str, conninfo: str = "", limit_s: float = QUERY_S_MAX) -> str:
     """Run statements, by default on the local server, and return their output. Raises OperationError."""
-    return instance.run(
-        build_psql_command(instance, conninfo or build_local_conninfo(instance)), script, limit_s
-    )
+    server = instance.find_postmaster()
+    conninfo = conninfo or build_local_conninfo(instance)
+    if not (
+        server and server.status == "ready" and conninfo.startswith(local := build_local_conninfo(instance))
+    ):
+        return instance.run(build_psql_command(instance, conninfo), script, limit_s)
+    refusals = []
+    for login in _list_logins(instance):
+        attempt = f"{_build_local_address(instance)} {login}{conninfo.removeprefix(local)}"
+        try:
+            output = instance.run(build_psql_command(instance, attempt), script, limit_s)
+        except OperationError as error:
+            if "connection to server on socket" not in str(error):  # the script may have begun
+                raise
+            refusals.append(error)
+            continue
+        if refusals:
+            with suppress(OSError):
+                update_file(instance.work / _LOGIN, login)
+        return output
+    raise refusals[0]
+
+
+def accepts_ordinary_connection(instance: Instance, node: str) -> bool:
+    """Return whether another copy accepts the kind of connection that pg_rewind needs."""
+    with suppress(OperationError):
+        return bool(run_sql(instance, "select 1", f"{build_conninfo(instance, node)} replication=false"))
+    return False
+
+
+def expire_fallback_login(instance: Instance) -> None:
+    """Return to the preferred login if another one has been in use for FALLBACK_LOGIN_S."""
+    file = instance.work / _LOGIN
+    if file.exists() and not 0 <= time.time() - file.stat().st_mtime < FALLBACK_LOGIN_S:
+        file.unlink()
+
+
+def repair_agent_role(instance: Instance) -> None:
+    """Create or restore the agent's role on a primary, if the agent has had to log in without it."""
+    if not _list_logins(instance)[0].startswith(f"user={AGENT_ROLE}"):
+        run_sql(instance, f"set synchronous_commit = local; begin read write; {_AGENT_ROLE_SCRIPT} commit;")
+        (instance.work / _LOGIN).unlink(missing_ok=True)
 
 
 def query_row(
@@ -82,7 +140,7 @@ def query_row(
 
 
 def build_role_script(instance: Instance) -> str:
-    """Return the statements that create or update the replication role. They do not wait for a standby."""
+    """Return the statements that create or update the agent's two roles. They do not wait for a standby."""
     return f"""
         set synchronous_commit = local;
         begin read write;
@@ -92,6 +150,7 @@ def build_role_script(instance: Instance) -> str:
         grant connect on database postgres to {ROLE};
         grant execute on function pg_ls_dir(text, boolean, boolean), pg_stat_file(text, boolean),
             pg_read_binary_file(text), pg_read_binary_file(text, bigint, bigint, boolean) to {ROLE};
+        {_AGENT_ROLE_SCRIPT}
         commit;
     """
 
@@ -120,6 +179,23 @@ def build_advance_script(positions: Mapping[str, int]) -> str:
         where slot_name = '{derive_standby_name(node)}' and not active and restart_lsn < target;"""
         for node, position in positions.items()
     )
+
+
+def _build_local_address(instance: Instance) -> str:
+    if (server := instance.find_postmaster()) is None:
+        raise OperationError(Exit.NOT_RUNNING, "PostgreSQL is not running")
+    return f"host={quote_value(server.socket_directory)} port={quote_value(server.port)} dbname=postgres"
+
+
+def _list_logins(instance: Instance) -> list[str]:
+    """Return the ways to log in locally, beginning with the one that worked last.
+
+    The agent's role is missing until a primary of this release has created it.
+    """
+    users = (AGENT_ROLE, quote_value(instance.account.pw_name))
+    logins = [f"user={user}{kind}" for user in users for kind in ("", f" {_REPLICATION}")]
+    last = read_text(instance.work / _LOGIN)
+    return sorted(logins, key=lambda login: login != last)
 
 
 def _hash_password(password: str) -> str:

@@ -7,7 +7,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TextIO
 
-from standfast.agents.contract import OperationError
+from standfast.agents.contract import Exit, OperationError
 from standfast.agents.postgresql import processes, settings, sql
 from standfast.agents.postgresql.instance import Instance, Postmaster, read_text, update_file
 from standfast.agents.postgresql.observation import (
@@ -25,6 +25,7 @@ from standfast.agents.servers import server_process
 from standfast.wire.replica_agent import BRANCHES_MAX, ReplicaReport, ReplicaState
 
 RETRY_S = 15.0  # pause after a failed seed
+FULL_S = 30.0  # how long a rewind waits for a free connection before a seed takes its place
 UPDATE_S = 5.0  # interval for copying the primary's configuration and slots
 STUCK_S = 60.0  # how long a server that accepts no connections may stay at one WAL segment without streaming
 
@@ -139,7 +140,7 @@ def _converge_running(instance: Instance, out: TextIO) -> ReplicaReport:
         position=view.position,
         replay_lag=max(0, view.position - view.replayed),
         pending_restart=view.pending_restart,
-        problem=view.config_error or problem,
+        problem=problem,
     )
 
 
@@ -180,8 +181,26 @@ def _rejoin(instance: Instance, view: StandbyView) -> ReplicaState | None:
     _set_source(instance, instance.order.source if step is Rejoin.FOLLOW else "")
     if step in {Rejoin.FOLLOW, Rejoin.WAIT}:
         return None
-    can_rewind = step is Rejoin.REWIND and not instance.state.is_rewound
+    can_rewind = step is Rejoin.REWIND and not instance.state.is_rewound and _await_free_connection(instance)
     return ReplicaState.REWINDING if can_rewind else ReplicaState.SEEDING
+
+
+def _await_free_connection(instance: Instance) -> bool:
+    """Return whether pg_rewind can connect to the primary. Raises OperationError while it is worth waiting.
+
+    If the clients that fill the primary wait for this copy, they never leave. A seed needs no ordinary connection.
+    """
+    order, stamp = instance.order, instance.work / "rewind-refused"
+    if sql.accepts_ordinary_connection(instance, order.source):
+        stamp.unlink(missing_ok=True)
+        return True
+    update_file(stamp, f"{order.source} {order.term}")
+    if _is_recent(stamp, FULL_S):
+        raise OperationError(
+            Exit.GENERIC,
+            f"{order.source} has no free connection for pg_rewind; end a session there, or this copy is seeded",
+        )
+    return False
 
 
 def _set_source(instance: Instance, source: str) -> None:

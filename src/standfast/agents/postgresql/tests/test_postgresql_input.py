@@ -41,8 +41,8 @@ def test_digest_changes_with_every_file_that_the_server_would_read(instance):
     )
     digests = [file_settings.compute_digest(instance)]
     for name, text in (
-        ("conf.d/a.conf", "include 'b'"),
-        ("conf.d/b", ""),
+        ("conf.d/a.conf", "include_if_exists 'b'\nb=1"),
+        ("conf.d/b", "b=2"),
         ("../more", "a=1"),
         ("postgresql.auto.conf", "a=1"),
     ):
@@ -56,7 +56,7 @@ def test_digest_changes_with_every_file_that_the_server_would_read(instance):
 @pytest.mark.parametrize(
     "text", ["INCLUDE other", "include 'it''s'", "include 'postgresql.conf'", "include_dir 'missing'"]
 )
-def test_unusual_includes_have_no_digest(instance, text):
+def test_unreadable_includes_have_no_digest(instance, text):
     instance.config.write_text(text)
     assert not file_settings.compute_digest(instance)
 

@@ -1,0 +1,56 @@
+"""Applies a lowered limit such as max_connections when a copy is promoted.
+
+Every copy starts as a standby, which refuses a limit below the last primary's. Only a start as the primary lowers it.
+Source: the PostgreSQL documentation, "Hot Standby", "Administrator's Overview".
+"""
+
+from typing import TextIO
+
+from standfast.agents.contract import Exit, OperationError, time_left_s, wait_until, warn
+from standfast.agents.postgresql import config_snapshots as snapshots
+from standfast.agents.postgresql import processes, settings
+from standfast.agents.postgresql.file_settings import read_settings
+from standfast.agents.postgresql.instance import Instance
+
+WAL_SENDERS_MIN = 5  # the copies need them to replicate and to query each other
+
+
+def apply_lowered_limits(instance: Instance, out: TextIO) -> None:
+    """Restart a server that has just been promoted, if it runs with higher limits than its files set.
+
+    It keeps its synchronous setting. Files that have changed since the start are not risked during a promotion.
+    """
+    kept = settings.list_kept_capacities(instance)
+    if not kept or instance.find_postmaster() is None or instance.is_standby() or _has_new_files(instance):
+        return
+    configured = read_settings(instance, settings.START_SETTINGS)
+    has_too_few = int(configured["max_wal_senders"]) < WAL_SENDERS_MIN
+    needed = [one for one in kept if has_too_few and one.startswith("max_wal_senders=")]
+    if needed == kept:
+        return
+    try:
+        _restart_primary(instance, out, needed)
+    except OperationError as error:
+        warn(out, f"PostgreSQL keeps {', '.join(kept)}, because it does not start with less: {error}")
+        _restart_primary(instance, out, kept)
+
+
+def _has_new_files(instance: Instance) -> bool:
+    return bool(
+        snapshots.check_settings(instance)
+        or snapshots.list_unvalidated_access_files(instance)
+        or snapshots.read_snapshot(instance, snapshots.VALID)
+        != snapshots.read_snapshot(instance, snapshots.STARTED)
+    )
+
+
+def _restart_primary(instance: Instance, out: TextIO, overrides: list[str]) -> None:
+    processes.stop_server(instance, out, time_left_s(instance.env) / 2)
+    processes.launch_server(instance, out, overrides)
+    wait_until(
+        lambda: (server := instance.find_postmaster()) is None or server.status == "ready",
+        time_left_s(instance.env),
+        processes.POLL_S,
+    )
+    if instance.find_postmaster() is None:
+        raise OperationError(Exit.GENERIC, "PostgreSQL exited during its recovery")

@@ -1,0 +1,270 @@
+"""The postgresql-replica agent keeps control of a server despite edits of its files and despite its clients."""
+
+import os
+import shutil
+import subprocess
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+
+import pytest
+from msgspec import json
+from tests.contract.agents.network import eventually
+from tests.contract.agents.postgresql_copies import (
+    MARKS,
+    Copy,
+    create_template,  # noqa: F401 - a fixture
+    open_copies,
+    run_as_postgres,
+)
+
+from standfast.agents.postgresql.observation import BUNDLE
+from standfast.agents.postgresql.sql import AGENT_ROLE
+from standfast.wire.replica_agent import ConditionKind, ReplicaReport, ReplicaState
+
+pytestmark = MARKS
+
+RELOAD = "select pg_reload_conf()"
+INVALID, FALLBACK = ConditionKind.CONFIG_INVALID, ConditionKind.CONFIG_FALLBACK
+
+
+def append(path: Path, text: str) -> None:
+    run_as_postgres("mkdir", "-p", path.parent)
+    with path.open("a") as file:
+        file.write(f"{text}\n")
+    shutil.chown(path, "postgres")
+
+
+def describe(report: ReplicaReport, kind: ConditionKind) -> str:
+    return "".join(one.text for one in report.conditions if one.kind == kind)
+
+
+def poll_primary(copy: Copy) -> ReplicaReport:
+    """Make a secondary fetch the published files now."""
+    (copy.work / "updated").unlink(missing_ok=True)
+    return copy.reach(ReplicaState.STREAMING)
+
+
+def distribute(primary: Copy, secondary: Copy) -> ReplicaReport:
+    before = (primary.data / BUNDLE).read_bytes()
+    primary.query(RELOAD)
+    primary.wait_for(lambda _: (primary.data / BUNDLE).read_bytes() != before)
+    return poll_primary(secondary)
+
+
+def restart(copy: Copy) -> str:
+    copy.call("stop")
+    copy.give_order()
+    return copy.call("start")
+
+
+def release_commits(primary: Copy) -> None:
+    """Order a primary to stop waiting for its secondaries, and wait until it has."""
+    primary.give_order(is_primary=True)
+    primary.wait_for(lambda report: report.has_passed_barrier)
+
+
+@contextmanager
+def use_up_connections(copy: Copy) -> Iterator[None]:
+    """Open superuser sessions until the server refuses one."""
+    with ExitStack() as stack:
+        for _ in range(100):
+            words, pipe = [*copy.build_psql("select 1"), "-f-"], subprocess.PIPE
+            session = stack.enter_context(
+                subprocess.Popen(words, user="postgres", cwd="/", stdin=pipe, stdout=pipe, stderr=pipe)
+            )
+            assert session.stdout
+            if not session.stdout.readline():
+                break
+        else:
+            pytest.fail("the server accepts every connection")
+        yield
+
+
+@pytest.mark.parametrize("layout", ["debian", "redhat"])
+def test_included_files_reach_the_secondary_if_it_can_load_them(template: Path, layout: str) -> None:
+    with open_copies(template, layout=layout) as (a, b):
+        b.follow(a)
+        append(a.config / "postgresql.conf", "include 'tuning.conf'\ninclude_dir '../more'")
+        append(a.config / "tuning.conf", "work_mem = 7MB")
+        append(a.folder / "more/one.conf", "temp_buffers = 9MB")
+        append(a.config / "pg_hba.conf", "local all @admins peer")
+        append(a.config / "admins", "alice")
+        assert not distribute(a, b).conditions
+        b.wait_for(lambda _: b.query("show work_mem", "show temp_buffers").split() == ["7MB", "9MB"])
+        assert (b.config / "admins").read_text() == "alice\n"
+
+        (a.folder / "more/one.conf").unlink()
+        distribute(a, b)
+        assert not (b.folder / "more/one.conf").exists()
+
+        append(a.config / "tuning.conf", "include 'node.local.conf'")
+        append(a.config / "node.local.conf", "")
+        assert "node.local.conf" in describe(distribute(a, b), INVALID)
+        assert describe(b.reach(ReplicaState.STREAMING), INVALID)
+        assert (b.config / "tuning.conf").read_text() == "work_mem = 7MB\n"
+        append(b.config / "node.local.conf", "")
+        assert not poll_primary(b).conditions
+
+        files, hba = (
+            json.decode((a.data / BUNDLE).read_bytes(), type=dict[str, bytes]),
+            b.config / "pg_hba.conf",
+        )
+        before = hba.read_text()
+        (a.data / BUNDLE).write_bytes(json.encode(files | {"pg_hba.conf": b"local all all newer_method\n"}))
+        assert "newer_method" in describe(poll_primary(b), INVALID)
+        assert hba.read_text() == before
+        a.crash()
+        b.promote()
+
+
+def test_invalid_settings_prevent_neither_steering_nor_a_failover(template: Path) -> None:
+    with open_copies(template) as (a, b):
+        b.follow(a)
+        a.write_include("edit.conf", "work_mem = 7MB\n")
+        a.query(RELOAD)
+        assert eventually(lambda: a.query("show work_mem") == "7MB")  # without the agent
+        a.synchronize(b)
+        for copy in (a, b):
+            copy.write_include("typo.local.conf", "\nwork_mem = 8 MB\n")
+        assert "typo.local.conf, line 2: syntax error" in describe(a.reach(ReplicaState.PRIMARY), INVALID)
+        release_commits(a)
+        assert a.query("show work_mem") == "7MB"
+        a.write_include("typo.local.conf", "work_mem = 8MB\n")
+        assert not a.wait_for(lambda _: a.query("show work_mem") == "8MB").conditions
+
+        append(a.data / "postgresql.auto.conf", "no_such_setting = 1")
+        a.synchronize(b)
+        assert "postgresql.auto.conf was invalid" in describe(a.reach(ReplicaState.PRIMARY), FALLBACK)
+        assert "no_such_setting" in (a.work / "rejected-postgresql.auto.conf").read_text()
+
+        a.crash()
+        assert not b.detach().conditions[0].prevents_promotion
+        b.promote()
+        b.query("insert into t values (1)")
+
+
+@pytest.mark.parametrize("layout", ["debian", "redhat"])
+def test_start_falls_back_to_the_last_files_that_worked(template: Path, layout: str) -> None:
+    with open_copies(template, 1, layout) as (a,):
+        hba = a.config / "pg_hba.conf"
+        append(hba, "local all newest reject")
+        valid = hba.read_text()
+        a.reach(ReplicaState.PRIMARY)
+        append(hba, "nonsense")
+        assert "pg_hba.conf is invalid" in describe(a.reach(ReplicaState.PRIMARY), INVALID)
+        assert "last configuration that worked" in restart(a)
+        a.promote()
+        assert hba.read_text() == f"{valid}nonsense\n"
+        assert "newest" in (a.work / "snapshots/pg_hba.conf").read_text()
+        assert describe(a.reach(ReplicaState.PRIMARY), FALLBACK)
+        hba.write_text(valid)
+        assert not a.reach(ReplicaState.PRIMARY).conditions
+
+        a.query("alter system set shared_preload_libraries = missing", "alter system set work_mem = '7MB'")
+        a.call("demote")
+        a.promote()
+        report = a.wait_for(lambda _: a.query("show work_mem") == "7MB")
+        assert '"missing"' in describe(report, FALLBACK)
+        assert report.pending_restart == ("shared_preload_libraries",)
+        a.query("alter system reset shared_preload_libraries")
+        assert not a.reach(ReplicaState.PRIMARY).conditions
+
+
+def test_stopped_secondary_takes_the_corrected_files_of_the_primary(template: Path) -> None:
+    with open_copies(template) as (a, b):
+        b.follow(a)
+        a.write_include("library.conf", "shared_preload_libraries = missing\n")
+        distribute(a, b)
+        b.call("stop")
+        a.write_include("library.conf", "shared_buffers = 9MB\n")
+        before = (a.data / BUNDLE).read_bytes()
+        a.query(RELOAD)
+        a.wait_for(lambda _: (a.data / BUNDLE).read_bytes() != before)
+        assert "takes the primary's configuration" in restart(b)
+        assert not b.follow(a).conditions
+        assert b.query("show shared_buffers") == "9MB"
+
+
+def test_agent_logs_in_whatever_the_administrator_requires(template: Path) -> None:
+    with open_copies(template, 1) as (a,):
+        a.query(f"drop role {AGENT_ROLE}")  # as on a server that an earlier release has started
+        a.wait_for(lambda _: a.query(f"select rolsuper from pg_roles where rolname = '{AGENT_ROLE}'") == "t")
+        a.write_include("session.conf", "session_preload_libraries = missing\n")
+        (a.config / "pg_hba.conf").write_text("local all all scram-sha-256\n")
+        (a.config / "pg_ident.conf").write_text("# replaced\n")
+        a.query(RELOAD)
+        assert eventually(lambda: subprocess.call([*a.build_psql(""), "-w"], user="postgres", cwd="/") == 2)
+        release_commits(a)
+        assert subprocess.call([*a.build_psql(""), "-w"], user="postgres", cwd="/") == 2
+
+        append(a.config / "pg_ident.conf", "incomplete")
+        restart(a)
+        a.promote()
+        assert "pg_ident.conf is invalid" in describe(a.reach(ReplicaState.PRIMARY), INVALID)
+
+
+def test_full_primary_keeps_no_secondary_out(template: Path) -> None:
+    with open_copies(template) as (a, b):
+        a.query("alter system set max_connections = 6")
+        a.call("demote")
+        a.promote()
+        assert a.query("show max_connections") == "6"
+        a.reach(ReplicaState.PRIMARY)  # publishes the setting
+        with use_up_connections(a):
+            b.follow(a)  # a seed
+            a.synchronize(b)
+            restart(b)
+            assert not b.follow(a).problem
+
+        b.promote()
+        a.query("set synchronous_commit = local", "insert into t values (-1)")
+        a.crash()
+        a.call("start")
+        with use_up_connections(b):
+            a.give_order(source=b.node, may_rebuild=True)
+            a.wait_for(lambda report: "no free connection for pg_rewind" in report.problem)
+            os.utime(a.work / "rewind-refused", (0, 0))
+            a.reach(ReplicaState.STREAMING)
+        assert ReplicaState.SEEDING in a.states
+
+
+def test_lowered_limit_takes_effect_unless_the_server_cannot_start_with_it(template: Path) -> None:
+    with open_copies(template) as (a, b):
+        b.follow(a)
+        a.query("alter system set max_connections = 30", "alter system set listen_addresses = 'ignored'")
+        distribute(a, b)
+        restart(b)
+        assert "max_connections" in b.follow(a).pending_restart
+        a.call("demote")
+        b.detach()
+        b.give_order(is_primary=True, wait_for=(a.node,), wait_count=1)
+        b.call("promote")
+        assert b.query("show max_connections", "show synchronous_standby_names").startswith("30\nANY 1")
+        a.follow(b)
+        b.query("insert into t values (1)", RELOAD)
+        a.await_rows("1")
+        restart(a)
+        assert a.follow(b).pending_restart == b.reach(ReplicaState.PRIMARY).pending_restart == ()
+
+        b.query("alter system set max_connections = 2")
+        b.call("demote")
+        b.detach()
+        b.give_order(is_primary=True)
+        assert "does not start with less" in b.call("promote")
+        assert b.query("show max_connections") == "30"
+
+
+def test_certificates_of_the_user_do_not_affect_replication_and_an_unused_one_is_noted(
+    template: Path,
+) -> None:
+    with open_copies(template) as (a, b):
+        b.follow(a)
+        append(b.folder / ".postgresql/root.crt", "not a certificate")
+        append(b.config / "environment", f"HOME = '{b.folder}'")
+        b.wrap_program("psql", f'HOME={b.folder} exec $real "$@"')
+        restart(b)
+        assert not b.follow(a).problem
+
+        a.query("alter system set ssl_cert_file = 'own.crt'", RELOAD)
+        assert "no effect while ssl is off" in a.reach(ReplicaState.PRIMARY).problem
