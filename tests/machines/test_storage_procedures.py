@@ -130,6 +130,7 @@ def test_node_with_a_plain_drbd_resource_boots_without_its_peer(lab: StorageLab)
     second.shell("standfast node stop --yes; systemctl stop drbd@r0.target; sync")
     lab.switch_off(second.name)
     reboot(first)
+    assert not lab.is_on(second.name), "a node that had left was fenced"
     first.wait_until("fence_ack_manual -O -n vapp2")  # ends the wait for the absent node
     first.wait_until(DB_IS_MOUNTED)
     assert first.shell("cat /srv/db/kept") == "kept"
