@@ -16,6 +16,7 @@ from standfast.agents.postgresql import (
     file_settings,
     health,
     shared_config,
+    slots,
     standby,
     timelines,
 )
@@ -24,7 +25,7 @@ from standfast.agents.programs import REPORT_BYTES_MAX
 from standfast.agents.storage import drbd_state
 from standfast.cluster.replicas.replica_set import ReplicationRecord
 from standfast.cluster.store.durable_store import REPLICATION, VALUE_BYTES_MAX, StoredRecord, decode_value
-from standfast.decoding import UnreadableError
+from standfast.decoding import UnreadableError, from_json
 from standfast.resources.drbd_config import CONFIG_BYTES_MAX, match_node, parse_config
 from standfast.wire.control import LINE_BYTES_MAX, Moves, Status
 from standfast.wire.replica_agent import ORDER_VARIABLE, ReplicaOrder
@@ -102,6 +103,11 @@ def read_copy_files(data: bytes, directory: Path) -> object:
     return instance.state
 
 
+def read_slots(data: bytes) -> slots.SlotChanges:
+    found = from_json(data, tuple[slots.Slot, ...], bytes_max=JSON_BYTES_MAX)
+    return slots.plan_slot_changes(slots.index_foreign_slots(found), found[1:], ())
+
+
 def read_bundle(data: bytes) -> list[str]:
     return [
         config_snapshots.remove_overrides(os.fsdecode(one))
@@ -151,6 +157,14 @@ REPLICATION_READERS = (
         sound=st.just(b'{"postgresql.conf":"cG9ydD0x","conf.d/a.conf":""}'),
         read=plain(read_bundle),
         refuses=(OperationError,),
+    ),
+    Reader(
+        name="replication slots",
+        writer="the PostgreSQL primary",
+        bytes_max=JSON_BYTES_MAX,
+        sound=st.just(b'[{"name":"backup","position":9,"segment":0},{"name":"capture","is_logical":true}]'),
+        read=plain(read_slots),
+        refuses=(UnreadableError,),
     ),
     Reader(
         name="a timeline history",

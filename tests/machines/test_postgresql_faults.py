@@ -346,16 +346,6 @@ def test_standby_keeps_the_wal_that_an_absent_copy_needs_after_a_failover(templa
         c.await_rows("1")
 
 
-def test_logical_slot_causes_a_warning(template: Path) -> None:
-    with open_copies(template, 1) as (a,):
-        a.query("alter system set wal_level = logical")
-        a.call("demote")
-        a.promote()
-        assert not a.reach(ReplicaState.PRIMARY).problem
-        a.query("select pg_create_logical_replication_slot('changes', 'pgoutput')")
-        assert "logical replication slots" in a.reach(ReplicaState.PRIMARY).problem
-
-
 @pytest.mark.parametrize("obstacle", ["standby", "archiver"])
 def test_demotion_reaches_the_target_and_does_not_wait_for_others(template: Path, obstacle: str) -> None:
     with open_copies(template, 3) as (a, b, c), ExitStack() as stack:

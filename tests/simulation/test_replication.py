@@ -158,7 +158,7 @@ def test_service_beside_a_standby_stays_stopped_while_the_database_has_never_had
 
 
 def test_service_beside_a_standby_changes_places_with_the_primary():
-    states = sample_states(2, (0, Ask(1, Operation.RELOCATE, 0, 2)))
+    states = sample_states(2, (1_000, Ask(1, Operation.RELOCATE, 0, 2)))
     assert [node for node in list_reader_nodes(states) if node] == [2, 1]
     (status,) = list_replica_statuses(states[-1])
     assert [(one.term, one.node, one.is_forced) for one in status.promotions] == [

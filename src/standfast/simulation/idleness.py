@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping
 
 from standfast.cluster.attributes.values import list_attributes
 from standfast.cluster.state import ClusterState, MemberStatus
-from standfast.conf.instances import get_configured_name
+from standfast.conf.instances import get_configured_name, make_primary_name
 from standfast.ids import NodeId
 from standfast.resources.agent_call import AgentOperation
 from standfast.services.record import ServiceState
@@ -82,6 +82,9 @@ class IdleObserver:
         state = next((one.state for one in sessions.values() if one.quorate and one.state), None)
         if state is None or state.requests or state.fence.victims or state.distribution:
             return None
+        roles = (state.service(make_primary_name(name)) for name in state.replicas)
+        if any(role is not None and role.state is ServiceState.STOPPING for role in roles):
+            return None  # a switchover is being prepared
         for node in state.config.nodes:
             member, machine = state.member(node.nodeid), self._machines[node.nodeid]
             if (

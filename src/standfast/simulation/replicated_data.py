@@ -49,6 +49,7 @@ class Server:
         self.barrier = 0
         self.ready_ms = 0  # the end of its recovery or seed
         self.stalled_until_ms = 0
+        self.prepared_ms = 0  # the end of its checkpoint before a switchover
         self.conditions: tuple[ReplicaCondition, ...] = ()
         self.replay_lag = 0
 
@@ -86,6 +87,7 @@ class ReplicatedDatabase:
         ask: Callable[[Machine, ChangeReplica], None],
     ) -> None:
         assert scenario.replication is not None
+        self.checkpoint_ms = 400
         self._time, self._chronicle, self._counts = time, chronicle, counts
         self._reach, self._ask = reach, ask
         self._is_async = scenario.replication.policy is ReplicationPolicy.ASYNC
@@ -180,6 +182,8 @@ class ReplicatedDatabase:
             return ReplicaReport()
         if order.revision != server.order.revision:
             server.barrier, server.confirmed = len(server.log), {}
+        if order.is_switchover and not server.order.is_switchover:
+            server.prepared_ms = self._time.now_ms + self.checkpoint_ms
         server.order, source = order, self._servers.get(order.source)
         if source and order.may_rebuild and source.is_writable and self._are_connected(server, source):
             self._rebuild_if_needed(server, source)
@@ -198,6 +202,9 @@ class ReplicatedDatabase:
             links = (
                 StandbyLink(s.machine.name, len(server.log) - len(s.log))
                 for s in self._list_followers(server)
+            )
+            report = replace(
+                report, is_preparing=order.is_switchover and self._time.now_ms < server.prepared_ms
             )
             has_passed = server.count_committed() >= server.barrier
             return replace(

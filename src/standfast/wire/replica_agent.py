@@ -12,6 +12,7 @@ from msgspec import Meta, Struct
 ORDER_VARIABLE = "STANDFAST_REPLICA_ORDER"
 REPORT_PREFIX = "replica-report: "
 BRANCHES_MAX = 32
+SLOTS_MAX = 50  # the first ones by name are reported
 CONDITIONS_MAX = 8  # further ones in a report are ignored
 
 Position = Annotated[int, Meta(ge=0, le=2**63 - 1)]
@@ -26,6 +27,7 @@ class ReplicaOrder(Struct, frozen=True, kw_only=True, omit_defaults=True):
     identity: str = ""  # of the cluster's data; "" until it is recorded
     term: int = 0  # grows with each promotion
     revision: int = 0  # grows with each change of the record; a barrier belongs to one revision
+    is_switchover: bool = False  # a planned demotion follows: do now what would prolong it
 
     # For a standby.
     source: str = ""  # the node to replicate from; "": detach
@@ -126,6 +128,12 @@ class ReplicaReport(Struct, frozen=True, kw_only=True, omit_defaults=True):
     # afterwards, under this revision.
     has_passed_barrier: bool = False
     has_drifted: bool = False  # the server's setting is not the one that the agent made last
+    is_preparing: bool = False  # the switchover should wait, as for a checkpoint
+
+    # The replication slots of other tools: on the primary all, and on a standby those that its promotion would keep.
+    slots: Annotated[tuple[str, ...], Meta(max_length=SLOTS_MAX)] = ()
+    # On a standby: the primary's other slots, and dropped ones that it still has.
+    missing_slots: Annotated[tuple[str, ...], Meta(max_length=SLOTS_MAX)] = ()
 
     conditions: tuple[ReplicaCondition, ...] = ()
 

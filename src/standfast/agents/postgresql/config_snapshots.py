@@ -29,7 +29,7 @@ STARTED = "started"  # the last settings with which the server has started
 REJECTED = f"rejected-{AUTOMATIC}"  # in the agent's directory
 
 _OVERRIDE = re.compile(
-    r"^[ \t]*(synchronous_standby_names|primary_conninfo|primary_slot_name)\b.*\n?",
+    r"^[ \t]*(synchronous_standby_names|synchronized_standby_slots|primary_conninfo|primary_slot_name)\b.*\n?",
     re.MULTILINE | re.IGNORECASE,
 )
 _FIRST_ERROR = """

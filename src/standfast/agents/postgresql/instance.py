@@ -53,6 +53,13 @@ class LocalState(Struct, kw_only=True):
     standby_names: str = ""  # synchronous_standby_names, as last written
     loaded_standby_names: str = ""  # the last written value that the server has shown
     barrier: tuple[int, int, int] | None = None  # term, revision and position
+    shared_slots: tuple[
+        str, ...
+    ] = ()  # other tools' slots that came from a primary, which decides when they end
+    syncs_slots: bool = False  # the server is to copy logical slots
+    ready_slots: tuple[str, ...] = ()  # as in the report, after the last transfer
+    missing_slots: tuple[str, ...] = ()
+    lagging_slots: tuple[str, ...] = ()  # missing ones that can be transferred once their consumers advance
     problem: str = ""  # why the last seed or rewind failed
 
 

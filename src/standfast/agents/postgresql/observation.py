@@ -11,6 +11,7 @@ from msgspec import Struct
 from standfast.agents.contract import Exit, OperationError
 from standfast.agents.postgresql import sql
 from standfast.agents.postgresql.instance import JSON_BYTES_MAX, Instance, read_text
+from standfast.agents.postgresql.slots import ALL_SLOTS, Slot
 from standfast.agents.postgresql.timelines import History, parse_history, parse_lsn
 from standfast.decoding import from_json
 from standfast.wire.replicas import get_base_identity
@@ -31,7 +32,7 @@ _PRIMARY = f"""
         current_setting('synchronous_commit') as synchronous_commit,
         extract(epoch from pg_conf_load_time()) as loaded_at,
         {_VALID_SLOTS},
-        exists(select from pg_replication_slots where slot_type = 'logical') as has_logical_slots,
+        {ALL_SLOTS} as all_slots,
         exists(select from pg_tablespace where oid >= 16384) as has_tablespaces,
         array(select to_jsonb(s) from (
             select pid, application_name as name, coalesce(flush_lsn - '0/0', 0) as flushed,
@@ -73,8 +74,7 @@ _SOURCE_HISTORY = r"""
 """
 _UPDATES = f"""
     select encode(coalesce(pg_read_binary_file('{BUNDLE}', 0, {JSON_BYTES_MAX}, true), ''), 'hex') as bundle_hex,
-        (select coalesce(jsonb_object_agg(slot_name, restart_lsn - '0/0'), '{{}}')
-            {_OWN_SLOTS} and restart_lsn is not null) as slots
+        {ALL_SLOTS} as slots
 """
 
 
@@ -99,7 +99,7 @@ class PrimaryView(Struct, frozen=True):
     synchronous_commit: str
     loaded_at: float
     slots: frozenset[str]
-    has_logical_slots: bool
+    all_slots: tuple[Slot, ...]
     has_tablespaces: bool
     senders: tuple[Sender, ...]
     pending_restart: tuple[str, ...]
@@ -144,7 +144,7 @@ class SourceUpdates(Struct, frozen=True):
     """What a streaming standby copies from the primary besides WAL."""
 
     bundle_hex: str
-    slots: dict[str, int]  # the oldest position that each one needs
+    slots: tuple[Slot, ...]
 
 
 def observe_primary(instance: Instance) -> PrimaryView:

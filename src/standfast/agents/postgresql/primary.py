@@ -7,7 +7,7 @@ from contextlib import suppress
 from typing import TextIO
 
 from standfast.agents.contract import Exit, OperationError, retry_generic_errors, time_left_s, wait_until
-from standfast.agents.postgresql import settings, sql
+from standfast.agents.postgresql import settings, slots, sql
 from standfast.agents.postgresql.instance import Instance, read_text, update_file
 from standfast.agents.postgresql.lowered_limits import apply_lowered_limits
 from standfast.agents.postgresql.observation import (
@@ -26,7 +26,9 @@ from standfast.wire.replica_agent import BRANCHES_MAX, ReplicaReport, ReplicaSta
 
 RELOAD_S_MAX = 20.0
 
-_CHECKPOINT_RESULT = "checkpoint"
+# Files with the output of a checkpoint that runs in the background.
+_BARRIER_CHECKPOINT = "checkpoint"
+_SWITCHOVER_CHECKPOINT = "switchover-checkpoint"
 
 
 def promote(instance: Instance, out: TextIO) -> None:
@@ -47,10 +49,14 @@ def promote(instance: Instance, out: TextIO) -> None:
         state.source = ""
         _reset_checkpoint(instance)
         _apply_standby_names(instance)
+        # Slots that cannot be created, as when other tools use them all, must not prevent the promotion.
         script = rf"""
             select current_setting('synchronous_standby_names') = '{state.standby_names}' as is_loaded \gset
             \if :is_loaded
+                \set ON_ERROR_STOP off
+                {slots.END_SYNCHRONIZATION}
                 {sql.build_slot_script(instance.peers)}
+                \set ON_ERROR_STOP on
                 select 'promoting' where pg_promote(false);
             \endif
         """
@@ -120,9 +126,7 @@ def converge_primary(instance: Instance) -> ReplicaReport:
     instance.save_state()
     if view.has_tablespaces:
         problem = problem or "tablespaces are not supported, because they prevent a reseed"
-    if view.has_logical_slots:
-        problem = problem or "logical replication slots do not survive a failover"
-    return ReplicaReport(
+    report = ReplicaReport(
         state=ReplicaState.PRIMARY,
         history=read_history(instance, view.timeline)[-BRANCHES_MAX:],
         position=view.position,
@@ -132,9 +136,19 @@ def converge_primary(instance: Instance) -> ReplicaReport:
         ),
         has_passed_barrier=has_passed,
         has_drifted=bool(drift),
+        is_preparing=not _prepare_switchover(instance),
         pending_restart=view.pending_restart,
         problem=problem,
     )
+    return slots.add_primary_slots(report, instance, view.all_slots)
+
+
+def _prepare_switchover(instance: Instance) -> bool:
+    """Write the dirty buffers before a planned demotion locks the clients out. Return whether nothing is left to do."""
+    if instance.order.is_switchover:
+        return _complete_checkpoint(instance, _SWITCHOVER_CHECKPOINT)
+    (instance.work / _SWITCHOVER_CHECKPOINT).unlink(missing_ok=True)
+    return True
 
 
 def _map_flushed(instance: Instance, view: PrimaryView) -> dict[str, int]:
@@ -191,7 +205,8 @@ def _pass_barrier(instance: Instance, view: PrimaryView) -> bool:
     names = set(map(sql.derive_standby_name, order.wait_for))
     if any(one.is_synchronous and one.name not in names for one in view.senders):
         return False  # that sender has not reloaded, and still releases commits
-    if not _complete_checkpoint(instance):
+    # Commits only wait once the checkpointer has reloaded, whatever pg_stat_replication shows.
+    if not _complete_checkpoint(instance, _BARRIER_CHECKPOINT):
         return False
     if state.barrier is None or state.barrier[:2] != (order.term, order.revision):
         view = observe_primary(instance)
@@ -202,15 +217,12 @@ def _pass_barrier(instance: Instance, view: PrimaryView) -> bool:
 
 def _reset_checkpoint(instance: Instance) -> None:
     instance.state.barrier = None
-    (instance.work / _CHECKPOINT_RESULT).unlink(missing_ok=True)
+    (instance.work / _BARRIER_CHECKPOINT).unlink(missing_ok=True)
 
 
-def _complete_checkpoint(instance: Instance) -> bool:
-    """Return whether a checkpoint has completed since commits were told to wait; if not, request one.
-
-    Commits only wait once the checkpointer has reloaded, whatever pg_stat_replication shows.
-    """
-    result = instance.work / _CHECKPOINT_RESULT
+def _complete_checkpoint(instance: Instance, name: str) -> bool:
+    """Return whether a checkpoint has completed since the file `name` was removed; if not, request one."""
+    result = instance.work / name
     if read_text(result):
         return True
     with result.open("ab") as output, suppress(BlockingIOError):

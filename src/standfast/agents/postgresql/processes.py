@@ -14,7 +14,7 @@ from contextlib import AbstractContextManager, suppress
 from typing import TextIO
 
 from standfast.agents.contract import Exit, OperationError, build_helper_environment, wait_until, warn
-from standfast.agents.postgresql import settings
+from standfast.agents.postgresql import settings, slots
 from standfast.agents.postgresql.file_settings import read_settings
 from standfast.agents.postgresql.instance import (
     VERSION_MIN,
@@ -55,6 +55,7 @@ def _launch_standby(instance: Instance, out: TextIO) -> None:
     configured = read_settings(instance, settings.START_SETTINGS)
     state.hba_file = configured["hba_file"]
     state.source, state.barrier = "", None
+    slots.record_primary_slots(instance)
     # If somebody promotes the server manually, its commits block.
     state.standby_names = state.loaded_standby_names = settings.format_standby_names((), 1)
     update_file(instance.data / "standby.signal", "")

@@ -21,6 +21,7 @@ from standfast.agents.postgresql.file_settings import (
     select_settings_file,
 )
 from standfast.agents.postgresql.instance import Instance, read_text, update_file
+from standfast.agents.postgresql.slots import list_slot_settings
 from standfast.agents.postgresql.sql import (
     NAME_PREFIX,
     ROLE,
@@ -89,6 +90,7 @@ def write_settings(instance: Instance) -> bool:
         f"synchronous_standby_names = {quote_value(state.standby_names)}",
         f"primary_conninfo = {quote_value(build_primary_conninfo(instance))}",
         f"primary_slot_name = {quote_value(slot)}",
+        *list_slot_settings(instance),
     )
     select_settings_file(instance, locate_settings_file(instance))
     changes = (

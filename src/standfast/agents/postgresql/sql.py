@@ -12,7 +12,6 @@ import hmac
 import os
 import re
 import time
-from collections.abc import Mapping
 from contextlib import suppress
 from typing import TypeVar
 
@@ -169,16 +168,6 @@ def build_slot_script(nodes: tuple[str, ...]) -> str:
         select pg_create_physical_replication_slot(wanted, true) from unnest({names}) wanted
         where wanted not in (select slot_name from pg_replication_slots);
     """
-
-
-def build_advance_script(positions: Mapping[str, int]) -> str:
-    """Return the statements that move a standby's slots forward to these positions, by node, as far as it has replayed."""
-    return "".join(
-        f"""select pg_replication_slot_advance(slot_name, target) from pg_replication_slots,
-            least('0/0'::pg_lsn + {position}, pg_last_wal_replay_lsn()) target
-        where slot_name = '{derive_standby_name(node)}' and not active and restart_lsn < target;"""
-        for node, position in positions.items()
-    )
 
 
 def _build_local_address(instance: Instance) -> str:

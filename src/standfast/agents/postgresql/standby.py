@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import TextIO
 
 from standfast.agents.contract import Exit, OperationError
-from standfast.agents.postgresql import processes, settings, sql
+from standfast.agents.postgresql import processes, settings, slots, sql
 from standfast.agents.postgresql.instance import Instance, Postmaster, read_text, update_file
 from standfast.agents.postgresql.observation import (
     StandbyView,
@@ -126,6 +126,9 @@ def _converge_running(instance: Instance, out: TextIO) -> ReplicaReport:
             state.is_rewound, state.problem = False, ""
             instance.save_state()
             _copy_updates(instance, view)
+        elif order.is_switchover and view.sender == state.source == order.source:
+            with suppress(OperationError):  # the primary may be shutting down
+                _copy_updates(instance, view)
         elif order.may_rebuild and view.is_end_known and (rebuild := _rejoin(instance, view)):
             return _begin_rebuild(instance, rebuild, out)
         elif not order.may_rebuild and state.source != order.source and _can_follow(instance, view):
@@ -134,7 +137,7 @@ def _converge_running(instance: Instance, out: TextIO) -> ReplicaReport:
         problem = str(error)
     is_settled = is_loaded and view.is_end_known and view.sender in {"", order.source}
     reported = ReplicaState.STREAMING if view.sender else ReplicaState.STANDBY
-    return ReplicaReport(
+    report = ReplicaReport(
         state=reported if is_settled and not state.is_rewound else _report_recovery(instance).state,
         history=read_history(instance, view.timeline)[-BRANCHES_MAX:],
         position=view.position,
@@ -142,20 +145,23 @@ def _converge_running(instance: Instance, out: TextIO) -> ReplicaReport:
         pending_restart=view.pending_restart,
         problem=problem,
     )
+    return slots.add_standby_slots(report, instance)
 
 
 def _copy_updates(instance: Instance, view: StandbyView) -> None:
-    """Copy the primary's configuration, and keep the WAL that the other copies would need after a failover."""
+    """Copy the primary's configuration, and its slots, which the other copies and tools need after a failover."""
     stamp = instance.work / "updated"
-    if _is_recent(stamp, UPDATE_S):
+    if _is_recent(stamp, UPDATE_S) and not instance.order.is_switchover:
         return
     stamp.touch()
     updates = fetch_updates(instance)
-    receive_config(instance, bytes.fromhex(updates.bundle_hex))
-    positions = {
-        node: updates.slots.get(sql.derive_standby_name(node), view.replayed) for node in instance.peers
-    }
-    sql.run_sql(instance, sql.build_slot_script(instance.peers) + sql.build_advance_script(positions))
+    try:
+        receive_config(instance, bytes.fromhex(updates.bundle_hex))
+    finally:
+        slots.transfer_slots(instance, updates.slots, view.replayed)
+    # A reload also wakes the server's synchronization of logical slots.
+    if settings.write_settings(instance) or (instance.order.is_switchover and instance.state.syncs_slots):
+        settings.reload_settings(instance)
 
 
 def _is_recent(stamp: Path, limit_s: float) -> bool:

@@ -12,6 +12,7 @@ from standfast.operations.services.selection import SETTLED
 from standfast.wire.control import Moves, NodeState, NodeStatus, Status
 from standfast.wire.health import Check
 from standfast.wire.maintenance import MAINTENANCE_NOTE
+from standfast.wire.replica_slots import describe_lost_slots
 from standfast.wire.rollout import RolloutOrder, RolloutStatus
 
 TEST_ATTRIBUTE = "standfast-cluster-test"  # set on a node while it runs `standfast cluster test`
@@ -93,6 +94,19 @@ def predict_service_loss(plan: Moves, order: RolloutOrder, name: str) -> str:
                 f"to allow that: --may-stop {get_configured_name(move.service)}"
             )
     return plan.refusal
+
+
+def predict_slot_losses(status: Status, order: RolloutOrder) -> Iterator[str]:
+    """Describe the replication slots that the rollout's switchovers would lose."""
+    for clone in status.replicas:
+        reports = {copy.node: copy.report for copy in clone.copies if copy.report is not None}
+        primary = reports.pop(clone.primary or "", None)
+        if (
+            primary
+            and clone.primary in order.nodes
+            and (loss := describe_lost_slots(primary, reports.values()))
+        ):
+            yield f"{clone.service}: {loss} when the primary leaves {clone.primary}"
 
 
 def may_stop(name: str, order: RolloutOrder) -> bool:

@@ -14,6 +14,7 @@ from msgspec.structs import replace
 from standfast.cli.rollout import machine, unit_turn
 from standfast.cli.rollout.cluster_client import ClusterClient
 from standfast.cli.rollout.follow import follow_rollout, render_outcome, render_rollout_plan
+from standfast.cli.rollout.obstacles import predict_slot_losses
 from standfast.cli.services.drain import render_plan
 from standfast.cli.services.objections import render_warnings
 from standfast.command_line.declaration import Argument, Command, Invocation, Option, UsageError
@@ -212,6 +213,10 @@ def _start_rollout(cluster: ClusterClient, order: RolloutOrder, given: Mapping[s
             out.write(render_plan("drain", name, plan) if plan.moves else f"{name}: no services\n")
             out.write(render_warnings(cluster.fetch_shutdown_blockers(name, order), name))
         return 0
+    out.writelines(
+        f"warning: {replace_unprintable(loss)}\n"
+        for loss in predict_slot_losses(cluster.fetch_status(), order)
+    )
     rollout = cluster.send_rollout_request(BeginRollout(order)).rollout
     if rollout is None or rollout.order.id != order.id:
         _check_no_rollout_running(rollout)

@@ -16,6 +16,7 @@ from standfast.cluster.forecast.planned_actions import (
 from standfast.cluster.forecast.request_forecast import forecast_attribute_writes, forecast_request
 from standfast.cluster.leaving import describe_drain_obstacle, set_drained
 from standfast.cluster.replicas.availability import find_missing_successor
+from standfast.cluster.replicas.switchover import predict_slot_loss
 from standfast.cluster.state import ClusterState, DrainRequest, MemberStatus
 from standfast.conf.instances import get_configured_name, is_copy, is_primary
 from standfast.ids import NodeId, ServiceName
@@ -127,8 +128,7 @@ def _describe_move(
     else:
         why = actions[0].because
         because = f"it is restarted on {source}, since {why}" if target == source else f"since {why}"
-    if before and target and source != target and target in map(state.name_of, before.failed_on):
-        warning = f"{'its promotion' if is_primary(name) else 'it'} has failed on {target} before"
+    for warning in _list_warnings(state, before, source, target) if before and target else ():
         because = f"{because}; {warning}" if because else f"although {warning}"
     return Move(
         service=name,
@@ -138,6 +138,22 @@ def _describe_move(
         keeps_running=is_live,
         is_redundant=bool(others),
     )
+
+
+def _list_warnings(state: ClusterState, record: ServiceRecord, source: str | None, target: str) -> list[str]:
+    """Return what speaks against moving a service to this node."""
+    if source == target:
+        return []
+    name, warnings = record.name, []
+    if target in map(state.name_of, record.failed_on):
+        warnings.append(f"{'its promotion' if is_primary(name) else 'it'} has failed on {target} before")
+    if (
+        source
+        and is_primary(name)
+        and (loss := predict_slot_loss(state, get_configured_name(name), source, target))
+    ):
+        warnings.append(loss)
+    return warnings
 
 
 def _list_nodes_in_same_role(state: ClusterState, name: ServiceName) -> list[str]:

@@ -7,6 +7,7 @@ from standfast.cluster.replicas.clone_view import CloneView
 from standfast.cluster.replicas.promotion_rule import contains_log, has_final_position
 from standfast.cluster.replicas.replica_set import ReplicaSet
 from standfast.cluster.replicas.requests import find_discarded_data
+from standfast.cluster.replicas.switchover import is_switchover_planned
 from standfast.cluster.state import ClusterState
 from standfast.conf.instances import get_configured_name, is_primary
 from standfast.ids import NodeId, ServiceName
@@ -31,7 +32,7 @@ def build_assignment(state: ClusterState, name: ServiceName, me: NodeId) -> Assi
     record = replicas.record
     is_settled = record and (record.standbys, record.guaranteed) == (record.wait_for, record.wait_count)
     is_urgent = replicas.is_electing or not is_settled or len(replicas.scores) < len(view.running)
-    return Assignment(key, order, is_urgent, view.copies[node].generation)
+    return Assignment(key, order, is_urgent or order.is_switchover, view.copies[node].generation)
 
 
 def build_order(state: ClusterState, view: CloneView, me: NodeId) -> ReplicaOrder | None:
@@ -48,6 +49,7 @@ def build_order(state: ClusterState, view: CloneView, me: NodeId) -> ReplicaOrde
         return replace(order, source=_find_catch_up_source(replicas, node), force=force)
     if record is None or record.primary.node != view.owner:
         return None
+    order = replace(order, is_switchover=is_switchover_planned(state, view))
     if node == view.owner:
         return replace(
             order,

@@ -121,6 +121,7 @@ class ServiceSubsystem:
             case service_tasks.StopService(service=service, is_confirmed=True):
                 get_runner(service).accept_confirmed_stop()
             case service_tasks.StopService(service=service):
+                get_runner(service).delay_operation(self.replicas.switchovers.prepare_stop(service))
                 get_runner(service).stop(task.plan)
             case service_tasks.NotifyCopy(service=service):
                 self.service_manager.get_copy_runner(service).notify(task)

@@ -14,6 +14,7 @@ from standfast.cluster.replication.replica import cluster_now_ms
 from standfast.conf.instances import get_configured_name
 from standfast.ids import ServiceName
 from standfast.node.services.all_services import LocalServiceManager
+from standfast.node.services.switchover_preparation import SwitchoverPreparer
 from standfast.wire.replica_agent import ReplicaOrder, ReplicaReport, ReplicaState
 
 POLL_S = 2.0
@@ -28,6 +29,7 @@ class ReplicaDriver:
     """Runs one loop for each replicated clone."""
 
     def __init__(self, services: LocalServiceManager, get_participant: Callable[[], Participant]) -> None:
+        self.switchovers = SwitchoverPreparer(services, get_participant)
         self._services = services
         self._get_participant = get_participant
         self._loop = asyncio.get_running_loop()
@@ -50,6 +52,7 @@ class ReplicaDriver:
 
     def handle_state_change(self) -> None:
         """Start or wake the loops whose assignments have changed."""
+        self.switchovers.handle_state_change()
         node = self._get_participant()
         state, before = node.session.state, self._assignments
         if not before and (state is None or not state.replicas):

@@ -73,6 +73,7 @@ class ServiceRunner:
         self._cancel: asyncio.Future[None] = self._loop.create_future()
         self._work: asyncio.Task[None] | None = None
         self._plan: ClonePlan | None = None  # the change of a clone that the current start or stop is part of
+        self._awaited: list[asyncio.Future[None]] = []  # what the next operation waits for
         self._recovery = SubtreeRecovery(service, self.walk, context.record_event)
         self._space_wait = DiskSpaceWait(
             service, self.walk, context.walker.resource_warnings.find_full_disk_warning, context.record_event
@@ -104,6 +105,10 @@ class ServiceRunner:
         """Begin to stop the service."""
         self._plan = plan
         self._begin_operation(lambda: self._report_if_slow(self._stop()))
+
+    def delay_operation(self, awaited: Collection[asyncio.Future[None]]) -> None:
+        """Make the next operation wait until these futures are done, unless it is cancelled."""
+        self._awaited = list(awaited)
 
     def accept_confirmed_stop(self) -> None:
         """Begin to count the service as stopped without calling an agent, because an operator has confirmed that."""
@@ -318,6 +323,8 @@ class ServiceRunner:
         failure = await self._monitor.stop(self._cancel if keeps_running else None)
         if is_start:
             await self._monitor.backoff.wait(self._cancel)
+        while self._awaited:
+            await asyncio.wait([self._awaited.pop(), self._cancel], return_when=asyncio.FIRST_COMPLETED)
         began_ms = self._now_ms()
         ok, text = await work()
         self._work = self._plan = None

@@ -1,0 +1,51 @@
+"""Recognizes a planned demotion, which the copies may prepare while the primary still serves."""
+
+from standfast.cluster.replicas.clone_view import CloneView
+from standfast.cluster.state import ClusterState
+from standfast.ids import ServiceName
+from standfast.services.record import Goal, ServiceRecord, ServiceState
+from standfast.wire.reasons import Reason, ReasonCode
+from standfast.wire.replica_slots import describe_lost_slots
+
+_PLANNED = frozenset(
+    {
+        ReasonCode.REQUESTED,
+        ReasonCode.BANNED,
+        ReasonCode.TARGET_RESTRICTED,
+        ReasonCode.BETTER_NODE,
+        ReasonCode.HOME_UNDRAINED,
+        ReasonCode.OWNER_MANAGER_STOPPED,
+    }
+)
+
+
+def is_switchover_planned(state: ClusterState, view: CloneView) -> bool:
+    """Return True if a healthy primary is about to give way to another copy, and no failure is the cause."""
+    role, copy = view.role, view.copies.get(view.owner or "")
+    if role is None or role.owner is None or copy is None or not (_is_healthy(role) and _is_healthy(copy)):
+        return False
+    if role.frozen or state.halt is not None or set(view.running) <= {view.owner}:
+        return False
+    member = state.member(role.owner)
+    if (member is not None and member.leaving) or any(one.nodeid == role.owner for one in state.drained):
+        return True  # the virtual IP may be told to stop before the role is
+    if role.state is not ServiceState.STOPPING:
+        return False
+    cause = (
+        role.because.arguments.get("reason") if role.because.code is ReasonCode.MUST_LEAVE else role.because
+    )
+    is_restarting = copy.state is ServiceState.STOPPING or copy.interrupted
+    return is_restarting or (isinstance(cause, Reason) and cause.code in _PLANNED)
+
+
+def _is_healthy(record: ServiceRecord) -> bool:
+    is_recovering = record.intent is not None and record.intent.goal is Goal.RECOVER
+    return record.state in (ServiceState.STARTED, ServiceState.STOPPING) and not is_recovering
+
+
+def predict_slot_loss(state: ClusterState, clone: ServiceName, source: str, target: str) -> str:
+    """Return which replication slots a switchover between these nodes would lose, or ""."""
+    reports = state.replicas[clone].reports if clone in state.replicas else {}
+    if source not in reports or target not in reports:
+        return ""
+    return describe_lost_slots(reports[source].report, [reports[target].report])

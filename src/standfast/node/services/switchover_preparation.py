@@ -1,0 +1,116 @@
+"""Holds back the stops of a planned switchover until the primary's agent and the standbys have prepared it.
+
+The wait is local to the primary's node. Clients are served meanwhile, and any failure ends it at once.
+"""
+
+import asyncio
+import logging
+from collections.abc import Callable
+
+from standfast.cluster.participant import Participant, compute_permission
+from standfast.cluster.replicas.clone_view import CloneView
+from standfast.cluster.replicas.orders import build_order
+from standfast.cluster.replication.releases import REPLICA_CONDITIONS_SINCE
+from standfast.cluster.service_order import get_dependency_graph
+from standfast.cluster.state import ClusterState
+from standfast.conf.instances import make_primary_name
+from standfast.ids import ServiceName
+from standfast.node.services.all_services import LocalServiceManager
+from standfast.wire.replica_agent import ReplicaOrder, ReplicaReport, ReplicaState
+from standfast.wire.replica_slots import has_seen_slots
+
+PREPARE_S_MAX = 60.0  # afterwards the switchover proceeds unprepared
+TRANSFER_S_MAX = 5.0  # of this time, for the standbys' last transfer of slots
+POLL_S = 0.1  # the first interval between two calls of the agent
+POLL_S_MAX = 1.0
+BACKOFF = 1.3
+
+logger = logging.getLogger(__name__)
+
+
+class SwitchoverPreparer:
+    """Runs one preparation for each primary that is about to leave this node."""
+
+    def __init__(self, services: LocalServiceManager, get_participant: Callable[[], Participant]) -> None:
+        self._services = services
+        self._get_participant = get_participant
+        self._loop = asyncio.get_running_loop()
+        # By clone. A finished one remains until the switchover is over, so that it is not repeated.
+        self._preparations: dict[ServiceName, asyncio.Future[None]] = {}
+
+    def prepare_stop(self, service: ServiceName) -> list[asyncio.Future[None]]:
+        """Begin the preparations that must precede the stop of a service, and return those that have not ended."""
+        self.handle_state_change()
+        state, awaited = self._get_participant().session.state, []
+        for clone in () if state is None else state.replicas:
+            if state is None or self._find_order(clone) is None or service not in _list_clients(state, clone):
+                continue
+            if clone not in self._preparations:
+                self._preparations[clone] = self._loop.create_future()
+                self._services.tasks.create_task(self._prepare(clone, self._preparations[clone]))
+            awaited.append(self._preparations[clone])
+        return [one for one in awaited if not one.done()]
+
+    def handle_state_change(self) -> None:
+        """End the preparations whose switchover is over, or has become a failover."""
+        for clone in [name for name in self._preparations if self._find_order(name) is None]:
+            self._preparations.pop(clone).cancel()
+
+    def _find_order(self, clone: ServiceName) -> ReplicaOrder | None:
+        """Return the order of a local primary whose switchover is planned."""
+        node = self._get_participant()
+        state = node.session.state
+        if state is None or clone not in state.replicas or state.maintenance is not None:
+            return None
+        if node.ended or not compute_permission(node).may_act:
+            return None
+        order = build_order(state, CloneView(state, clone), node.session.me.nodeid)
+        return order if order is not None and order.is_primary and order.is_switchover else None
+
+    async def _prepare(self, clone: ServiceName, ended: asyncio.Future[None]) -> None:
+        def give_up() -> None:
+            logger.warning("switchover.not-prepared", extra={"service": clone, "limit_s": PREPARE_S_MAX})
+            ended.cancel()
+
+        timer = self._loop.call_later(PREPARE_S_MAX, give_up)
+        try:
+            report = await self._await_agent(clone, ended)
+            deadline_s = self._loop.time() + TRANSFER_S_MAX
+            while report and not ended.done() and self._loop.time() < deadline_s:
+                if self._have_standbys_seen_slots(clone, report):
+                    break
+                await asyncio.wait([ended], timeout=POLL_S)
+        finally:
+            timer.cancel()
+            ended.cancel()
+
+    async def _await_agent(self, clone: ServiceName, ended: asyncio.Future[None]) -> ReplicaReport | None:
+        """Call `replicate` until the primary is prepared, and return its last report, or None if it cannot be."""
+        pause_s = POLL_S
+        while not ended.done() and (order := self._find_order(clone)) is not None:
+            report = await self._services.get_copy_runner(clone).replicate(order, ended.done)
+            if report is None or report.state is not ReplicaState.PRIMARY:
+                return None
+            if not report.is_preparing:
+                return report
+            await asyncio.wait([ended], timeout=pause_s)
+            pause_s = min(pause_s * BACKOFF, POLL_S_MAX)
+        return None
+
+    def _have_standbys_seen_slots(self, clone: ServiceName, primary: ReplicaReport) -> bool:
+        state = self._get_participant().session.state
+        if state is None or state.protocol < REPLICA_CONDITIONS_SINCE or clone not in state.replicas:
+            return True
+        reports = (fact.report for fact in state.replicas[clone].reports.values())
+        return all(has_seen_slots(one, primary) for one in reports if one.state is ReplicaState.STREAMING)
+
+
+def _list_clients(state: ClusterState, clone: ServiceName) -> set[ServiceName]:
+    """Return a clone's primary role and the services that stop with it, such as its virtual IP."""
+    graph, role = get_dependency_graph(state), make_primary_name(clone)
+    found, pending = set[ServiceName](), [role, *(name for name, _ in graph.followers.get(role, ()))]
+    while pending:
+        if (name := pending.pop()) not in found:
+            found.add(name)
+            pending += (dependent for dependent, _ in graph.dependents.get(name, ()))
+    return found

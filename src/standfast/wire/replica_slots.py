@@ -1,0 +1,26 @@
+"""Compares the replication slots in the reports of a primary and a standby."""
+
+from collections.abc import Collection, Iterable
+
+from standfast.wire.replica_agent import ReplicaReport
+
+NAMES_MAX = 5  # in a message
+
+
+def format_slot_names(names: Collection[str]) -> str:
+    """Return the first few names, and the number of the others."""
+    more = f" and {len(names) - NAMES_MAX} more" if len(names) > NAMES_MAX else ""
+    return ", ".join(sorted(names)[:NAMES_MAX]) + more
+
+
+def describe_lost_slots(primary: ReplicaReport, successors: Iterable[ReplicaReport]) -> str:
+    """Return which of the primary's slots are lost if one of these copies replaces it, or ""."""
+    names = {name for successor in successors for name in primary.slots if name not in successor.slots}
+    if not names:
+        return ""
+    return f"the replication slot{'s' * (len(names) > 1)} {format_slot_names(names)} would be lost"
+
+
+def has_seen_slots(standby: ReplicaReport, primary: ReplicaReport) -> bool:
+    """Return whether a standby's last transfer knew of every slot that the primary has created or dropped."""
+    return {*standby.slots, *standby.missing_slots} == set(primary.slots)

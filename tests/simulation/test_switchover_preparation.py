@@ -1,0 +1,88 @@
+"""A planned demotion waits for the primary's checkpoint before the virtual IP stops, and a failover never does."""
+
+import pytest
+from msgspec.structs import replace
+
+from standfast.cluster.forecast.move_plan import forecast_moves
+from standfast.cluster.state import DrainRequest
+from standfast.conf.policy_model import Replication, ReplicationPolicy
+from standfast.node.services.switchover_preparation import PREPARE_S_MAX
+from standfast.simulation.fault import Ask, Drain, InstanceDies, LeaveOrderly
+from standfast.simulation.run import run_world
+from standfast.simulation.scenario import Scenario, Scheduled
+from standfast.simulation.world import World
+from standfast.wire.operations import Operation
+
+BEGIN_MS = 30_000
+CHECKPOINT_MS = 25_000
+MOVE = Ask(2, Operation.RELOCATE, 0, 2)
+
+
+def create_world(*schedule, end_ms=BEGIN_MS + 40_000):
+    """With this seed, node 1 becomes the primary. The service s1 follows it, as a virtual IP does."""
+    return World(
+        Scenario(
+            seed=1,
+            nodes=2,
+            two_node=True,
+            replication=Replication(policy=ReplicationPolicy.DEGRADE),
+            writer=True,
+            schedule=tuple(Scheduled(BEGIN_MS + ms, fault) for ms, fault in schedule),
+            faults_end_ms=end_ms,
+        )
+    )
+
+
+def measure_stop_delay_ms(*schedule, checkpoint_ms=CHECKPOINT_MS):
+    """Return for how long the follower stays on the first primary's node."""
+    world, times = create_world(*schedule, end_ms=BEGIN_MS + min(checkpoint_ms, 70_000) + 10_000), []
+    world.agents.database.checkpoint_ms = checkpoint_ms
+
+    def sample():
+        if world.machines[2].daemon.participant.session.state.service("service:s1").owner == 1:
+            times.append(world.time.now_ms - BEGIN_MS)
+            world.time.call_in(100, sample)
+
+    world.time.call_at(BEGIN_MS - 100, sample)
+    assert run_world(world).violations == ()
+    return times[-1]
+
+
+PLANNED = {
+    "move": [(0, MOVE)],
+    "standby": [(0, Drain(2, 1, drained=True)), (CHECKPOINT_MS + 5_000, Drain(2, 1, drained=False))],
+    "restart": [(0, Ask(2, Operation.RESTART, 0, None))],
+    "node stop": [(0, LeaveOrderly(1, 5_000))],
+}
+
+
+@pytest.mark.parametrize("schedule", PLANNED.values(), ids=PLANNED)
+def test_virtual_ip_stays_until_the_checkpoint_is_complete(schedule):
+    assert CHECKPOINT_MS <= measure_stop_delay_ms(*schedule) < 2 * CHECKPOINT_MS
+
+
+@pytest.mark.parametrize("before", [(), ((0, MOVE),)], ids=["alone", "during a preparation"])
+def test_failure_of_the_primary_waits_for_no_checkpoint(before):
+    assert measure_stop_delay_ms(*before, (1_000, InstanceDies(1, 0))) < CHECKPOINT_MS - 5_000
+
+
+def test_switchover_proceeds_if_the_checkpoint_never_ends():
+    assert 0 <= measure_stop_delay_ms((0, MOVE), checkpoint_ms=10**9) - 1000 * PREPARE_S_MAX < 5_000
+
+
+def test_plan_names_the_slots_that_the_successor_lacks():
+    world, states = create_world(), []
+    world.time.call_at(BEGIN_MS, lambda: states.append(world.machines[1].daemon.participant.session.state))
+    run_world(world)
+    ((name, replicas),) = states[0].replicas.items()
+    slots = {"node1": ("backup", "capture"), "node2": ("backup",)}
+    reports = {
+        n: replace(one, report=replace(one.report, slots=slots[n])) for n, one in replicas.reports.items()
+    }
+    state = replace(states[0], replicas={name: replace(replicas, reports=reports)})
+
+    plan = forecast_moves(state, DrainRequest(id="plan", asked_by=1, nodeid=1, drained=True))
+
+    assert [(one.service, one.because) for one in plan.moves if "slot" in one.because] == [
+        ("primary:s0", "although the replication slot capture would be lost")
+    ]
