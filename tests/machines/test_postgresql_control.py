@@ -3,20 +3,23 @@
 import os
 import shutil
 import subprocess
+import urllib.request
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 import pytest
 from msgspec import json
 from tests.contract.agents.network import eventually
 from tests.contract.agents.postgresql_copies import (
+    BINDIR,
     MARKS,
     Copy,
     create_template,  # noqa: F401 - a fixture
     open_copies,
     run_as_postgres,
 )
+from tests.machines.test_postgresql_environments import find_free_port
 
 from standfast.agents.postgresql.observation import BUNDLE
 from standfast.agents.postgresql.sql import AGENT_ROLE
@@ -64,12 +67,18 @@ def release_commits(primary: Copy) -> None:
     primary.wait_for(lambda report: report.has_passed_barrier)
 
 
+def is_healthy(url: str) -> bool:
+    with suppress(OSError), urllib.request.build_opener(urllib.request.ProxyHandler({})).open(url):
+        return True
+    return False
+
+
 @contextmanager
-def use_up_connections(copy: Copy) -> Iterator[None]:
-    """Open superuser sessions until the server refuses one."""
+def use_up_connections(copy: Copy, role: str = "postgres") -> Iterator[None]:
+    """Open sessions until the server refuses one."""
     with ExitStack() as stack:
         for _ in range(100):
-            words, pipe = [*copy.build_psql("select 1"), "-f-"], subprocess.PIPE
+            words, pipe = [*copy.build_psql("select 1"), "-f-", f"-U{role}", "-dpostgres"], subprocess.PIPE
             session = stack.enter_context(
                 subprocess.Popen(words, user="postgres", cwd="/", stdin=pipe, stdout=pipe, stderr=pipe)
             )
@@ -214,8 +223,11 @@ def test_full_primary_keeps_no_secondary_out(template: Path) -> None:
         with use_up_connections(a):
             b.follow(a)  # a seed
             a.synchronize(b)
+            b.parameters["health_port"] = port = str(find_free_port())
             restart(b)
             assert not b.follow(a).problem
+            a.synchronize(b)
+            assert eventually(lambda: is_healthy(f"http://127.0.0.1:{port}/sync?lag=1MB"))
 
         b.promote()
         a.query("set synchronous_commit = local", "insert into t values (-1)")
@@ -227,6 +239,38 @@ def test_full_primary_keeps_no_secondary_out(template: Path) -> None:
             os.utime(a.work / "rewind-refused", (0, 0))
             a.reach(ReplicaState.STREAMING)
         assert ReplicaState.SEEDING in a.states
+
+
+def test_rewind_uses_a_reserved_connection(template: Path) -> None:
+    if (template / "PG_VERSION").read_text().strip() == "15":
+        pytest.skip(f"the server in {BINDIR} has no reserved_connections")
+    with open_copies(template) as (a, b):
+        hba = a.config / "pg_hba.conf"
+        hba.write_text(f"local all app trust\n{hba.read_text()}")
+        a.query("create role app login", "alter system set max_connections = 20")
+        a.call("demote")
+        a.promote()
+        a.reach(ReplicaState.PRIMARY)
+        b.follow(a)
+        b.promote()
+        a.query("insert into t values (-1)")
+        a.crash()
+        a.call("start")
+        with use_up_connections(b, "app"):
+            a.follow(b)
+        assert a.states & {ReplicaState.REWINDING, ReplicaState.SEEDING} == {ReplicaState.REWINDING}
+
+
+def test_start_survives_settings_that_end_the_recovery_or_remove_the_socket(template: Path) -> None:
+    with open_copies(template) as (a, _):
+        a.write_include("slots.conf", "max_replication_slots = 0\n")  # fewer than there are
+        a.call("demote")
+        assert "during its recovery" in describe(a.detach(), FALLBACK)
+        a.write_include("slots.conf", "unix_socket_directories = ''\n")
+        restart(a)
+        a.promote()
+        report = a.reach(ReplicaState.PRIMARY)
+        assert (report.conditions, report.pending_restart) == ((), ())
 
 
 def test_lowered_limit_takes_effect_unless_the_server_cannot_start_with_it(template: Path) -> None:

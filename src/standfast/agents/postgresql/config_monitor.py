@@ -48,6 +48,7 @@ def add_config_conditions(instance: Instance, report: ReplicaReport) -> ReplicaR
     if report.state not in _ANSWERING:
         return report
     conditions, note = list(report.conditions), ""
+    enforced = settings.list_enforced_names(instance) if report.pending_restart else set()
     with suppress(OperationError, OSError):
         conditions += _list_invalid_files(instance, report.state)
     with suppress(OperationError, OSError):
@@ -58,7 +59,7 @@ def add_config_conditions(instance: Instance, report: ReplicaReport) -> ReplicaR
     return structs.replace(
         report,
         conditions=tuple(conditions),
-        pending_restart=tuple(one for one in report.pending_restart if one not in settings.ENFORCED_NAMES),
+        pending_restart=tuple(one for one in report.pending_restart if one not in enforced),
         problem=report.problem or ("" if conditions else note),
     )
 

@@ -49,9 +49,13 @@ _CAPACITIES = {  # by their labels in pg_controldata
     "max_prepared_xacts": "max_prepared_transactions",
     "max_locks_per_xact": "max_locks_per_transaction",
 }
-# The command line sets these, so no restart would apply another value in the files.
-ENFORCED_NAMES = {"port", "listen_addresses", "data_directory", *(one.partition("=")[0] for one in _ENFORCED)}
-START_SETTINGS = ("hba_file", "ident_file", "ssl", *_CAPACITIES.values())  # those that a start depends on
+START_SETTINGS = (
+    "hba_file",
+    "ident_file",
+    "unix_socket_directories",
+    "ssl",
+    *_CAPACITIES.values(),
+)  # those that a start depends on
 
 
 def format_standby_names(nodes: tuple[str, ...], count: int) -> str:
@@ -137,6 +141,7 @@ def build_server_arguments(instance: Instance, configured: Mapping[str, str]) ->
         f"listen_addresses={parameter(instance.env, 'listen_addresses') or '*'}",
         *_ENFORCED,
         *(["promote_trigger_file="] if instance.read_version() == "15" else []),  # removed in 16
+        *_provide_socket(instance, configured["unix_socket_directories"]),
         "ssl=on",
         *(() if configured["ssl"] == "on" else _provide_certificate(instance)),
     )
@@ -159,9 +164,22 @@ def list_kept_capacities(instance: Instance) -> list[str]:
     return [f"{name}={value}" for name, value in found if name in _CAPACITIES.values()]
 
 
+def list_enforced_names(instance: Instance) -> set[str]:
+    """Return the settings for which every start overrides the files, so that no restart would apply their value."""
+    names = re.findall(r'"--(\w+)=', read_text(instance.data / "postmaster.opts"))
+    return set(names) - set(_CAPACITIES.values())
+
+
 def has_own_certificate(instance: Instance) -> bool:
     """Return whether the server was started with the agent's self-signed certificate."""
     return f"--ssl_cert_file={instance.work}/" in read_text(instance.data / "postmaster.opts")
+
+
+def _provide_socket(instance: Instance, directories: str) -> tuple[str, ...]:
+    """Return the setting that gives the agent a socket, unless the first of the configured ones is in a directory."""
+    if directories.lstrip('" ')[:1] not in {"", "@"}:
+        return ()
+    return (f'unix_socket_directories="{instance.work}"{directories and ","}{directories}',)
 
 
 def _provide_certificate(instance: Instance) -> tuple[str, ...]:

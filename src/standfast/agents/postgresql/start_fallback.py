@@ -11,7 +11,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TextIO
 
-from standfast.agents.contract import OperationError, warn
+from standfast.agents.contract import Exit, OperationError, wait_until, warn
 from standfast.agents.postgresql import config_snapshots as snapshots
 from standfast.agents.postgresql import settings
 from standfast.agents.postgresql.access_rules import HBA, IDENT, locate_access_files
@@ -19,6 +19,9 @@ from standfast.agents.postgresql.config_includes import ConfigReader
 from standfast.agents.postgresql.file_settings import AUTOMATIC, read_settings, select_settings_file
 from standfast.agents.postgresql.instance import Instance, read_text, update_file
 from standfast.agents.postgresql.shared_config import fetch_config
+
+PROBATION_S = 2.0  # some settings end the server only once its recovery begins
+POLL_S = 0.01
 
 _FAILURE = "start-failure"  # the digest of the files with which the start failed, and the error
 _JOURNAL = "withheld"
@@ -61,7 +64,9 @@ def restore_withheld_files(instance: Instance) -> bool:
         return False
     for path in map(Path, journal.split("\0")):
         with suppress(OSError):
-            if not path.exists() or _MARK in read_text(path):
+            if _MARK in read_text(path):
+                path.unlink()
+            if not path.exists():
                 _locate_withheld_file(path).replace(path)
     (instance.work / _JOURNAL).unlink()
     return True
@@ -98,7 +103,9 @@ def _try_start(instance: Instance, start: Callable[[], None], kind: str) -> Oper
         return error
     finally:
         has_withheld = restore_withheld_files(instance)
-    if texts and (kind or not problem):
+    if texts and (kind or not problem) and texts != snapshots.read_snapshot(instance, snapshots.STARTED):
+        if _has_exited_early(instance):
+            return OperationError(Exit.GENERIC, "PostgreSQL exited during its recovery; see its log")
         snapshots.save_snapshot(instance, snapshots.STARTED, texts)
     if kind or has_withheld:  # the server takes from the administrator's files whatever it can load
         settings.write_settings(instance)
@@ -106,10 +113,19 @@ def _try_start(instance: Instance, start: Callable[[], None], kind: str) -> Oper
     return None
 
 
+def _has_exited_early(instance: Instance) -> bool:
+    wait_until(
+        lambda: (server := instance.find_postmaster()) is None or server.status in {"ready", "standby"},
+        PROBATION_S,
+        POLL_S,
+    )
+    return instance.find_postmaster() is None
+
+
 def _withhold_file(instance: Instance, path: Path, replacement: str) -> None:
     journal = instance.work / _JOURNAL
     update_file(journal, "\0".join(filter(None, (read_text(journal), str(path)))))
-    with suppress(PermissionError):
+    with suppress(OSError):
         if path.exists():
             path.replace(_locate_withheld_file(path))
         update_file(path, replacement + _MARK)
