@@ -127,7 +127,7 @@ def test_node_with_a_plain_drbd_resource_boots_without_its_peer(lab: StorageLab)
     assert "waits for" in first.shell(f"ln -s /lib/systemd/system/drbd.service {wants}; {DOCTOR}; rm {wants}")
     assert "wfc-timeout" not in first.shell(DOCTOR)
 
-    second.shell("standfast node stop --yes; systemctl stop drbd@r0.target; sync")
+    second.shell("standfast node stop --yes; systemctl stop drbd@r0.target drbd@r0.service; sync")
     lab.switch_off(second.name)
     reboot(first)
     assert not lab.is_on(second.name), "a node that had left was fenced"
