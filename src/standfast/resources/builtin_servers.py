@@ -25,6 +25,7 @@ from standfast.resources.value_rules import (
     declare_server_rules,
     expect_number,
     make_identity_parameter_rule,
+    make_predicate_check,
     require_for_start,
 )
 
@@ -127,6 +128,17 @@ def _check_password(name: str, text: str, _values: Mapping[str, str]) -> str:
     )
 
 
+def _check_seed_command(name: str, text: str, _values: Mapping[str, str]) -> str:
+    # The text may contain a password, so the message does not quote it.
+    is_valid = "%p" in re.findall("%.", text)
+    return "" if is_valid else f"{name} does not name the directory to restore into; write %p for it"
+
+
+def _is_seed_rate(text: str) -> bool:
+    found = re.fullmatch("([0-9]{1,7})([kM])", text)
+    return found is not None and 32 <= int(found[1]) * (1024 if found[2] == "M" else 1) <= 2**20
+
+
 POSTGRESQL_REPLICA = AgentDeclaration(
     type="postgresql-replica",
     module="postgresql.postgresql_replica",
@@ -145,6 +157,17 @@ POSTGRESQL_REPLICA = AgentDeclaration(
         Parameter("user", "User to run as", default="postgres"),
         Parameter("health_port", "TCP port for HTTP health checks, such as 8008", content="integer"),
         Parameter("bindir", "Directory of the PostgreSQL programs (default: the distribution's)"),
+        Parameter(
+            "wal_directory",
+            "Where a seed puts the WAL, unless pg_wal is already a link or a mount point",
+            reconfig=True,
+        ),
+        Parameter(
+            "seed_command",
+            "Shell command that restores a backup into %p; if it fails, pg_basebackup is used",
+            reconfig=True,
+        ),
+        Parameter("seed_rate", "Rate limit of pg_basebackup per second, from 32k to 1024M", reconfig=True),
     ),
     actions=declare_actions(120, 120, (0, 10, 20), (10, 30, 30), promote=3600, demote=120, replicate=20),
     maxinstances=1,
@@ -154,6 +177,11 @@ POSTGRESQL_REPLICA = AgentDeclaration(
         "config_file": Rule(ParameterRole.START, PATH),
         "health_port": Rule(ParameterRole.TUNING, expect_number(PORT_MAX, "a port")),
         "bindir": Rule(ParameterRole.START, PATH),
+        "wal_directory": Rule(ParameterRole.TUNING, PATH),
+        "seed_command": Rule(ParameterRole.TUNING, _check_seed_command),
+        "seed_rate": Rule(
+            ParameterRole.TUNING, make_predicate_check(_is_seed_rate, "a rate from 32k to 1024M")
+        ),
         "port": Rule(ParameterRole.START, expect_number(PORT_MAX, "a port")),
     },
     units=("postgresql*",),

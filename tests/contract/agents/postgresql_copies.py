@@ -76,6 +76,7 @@ class Copy(Bench):
         }
         self.states: set[ReplicaState] = set()  # reported since the last order
         self.config, self.work = self.data, directory / "data.standfast"
+        self.volume, self.shared_path = directory.parent / "volumes" / node, directory.parent / "volume"
 
     def move_config_outside(self) -> None:
         """Change to Debian's layout. The copies share one machine, so their paths are local settings."""
@@ -168,6 +169,11 @@ class Copy(Bench):
     def query(self, *statements: str) -> str:
         return run_as_postgres(*self.build_psql(*statements))
 
+    def run_as_node(self, *words: object) -> None:
+        """Run a program as the database's user, with this node's view of the volumes."""
+        enter = ("nsenter", f"--mount=/proc/{self._server.process.pid}/ns/mnt", "runuser", "-upostgres", "--")
+        subprocess.run([*enter, *map(str, words)], check=True)
+
     def await_rows(self, rows: str) -> None:
         self.wait_for(lambda _: self.query("select string_agg(n::text, ' ' order by n) from t") == rows)
 
@@ -189,8 +195,18 @@ def create_template() -> Iterator[Path]:
 
 
 @contextmanager
-def open_copies(template: Path, count: int = 2, layout: str = LAYOUT) -> Iterator[list[Copy]]:
-    """Yield a primary with an empty table `t`, and started copies that have no data yet."""
+def open_copies(
+    template: Path,
+    count: int = 2,
+    layout: str = LAYOUT,
+    *,
+    prepare: Callable[[Copy], None] | None = None,
+    has_volumes: bool = False,
+) -> Iterator[list[Copy]]:
+    """Yield a primary with an empty table `t`, and started copies that have no data yet.
+
+    `prepare` sees each copy before its start. With `has_volumes`, each copy finds its own `volume` at `shared_path`.
+    """
     assert layout in {"debian", "redhat"}
     nodes = tuple(
         f"127.{1 + (os.getpid() >> 8) % 250}.{os.getpid() % 256}.{number + 1}" for number in range(count)
@@ -200,9 +216,16 @@ def open_copies(template: Path, count: int = 2, layout: str = LAYOUT) -> Iterato
         # A seed calls fsync a thousand times, which takes a minute on a busy disk.
         subprocess.run(["mount", "-t", "tmpfs", "-o", "size=2G,mode=755", "tmpfs", directory], check=True)
         stack.callback(subprocess.run, ["umount", "--lazy", directory], check=True)
-        server = stack.enter_context(fork_server())
-        server.daemon.settimeout(WAIT_S_MAX)
-        copies = [Copy(directory / node, server, node, nodes) for node in nodes]
+        if has_volumes:
+            subprocess.run(["mount", "--make-shared", directory], check=True)
+            servers = [stack.enter_context(fork_server(_mount_volume(directory, node))) for node in nodes]
+        else:
+            servers = [stack.enter_context(fork_server())] * count
+        for server in servers:
+            server.daemon.settimeout(WAIT_S_MAX)
+        copies = [
+            Copy(directory / node, server, node, nodes) for node, server in zip(nodes, servers, strict=True)
+        ]
         first = copies[0]
         run_as_postgres("cp", "-a", template, first.data)
         stack.callback(_print_logs, directory)
@@ -211,6 +234,8 @@ def open_copies(template: Path, count: int = 2, layout: str = LAYOUT) -> Iterato
         for copy in copies:
             if layout != "redhat":
                 copy.move_config_outside()
+            if prepare:
+                prepare(copy)
             stack.callback(copy.call, "stop")
             copy.call("start")
         identity = first.detach().identity
@@ -219,6 +244,17 @@ def open_copies(template: Path, count: int = 2, layout: str = LAYOUT) -> Iterato
         first.promote()
         first.query("create table t (n int)")
         yield copies
+
+
+def _mount_volume(directory: Path, node: str) -> tuple[str, ...]:
+    """Return the prefix of a command that sees a file system of this node's own at a path that all nodes use."""
+    own, shared = directory / "volumes" / node, directory / "volume"
+    own.mkdir(parents=True)
+    shared.mkdir(exist_ok=True)
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "mode=700", "tmpfs", own], check=True)
+    shutil.chown(own, "postgres")
+    script = f'mount --bind {own} {shared} && exec "$@"'
+    return ("unshare", "--mount", "--propagation=slave", "sh", "-c", script, "sh")
 
 
 def _print_logs(directory: Path) -> None:

@@ -24,25 +24,48 @@ from standfast.agents.programs import RUN_S_MAX, summarize_failure
 from standfast.agents.servers.server_process import require_user
 from standfast.decoding import UnreadableError, from_json
 from standfast.linux.file_replacement import replace_file_durably
+from standfast.linux.mount_table import list_mounts
 from standfast.wire.paths import PREFIX_VARIABLE
 from standfast.wire.replica_agent import ORDER_VARIABLE, ReplicaOrder
-from standfast.wire.replicas import make_declared_identity
+from standfast.wire.replicas import get_base_identity, make_declared_identity
 
 VERSION_MIN = 15
 JSON_BYTES_MAX = 4 * 2**20
+HOLDING = "pgsql_tmp.standfast"  # the agent's directory on a volume; the prefix keeps it out of backups
+LOST_AND_FOUND = "lost+found"
 DECLARATION_FILE = "standfast_declaration"  # in the data directory, so that seeds and rewinds copy its token
 
 _DEBIAN_DATA = re.compile(r"/var/lib/postgresql/([0-9]+/[^/]+)")
 _BINDIRS = ("/usr/lib/postgresql/{}/bin", "/usr/pgsql-{}/bin")
 _LABEL_CHECKPOINT = re.compile(r"^CHECKPOINT LOCATION: ([0-9A-F]{1,8}/[0-9A-F]{1,8})$", re.MULTILINE)
-_CONTROL = struct.Struct("=Q8xi12xQ")  # system_identifier, state and checkPoint of ControlFileData
+_CONTROL = struct.Struct("=Q8xi12xQ8xI")  # system_identifier, state, checkPoint and its timeline
 _DB_SHUTDOWNED, _DB_IN_PRODUCTION = 1, 6
+
+
+class ArchiveSettings(Struct, frozen=True):
+    """The administrator's settings for the WAL archive."""
+
+    mode: str  # off, on or always
+    command: str
+    library: str
+    restore_command: str
+
+
+class ArchiveProgress(Struct, frozen=True):
+    """What a primary has archived: all segments up to `newest`, and the history of its timeline, except `pending`."""
+
+    newest: str = ""
+    pending: tuple[str, ...] = ()
 
 
 class LocalState(Struct, kw_only=True):
     """What the agent remembers between calls. It is outside the data directory, and its loss must be harmless."""
 
-    is_rewound: bool = False  # and has not streamed since
+    is_rewound: bool = False  # or restored by seed_command, and has not streamed since
+    is_restored: bool = False  # the data came from seed_command
+    archive_settings: ArchiveSettings | None = None
+    archive_digest: str = ""  # of the files that these were read from
+    archive_progress: ArchiveProgress = ArchiveProgress()  # as last known
     data_id: str = ""
     fingerprint: str = ""  # of the files that `data_id` was assigned to
     checkpoint: int = 0  # at the last start or stop; an earlier one reveals a restore
@@ -70,6 +93,7 @@ class ControlFile(Struct, frozen=True):
     is_shut_down: bool = False  # as a primary, with its shutdown checkpoint written
     is_in_production: bool = False  # a primary is running, or has crashed
     checkpoint: int = 0
+    timeline: int = 0  # of the checkpoint
 
 
 class Postmaster(Struct, frozen=True):
@@ -121,6 +145,28 @@ def update_file(path: Path, text: str) -> bool:
     return True
 
 
+def is_mount_point(path: Path) -> bool:
+    """Return whether a resolved path is a mount point, including that of a bind mount."""
+    return any(mount.point == str(path) for mount in list_mounts())
+
+
+def find_wal_volume(data: Path) -> Path | None:
+    """Return the WAL directory of a data directory whose pg_wal is a link or a mount point."""
+    wal = data / "pg_wal"
+    return wal.resolve() if wal.is_symlink() or is_mount_point(wal) else None
+
+
+def list_contents(directory: Path) -> list[Path]:
+    """Return the entries of a data or WAL directory, except those that belong to the disk layout or to the agent."""
+    paths = sorted(directory.iterdir()) if directory.exists() else []
+    return [
+        path
+        for path in paths
+        if path.name not in {HOLDING, LOST_AND_FOUND}
+        and not (path.name == "pg_wal" and find_wal_volume(directory))
+    ]
+
+
 class Instance:
     """The copy that an agent's environment describes. Call its methods within `switch_user(account)`."""
 
@@ -158,8 +204,8 @@ class Instance:
         update_file(self.work / "state.json", json.encode(self.state).decode())
 
     def is_empty(self) -> bool:
-        """Return whether the data directory is missing or has no entries."""
-        return not self.data.exists() or not any(self.data.iterdir())
+        """Return whether the data directory is missing or has no contents."""
+        return not (self.data / "PG_VERSION").exists() and not list_contents(self.data)
 
     def is_standby(self) -> bool:
         """Return whether the server is, or would start, in standby mode. A promotion removes the file."""
@@ -172,7 +218,9 @@ class Instance:
     def read_control_file(self) -> ControlFile:
         """Return the control file, with an empty identity if there is none."""
         try:
-            identity, state, checkpoint = _CONTROL.unpack_from((self.data / "global/pg_control").read_bytes())
+            identity, state, *checkpoint = _CONTROL.unpack_from(
+                (self.data / "global/pg_control").read_bytes()
+            )
         except (FileNotFoundError, NotADirectoryError, struct.error):
             return ControlFile()
         token = "".join(filter(str.isalnum, read_text(self.data / DECLARATION_FILE)[:32]))
@@ -180,8 +228,22 @@ class Instance:
             make_declared_identity(str(identity), token),
             state == _DB_SHUTDOWNED,
             state == _DB_IN_PRODUCTION,
-            checkpoint,
+            *checkpoint,
         )
+
+    def has_recorded_lineage(self) -> bool:
+        """Return whether the data are the cluster's database, though perhaps from before a restore."""
+        found = get_base_identity(self.read_control_file().identity)
+        return bool(found) and get_base_identity(self.order.identity) in {"", found}
+
+    def read_control_data(self) -> dict[str, str]:
+        """Return the output of pg_controldata, by label."""
+        output = self.run((self.find_program("pg_controldata"), str(self.data)))
+        return dict(re.findall(r"^([^:\n]+): +(.*)$", output, re.MULTILINE))
+
+    def read_segment_bytes(self) -> int:
+        """Return the size of a WAL segment."""
+        return int(self.read_control_data()["Bytes per WAL segment"])
 
     def refresh_data_id(self) -> None:
         """Assign a new `data_id` if the files were replaced or set back. The server must not be running."""
@@ -231,9 +293,16 @@ class Instance:
         )
 
     def spawn(
-        self, words: Sequence[str], output: int | IO[bytes], errors: int, *, detach: bool = False
+        self,
+        words: Sequence[str],
+        output: int | IO[bytes],
+        errors: int,
+        *,
+        detach: bool = False,
+        directory: Path = Path("/"),
+        variables: Mapping[str, str] | None = None,
     ) -> subprocess.Popen[bytes]:
-        """Start a program as the database's user, with a pipe as its input."""
+        """Start a program as the database's user, with a pipe as its input. `variables` replace a minimal environment."""
         # These variables let a stop find the program where there are no control groups.
         marks = {
             name: self.env[name] for name in ("OCF_RESOURCE_INSTANCE", PREFIX_VARIABLE) if name in self.env
@@ -243,8 +312,8 @@ class Instance:
             stdin=subprocess.PIPE,
             stdout=output,
             stderr=errors,
-            cwd="/",
-            env={"PATH": PROGRAM_PATH, "LC_ALL": "C", "HOME": self.account.pw_dir, **marks},
+            cwd=directory,
+            env=variables or {"PATH": PROGRAM_PATH, "LC_ALL": "C", "HOME": self.account.pw_dir, **marks},
             user=os.geteuid(),
             group=os.getegid(),
             umask=0o077,

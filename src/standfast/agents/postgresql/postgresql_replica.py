@@ -3,7 +3,6 @@
 The cluster chooses the primary and the synchronous standbys. Source: docs/dev/decisions/replicated-data.md.
 """
 
-import os
 import signal
 import subprocess
 from collections.abc import Callable, Mapping
@@ -15,7 +14,17 @@ from msgspec import json, structs
 
 from standfast.agents import contract
 from standfast.agents.contract import Exit, OperationError, log_line, time_left_s
-from standfast.agents.postgresql import config_monitor, primary, processes, settings, sql, standby
+from standfast.agents.postgresql import (
+    archive,
+    config_monitor,
+    layout,
+    primary,
+    processes,
+    settings,
+    sql,
+    staging,
+    standby,
+)
 from standfast.agents.postgresql.instance import Instance, switch_user, update_file
 from standfast.agents.servers import server_process
 from standfast.agents.servers.server_agent import ANSWER_DEPTH
@@ -55,12 +64,7 @@ def _locate_start_marker(instance: Instance) -> Path:
 
 def _validate(instance: Instance, _out: TextIO) -> None:
     instance.find_program("postgres")
-    if instance.data.is_mount() or not os.access(instance.data.parent, os.W_OK, effective_ids=True):
-        raise OperationError(
-            Exit.NOT_INSTALLED,
-            f'{instance.data} must not be a mount point, and "{instance.account.pw_name}" must be able to write to '
-            f"{instance.data.parent}, because a seed replaces the directory",
-        )
+    layout.check_data_directory(instance)
 
 
 def _start(instance: Instance, out: TextIO) -> None:
@@ -82,7 +86,8 @@ def _start(instance: Instance, out: TextIO) -> None:
 
 
 def _prepare_work_directory(instance: Instance) -> None:
-    instance.work.mkdir(mode=0o700, exist_ok=True)
+    layout.create_work_directory(instance)
+    staging.finish_move(instance)
     settings.write_password_file(instance)
 
 
@@ -118,7 +123,7 @@ def _restart_as_standby(instance: Instance, out: TextIO) -> None:
 
 
 def _stop(instance: Instance, out: TextIO) -> None:
-    for worker in ("health", "rebuild"):
+    for worker in ("health", "rebuild", "archiver"):
         processes.stop_worker(instance, worker, out)
     with suppress(OSError):
         instance.load_state()
@@ -180,6 +185,8 @@ def _replicate(instance: Instance, out: TextIO) -> None:
         report = standby.report_rebuild(instance) if is_rebuilding else _converge(instance, out)
     except (OperationError, OSError) as error:
         report = ReplicaReport(problem=str(error))
+    if not is_rebuilding:
+        report = archive.maintain_archive(instance, report, out)
     if _start_health_server(instance, out) and not report.problem:
         report = structs.replace(
             report, problem="the health check server has exited; check that health_port is free"
@@ -213,6 +220,7 @@ main = contract.build_agent_entry_point(
     promote=_build_operation(_promote),
     demote=_build_operation(_demote),
     replicate=_build_operation(_replicate),
+    reconfig=contract.validate_noop,  # the next seed reads the new values
 )
 
 

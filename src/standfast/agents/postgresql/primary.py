@@ -7,7 +7,7 @@ from contextlib import suppress
 from typing import TextIO
 
 from standfast.agents.contract import Exit, OperationError, retry_generic_errors, time_left_s, wait_until
-from standfast.agents.postgresql import settings, slots, sql
+from standfast.agents.postgresql import archive, settings, slots, sql
 from standfast.agents.postgresql.instance import Instance, read_text, update_file
 from standfast.agents.postgresql.lowered_limits import apply_lowered_limits
 from standfast.agents.postgresql.observation import (
@@ -101,6 +101,7 @@ def _prepare_timeline(instance: Instance, out: TextIO) -> None:
             locate_history_file(instance, unreached).unlink(missing_ok=True)
         start_standby(instance, out)
         retry_generic_errors(read_final_timeline, time_left_s(instance.env), POLL_S)
+    archive.prepare_promotion(instance, timeline, out)
     # The server begins the new history file with a copy of this one, including its comments.
     parent = locate_history_file(instance, timeline)
     update_file(parent, f"{read_text(parent)}{ORIGIN_COMMENT}{os.urandom(8).hex()}\n")
@@ -124,8 +125,6 @@ def converge_primary(instance: Instance) -> ReplicaReport:
             _apply_standby_names(instance)
         problem = _maintain_server(instance, view) or drift
     instance.save_state()
-    if view.has_tablespaces:
-        problem = problem or "tablespaces are not supported, because they prevent a reseed"
     report = ReplicaReport(
         state=ReplicaState.PRIMARY,
         history=read_history(instance, view.timeline)[-BRANCHES_MAX:],

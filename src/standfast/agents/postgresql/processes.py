@@ -14,16 +14,16 @@ from contextlib import AbstractContextManager, suppress
 from typing import TextIO
 
 from standfast.agents.contract import Exit, OperationError, build_helper_environment, wait_until, warn
-from standfast.agents.postgresql import settings, slots
+from standfast.agents.postgresql import history_files, layout, restore_filter, settings, slots, wal_spool
 from standfast.agents.postgresql.file_settings import read_settings
 from standfast.agents.postgresql.instance import (
     VERSION_MIN,
     Instance,
     Postmaster,
-    read_text,
     switch_user,
     update_file,
 )
+from standfast.agents.postgresql.shell_commands import read_server_variables
 from standfast.agents.postgresql.start_fallback import start_with_fallback
 from standfast.agents.servers import postgres_8, server_agent, server_process
 from standfast.agents.servers.resource_processes import resume_processes
@@ -47,6 +47,7 @@ def start_standby(instance: Instance, out: TextIO) -> None:
             Exit.NOT_INSTALLED,
             f'{instance.data} has version "{version}"; replication needs PostgreSQL {VERSION_MIN} or later',
         )
+    _prepare_wal(instance, out)
     start_with_fallback(instance, out, lambda: _launch_standby(instance, out))
 
 
@@ -72,13 +73,11 @@ def launch_server(instance: Instance, out: TextIO, overrides: Sequence[str]) -> 
     words = (
         instance.find_program("postgres"),
         *settings.build_server_arguments(instance, read_settings(instance, settings.START_SETTINGS)),
+        restore_filter.build_server_option(instance),
         *(f"--{setting}" for setting in overrides),
     )
     postgres_8.remove_stale_lock(instance.data, out)
-    # Debian's parser is slow to start, and the file usually has only comments.
-    has_variables = re.search(
-        r"^[ \t]*[^#\s]", read_text(instance.config.with_name("environment")), re.MULTILINE
-    )
+    variables = read_server_variables(instance, out)
 
     def has_started() -> bool:
         with switch_user(instance.account):
@@ -93,7 +92,7 @@ def launch_server(instance: Instance, out: TextIO, overrides: Sequence[str]) -> 
             directory=str(instance.data),
             environment=(
                 ("PG_OOM_ADJUST_FILE", "/proc/self/oom_score_adj"),
-                *(postgres_8.read_pg_environment_file(config, user, out) if has_variables else ()),
+                *variables,
             ),
             oom_score_adjust=-900,
             output=postgres_8.locate_debian_log(config),
@@ -101,6 +100,16 @@ def launch_server(instance: Instance, out: TextIO, overrides: Sequence[str]) -> 
         server_process.start_server(
             {**instance.env, "OCF_RESKEY_password": ""}, command, out, has_started, math.inf
         )
+
+
+def _prepare_wal(instance: Instance, out: TextIO) -> None:
+    layout.remove_lost_and_found(instance.data)
+    try:
+        wal_spool.prepare_start(instance)
+    except OSError as error:
+        warn(out, f"WAL that is not archived yet could not be saved: {error}")
+    history_files.remove_unreachable(instance)
+    restore_filter.close_archive(instance)
 
 
 def shut_down(instance: Instance, limit_s: float) -> None:
@@ -111,7 +120,9 @@ def shut_down(instance: Instance, limit_s: float) -> None:
 
     _signal_server(instance, signal.SIGINT)
     wait_until(lambda: has_exited() or instance.read_control_file().is_shut_down, limit_s, POLL_S)
-    if not wait_until(has_exited, SEND_S_MAX, POLL_S):
+    if not wait_until(has_exited, SEND_S_MAX / 2, POLL_S):
+        _stop_archiver(instance)
+    if not wait_until(has_exited, SEND_S_MAX / 2, POLL_S):
         _signal_server(instance, signal.SIGQUIT)
         wait_until(has_exited, QUIT_S_MAX, POLL_S)
 
@@ -138,13 +149,27 @@ def _signal_server(instance: Instance, number: int) -> None:
             os.kill(server.pid, number)
 
 
-def read_awaited_segment(server: Postmaster) -> str:
-    """Return the WAL segment that a server's recovery has reached, or "" if it is receiving WAL or does not say."""
-    titles = b""
+def _stop_archiver(instance: Instance) -> None:
+    """Let the server's archiver finish its file, but begin no other. A kill could leave half a file in the archive."""
+    if server := instance.find_postmaster():
+        for pid, title in _read_child_titles(server).items():
+            if re.match(rb"postgres: (.*: )?archiver\b", title):
+                with suppress(ProcessLookupError):
+                    os.kill(pid, signal.SIGTERM)
+
+
+def _read_child_titles(server: Postmaster) -> dict[int, bytes]:
+    titles = {}
     for process in scan_other_processes():
         if process.parent == server.pid:
             with suppress(OSError):
-                titles += read_proc_file(process.pid, "cmdline")
+                titles[process.pid] = read_proc_file(process.pid, "cmdline")
+    return titles
+
+
+def read_awaited_segment(server: Postmaster) -> str:
+    """Return the WAL segment that a server's recovery has reached, or "" if it is receiving WAL or does not say."""
+    titles = b"".join(_read_child_titles(server).values())
     found = re.search(rb"startup (?:recovering|waiting for) [0-9A-F]{8}([0-9A-F]{16})", titles)
     return found[1].decode() if found and b"walreceiver streaming" not in titles else ""
 

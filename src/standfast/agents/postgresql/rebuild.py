@@ -1,23 +1,29 @@
 """The background process that rewinds or seeds a copy. It may be killed at any point.
 
-Both work on a directory in the agent's own, and rename it once it is complete and on disk. The data directory is
-therefore either usable or missing, whatever else is lost.
+Both work on a stage (layout.py), and activate it once it is complete and on disk. The live data are therefore either
+usable or missing, whatever else is lost.
 
-Source: pg_rewind(1), pg_basebackup(1).
+Source: pg_rewind(1), pg_basebackup(1); pgBackRest's command reference, "Restore Command".
 """
 
 import os
 import re
 import select
+import shlex
 import shutil
+import signal
 import subprocess
 import sys
 import time
-from collections.abc import Sequence
+from collections import Counter
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 
-from standfast.agents.contract import Exit, OperationError, log_line, write_file_atomically
-from standfast.agents.postgresql import processes, sql
+from msgspec import Struct
+
+from standfast.agents.contract import Exit, OperationError, log_line, parameter, write_file_atomically
+from standfast.agents.postgresql import history_files, layout, processes, sql, staging, wal_spool
 from standfast.agents.postgresql.instance import (
     Instance,
     LocalState,
@@ -25,32 +31,81 @@ from standfast.agents.postgresql.instance import (
     switch_user,
     update_file,
 )
-from standfast.agents.postgresql.observation import observe_source
+from standfast.agents.postgresql.observation import BUNDLE, fetch_updates, observe_source
 from standfast.agents.postgresql.shared_config import install_config, list_local_includes
+from standfast.agents.postgresql.shell_commands import build_command_environment, expand_command
 from standfast.agents.postgresql.standby import describe_unknown_data
-from standfast.linux.file_replacement import sync_directory
+from standfast.agents.postgresql.timelines import is_on_timeline
+from standfast.decoding import from_json
 from standfast.wire.replica_agent import ReplicaState
 
 STALL_S_MAX = 900.0  # longest time without progress; checkpoints and the final fsync print nothing
+MEASURE_S = 5.0  # interval for measuring what a silent command has restored
 
 _PERCENT = re.compile(rb"\(([0-9]{1,3})%\)")
 _TAIL_BYTES = 400
+_TABLESPACES = """select jsonb_agg(r) from (
+    select oid::text, pg_tablespace_location(oid) as location, pg_tablespace_size(oid) as size from pg_tablespace) r"""
+
+
+class Tablespace(Struct, frozen=True):
+    """A tablespace of the source. Those in the data directory have no absolute location."""
+
+    oid: str
+    location: str
+    size: int
 
 
 def rebuild(instance: Instance, kind: str) -> None:
     """Rewind or seed the copy. A failure is left in the agent's state."""
     try:
-        _save_local_includes(instance)
+        staging.finish_move(instance)
+        save_local_includes(instance)
         if kind == ReplicaState.REWINDING:
             _rewind(instance)
         else:
             _seed(instance)
     except (OperationError, OSError) as error:
         log_line(sys.stdout, str(error))
-        shutil.rmtree(instance.work / "seed", ignore_errors=True)
+        with suppress(OperationError, OSError):
+            staging.discard_stage(instance, "seed")
         instance.state.problem = f"{kind} failed: {error}"
         instance.save_state()
         (instance.work / "progress").touch()
+
+
+def fill_stage(
+    instance: Instance, name: str, command: str, tablespaces: Mapping[str, Path], expected_bytes: int = 0
+) -> Path:
+    """Run the administrator's command that restores a backup into a new stage, and return the stage.
+
+    In the command, %p is the data directory, and %t are pgBackRest's options for the tablespaces, whose locations
+    are given by OID. Raises OperationError.
+    """
+    if tablespaces and "%t" not in re.findall("%.", command):
+        raise OperationError(
+            Exit.GENERIC,
+            "the command would overwrite the tablespaces in place; add %t to pgBackRest's options",
+        )
+    staging.discard_stage(instance, name)
+    stage = staging.create_stage(instance, name)
+    parts = {oid: staging.create_part(instance, location, name) for oid, location in tablespaces.items()}
+    options = shlex.join(f"--tablespace-map={oid}={part}" for oid, part in parts.items())
+    words = ("/bin/sh", "-c", expand_command(command, {"p": shlex.quote(str(stage)), "t": options}))
+    _run_with_progress(
+        instance,
+        ReplicaState.SEEDING,
+        words,
+        variables=build_command_environment(instance),
+        measure=lambda: (_measure_files(stage, *parts.values()), expected_bytes),
+    )
+    if not instance.relocate(stage).read_control_file().identity:
+        raise OperationError(Exit.GENERIC, f"the command has not restored a data directory into {stage}")
+    stage.chmod(0o700)
+    (stage / "pg_wal").mkdir(mode=0o700, exist_ok=True)
+    (stage / "postmaster.pid").unlink(missing_ok=True)
+    staging.sync_volumes(instance, stage, *parts.values())
+    return stage
 
 
 def _stop_server(instance: Instance) -> None:
@@ -62,70 +117,127 @@ def _stop_server(instance: Instance) -> None:
 def _rewind(instance: Instance) -> None:
     conninfo = sql.build_conninfo(instance, instance.order.source)
     program = instance.find_program("pg_rewind")
+    layout.check_layout(instance)
     # pg_rewind reads both control files, and does nothing if they predate the fork.
     for server in (conninfo, ""):
         sql.run_sql(instance, "checkpoint", server, STALL_S_MAX)
     _stop_server(instance)
-    target = instance.work / "rewind"
     _retire_unfinished_rewind(instance)
-    _rename_durably(instance.data, target)
-    options = ("--no-ensure-shutdown", f"--target-pgdata={target}", f"--source-server={conninfo}")
-    _run_with_progress(instance, ReplicaState.REWINDING, (program, *options))
-    _configure(instance.relocate(target))
-    _activate(instance, target, is_rewound=True)
+    staging.set_aside(instance, "rewind")
+    staged = instance.relocate(layout.locate_stage(instance, "rewind"))
+    wal_spool.unshare_segments(staged.data / "pg_wal")
+    options = ("--no-ensure-shutdown", f"--target-pgdata={staged.data}", f"--source-server={conninfo}")
+    _run_with_progress(instance, ReplicaState.REWINDING, (program, *options, "--progress"))
+    configure_stage(staged)
+    staging.activate(instance, "rewind", state=LocalState(is_rewound=True))
 
 
 def _seed(instance: Instance) -> None:
-    order, new = instance.order, instance.work / "seed"
-    conninfo = sql.build_conninfo(instance, order.source)
+    order = instance.order
     version = str(observe_source(instance).version)
     installed = instance.run((instance.find_program("postgres", version), "--version"))
     if not re.search(rf"\(PostgreSQL\) {version}(?![0-9])", installed):
         raise OperationError(
             Exit.GENERIC, f"{order.source} runs PostgreSQL {version}, but this node has {installed}"
         )
-    shutil.rmtree(new, ignore_errors=True)
-    previous = instance.work / "previous"
+    staging.discard_stage(instance, "seed")
     _retire_unfinished_rewind(instance)
     if not instance.is_empty():
-        shutil.rmtree(previous, ignore_errors=True)
-    size = int(
-        sql.run_sql(instance, "select sum(pg_database_size(oid)) from pg_database", conninfo, STALL_S_MAX)
-    )
-    if (free := shutil.disk_usage(instance.work).free) < size:
-        raise OperationError(
-            Exit.GENERIC,
-            f"{instance.work} has {free >> 20} MiB free, but the database needs {size >> 20} MiB; free some space",
-        )
+        staging.discard_stage(instance, "previous")
+    listing = sql.run_sql(instance, _TABLESPACES, sql.build_conninfo(instance, order.source), STALL_S_MAX)
+    tablespaces = from_json(listing, list[Tablespace], bytes_max=staging.JOURNAL_BYTES_MAX)
+    own = layout.list_tablespaces(instance.data) if instance.has_recorded_lineage() else {}
+    locations = {
+        one.oid: own.get(one.oid, Path(one.location)) for one in tablespaces if one.location.startswith("/")
+    }
+    layout.check_layout(instance, locations.values(), version)
+    _check_space(instance, tablespaces, locations)
     _stop_server(instance)
-    options = (f"--pgdata={new}", f"--dbname={conninfo}", f"--slot={sql.derive_standby_name(order.node)}")
-    program = instance.find_program("pg_basebackup", version)
-    _run_with_progress(
-        instance,
-        ReplicaState.SEEDING,
-        (program, *options, "--checkpoint=fast", "--no-manifest", "--no-password"),
-    )
+    is_restored = _try_seed_command(instance, locations, sum(one.size for one in tablespaces))
+    if not is_restored:
+        _copy_source(instance, version, tablespaces, locations)
     instance.refresh_data_id()
+    previous = "previous"
     if problem := describe_unknown_data(instance):
         if order.discard != instance.state.data_id:
             raise OperationError(Exit.GENERIC, problem)
-        previous = instance.work / f"discarded-{order.discard}"
-    _configure(instance.relocate(new))
-    if not instance.is_empty():
-        _rename_durably(instance.data, previous)
-    _activate(instance, new, is_rewound=False)
+        previous = f"discarded-{order.discard}"
+    configure_stage(instance.relocate(layout.locate_stage(instance, "seed")))
+    staging.activate(instance, "seed", previous, LocalState(is_rewound=is_restored, is_restored=is_restored))
+
+
+def _check_space(instance: Instance, tablespaces: list[Tablespace], locations: Mapping[str, Path]) -> None:
+    base = staging.create_stage(instance, "seed")
+    needed, directories = Counter[int](), {}
+    for tablespace in tablespaces:
+        directory = locations.get(tablespace.oid, base.parent)
+        directories[device := directory.stat().st_dev] = directory
+        needed[device] += tablespace.size
+    for device, size in needed.items():
+        if (free := shutil.disk_usage(directories[device]).free) < size:
+            raise OperationError(
+                Exit.GENERIC,
+                f"{directories[device]} has {free >> 20} MiB free, but the database needs {size >> 20} MiB; free some space",
+            )
+
+
+def _try_seed_command(instance: Instance, locations: Mapping[str, Path], size: int) -> bool:
+    """Restore a backup that can catch up with the primary, if there is a command. Return whether that succeeded."""
+    command, state = parameter(instance.env, "seed_command"), instance.state
+    if not command or (state.is_restored and state.is_rewound):  # the last backup has never caught up
+        return False
+    try:
+        staged = instance.relocate(fill_stage(instance, "seed", command, locations, size))
+        source, control = observe_source(instance), staged.read_control_file()
+        if control.identity != instance.order.identity:
+            raise OperationError(Exit.GENERIC, f"the backup is of another database ({control.identity})")
+        if not is_on_timeline(source.history, control.timeline, control.checkpoint):
+            raise OperationError(Exit.GENERIC, "the backup is of a timeline that the primary has left")
+        (staged.data / "recovery.signal").unlink(missing_ok=True)
+        history_files.replace_history(staged, source.timeline, source.history_file)
+        update_file(staged.data / BUNDLE, os.fsdecode(bytes.fromhex(fetch_updates(instance).bundle_hex)))
+    except (OperationError, OSError) as error:
+        log_line(sys.stdout, f"seed_command failed, so pg_basebackup is used: {error}")
+        return False
+    return True
+
+
+def _copy_source(
+    instance: Instance, version: str, tablespaces: list[Tablespace], locations: Mapping[str, Path]
+) -> None:
+    order = instance.order
+    staging.discard_stage(instance, "seed")
+    words = [
+        instance.find_program("pg_basebackup", version),
+        f"--pgdata={staging.create_stage(instance, 'seed')}",
+        f"--dbname={sql.build_conninfo(instance, order.source)}",
+        f"--slot={sql.derive_standby_name(order.node)}",
+        *("--checkpoint=fast", "--no-manifest", "--no-password", "--progress"),
+    ]
+    for tablespace in tablespaces:
+        if tablespace.oid in locations:
+            paths = (
+                tablespace.location,
+                str(staging.create_part(instance, locations[tablespace.oid], "seed")),
+            )
+            words.append("--tablespace-mapping=" + "=".join(path.replace("=", "\\=") for path in paths))
+    if volume := layout.choose_wal_volume(instance):
+        words.append(f"--waldir={staging.create_part(instance, volume, 'seed')}")
+    if rate := parameter(instance.env, "seed_rate"):
+        words.append(f"--max-rate={rate}")
+    _run_with_progress(instance, ReplicaState.SEEDING, words)
 
 
 def _retire_unfinished_rewind(instance: Instance) -> None:
     """Keep what a failed rewind has left as the previous data."""
-    if (target := instance.work / "rewind").exists():
-        shutil.rmtree(instance.work / "previous", ignore_errors=True)
-        _rename_durably(target, instance.work / "previous")
+    if layout.locate_stage(instance, "rewind").exists():
+        staging.discard_stage(instance, "previous")
+        staging.rename_stage(instance, "rewind", "previous")
 
 
-def _save_local_includes(instance: Instance) -> None:
+def save_local_includes(instance: Instance) -> None:
     """Copy this node's own settings, which a rebuild replaces if they are in the data directory."""
-    if instance.config.exists() and not describe_unknown_data(instance):
+    if instance.config.exists() and (instance.has_recorded_lineage() or not describe_unknown_data(instance)):
         names = {f"local-{path.name}": path for path in list_local_includes(instance)}
         for name, path in names.items():
             update_file(instance.work / name, read_text(path))
@@ -134,9 +246,10 @@ def _save_local_includes(instance: Instance) -> None:
                 saved.unlink()
 
 
-def _configure(staged: Instance) -> None:
+def configure_stage(staged: Instance) -> None:
     """Make a directory start as a standby, with the primary's shared settings and this node's own."""
     update_file(staged.data / "standby.signal", "")
+    wal_spool.forget_pending(staged)
     install_config(staged)
     if staged.config.is_relative_to(staged.data):
         for path in list_local_includes(staged):
@@ -145,38 +258,54 @@ def _configure(staged: Instance) -> None:
             update_file(staged.config.parent / "conf.d" / saved.name.removeprefix("local-"), read_text(saved))
 
 
-def _activate(instance: Instance, directory: Path, *, is_rewound: bool) -> None:
-    """Make a complete directory the data directory. The old `data_id` is discarded first."""
-    instance.state = LocalState(is_rewound=is_rewound)
-    instance.save_state()
-    _rename_durably(directory, instance.data)
-    instance.refresh_data_id()
+def _measure_files(*directories: Path) -> int:
+    size = 0
+    for parent, _, names in (one for directory in directories for one in os.walk(directory)):
+        for name in names:
+            with suppress(OSError):
+                size += Path(parent, name).lstat().st_blocks * 512
+    return size
 
 
-def _rename_durably(source: Path, target: Path) -> None:
-    source.rename(target)
-    for directory in (target.parent, source.parent):
-        sync_directory(directory)
-
-
-def _run_with_progress(instance: Instance, kind: ReplicaState, words: Sequence[str]) -> None:
-    """Run a program for as long as its progress messages change."""
-    name, tail, last, give_up = Path(words[0]).name, b"", b"", time.monotonic() + STALL_S_MAX
-    with instance.spawn((*words, "--progress"), subprocess.PIPE, subprocess.STDOUT) as process:
+def _run_with_progress(
+    instance: Instance,
+    kind: ReplicaState,
+    words: Sequence[str],
+    *,
+    variables: Mapping[str, str] | None = None,
+    measure: Callable[[], tuple[int, int]] | None = None,
+) -> None:
+    """Run a program for as long as its messages change, or the bytes done that `measure` returns with those expected."""
+    name = "the command" if measure else Path(words[0]).name
+    tail, last, done, percent = b"", b"", 0, 0
+    changed_at = measured_at = time.monotonic()
+    with instance.spawn(
+        words, subprocess.PIPE, subprocess.STDOUT, detach=True, variables=variables
+    ) as process:
+        assert process.stdin
         assert process.stdout
-        while select.select([process.stdout], [], [], max(0, give_up - time.monotonic()))[0]:
-            if not (piece := os.read(process.stdout.fileno(), 65536)):
-                break
-            if piece != last:
-                tail, last, give_up = (tail + piece)[-_TAIL_BYTES:], piece, time.monotonic() + STALL_S_MAX
-            if found := _PERCENT.findall(tail):
-                write_file_atomically(instance.work / "progress", f"{kind} {int(found[-1])}".encode())
-        else:
-            process.kill()
-            raise OperationError(Exit.GENERIC, f"{name} made no progress for {STALL_S_MAX:.0f} s")
+        process.stdin.close()
+        while True:
+            if select.select([process.stdout], [], [], MEASURE_S)[0]:
+                if not (piece := os.read(process.stdout.fileno(), 65536)):
+                    break
+                if piece != last:
+                    tail, last, changed_at = (tail + piece)[-_TAIL_BYTES:], piece, time.monotonic()
+            if measure and time.monotonic() - measured_at >= MEASURE_S:
+                before, (done, expected), measured_at = done, measure(), time.monotonic()
+                changed_at = measured_at if done != before else changed_at
+                percent = min(99, 100 * done // expected) if expected else 0
+            elif not measure and (found := _PERCENT.findall(tail)):
+                percent = int(found[-1])
+            write_file_atomically(instance.work / "progress", f"{kind} {percent}".encode())
+            if time.monotonic() - changed_at > STALL_S_MAX:
+                os.killpg(process.pid, signal.SIGKILL)
+                raise OperationError(Exit.GENERIC, f"{name} made no progress for {STALL_S_MAX:.0f} s")
     if process.returncode:
         raise OperationError(
-            Exit.GENERIC, " ".join(tail.decode(errors="replace").split()) or f"{name} was killed"
+            Exit.GENERIC,
+            " ".join(tail.decode(errors="replace").split())
+            or f"{name} ended with status {process.returncode}",
         )
 
 

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import TextIO
 
 from standfast.agents.contract import Exit, OperationError
-from standfast.agents.postgresql import processes, settings, slots, sql
+from standfast.agents.postgresql import processes, restore_filter, settings, slots, sql
 from standfast.agents.postgresql.instance import Instance, Postmaster, read_text, update_file
 from standfast.agents.postgresql.observation import (
     StandbyView,
@@ -67,7 +67,8 @@ def converge_standby(instance: Instance, out: TextIO) -> ReplicaReport:
 
 
 def _report_recovery(instance: Instance, problem: str = "") -> ReplicaReport:
-    state = ReplicaState.REWINDING if instance.state.is_rewound else ReplicaState.RECOVERING
+    rebuild = ReplicaState.SEEDING if instance.state.is_restored else ReplicaState.REWINDING
+    state = rebuild if instance.state.is_rewound else ReplicaState.RECOVERING
     return ReplicaReport(state=state, problem=problem)
 
 
@@ -183,7 +184,10 @@ def _can_follow(instance: Instance, view: StandbyView) -> bool:
 def _rejoin(instance: Instance, view: StandbyView) -> ReplicaState | None:
     """Attach the standby to the primary if their histories allow it; otherwise return the rebuild that it needs."""
     source = observe_source(instance)
-    step = _compare(instance, view, source.history, source.oldest_wal)
+    is_archived = view.position < source.oldest_wal and restore_filter.has_archived_wal(
+        instance, source.history, view.position
+    )
+    step = _compare(instance, view, source.history, 0 if is_archived else source.oldest_wal)
     _set_source(instance, instance.order.source if step is Rejoin.FOLLOW else "")
     if step in {Rejoin.FOLLOW, Rejoin.WAIT}:
         return None

@@ -48,6 +48,31 @@ def parse_history(timeline: int, text: str) -> History:
     return (*history, Branch(str(timeline), start, origin))
 
 
+def cut_history_file(text: str, timeline: int) -> str:
+    """Return the history file of a timeline as its promotion wrote it, given its own or that of a descendant."""
+    ends = [found.end() for found in _ENTRY.finditer(text) if found[2] and int(found[2]) < timeline]
+    return text[: ends[-1]] + text[ends[-1] :].partition("\n")[0] + "\n" if ends else ""
+
+
+def is_on_timeline(history: History, timeline: int, position: int) -> bool:
+    """Return whether a history reaches a position on this timeline."""
+    return [branch.name for branch in history if branch.start <= position][-1:] == [str(timeline)]
+
+
+def name_segment(history: History, position: int, segment_bytes: int) -> str:
+    """Return the WAL file from which a history's position is recovered. At a fork, it is the new timeline's."""
+    number = position // segment_bytes
+    timeline = [branch.name for branch in history if branch.start // segment_bytes <= number][-1]
+    return f"{int(timeline):08X}{position >> 32:08X}{position % 2**32 // segment_bytes:08X}"
+
+
+def is_segment_of(history: History, name: str, segment_bytes: int) -> bool:
+    """Return whether the recovery of a history reads this WAL segment."""
+    return name == name_segment(
+        history, int(name[8:16], 16) << 32 | int(name[16:], 16) * segment_bytes, segment_bytes
+    )
+
+
 def choose_rejoin(
     own: History, newest: History, replayed: int, end: int, *, primary: History, oldest_wal: int
 ) -> Rejoin:

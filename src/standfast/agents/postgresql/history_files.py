@@ -1,0 +1,70 @@
+"""Keeps the timeline history files in pg_wal such that the server can start, and can find the newest timeline.
+
+The server looks for consecutive numbers, and a standby asks its source for each of them. A number that another
+branch of the database has used therefore needs a file too.
+
+Source: the PostgreSQL documentation, "Timelines"; pg_controldata(1).
+"""
+
+import re
+
+from standfast.agents.postgresql.instance import Instance, read_text, update_file
+from standfast.agents.postgresql.observation import locate_history_file, read_history, read_newest_history
+from standfast.agents.postgresql.timelines import cut_history_file, is_on_timeline, parse_history, parse_lsn
+
+PLACEHOLDER = "# Standfast: this timeline belongs to another branch of the database\n"
+
+_RECOVERY_POINTS = (
+    ("Latest checkpoint's TimeLineID", "Latest checkpoint location"),
+    ("Min recovery ending loc's timeline", "Minimum recovery ending location"),
+)
+
+
+def write_history_file(instance: Instance, timeline: int, text: str) -> None:
+    """Store a history file that the server must not archive."""
+    path = locate_history_file(instance, timeline)
+    (path.parent / "archive_status").mkdir(mode=0o700, exist_ok=True)
+    update_file(path.parent / f"archive_status/{path.name}.done", "")
+    update_file(path, text)
+
+
+def fill_gaps(instance: Instance) -> None:
+    """Create the missing history files below the newest one."""
+    history = read_newest_history(instance)
+    newest, ancestors = int(history[-1].name), {int(branch.name) for branch in history}
+    text = read_text(locate_history_file(instance, newest))
+    for timeline in range(max(2, min(ancestors)), newest):
+        if not locate_history_file(instance, timeline).exists():
+            write_history_file(
+                instance, timeline, cut_history_file(text, timeline) if timeline in ancestors else PLACEHOLDER
+            )
+
+
+def replace_history(instance: Instance, timeline: int, text: str) -> None:
+    """Make a restored backup head for this timeline, whichever history files it came with."""
+    for path in instance.data.glob("pg_wal/*.history"):
+        path.unlink()
+    if len(parse_history(timeline, text)) > 1:
+        write_history_file(instance, timeline, text)
+
+
+def remove_unreachable(instance: Instance) -> None:
+    """Remove the newest history files while they branch off before the stopped copy's position, which prevents a start."""
+    newest = int(read_newest_history(instance)[-1].name)
+    if newest <= instance.read_control_file().timeline or (instance.data / "backup_label").exists():
+        return
+    control = instance.read_control_data()
+    points = [(int(control[timeline]), parse_lsn(control[lsn])) for timeline, lsn in _RECOVERY_POINTS]
+    for timeline in range(newest, max(points)[0], -1):
+        history = read_history(instance, timeline)
+        # A checkpoint's location is where its record begins, whereas a recovery point is where one ends.
+        if is_on_timeline(history, *points[0]) and (
+            not points[1][1] or is_on_timeline(history, points[1][0], points[1][1] - 1)
+        ):
+            return
+        locate_history_file(instance, timeline).unlink(missing_ok=True)
+
+
+def is_history_file(name: str) -> bool:
+    """Return whether a file name is that of a timeline history."""
+    return bool(re.fullmatch(r"[0-9A-F]{8}\.history", name))
