@@ -11,6 +11,7 @@ from tests.fuzz.reading import plain
 
 from standfast.agents.contract import OperationError
 from standfast.agents.postgresql import (
+    conditions,
     config_includes,
     config_snapshots,
     file_settings,
@@ -173,6 +174,15 @@ REPLICATION_READERS = (
         depth="–",
         sound=st.just(b"1\t0/100\tno recovery target specified\n\n2\t1/A0\tbefore 2000-01-01\n"),
         read=plain(lambda data: timelines.parse_history(3, os.fsdecode(data))),
+        is_cut_before=True,
+    ),
+    Reader(
+        name="the end of a standby's log",
+        writer="PostgreSQL",
+        bytes_max=conditions.LOG_TAIL_BYTES,
+        depth="–",
+        sound=st.just(b"[7] FATAL:  could not start WAL streaming: ERROR:  no slot\n[6] LOG:  waiting\n"),
+        read=plain(lambda data: conditions.find_receiver_error(data.decode(errors="replace"))),
         is_cut_before=True,
     ),
     Reader(

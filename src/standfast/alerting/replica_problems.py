@@ -21,6 +21,7 @@ _STATES: dict[str, str] = {
     ConditionKind.REPLAY_PAUSED: "replay is paused on {}",
     ConditionKind.REPLAY_BLOCKED: "replay is blocked on {}",
     ConditionKind.NOT_STREAMING: "the copy on {} does not replicate",
+    ConditionKind.LAGGING: "the copy on {} does not catch up",
 }
 
 

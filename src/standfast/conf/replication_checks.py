@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from standfast.conf.document import Element
 from standfast.conf.fencing.fence_agent_quirks import agent_name
 from standfast.conf.findings import Finding, error
-from standfast.conf.model import Cluster, ResourceElement, Service
+from standfast.conf.model import Cluster, ResourceElement, Service, walk_resources
 from standfast.conf.policy_model import ReplicationPolicy
 from standfast.conf.service_elements import iter_services_with_clones, service_name
 
@@ -19,6 +19,16 @@ def list_replica_nodes(service: Service, config: Cluster) -> tuple[str, ...]:
     """Return the nodes that may hold a copy: all, or those of the clone's restricted failover domain."""
     domain = next((d for d in config.rm.domains if d.name == service.domain), None)
     return tuple(n.name for n in config.nodes if domain is None or domain.allows(n.name))
+
+
+def map_database_directories(config: Cluster) -> dict[str, str]:
+    """Return the name of each replicated PostgreSQL resource by its data directory."""
+    replicated = (one.element for one in config.rm.services if one.clone and one.clone.replication)
+    return {
+        directory: element.get("name") or directory
+        for element in walk_resources((*config.rm.resources, *replicated))
+        if element.type == "postgresql-replica" and (directory := element.get("directory"))
+    }
 
 
 def check_replication(root: Element, config: Cluster) -> Iterator[Finding]:

@@ -3,6 +3,7 @@
 import errno
 import os
 import tempfile
+from collections.abc import Mapping
 from pathlib import Path
 
 from msgspec import Struct
@@ -12,6 +13,7 @@ from standfast.wire.paths import Paths
 FULL_BYTES = 1024 * 1024  # less free space counts as full
 SCARCE_BYTES = 256 * 1024 * 1024  # more free space is always sufficient
 SCARCE_PARTS = 20  # less than 1/20 of the disk counts as low
+DATABASE_SCARCE_BYTES = 10 * 2**30  # a database can fill SCARCE_BYTES between two checks
 COROSYNC_STATE_DIR = Path("/var/lib/corosync")
 HUNG_S = 15  # a write that takes longer counts as a disk failure
 _DISK_ERRORS = frozenset({errno.EROFS, errno.EIO, errno.ESTALE, errno.EUCLEAN})
@@ -25,6 +27,7 @@ class FilesystemUsage(Struct, frozen=True, kw_only=True):
     free_bytes: int
     bytes: int
     free_files: int | None  # free inodes, or None if unlimited
+    scarce_bytes: int = SCARCE_BYTES
 
     @property
     def is_full(self) -> bool:
@@ -34,18 +37,28 @@ class FilesystemUsage(Struct, frozen=True, kw_only=True):
     @property
     def is_nearly_full(self) -> bool:
         """Whether it is full or nearly full."""
-        return self.is_full or self.free_bytes < min(SCARCE_BYTES, self.bytes // SCARCE_PARTS)
+        return self.is_full or self.free_bytes < min(self.scarce_bytes, self.bytes // SCARCE_PARTS)
 
 
-def measure_disk_usage(paths: Paths) -> tuple[FilesystemUsage, ...]:
-    """Return the usage of each file system that holds a node's files."""
+def measure_disk_usage(
+    paths: Paths, databases: Mapping[str, str] | None = None
+) -> tuple[FilesystemUsage, ...]:
+    """Return the usage of each file system that holds a node's files, or a part of a database that exists here.
+
+    `databases` gives the name of each PostgreSQL database by its data directory.
+    """
+    parts = {
+        part: f'the database "{name}" stops'
+        for directory, name in (databases or {}).items()
+        for part in _list_database_parts(Path(directory))
+    }
     needs = {
         paths.run_dir: "services cannot start on this node",
         paths.state_dir: "events cannot be recorded",
         paths.cluster_conf: "no node can activate a new cluster.conf",
     }
     found: dict[Path, FilesystemUsage] = {}
-    for path, need in needs.items():
+    for path, need in (needs | parts).items():
         try:
             mount_point = _find_mount_point(Path(path))
             room = os.statvfs(mount_point)
@@ -54,8 +67,10 @@ def measure_disk_usage(paths: Paths) -> tuple[FilesystemUsage, ...]:
         known = found.get(mount_point)
         found[mount_point] = FilesystemUsage(
             mount_point=str(mount_point),
-            needs=need if known is None else f"{known.needs}; {need}",
-            free_bytes=room.f_bfree * room.f_frsize,
+            needs=need if known is None else "; ".join(dict.fromkeys((*known.needs.split("; "), need))),
+            # A database's user cannot use the blocks that are reserved for root.
+            free_bytes=(room.f_bavail if path in parts else room.f_bfree) * room.f_frsize,
+            scarce_bytes=DATABASE_SCARCE_BYTES if path in parts else SCARCE_BYTES,
             bytes=room.f_blocks * room.f_frsize,
             free_files=room.f_ffree if room.f_files else None,
         )
@@ -81,6 +96,14 @@ def probe_write(directory: Path) -> str:
         if failure.errno in _DISK_ERRORS:
             return str(failure.strerror)
     return ""
+
+
+def _list_database_parts(data: Path) -> list[str]:
+    """Return the data, WAL and tablespace directories that exist."""
+    try:
+        return [str(one) for one in (data, data / "pg_wal", *data.glob("pg_tblspc/*")) if one.exists()]
+    except OSError:
+        return []
 
 
 def _find_mount_point(path: Path) -> Path:

@@ -10,6 +10,7 @@ class StandbyCondition(StrEnum):
 
     UNKNOWN = "unknown"  # a service stays on the node, but does not start there
     OUT_OF_SYNC = "out of sync"
+    STALLED = "stalled"  # out of sync, and not catching up
 
 
 def make_condition_name(clone: ServiceName) -> str:

@@ -36,6 +36,7 @@ class ReplicaOrder(Struct, frozen=True, kw_only=True, omit_defaults=True):
     )
     discard: str = ""  # an operator's reseed: replace the data with this `data_id`, whatever its identity
     force: str = ""  # an operator's forced promotion: the data with this `data_id` are no longer UNCONFIRMED
+    is_dropped: bool = False  # the primary does not use this standby, whose data may be arbitrarily old
 
     # For the primary, from `promote` on. Commits block if `wait_for` has fewer than `wait_count` nodes.
     is_primary: bool = False
@@ -88,6 +89,8 @@ class ConditionKind(StrEnum):
     REPLAY_PAUSED = "replay-paused"
     REPLAY_BLOCKED = "replay-blocked"
     NOT_STREAMING = "not-streaming"
+    LAGGING = "lagging"  # added by the daemon to the report of a dropped standby that streams
+    REJECTING = "rejecting"  # connections
     COMMITS_WAITING = "commits-waiting"
 
 

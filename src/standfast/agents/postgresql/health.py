@@ -22,6 +22,7 @@ from msgspec import Struct, json
 
 from standfast.agents.contract import OperationError, read_integer_parameter
 from standfast.agents.postgresql import sql
+from standfast.agents.postgresql.conditions import DROPPED_MARK
 from standfast.agents.postgresql.instance import Instance
 from standfast.agents.postgresql.standby import describe_unknown_data
 from standfast.decoding import UnreadableError
@@ -43,6 +44,7 @@ _ACCEPTED = {
     **{path: set() for path in ("standby-leader", "standby_leader")},
     "liveness": {_PRIMARY, _SYNC, _ASYNC, _STOPPED},
 }
+_FOR_READS = frozenset({"replica", "read-only", "async", "asynchronous"})
 _UNITS = {"": 1, "B": 1, "kB": 2**10, "MB": 2**20, "GB": 2**30, "TB": 2**40}
 
 
@@ -53,12 +55,16 @@ class Link(Struct, frozen=True):
     lag: float = math.inf
 
 
-def choose_status(target: str, role: str, read_link: Callable[[], Link]) -> HTTPStatus:
+def choose_status(
+    target: str, role: str, read_link: Callable[[], Link], *, is_dropped: bool = False
+) -> HTTPStatus:
     """Return the status for a request target. `role` is primary, replica or stopped."""
     path, _, query = target.partition("?")
     if (accepted := _ACCEPTED.get(path.strip("/"))) is None:
         return HTTPStatus.NOT_FOUND
     options = parse_qs(query)
+    if role == "replica" and is_dropped and path.strip("/") in _FOR_READS and "lag" not in options:
+        return HTTPStatus.SERVICE_UNAVAILABLE
     if role == "replica" and "replication_state" in options:
         is_streaming = read_link().lag < math.inf
         if options["replication_state"][0] != "streaming" or not is_streaming:
@@ -123,6 +129,10 @@ class HealthServer(socketserver.ThreadingTCPServer):
             return _STOPPED
         return "replica" if instance.is_standby() else _PRIMARY
 
+    def is_dropped(self) -> bool:
+        """Return whether the primary has continued without this standby."""
+        return (self._instance.work / DROPPED_MARK).exists()
+
     def read_link(self) -> Link:
         """Return this standby as the primary sees it."""
         instance = self._instance
@@ -152,7 +162,9 @@ class _RequestHandler(BaseHTTPRequestHandler):
     def do_GET(self) -> None:
         role = self.server.read_role()
         body = json.encode({"state": role} if role == _STOPPED else {"state": "running", "role": role})
-        self.send_response_only(choose_status(self.path, role, self.server.read_link))
+        self.send_response_only(
+            choose_status(self.path, role, self.server.read_link, is_dropped=self.server.is_dropped())
+        )
         self.send_header("Content-Type", "application/json")
         self.end_headers()
         if self.command == "GET":

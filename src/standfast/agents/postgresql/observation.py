@@ -47,6 +47,10 @@ _STANDBY = f"""
         (select pid from pg_stat_wal_receiver) as receiver_pid,
         exists(select from pg_stat_activity where backend_type = 'startup'
             and wait_event = 'RecoveryRetrieveRetryInterval') as is_wal_exhausted,
+        exists(select from pg_stat_activity where backend_type = 'startup'
+            and (wait_event_type in ('Lock', 'BufferPin') or wait_event ^@ 'RecoveryConflict')) as is_blocked,
+        pg_is_wal_replay_paused() as is_paused,
+        pg_size_bytes(current_setting('wal_segment_size')) as segment_bytes,
         coalesce((select sender_host from pg_stat_wal_receiver where status = 'streaming'), '') as sender,
         pg_last_wal_receive_lsn() - '0/0' as received
     ) r;
@@ -110,6 +114,9 @@ class StandbyView(Struct):
     slots: frozenset[str]
     receiver_pid: int | None
     is_wal_exhausted: bool
+    is_blocked: bool  # the replay waits for a session
+    is_paused: bool
+    segment_bytes: int
     sender: str  # the node that it streams from
     received: int | None
     pending_restart: tuple[str, ...]

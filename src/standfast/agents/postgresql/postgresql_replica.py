@@ -4,7 +4,6 @@ The cluster chooses the primary and the synchronous standbys. Source: docs/dev/d
 """
 
 import signal
-import subprocess
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from pathlib import Path
@@ -21,18 +20,16 @@ from standfast.agents.postgresql import (
     primary,
     processes,
     settings,
-    sql,
     staging,
     standby,
 )
+from standfast.agents.postgresql.conditions import DROPPED_MARK, add_service_conditions
 from standfast.agents.postgresql.instance import Instance, switch_user, update_file
+from standfast.agents.postgresql.liveness import check_liveness
 from standfast.agents.servers import server_process
-from standfast.agents.servers.server_agent import ANSWER_DEPTH
 from standfast.wire.replica_agent import REPORT_PREFIX, ReplicaReport, ReplicaState
 
 RECOVERY_WAIT_S = 2.0  # a longer recovery continues after the start, so that it does not delay a failover
-
-_PING_NO_RESPONSE = 2
 
 
 def _build_operation(action: Callable[[Instance, TextIO], None]) -> contract.Operation:
@@ -152,10 +149,7 @@ def _check_status(instance: Instance, _out: TextIO) -> None:
             if record.exists() and not instance.state.is_rewound:
                 raise
             return  # empty, or being rebuilt
-    if contract.get_check_depth(env) >= ANSWER_DEPTH and not instance.is_standby():
-        ping = (instance.find_program("pg_isready"), "--timeout=20", "-d", sql.build_local_conninfo(instance))
-        if instance.spawn(ping, subprocess.DEVNULL, subprocess.DEVNULL).wait() == _PING_NO_RESPONSE:
-            raise OperationError(Exit.GENERIC, "PostgreSQL is running but not responding")
+    check_liveness(instance)
     if not instance.is_standby():
         raise OperationError(Exit.RUNNING_PRIMARY, "PostgreSQL is the primary")
 
@@ -182,9 +176,11 @@ def _replicate(instance: Instance, out: TextIO) -> None:
     instance.load_state()  # afterwards, since the worker writes it
     try:
         _prepare_work_directory(instance)
+        _publish_dropped_mark(instance)
         report = standby.report_rebuild(instance) if is_rebuilding else _converge(instance, out)
     except (OperationError, OSError) as error:
         report = ReplicaReport(problem=str(error))
+    report = add_service_conditions(instance, report)
     if not is_rebuilding:
         report = archive.maintain_archive(instance, report, out)
     if _start_health_server(instance, out) and not report.problem:
@@ -196,6 +192,15 @@ def _replicate(instance: Instance, out: TextIO) -> None:
             report, identity=instance.read_control_file().identity, data_id=instance.state.data_id
         )
     log_line(out, REPORT_PREFIX + json.encode(report).decode())
+
+
+def _publish_dropped_mark(instance: Instance) -> None:
+    """Tell the health server whether the cluster has dropped this standby."""
+    with suppress(OSError):  # a full disk must not hide the copy's position
+        if instance.order.is_dropped:
+            (instance.work / DROPPED_MARK).touch()
+        else:
+            (instance.work / DROPPED_MARK).unlink()
 
 
 def _converge(instance: Instance, out: TextIO) -> ReplicaReport:

@@ -20,6 +20,7 @@ from standfast.agents.postgresql.observation import (
     read_newest_history,
 )
 from standfast.agents.postgresql.processes import POLL_S, is_worker_running, start_standby, stop_server
+from standfast.agents.postgresql.replay import finish_replay
 from standfast.agents.postgresql.shared_config import publish_config
 from standfast.agents.postgresql.timelines import ORIGIN_COMMENT
 from standfast.wire.replica_agent import BRANCHES_MAX, ReplicaReport, ReplicaState, StandbyLink
@@ -45,6 +46,7 @@ def promote(instance: Instance, out: TextIO) -> None:
     ):
         raise OperationError(Exit.GENERIC, f"{instance.data} is not an intact copy of the cluster's database")
     if was_standby := instance.is_standby():
+        finish_replay(instance, out)
         _prepare_timeline(instance, out)
         state.source = ""
         _reset_checkpoint(instance)

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import TextIO
 
 from standfast.agents.contract import Exit, OperationError
-from standfast.agents.postgresql import processes, restore_filter, settings, slots, sql
+from standfast.agents.postgresql import processes, replay, restore_filter, settings, slots, sql
 from standfast.agents.postgresql.instance import Instance, Postmaster, read_text, update_file
 from standfast.agents.postgresql.observation import (
     StandbyView,
@@ -111,6 +111,8 @@ def _converge_running(instance: Instance, out: TextIO) -> ReplicaReport:
     if state.source != order.source:
         _set_source(instance, "")
     view = observe_standby(instance)
+    if replay.repair_replay(instance, view, out):
+        return _report_recovery(instance)
     is_loaded = view.conninfo == settings.build_primary_conninfo(instance)
     if not is_loaded:
         settings.write_settings(instance)
@@ -143,6 +145,7 @@ def _converge_running(instance: Instance, out: TextIO) -> ReplicaReport:
         history=read_history(instance, view.timeline)[-BRANCHES_MAX:],
         position=view.position,
         replay_lag=max(0, view.position - view.replayed),
+        conditions=replay.list_replay_conditions(instance, view),
         pending_restart=view.pending_restart,
         problem=problem,
     )

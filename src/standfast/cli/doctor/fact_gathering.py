@@ -32,6 +32,7 @@ from standfast.conf.load import LoadedConfig
 from standfast.conf.model import Cluster
 from standfast.conf.own_node import find_own_node
 from standfast.conf.parse import BYTES_MAX
+from standfast.conf.replication_checks import map_database_directories
 from standfast.errors import UnreachableError
 from standfast.linux.disk_space import list_required_writable_dirs, measure_disk_usage
 from standfast.linux.distribution import read_distribution
@@ -103,7 +104,9 @@ def gather_facts(ask: DaemonRequestSender, environ: Mapping[str, str]) -> node_c
         boot_server=None
         if prefix
         else fetch_boot_server_status(Path("/proc/cmdline").read_text(errors="replace")),
-        disks=measure_disk_usage(paths_under(prefix)),
+        disks=measure_disk_usage(
+            paths_under(prefix), None if cluster is None else map_database_directories(cluster)
+        ),
         offline_health=tuple(_run_checks_without_daemon(cluster, environ)) if status is None else (),
         storage_requirements=() if cluster is None else tuple(check_storage_requirements(cluster)),
         watchdog_setting=watchdog,

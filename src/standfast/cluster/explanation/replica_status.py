@@ -61,7 +61,9 @@ def _build_status(state: ClusterState, view: CloneView) -> ReplicaStatus:
     }
     synchronous = {copy.node for copy in record.standbys if record.guaranteed and copy in present}
     failover, text = FailoverRisk.UNAVAILABLE, _describe_wait(state, replicas, view)
-    blockage = _describe_blocked_writes(record, reports) if not text else ""
+    is_serving = primary is not None and state.maintenance is None
+    is_fixed = bool(text) or (view.role is not None and view.role.frozen)
+    blockage = _describe_blocked_writes(record, reports, view, is_fixed=is_fixed) if is_serving else ""
     if not (text := text or blockage):
         failover, text = _assess_failover(record, present, reports, view)
     return ReplicaStatus(
@@ -99,16 +101,21 @@ def _describe_wait(state: ClusterState, replicas: ReplicaSet, view: CloneView) -
     return str(replicas.obstacle) or f"no copy is promoted; see: standfast why {view.name.partition(':')[2]}"
 
 
-def _describe_blocked_writes(record: ReplicationRecord, reports: Mapping[str, ReplicaReport]) -> str:
-    """Return why the record makes commits wait for standbys that are missing, or ""."""
+def _describe_blocked_writes(
+    record: ReplicationRecord, reports: Mapping[str, ReplicaReport], view: CloneView, *, is_fixed: bool
+) -> str:
+    """Return why commits wait for standbys that are missing, or "". `is_fixed`: the primary receives no new order."""
     if (count := len(record.wait_for)) < record.wait_count:
         return f"writes are blocked: {count} of {record.wait_count} required standbys are in sync"
     own = reports.get(record.primary.node)
-    if own is None or own.state is not ReplicaState.UNKNOWN or not own.conditions:
+    if own is None or view.settings.policy is ReplicationPolicy.ASYNC:
         return ""
-    # The setting of a primary that cannot be managed stays as it is.
-    gone = [copy.node for copy in record.wait_for if copy.node not in reports]
-    if count - len(gone) < record.wait_count:
+    if own.state is ReplicaState.UNKNOWN and own.conditions:
+        used = {copy.node for copy in record.wait_for}
+    else:
+        used = {link.node for link in own.links if is_fixed}
+    gone = used.difference(view.running)
+    if len(used - gone) < min(len(used), view.settings.sync_standbys):
         return (
             f"writes are blocked: {record.primary.node} cannot be told to continue without {join_nodes(gone)}"
         )

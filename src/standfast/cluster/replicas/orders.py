@@ -44,6 +44,7 @@ def build_order(state: ClusterState, view: CloneView, me: NodeId) -> ReplicaOrde
         if not _is_record_stored(state, replicas, me):
             return None
         order = replace(order, identity=record.identity, term=record.term, revision=record.revision)
+        order = replace(order, is_dropped=all(one.node != node for one in (record.primary, *record.wait_for)))
     if replicas.is_electing:
         force = record.primary.data_id if record and record.is_forced and record.primary.node == node else ""
         return replace(order, source=_find_catch_up_source(replicas, node), force=force)

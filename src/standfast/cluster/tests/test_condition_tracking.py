@@ -3,21 +3,24 @@
 import pytest
 
 from standfast.cluster.replicas.conditions import (
+    LAGGING_S,
     UNRESPONSIVE_S,
     Onset,
     select_fastest_candidates,
     track_conditions,
 )
-from standfast.wire.replica_agent import ReplicaCondition, ReplicaReport, ReplicaState
+from standfast.wire.replica_agent import ReplicaCondition, ReplicaOrder, ReplicaReport, ReplicaState
 
 BLOCKED = (ReplicaCondition(kind="blocked", text="a query blocks it", prevents_promotion=True),)
 
 
-def track_reports(*reports):
+def track_reports(*reports, is_dropped=False):
     """Return the conditions of the last of several reports, which are UNRESPONSIVE_S apart."""
-    onsets = {}
+    order, onsets = ReplicaOrder(node="b", is_dropped=is_dropped), {}
     for number, report in enumerate(reports):
-        tracked, onsets = track_conditions(report, onsets, Onset(number * UNRESPONSIVE_S, 100 + number))
+        tracked, onsets = track_conditions(
+            report, order, onsets, Onset(number * UNRESPONSIVE_S, 100 + number)
+        )
     return [(one.kind, one.text, one.since_s) for one in tracked.conditions]
 
 
@@ -25,6 +28,12 @@ def test_unknown_state_becomes_a_condition_only_if_it_lasts():
     unknown, known = ReplicaReport(problem="no login"), ReplicaReport(state=ReplicaState.PRIMARY)
     assert track_reports(known, unknown, unknown) == [("unresponsive", "no login", 101)]
     assert track_reports(unknown, known, unknown) == []
+
+
+def test_standby_that_streams_without_catching_up_becomes_a_condition():
+    reports = [ReplicaReport(state=ReplicaState.STREAMING)] * (LAGGING_S // UNRESPONSIVE_S + 1)
+    assert [kind for kind, _, _ in track_reports(*reports, is_dropped=True)] == ["lagging"]
+    assert track_reports(*reports[1:], is_dropped=True) == track_reports(*reports) == []
 
 
 @pytest.mark.parametrize(

@@ -1,8 +1,8 @@
-"""Watches the file systems that hold this node's own files."""
+"""Watches the file systems that hold this node's own files and its replicated databases."""
 
 import logging
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
 
@@ -28,6 +28,7 @@ class DiskHealthMonitor:
             disk_space.list_required_writable_dirs(paths, has_corosync=has_corosync), ""
         )
         self._disks: tuple[disk_space.FilesystemUsage, ...] = ()
+        self.databases: Mapping[str, str] = {}  # names by data directory; replaced, never changed
         self._pending: tuple[Path, float] | None = None  # the write in progress, and when it began
 
     @property
@@ -50,7 +51,7 @@ class DiskHealthMonitor:
         self._pending = None
         if self._errors.get(disk_space.COROSYNC_STATE_DIR):
             move_state_to_memory(disk_space.COROSYNC_STATE_DIR)
-        self._disks = disk_space.measure_disk_usage(self._paths)
+        self._disks = disk_space.measure_disk_usage(self._paths, self.databases)
 
     def list_warnings(self, now_s: float) -> Iterator[tuple[Check, WarningFields]]:
         """Yield the latest results without blocking. `now_s` is monotonic time."""

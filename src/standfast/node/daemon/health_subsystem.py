@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from standfast.cluster.health_entries import Remark
 from standfast.cluster.participant_events import Event, HealthChecked
+from standfast.conf.replication_checks import map_database_directories
 from standfast.decoding import collapse_to_line
 from standfast.engine.corosync.blocking import call_in_background
 from standfast.ids import ServiceName
@@ -191,6 +192,7 @@ class HealthSubsystem:
         call_in_background(self._probes.run_forever)
         while True:
             self._storage.follow_configuration()
+            self._disks.databases = map_database_directories(self._build_probe_context().cluster)
             self._storage_items = (*self._list_watcher_items(), *self._storage.list_items(time.monotonic()))
             self._watch.report_changes()
             if not self._disks.is_writing:  # recording a hung disk on that disk would hang the daemon

@@ -104,7 +104,7 @@ class ReplicaDriver:
         order, now_s = assignment.order, self._loop.time()
         # A copy that has restarted has new grace periods.
         onsets = self._onsets.get(name, {}) if self._generations.get(name) == assignment.generation else {}
-        report, self._onsets[name] = track_conditions(report, onsets, self._read_clock())
+        report, self._onsets[name] = track_conditions(report, order, onsets, self._read_clock())
         self._generations[name] = assignment.generation
         fact = ReplicaReported(service=name, key=assignment.key, report=report)
         before = self._missing_since.pop(name, {})

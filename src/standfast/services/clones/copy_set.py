@@ -13,7 +13,7 @@ from standfast.services.proposal import ServiceProposal, ServiceRequest, Start
 from standfast.services.record import Goal, ServiceRecord, ServiceState
 from standfast.services.scheduler_context import SchedulerContext
 from standfast.services.sorted_records import select_by_prefix
-from standfast.services.standby_condition import make_condition_name
+from standfast.services.standby_condition import StandbyCondition, make_condition_name
 
 Decide = Callable[[ServiceRecord, Service, ServiceRequest | None, SchedulerContext], ServiceProposal | None]
 """Returns the next proposal for an instance, given the first request that is queued for it."""
@@ -131,6 +131,11 @@ class CopySet:
             return None
         attributes, name = self.context.placement.attributes, make_condition_name(self.name)
         return next((r for r in among if r.owner is not None and name in attributes.get(r.owner, ())), None)
+
+    def has_stalled(self, copy: ServiceRecord) -> bool:
+        """Return True for a started copy of a replicated clone that will not catch up unaided."""
+        values = {} if copy.owner is None else self.context.placement.attributes.get(copy.owner, {})
+        return values.get(make_condition_name(self.name)) == StandbyCondition.STALLED
 
     def _can_start(self, record: ServiceRecord, decide: Decide) -> bool:
         if record.state is not ServiceState.STOPPED or record.intent is not None:

@@ -257,7 +257,11 @@ def _restart_next_copy(request: ServiceRequest, copies: CopySet, decide: Decide)
     remaining = sorted(
         (r for r in copies.started if r.name not in done), key=lambda copy: not copy.may_change
     )
-    if remaining and copies.find_lagging_standby(r for r in copies.started if r.name in done):
+    restarted = [r for r in copies.started if r.name in done]
+    if remaining and copies.find_lagging_standby(restarted):
+        if stalled := next(filter(copies.has_stalled, restarted), None):
+            text = "it does not catch up, so the remaining copies were not restarted; see: standfast replica status"
+            return answer_request(request, Code.FAIL, _attribute(stalled.name, text))
         return None
     return _add_steps(request, remaining[:1]) or _summarize(request)
 

@@ -67,3 +67,11 @@ def test_any_history_file_ends_with_its_own_timeline(text):
 )
 def test_health_check_status(target, role, link, status):
     assert choose_status(target, role, lambda: link) == status
+
+
+@pytest.mark.parametrize(
+    ("target", "status"),
+    [("/replica", 503), ("/read-only", 503), ("/replica?lag=1GB", 200), ("/health", 200)],
+)
+def test_dropped_standby_gets_no_reads_unless_the_check_sets_its_own_limit(target, status):
+    assert choose_status(target, "replica", lambda: Link(lag=2**29), is_dropped=True) == status

@@ -1,6 +1,9 @@
 """Disks that are full, or will be: said with what stops, before it does."""
 
+from pathlib import Path
+
 import pytest
+from msgspec.structs import replace
 
 from standfast.cli.doctor.findings import Grade
 from standfast.cli.doctor.node_checks import check_disk_space
@@ -39,6 +42,15 @@ def test_disk_without_room_is_told(
     )
     (finding,) = check_disk_space([disk])
     assert (finding.grade, words in finding.what) == (grade, True)
+
+
+def test_disks_of_a_database_are_measured_where_it_exists(tmp_path: Path) -> None:
+    (tmp_path / "pg_wal").symlink_to("/dev/shm")
+    disks = measure_disk_usage(paths_under(str(tmp_path)), {str(tmp_path): "db", "/dev/absent": "other"})
+    assert "/dev/shm" in {disk.mount_point for disk in disks}
+    for disk in disks:
+        assert disk.needs.count('the database "db" stops') == 1
+        assert replace(disk, bytes=100 * 2**30, free_bytes=2 * 2**30).is_nearly_full
 
 
 def test_each_disk_of_the_nodes_files_is_seen_once(tmp_path: object) -> None:

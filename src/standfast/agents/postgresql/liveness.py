@@ -1,0 +1,86 @@
+"""Decides when a server that is running, but accepts no connections, has failed.
+
+Source: pg_isready(1); the PostgreSQL documentation, "Shutting Down the Server"; proc(5).
+"""
+
+import re
+import subprocess
+import time
+from contextlib import suppress
+from enum import IntEnum
+
+from standfast.agents.contract import Exit, OperationError, get_check_depth
+from standfast.agents.postgresql import sql
+from standfast.agents.postgresql.instance import Instance, Postmaster, read_text
+from standfast.agents.servers.server_agent import ANSWER_DEPTH
+from standfast.linux.process_table import read_proc_file, scan_other_processes
+
+SHUTDOWN_S_MAX = 20.0  # a shutdown cannot be cancelled, and a smart one waits for sessions without a limit
+STALL_S_MAX = 60.0  # of a crash recovery
+PING_S_MAX = 20
+
+_STAMP = "rejecting"  # the server's progress while it rejects connections; its modification time is the last change
+_RECOVERY_TITLE = re.compile(rb"postgres: (?:.*: )?(?:startup|checkpointer)\b")
+
+
+class Ping(IntEnum):
+    """The exit statuses of pg_isready that mean a fault."""
+
+    REJECTED = 1
+    NO_RESPONSE = 2
+
+
+def ping_server(instance: Instance, limit_s: int) -> int:
+    """Return the exit status of pg_isready."""
+    words = (
+        instance.find_program("pg_isready"),
+        f"--timeout={limit_s}",
+        "-d",
+        sql.build_local_conninfo(instance),
+    )
+    return instance.spawn(words, subprocess.DEVNULL, subprocess.DEVNULL).wait()
+
+
+def check_liveness(instance: Instance) -> None:
+    """Raise OperationError if a shutdown does not end, or a primary does not respond or recover."""
+    server = instance.find_postmaster()
+    if server and server.status == "stopping":
+        if _measure_stall_s(instance, f"{server.pid} stopping") > SHUTDOWN_S_MAX:
+            raise OperationError(
+                Exit.GENERIC,
+                f"PostgreSQL has been shutting down for more than {SHUTDOWN_S_MAX:.0f} s, and rejects connections",
+            )
+    elif get_check_depth(instance.env) >= ANSWER_DEPTH and not instance.is_standby():
+        answer = ping_server(instance, PING_S_MAX)
+        if answer == Ping.NO_RESPONSE:
+            raise OperationError(Exit.GENERIC, "PostgreSQL is running but not responding")
+        if answer != Ping.REJECTED or server is None:
+            with suppress(OSError):
+                (instance.work / _STAMP).unlink()
+        elif _measure_stall_s(instance, _read_recovery_progress(server)) > STALL_S_MAX:
+            raise OperationError(
+                Exit.GENERIC,
+                f"PostgreSQL rejects connections, and its recovery has made no progress for {STALL_S_MAX:.0f} s",
+            )
+
+
+def _measure_stall_s(instance: Instance, progress: str) -> float:
+    """Return for how long the checks have seen this progress. Raises OSError, so a failed disk fails the check."""
+    stamp = instance.work / _STAMP
+    if read_text(stamp) != progress:
+        stamp.write_text(progress)
+    return time.time() - stamp.stat().st_mtime
+
+
+def _read_recovery_progress(server: Postmaster) -> str:
+    """Return a text that changes while a crash recovery reads, writes or computes."""
+    parts = [str(server.pid)]
+    for child in scan_other_processes():
+        with suppress(OSError):
+            if child.parent == server.pid and _RECOVERY_TITLE.match(read_proc_file(child.pid, "cmdline")):
+                user_ticks, system_ticks = (
+                    read_proc_file(child.pid, "stat").rpartition(b")")[2].split()[11:13]
+                )
+                parts.append(f"{child.pid} {int(user_ticks) + int(system_ticks)}")
+                parts.append(read_proc_file(child.pid, "io").decode())
+    return "\n".join(parts)
