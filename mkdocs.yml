@@ -47,6 +47,7 @@ nav:
   - Migrate:
       - migrate/pacemaker.md
       - migrate/pcs.md
+      - migrate/patroni.md
       - migrate/upgrading.md
       - migrate/rhcs.md
   - Reference:

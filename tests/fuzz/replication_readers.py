@@ -28,6 +28,7 @@ from standfast.cluster.replicas.replica_set import ReplicationRecord
 from standfast.cluster.store.durable_store import REPLICATION, VALUE_BYTES_MAX, StoredRecord, decode_value
 from standfast.decoding import UnreadableError, from_json
 from standfast.resources.drbd_config import CONFIG_BYTES_MAX, match_node, parse_config
+from standfast.ricci import postgresql_patroni_config as patroni
 from standfast.wire.control import LINE_BYTES_MAX, Moves, Status
 from standfast.wire.replica_agent import ORDER_VARIABLE, ReplicaOrder
 from standfast.wire.rolling_reboot import build_start_command, parse_rollout
@@ -194,6 +195,28 @@ REPLICATION_READERS = (
         sound=st.sampled_from([b"/replica?lag=16MB", b"/sync/?a=%20&lag=1"]),
         read=plain(lambda data: health.choose_status(data.decode("latin-1"), "replica", health.Link)),
         is_cut_before=True,
+    ),
+    Reader(
+        name="Patroni's configuration",
+        writer="the administrator",
+        bytes_max=patroni.CONFIG_BYTES_MAX,
+        depth="–",
+        sound=st.just(
+            b"restapi:\n  listen: '[::]:8008' # a\npostgresql: {data_dir: /d}\ntags:\n  nosync: true\n"
+        ),
+        read=plain(lambda data: patroni.parse_local_config(os.fsdecode(data))),
+        is_cut_before=True,
+    ),
+    Reader(
+        name="Patroni's shared settings",
+        writer="Patroni",
+        bytes_max=patroni.CONFIG_BYTES_MAX,
+        sound=st.just(
+            b'{"pause":true,"slots":{"a":null},"ignore_slots":[{"name":"b"}],"standby_cluster":{"port":1}}'
+        ),
+        read=plain(lambda data: patroni.parse_dynamic_config(data.decode(errors="replace"))),
+        refuses=(UnreadableError,),
+        covers=("ricci/postgresql_patroni_config.py:parse_dynamic_config",),
     ),
     Reader(
         name="DRBD's configuration",

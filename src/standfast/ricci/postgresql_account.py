@@ -40,6 +40,10 @@ class ServerAccount:
         """Return the result of test(1) with an operator such as "-r"."""
         return self._execute(("test", test, path), "").returncode == 0
 
+    def has_text(self, path: Path, *texts: str) -> bool:
+        """Return whether a file exists and contains one of the texts."""
+        return self._execute(("grep", "-qF", *(f"-e{text}" for text in texts), path), "").returncode == 0
+
     def read_file(self, path: Path) -> str | None:
         """Return the beginning of a regular file, or None if there is none."""
         return self.run("head", f"-c{FILE_BYTES_MAX}", path) if self.can_access(path, "-f") else None

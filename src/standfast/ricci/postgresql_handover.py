@@ -1,6 +1,7 @@
-"""Takes a PostgreSQL server away from systemd, or gives it back.
+"""Takes a PostgreSQL server away from systemd and Patroni, or gives it back.
 
-A record on disk precedes every change, so that an adoption can be resumed or undone after a crash.
+A record on disk precedes every change, so that an adoption can be resumed or undone after a crash. A server that no
+unit of its own runs is left running, and the agent restarts it.
 """
 
 import hashlib
@@ -10,16 +11,19 @@ from contextlib import suppress
 from pathlib import Path
 
 from msgspec import Struct, json
+from msgspec.structs import replace
 
 from standfast.decoding import UnreadableError
 from standfast.errors import RefusedError
 from standfast.node.files.files import read_typed_json, replace_file_durably
 from standfast.node.startstop.systemctl import find_systemd
-from standfast.ricci import postgresql_units
+from standfast.ricci import postgresql_replication, postgresql_units
 from standfast.ricci.postgresql_account import RUN_S_MAX, ServerAccount, build_refusal
+from standfast.ricci.postgresql_patroni import Patroni
 from standfast.ricci.postgresql_server import find_postmaster
+from standfast.ricci.postgresql_settings import edit_settings, revert_settings
 from standfast.ricci.postgresql_target import describe_existing_data, has_entries
-from standfast.wire.postgresql_steps import PostgresqlServer
+from standfast.wire.postgresql_steps import NodeSetup, PostgresqlServer, SlotChanges
 
 
 class _Record(Struct, frozen=True, kw_only=True):
@@ -32,20 +36,35 @@ class _Record(Struct, frozen=True, kw_only=True):
     active: tuple[str, ...]
     start_conf: str | None  # the text of Debian's start.conf
     unused_directory: str  # where a standby's unused database goes
+    patroni_units: tuple[str, ...] = ()
+    active_patroni_units: tuple[str, ...] = ()
+
+
+def prepare_server(state_dir: Path, server: PostgresqlServer, *, is_primary: bool) -> None:
+    """Do what takes time but leaves the server in service: stop Patroni, and create the new slots. Idempotent."""
+    account = ServerAccount(server.user)
+    record = _store_record(state_dir, server, account, is_primary=is_primary)
+    if postmaster := find_postmaster(server.directory):
+        with suppress(RefusedError):  # it only shortens the outage
+            postmaster.run_sql("checkpoint")
+    if server.setup.patroni:
+        Patroni(Path(server.directory), account).stop(record.patroni_units)
+    if postmaster and server.slot_changes.created:
+        postgresql_replication.create_slots(postmaster, server.slot_changes)
 
 
 def release_server(state_dir: Path, server: PostgresqlServer, *, is_primary: bool) -> None:
-    """Stop and block the server's units. On a standby, also move an unused database aside. Idempotent."""
-    account, file = ServerAccount(server.user), _locate_record(state_dir, server.directory)
-    if (record := _read_record(file)) is None or record.server.identity != server.identity:
-        record = _build_record(server, account, is_primary=is_primary)
-        state_dir.mkdir(parents=True, exist_ok=True)
-        replace_file_durably(file, json.encode(record))
+    """End the server's old replication, and stop and block its units, or move an unused database aside. Idempotent."""
+    account = ServerAccount(server.user)
+    record = _store_record(state_dir, server, account, is_primary=is_primary)
+    if server.setup.patroni:
+        Patroni(Path(server.directory), account).require_absence()
     data, config = Path(server.directory), Path(server.config_file).parent
     account.run("mkdir", "-p", data.parent, *(() if config.is_relative_to(data) else (config,)))
-    if is_primary and (postmaster := find_postmaster(server.directory)):
-        with suppress(RefusedError):  # it only shortens the outage
-            postmaster.run_sql("checkpoint")
+    edit_settings(server, account)
+    if server.setup.upstream and (postmaster := find_postmaster(server.directory)):
+        postgresql_replication.wait_for_disconnection(postmaster)
+    postgresql_replication.drop_slots(server.directory, account, server.slot_changes.dropped)
     if start_conf := _locate_start_conf(server):
         account.run("tee", start_conf, text="manual\n")
     if systemd := find_systemd():
@@ -53,12 +72,12 @@ def release_server(state_dir: Path, server: PostgresqlServer, *, is_primary: boo
         for unit in record.enabled:
             systemd.disable(unit)
         systemd.stop(*record.units)
-    if not is_primary and has_entries(data, account):
+    if not (is_primary or server.setup.upstream) and has_entries(data, account):
         _move_unused_database(record, account)
 
 
 def restore_server(state_dir: Path, directory: str) -> None:
-    """Undo whatever `release_server` has done."""
+    """Undo whatever `prepare_server` and `release_server` have done."""
     if (record := _read_record(_locate_record(state_dir, directory))) is None:
         return
     account, unused = ServerAccount(record.server.user), Path(record.unused_directory)
@@ -69,11 +88,17 @@ def restore_server(state_dir: Path, directory: str) -> None:
             account.run("rm", "-f", start_conf)
         else:
             account.run("tee", start_conf, text=record.start_conf)
+    if revert_settings(record.server, account) and (postmaster := find_postmaster(directory)):
+        postmaster.run_sql("select pg_reload_conf()")
     if systemd := find_systemd():
-        postgresql_units.unblock_units(systemd, record.units)
+        postgresql_units.unblock_units(systemd, (*record.units, *record.patroni_units))
         for unit in record.enabled:
             systemd.enable(unit)
         for unit in record.active:
+            systemd.start(unit)
+    postgresql_replication.restore_slots(directory, account, _select_restorable(record.server))
+    if systemd:
+        for unit in record.active_patroni_units:
             systemd.start(unit)
     delete_record(state_dir, directory)
 
@@ -90,11 +115,55 @@ def list_interrupted_servers(state_dir: Path) -> Iterator[PostgresqlServer]:
             yield record.server
 
 
+def find_detached_standby(state_dir: Path, server: PostgresqlServer) -> NodeSetup | None:
+    """Return the setup that this node's standby of a server had before an interrupted adoption."""
+    record = _read_record(_locate_record(state_dir, server.directory))
+    if record is None or (record.server.identity, record.server.timeline) != (
+        server.identity,
+        server.timeline,
+    ):
+        return None
+    return record.server.setup if record.server.setup.upstream else None
+
+
+def _store_record(
+    state_dir: Path, server: PostgresqlServer, account: ServerAccount, *, is_primary: bool
+) -> _Record:
+    """Record the present state. That from before an interrupted adoption is kept, and joined with the new plan."""
+    file = _locate_record(state_dir, server.directory)
+    stored = _read_record(file)
+    if stored is None or stored.server.identity != server.identity:
+        record = _build_record(server, account, is_primary=is_primary)
+    else:
+        old, new = stored.server.slot_changes, server.slot_changes
+        changes = replace(
+            new, created=tuple(sorted({*old.created, *new.created})), dropped=old.dropped | new.dropped
+        )
+        record = replace(stored, server=replace(server, slot_changes=changes), is_primary=is_primary)
+    if server.setup.patroni:
+        record = replace(
+            record, patroni_units=tuple(sorted({*record.patroni_units, *server.setup.patroni.units}))
+        )
+    if record != stored:
+        state_dir.mkdir(parents=True, exist_ok=True)
+        replace_file_durably(file, json.encode(record), mode=0o600)
+    return record
+
+
+def _select_restorable(server: PostgresqlServer) -> SlotChanges:
+    """Leave out a standby's copies of logical slots, which only Patroni can recreate."""
+    logical = {slot.name for slot in server.setup.slots if slot.is_logical}
+    changes = server.slot_changes
+    return replace(changes, dropped={old: new for old, new in changes.dropped.items() if old not in logical})
+
+
 def _build_record(server: PostgresqlServer, account: ServerAccount, *, is_primary: bool) -> _Record:
-    units, enabled, active = list[str](), list[str](), list[str]()
+    units, enabled, active, active_patroni = list[str](), list[str](), list[str](), list[str]()
     if systemd := find_systemd():
         units = postgresql_units.list_server_units(systemd, server)
-        candidates = (*units, *postgresql_units.list_wrapper_units(server))
+        patroni = server.setup.patroni.units if server.setup.patroni else ()
+        active_patroni = list(filter(systemd.is_busy, patroni))
+        candidates = (*units, *patroni, *postgresql_units.list_wrapper_units(server))
         enabled = [unit for unit in candidates if systemd.read_property(unit, "UnitFileState") == "enabled"]
         active = list(filter(systemd.is_busy, units))
     names = (f"{server.directory}.unused{number or ''}" for number in itertools.count())
@@ -105,6 +174,7 @@ def _build_record(server: PostgresqlServer, account: ServerAccount, *, is_primar
         units=tuple(units),
         enabled=tuple(enabled),
         active=tuple(active),
+        active_patroni_units=tuple(active_patroni),
         start_conf=account.read_file(start_conf) if start_conf else None,
         unused_directory=next(name for name in names if not Path(name).exists()),
     )

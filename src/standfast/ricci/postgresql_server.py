@@ -29,11 +29,9 @@ _PROBLEMS = """select problem from (values
     (current_setting('wal_level') = 'minimal', 'wal_level is minimal; set it to replica'),
     (least(current_setting('max_wal_senders')::int, current_setting('max_replication_slots')::int) < 5,
         'max_wal_senders or max_replication_slots is below 5; set both to 10'),
-    (current_setting('synchronous_standby_names') <> '', 'it already has synchronous standbys; remove them'),
     (exists(select from pg_tablespace where oid >= 16384), 'it has tablespaces, which are not supported'),
-    (exists(select from pg_settings where source = 'command line' and name <> 'port'),
-        'it has settings on its command line; move them to postgresql.conf'),
-    (exists(select from pg_file_settings where error is not null)
+    (exists(select from pg_file_settings f where error is not null and not exists(select from pg_settings s
+            where lower(s.name) = lower(f.name) and source in ('command line', 'override')))
         or exists(select from pg_hba_file_rules where error is not null),
         'its configuration has errors or needs a restart; see pg_file_settings and pg_hba_file_rules')
 ) checks (applies, problem) where applies"""
@@ -41,6 +39,10 @@ _FACTS = """select to_jsonb(r) from (select current_setting('config_file') as co
     (select system_identifier::text from pg_control_system()) as identity,
     current_setting('server_version_num')::int / 10000 as version, current_setting('port')::int as port,
     (select sum(pg_database_size(oid)) from pg_database) as size,
+    ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::int as timeline,
+    (select coalesce(substring(lower(names) from '^ *(?:any|first)? *([0-9]+) *[(]')::int, (names <> '')::int)
+        from current_setting('synchronous_standby_names') names) as sync_standbys,
+    current_setting('max_replication_slots')::int as slots_max,
     array(select file from (
         select setting from pg_settings where name ~ '^ssl_.*_file$' and current_setting('ssl') = 'on'
         union select sourcefile from pg_file_settings where sourcefile !~ '/conf[.]d/'
@@ -69,6 +71,10 @@ class Postmaster(Struct, frozen=True, kw_only=True):
         options = ("-XAtqw", "-vON_ERROR_STOP=1", f"-h{self.socket_directory}", f"-p{self.port}")
         return self.account.run(self.program.with_name("psql"), *options, "postgres", text=script)
 
+    def is_ready(self) -> bool:
+        """Return whether the server has started to accept connections."""
+        return (self.account.read_file(self.data / "postmaster.pid") or "").split()[-1:] == ["ready"]
+
 
 class _Facts(Struct, frozen=True):
     config_file: str
@@ -76,6 +82,9 @@ class _Facts(Struct, frozen=True):
     version: int
     port: int
     size: int
+    timeline: int
+    sync_standbys: int
+    slots_max: int
     needed_files: tuple[str, ...]
     warnings: tuple[str, ...]
 
@@ -123,6 +132,9 @@ def inspect_server(postmaster: Postmaster) -> PostgresqlServer:
         size=facts.size,
         needed_files=facts.needed_files,
         warnings=facts.warnings,
+        timeline=facts.timeline,
+        sync_standbys=facts.sync_standbys,
+        slots_max=facts.slots_max,
     )
 
 

@@ -7,6 +7,8 @@ from msgspec.structs import replace
 
 from standfast.ricci import postgresql_handover
 from standfast.ricci.postgresql_account import build_refusal
+from standfast.ricci.postgresql_patroni import Patroni
+from standfast.ricci.postgresql_replication import inspect_setup
 from standfast.ricci.postgresql_server import inspect_server, is_installed_by_root, list_postmasters
 from standfast.ricci.postgresql_target import check_target
 from standfast.wire.node_steps import StepResult
@@ -27,8 +29,13 @@ def run_step(
     if isinstance(step, InspectPostgresql):
         return StepResult(postgresql=_select_server(step.directory, state_dir))
     if isinstance(step, CheckPostgresqlTarget):
-        return StepResult(changed=check_target(step.server))
+        detached = postgresql_handover.find_detached_standby(state_dir, step.server)
+        setup, is_unused = check_target(step.server, detached)
+        return StepResult(changed=is_unused, postgresql=replace(step.server, setup=setup))
     match step.action:
+        case ReleaseAction.PREPARE_PRIMARY | ReleaseAction.PREPARE_STANDBY:
+            is_primary = step.action is ReleaseAction.PREPARE_PRIMARY
+            postgresql_handover.prepare_server(state_dir, step.server, is_primary=is_primary)
         case ReleaseAction.PRIMARY | ReleaseAction.STANDBY:
             is_primary = step.action is ReleaseAction.PRIMARY
             postgresql_handover.release_server(state_dir, step.server, is_primary=is_primary)
@@ -63,6 +70,9 @@ def _select_server(directory: str, state_dir: Path) -> PostgresqlServer:
         raise build_refusal(f"several servers are running; choose one with --data: {names}")
     (data,) = candidates
     if data in running:
-        return inspect_server(running[data])
+        # First, because Patroni's standby cluster would otherwise be refused as a mere standby.
+        patroni = Patroni(data, running[data].account)
+        patroni.inspect()
+        return replace(inspect_server(running[data]), setup=inspect_setup(running[data], patroni))
     warning = "an interrupted adoption has stopped the server; this command resumes it"
     return replace(stopped[data], warnings=(warning, *stopped[data].warnings))

@@ -9,22 +9,57 @@ import socket
 from collections.abc import Iterator
 from pathlib import Path
 
+from msgspec.structs import replace
+
 from standfast.node.startstop.systemctl import find_systemd
 from standfast.ricci.postgresql_account import ServerAccount, build_refusal
+from standfast.ricci.postgresql_patroni import Patroni
+from standfast.ricci.postgresql_replication import describe_unfit_standby, inspect_setup
 from standfast.ricci.postgresql_server import Postmaster, check_data_location, find_postmaster
 from standfast.ricci.postgresql_units import find_server_unit, list_server_units, parse_debian_cluster
-from standfast.wire.postgresql_steps import PostgresqlServer
+from standfast.wire.postgresql_steps import NodeSetup, PostgresqlServer
 
+_SAME_DATABASE = "a copy of this database that the cluster did not make"
 _FIRST_USER_OID = 16384  # initdb assigns only lower object identifiers
 _LARGE_OBJECTS_OID = 2613  # pg_largeobject
 
 
-def check_target(server: PostgresqlServer) -> bool:
-    """Return whether the data directory holds an unused database. Raises RefusedError with every problem."""
-    account = ServerAccount(server.user)
-    if problems := list(_list_problems(server, account)):
+def check_target(server: PostgresqlServer, detached: NodeSetup | None) -> tuple[NodeSetup, bool]:
+    """Return this node's setup, and whether it has an unused database. Raises RefusedError with every problem.
+
+    `detached` is the setup that this node's standby had before an interrupted adoption.
+    """
+    account, data = ServerAccount(server.user), Path(server.directory)
+    if problem := _check_version(server, account):
+        raise build_refusal("it cannot hold a copy:", problem)
+    patroni, postmaster = Patroni(data, account), find_postmaster(server.directory)
+    setup, problems = NodeSetup(patroni=patroni.inspect()), list[str]()
+    is_used = has_entries(data, account)
+    content = describe_existing_data(server, account) if is_used else ""
+    if (
+        content == _SAME_DATABASE and server.timeline
+    ):  # an earlier release has none, and would not keep the data
+        if not (problem := describe_unfit_standby(server, postmaster)) and postmaster:
+            setup = inspect_setup(postmaster, patroni)
+        elif detached and account.can_access(data / "standby.signal", "-f"):
+            setup = replace(detached, is_detached=True, receivers=())
+        else:
+            problems.append(f"{data} holds a copy of this database, but {problem}")
+    else:
+        if content:
+            debian = parse_debian_cluster(server)
+            remedy = f", or delete it with: pg_dropcluster --stop {' '.join(debian)}" if debian else ""
+            problems.append(
+                f"{data} is not empty: it holds {content}; if you do not need it, move it away{remedy}"
+            )
+        problems += _check_space(server)
+    problems += (*_check_directories(server, account), *_check_other_servers(server, postmaster))
+    for file in server.needed_files:
+        if not account.can_access(Path("/", file), "-r"):
+            problems.append(f'{file} is missing, or "{account.name}" cannot read it; create or copy it')
+    if problems:
         raise build_refusal("it cannot hold a copy:", *problems)
-    return has_entries(Path(server.directory), account)
+    return setup, is_used and not content
 
 
 def has_entries(directory: Path, account: ServerAccount) -> bool:
@@ -46,7 +81,7 @@ def describe_existing_data(server: PostgresqlServer, account: ServerAccount) -> 
     control = dict(re.findall(r"^([^:\n]+): +(.*)$", report, re.MULTILINE))
     identity = control.get("Database system identifier", "unknown")
     if identity == server.identity:
-        return "a copy of this database that the cluster did not make"
+        return _SAME_DATABASE
     # After a crash, and on a standby, the WAL may hold more than the files show.
     state = "in production" if find_postmaster(server.directory) else "shut down"
     if not _has_user_data(data, account):
@@ -65,21 +100,12 @@ def _has_user_data(data: Path, account: ServerAccount) -> bool:
     )
 
 
-def _list_problems(server: PostgresqlServer, account: ServerAccount) -> Iterator[str]:
-    program, data = Path(server.bindir, "postgres"), Path(server.directory)
+def _check_version(server: PostgresqlServer, account: ServerAccount) -> str:
+    program = Path(server.bindir, "postgres")
     version = account.run(program, "--version").strip() if program.exists() else "missing"
-    if not re.search(rf"\(PostgreSQL\) {server.version}(?![0-9])", version):
-        yield f"{program} is {version}; install PostgreSQL {server.version}"
-        return
-    if has_entries(data, account) and (content := describe_existing_data(server, account)):
-        debian = parse_debian_cluster(server)
-        remedy = f", or delete it with: pg_dropcluster --stop {' '.join(debian)}" if debian else ""
-        yield f"{data} is not empty: it holds {content}; if you do not need it, move it away{remedy}"
-    yield from _check_directories(server, account)
-    yield from _check_other_servers(server, find_postmaster(server.directory))
-    for file in server.needed_files:
-        if not account.can_access(Path("/", file), "-r"):
-            yield f'{file} is missing, or "{account.name}" cannot read it; create or copy it'
+    if re.search(rf"\(PostgreSQL\) {server.version}(?![0-9])", version):
+        return ""
+    return f"{program} is {version}; install PostgreSQL {server.version}"
 
 
 def _check_directories(server: PostgresqlServer, account: ServerAccount) -> Iterator[str]:
@@ -90,6 +116,10 @@ def _check_directories(server: PostgresqlServer, account: ServerAccount) -> Iter
             continue
         if not account.can_access(_find_existing_directory(directory), "-w"):
             yield f'"{account.name}" cannot write to {directory}; run: install -d -o {account.name} {directory}'
+
+
+def _check_space(server: PostgresqlServer) -> Iterator[str]:
+    data = Path(server.directory)
     free, needed = shutil.disk_usage(_find_existing_directory(data.parent)).free, server.size * 5 // 4
     if free < needed:
         yield f"{data.parent} has {free >> 20} MiB free, but the copy needs {needed >> 20} MiB; free some space"

@@ -34,13 +34,18 @@ def parse_debian_cluster(server: PostgresqlServer) -> tuple[str, str] | None:
 
 
 def find_server_unit(pid: int) -> str:
-    """Return the system unit that exists to run this process, or "" if it was started otherwise."""
+    """Return the system unit that exists to run this server, or "" if it was started otherwise."""
+    return find_process_unit(pid, "postgres", "pgsql")
+
+
+def find_process_unit(pid: int, *prefixes: str) -> str:
+    """Return the system unit of a process if it is the main process or the unit's name has one of the prefixes."""
     groups, systemd = read_proc_file(pid, "cgroup").decode(errors="replace"), find_systemd()
     found = re.search(rf":/system\.slice/(?:[^/\n]+\.slice/)*({_UNIT_NAME})$", groups, re.MULTILINE)
     if not (found and systemd):
         return ""
     is_main = systemd.read_property(found[1], "MainPID") == str(pid)
-    return found[1] if is_main or found[1].startswith(("postgres", "pgsql")) else ""
+    return found[1] if is_main or found[1].startswith(prefixes) else ""
 
 
 def list_server_units(systemd: Systemd, server: PostgresqlServer) -> list[str]:
@@ -63,11 +68,15 @@ def list_wrapper_units(server: PostgresqlServer) -> list[str]:
     return [_DEBIAN_WRAPPER] if parse_debian_cluster(server) and not others else []
 
 
-def block_units(systemd: Systemd, units: Sequence[str]) -> None:
-    """Make systemd skip the units. Masking would also fail the units that require them."""
+def block_units(systemd: Systemd, units: Sequence[str], *, spares_children: bool = False) -> None:
+    """Make systemd skip the units. Masking would also fail the units that require them.
+
+    With `spares_children`, stopping a unit leaves the other processes of its control group running.
+    """
+    text = _DROP_IN_TEXT + ("[Service]\nKillMode=process\n" if spares_children else "")
     for unit in units:
         (directory := _UNIT_DIRECTORY / f"{unit}.d").mkdir(exist_ok=True)
-        replace_file_durably(directory / _DROP_IN, _DROP_IN_TEXT.encode(), mode=0o644)
+        replace_file_durably(directory / _DROP_IN, text.encode(), mode=0o644)
     _reload_units(systemd)
 
 

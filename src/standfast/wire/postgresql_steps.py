@@ -5,8 +5,55 @@ from enum import StrEnum
 from msgspec import Struct
 
 
+class WalReceiver(Struct, frozen=True, kw_only=True):
+    """A client of physical replication: its application name, and its slot or ""."""
+
+    name: str
+    slot: str
+    address: str = ""  # only its sender knows this and the next field
+    is_synchronous: bool = False
+
+
+class ExistingSlot(Struct, frozen=True, kw_only=True):
+    """A permanent replication slot."""
+
+    name: str
+    is_active: bool
+    is_logical: bool
+    is_patroni: bool = False  # Patroni keeps it for a member, or as a standby's copy of a permanent slot
+
+
+class PatroniSetup(Struct, frozen=True, kw_only=True):
+    """The Patroni that manages a data directory, or would if it were started."""
+
+    units: tuple[str, ...]
+    rest_port: int  # 0 if it is unknown
+    is_strict: bool  # synchronous_mode_strict
+    warnings: tuple[str, ...]
+
+
+class NodeSetup(Struct, frozen=True, kw_only=True):
+    """What differs between the nodes before the adoption."""
+
+    upstream: WalReceiver | None = None  # on a standby, which keeps its data: its own connection
+    is_detached: bool = False  # an interrupted adoption may have closed that connection
+    receivers: tuple[WalReceiver, ...] = ()
+    slots: tuple[ExistingSlot, ...] = ()
+    settings: dict[str, str] = {}  # a digest of each value from a file or the command line
+    command_line: dict[str, str] = {}  # the settings that only the command line has
+    patroni: PatroniSetup | None = None
+
+
+class SlotChanges(Struct, frozen=True, kw_only=True):
+    """What the adoption does to the slots of one node."""
+
+    created: tuple[str, ...] = ()
+    awaited: tuple[str, ...] = ()  # the receivers that must have reached the created slots
+    dropped: dict[str, str] = {}  # with the created slot that replaces each, or ""
+
+
 class PostgresqlServer(Struct, frozen=True, kw_only=True):
-    """A running server."""
+    """A running primary. Earlier releases ignore the fields that have a default."""
 
     user: str
     bindir: str
@@ -19,6 +66,12 @@ class PostgresqlServer(Struct, frozen=True, kw_only=True):
     size: int  # in bytes
     needed_files: tuple[str, ...]  # every node must have its own copy
     warnings: tuple[str, ...]
+    timeline: int = 0
+    sync_standbys: int = 0  # how many standbys a commit waits for
+    slots_max: int = 0
+    # Of the node that has returned this record, or that receives it in ReleasePostgresql.
+    setup: NodeSetup = NodeSetup()
+    slot_changes: SlotChanges = SlotChanges()
 
 
 class InspectPostgresql(Struct, frozen=True, tag="inspect-postgresql", forbid_unknown_fields=True):
@@ -28,16 +81,21 @@ class InspectPostgresql(Struct, frozen=True, tag="inspect-postgresql", forbid_un
 
 
 class CheckPostgresqlTarget(Struct, frozen=True, tag="check-postgresql", forbid_unknown_fields=True):
-    """Check that this node can hold a copy of the server. `changed` means that it has an unused database to move aside."""
+    """Check that this node can hold a copy of the server. `changed` means that it has an unused database to move aside.
+
+    Returns `postgresql` with this node's `setup`, except in earlier releases, which refuse an existing standby.
+    """
 
     server: PostgresqlServer
 
 
 class ReleaseAction(StrEnum):
-    """A stage of taking a server away from systemd."""
+    """A stage of taking a server away from systemd and Patroni."""
 
-    PRIMARY = "primary"  # stop and block its units
-    STANDBY = "standby"  # the same, and move an unused database aside
+    PREPARE_PRIMARY = "prepare-primary"  # take a checkpoint, stop and block Patroni, and create slots
+    PREPARE_STANDBY = "prepare-standby"
+    PRIMARY = "primary"  # edit its settings, drop slots, and stop and block its units
+    STANDBY = "standby"  # the same, and disconnect a standby or move an unused database aside
     UNDO = "undo"
     COMMIT = "commit"  # the cluster runs the server, so forget how to undo
 

@@ -38,7 +38,7 @@ _LINE_CHARS_MAX = 1000
     Option("--check <file>", "List what this node lacks to run the service; - is standard input"),
     Option("--replicas <nodes>", "Replicate PostgreSQL to these nodes, separated by commas"),
     Option("--read-address <address>", "With --replicas: a virtual IP for read-only clients"),
-    Option("--replication <degrade|strict|async>", "With --replicas: the policy (default: degrade)"),
+    Option("--replication <degrade|strict|async>", "With --replicas: the replication policy"),
     Option("--health-port <port>", "With --replicas: the port of the HTTP health checks"),
     Option("-n, --dry-run", "With --replicas: show the plan and change nothing"),
     Option("--yes", "With --replicas: do not ask for confirmation"),

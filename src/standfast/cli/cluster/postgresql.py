@@ -29,12 +29,16 @@ def _parse_address(text: str) -> str:
     Option(
         "--read-address <address>", "A virtual IP on a standby, for read-only clients", convert=_parse_address
     ),
-    Option("--replication <degrade|strict|async>", "The replication policy (default: degrade)"),
+    Option(
+        "--replication <degrade|strict|async>",
+        "The replication policy (default: strict if commits wait for a standby now, else degrade)",
+    ),
     Option("--health-port <port>", "Answer the HTTP health checks of load balancers on this port"),
     Option("--name <name>", "The service's name (default: postgresql)", default="postgresql"),
     Option("--data <directory>", "The server's data directory, if several are running", default=""),
     *OPERATION_OPTIONS,
-    description="Restarts the server under the cluster and seeds the standbys. "
+    description="Restarts the server and its standbys under the cluster, and seeds the nodes that have no standby. "
+    "It replaces a paused Patroni. "
     '"standfast service adopt --replicas" is the same. '
     "Repeat the command to resume it, or to add options.",
 )

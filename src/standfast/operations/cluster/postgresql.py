@@ -7,6 +7,7 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from standfast.conf.document import Document
 from standfast.conf.edit import postgresql_edits
@@ -21,6 +22,7 @@ from standfast.operations.cluster.context import (
     undo_on_failure,
 )
 from standfast.operations.cluster.coordinator import LocalCoordinator
+from standfast.operations.cluster.postgresql_standbys import Takeover, choose_policy, plan_takeover
 from standfast.operations.cluster.replica_progress import fetch_service_status, wait_for_standbys
 from standfast.operations.configuration.change import ChangeConfig, ConfigChange, Edit
 from standfast.operations.daemon_client import ANSWER_S_MAX
@@ -29,6 +31,7 @@ from standfast.wire.config_plan import Plan
 from standfast.wire.postgresql_steps import (
     CheckPostgresqlTarget,
     InspectPostgresql,
+    NodeSetup,
     PostgresqlServer,
     ReleaseAction,
     ReleasePostgresql,
@@ -38,15 +41,16 @@ RELEASE_S_MAX = 900.0  # includes a checkpoint and the server's shutdown
 
 
 class AdoptionPlan(ClusterPlan, frozen=True, kw_only=True):
-    """The nodes, with this one first, and the edit that adds or updates the clone. `server` is None if the clone exists."""
+    """The nodes, this one first, and the edit that adds or updates the clone. `takeover` is None if the clone exists."""
 
     nodes: tuple[str, ...]
     edit: Edit
-    server: PostgresqlServer | None = None
+    takeover: Takeover | None = None
+    is_strict_later: bool = False  # any earlier, that policy would block all writes during the seeds
 
 
 class AdoptPostgresql(Struct, frozen=True, kw_only=True):
-    """Restart the local server under the cluster and seed its standbys, or apply the options to an adopted one.
+    """Put the local server and its standbys under the cluster and seed the missing ones, or update an adopted one.
 
     A failure before the clone exists is rolled back. `review` raises StandfastError to reject a configuration change.
     """
@@ -69,16 +73,17 @@ class AdoptPostgresql(Struct, frozen=True, kw_only=True):
 
     def execute(self, context: ClusterContext, plan: AdoptionPlan) -> ClusterResult:
         """Configure the clone, and wait until its standbys are in sync."""
-        if plan.server is not None:
-            _hand_over_server(context, self, plan, plan.server)
+        if plan.takeover is not None:
+            _hand_over_servers(context, self, plan, plan.takeover)
         elif plan.changes:
             _apply_edit(context, self, plan.edit)
-        if self.replication == "strict":
+        if plan.is_strict_later:
             context.reporter.report(
-                "The policy becomes strict after the seeds; repeat this command if it is interrupted"
+                "The policy becomes strict after the seeds; if this command is interrupted, repeat it with "
+                "--replication strict"
             )
         wait_for_standbys(context, self.name, list(_list_addresses(self)))
-        if self.replication == "strict":  # any earlier, it would block all writes during the seeds
+        if plan.is_strict_later:
             _apply_edit(
                 context, self, lambda document: clone_service(document, self.name, {"replication": "strict"})
             )
@@ -123,16 +128,28 @@ def _plan_handover(context: ClusterContext, request: AdoptPostgresql, nodes: tup
     access.connect(nodes)
     server = access.run_step(own, InspectPostgresql(request.data)).postgresql
     assert server is not None
-    password = secrets.token_hex(16)
+    common = replace(server, setup=NodeSetup())
+    targets = access.map(replicas, lambda node: access.run_step(node, CheckPostgresqlTarget(common)))
+    takeover = plan_takeover({own: server} | {node: targets[node].postgresql or common for node in replicas})
+    request = replace(request, replication=request.replication or choose_policy(server))
+    password, count = secrets.token_hex(16), max(1, min(server.sync_standbys, len(replicas)))
+    is_strict_later = request.replication == "strict" and len(takeover.kept) < count
+    settings = {"sync_standbys": str(count)} if count > 1 and request.replication != "async" else {}
+    if request.replication == "strict" and not is_strict_later:
+        settings["replication"] = "strict"
 
     def edit(document: Document) -> Document:
-        return _apply_options(request, _add_clone(document, request.name, server, nodes, password))
+        document = _add_clone(document, request.name, server, nodes, password)
+        return _apply_options(request, clone_service(document, request.name, settings))
 
     change = _validate_edit(context, edit)
-    targets = access.map(replicas, lambda node: access.run_step(node, CheckPostgresqlTarget(server)))
-    for warning in server.warnings:
+    for warning in (*server.warnings, *takeover.warnings):
         context.reporter.warn(warning)
-    changes = _describe_plan(request, server, nodes, [node for node in replicas if targets[node].changed])
+    if (patroni := server.setup.patroni) and not request.health_port:
+        context.reporter.warn(
+            f"Patroni's REST API stops; if a load balancer checks it, add --health-port {patroni.rest_port or 'PORT'}"
+        )
+    changes = _describe_plan(request, takeover, [node for node in replicas if targets[node].changed])
     return AdoptionPlan(
         summary="",
         changes=changes,
@@ -140,20 +157,27 @@ def _plan_handover(context: ClusterContext, request: AdoptPostgresql, nodes: tup
         diff=change.diff,
         nodes=nodes,
         edit=edit,
-        server=server,
+        takeover=takeover,
+        is_strict_later=is_strict_later,
     )
 
 
-def _hand_over_server(
-    context: ClusterContext, request: AdoptPostgresql, plan: AdoptionPlan, server: PostgresqlServer
+def _hand_over_servers(
+    context: ClusterContext, request: AdoptPostgresql, plan: AdoptionPlan, takeover: Takeover
 ) -> None:
-    """Take the server away from systemd, and configure it."""
-    access, nodes = context.access, plan.nodes
+    """Take the servers away from systemd and Patroni, and configure the clone.
+
+    The standbys are disconnected before the primary stops. Only the primary then has its shutdown checkpoint, so the
+    first election cannot choose another copy.
+    """
+    access, nodes, servers = context.access, plan.nodes, takeover.servers
     own, *replicas = nodes
+    # Nodes of earlier releases do not know this stage, and have no setup.
+    prepared = [node for node in replicas if servers[node].setup != NodeSetup()]
 
     def run_on(names: Sequence[str], action: ReleaseAction) -> None:
         access.map(
-            names, lambda node: access.run_step(node, ReleasePostgresql(server, action), RELEASE_S_MAX)
+            names, lambda node: access.run_step(node, ReleasePostgresql(servers[node], action), RELEASE_S_MAX)
         )
 
     def undo() -> None:
@@ -161,8 +185,11 @@ def _hand_over_server(
             run_on(nodes, ReleaseAction.UNDO)
 
     with undo_on_failure(context, "restoring the servers and their units", undo):
-        run_on(replicas, ReleaseAction.STANDBY)
-        context.reporter.report(f"Restarting PostgreSQL on {own}")
+        run_on(prepared, ReleaseAction.PREPARE_STANDBY)
+        run_on([own], ReleaseAction.PREPARE_PRIMARY)
+        run_on([node for node in replicas if node not in takeover.kept], ReleaseAction.STANDBY)
+        context.reporter.report(f"Restarting PostgreSQL on {', '.join((own, *takeover.kept))}")
+        run_on(takeover.kept, ReleaseAction.STANDBY)
         run_on([own], ReleaseAction.PRIMARY)
         _apply_edit(context, request, plan.edit)
     try:
@@ -200,7 +227,10 @@ def _plan_update(context: ClusterContext, request: AdoptPostgresql, nodes: tuple
         one.element.get("health_port") == request.health_port for one in resources
     ):
         changes += ("restart PostgreSQL on each node in turn, which interrupts its clients",)
-    return AdoptionPlan(summary="", changes=changes, diff=change.diff, nodes=nodes, edit=edit)
+    is_strict = request.replication == "strict"
+    return AdoptionPlan(
+        summary="", changes=changes, diff=change.diff, nodes=nodes, edit=edit, is_strict_later=is_strict
+    )
 
 
 def _validate_edit(context: ClusterContext, edit: Edit) -> ConfigChange:
@@ -219,20 +249,26 @@ def _apply_edit(context: ClusterContext, request: AdoptPostgresql, edit: Edit) -
 
 
 def _describe_plan(
-    request: AdoptPostgresql, server: PostgresqlServer, nodes: Sequence[str], with_unused: Sequence[str]
+    request: AdoptPostgresql, takeover: Takeover, with_unused: Sequence[str]
 ) -> tuple[str, ...]:
-    own, names = nodes[0], ", ".join(nodes[1:])
+    nodes = own, *replicas = list(takeover.servers)
+    server = takeover.servers[own]
     return (
+        *takeover.changes,
         *describe_action(f"prevent systemd from starting {server.unit or 'the server'} on", nodes),
         *describe_action(
             f"stop the unused database and rename it to {server.directory}.unused on", with_unused
         ),
         f"restart PostgreSQL {server.version} on {own} as service {request.name}, listening on all addresses",
+        *describe_action("keep the data of the standby, and restart it on", takeover.kept),
         "add the role standfast_replication, and allow it in pg_hba.conf over TLS",
         *([f"add the virtual IP {request.address} to the primary"] if request.address else []),
         *([f"add the virtual IP {request.read_address} to a standby"] if request.read_address else []),
         *([f"answer health checks on port {request.health_port}"] if request.health_port else []),
-        f"copy {server.directory} ({server.size >> 20} MiB, owned by {server.user}) and its settings to {names}",
+        *describe_action(
+            f"copy {server.directory} ({server.size >> 20} MiB, owned by {server.user}) and its settings to",
+            (node for node in replicas if node not in takeover.kept),
+        ),
         {
             "degrade": "replicate synchronously; without a standby, writes continue",
             "strict": "replicate synchronously; without a standby, writes block",
