@@ -91,6 +91,12 @@ PROBLEMS = {
         f"umount {PARENT}; pg_ctlcluster 15 main start",
         r"has 1 MiB free, but the copy needs \d+ MiB",
     ),
+    "unused database on a mount point": (
+        "vapp2",
+        f"mount --bind {DATA} {DATA}",
+        f"umount --lazy {DATA}",
+        "holds an unused database, but cannot be renamed",
+    ),
     "link to a directory of root": (
         "vapp2",
         "mkdir /run/protected; mv /etc/postgresql/15 /etc/postgresql/kept; ln -s /run/protected /etc/postgresql/15",
@@ -225,6 +231,29 @@ def test_read_address_follows_the_standby_and_falls_back_to_the_primary() -> Non
         cluster.lab.power_on("vapp2")
         cluster.lab.operate_daemon("vapp2", DaemonAction.START)
         wait_for_servers("vapp1|f", "vapp2|t")
+
+
+def test_tablespace_wal_directory_and_mount_point_are_copied() -> None:
+    with open_lab(2) as cluster:
+        wal, space = f"{PARENT}/wal", f"{PARENT}/space"
+        cluster.run(
+            "vapp1",
+            f"pg_ctlcluster 15 main stop; mv {DATA}/pg_wal {wal}; ln -s {wal} {DATA}/pg_wal",
+            f"pg_ctlcluster 15 main start; install -d -o postgres {space}",
+            f"{SQL} \"create tablespace s location '{space}'\" -c 'create table t tablespace s as select 7'",
+        )
+        cluster.run(
+            "vapp2",
+            f"pg_ctlcluster 15 main stop; mount -t tmpfs -o mode=700,uid=$(id -u postgres) tmpfs {DATA}",
+            f"mkdir {DATA}/lost+found {space}; install -d -o postgres -m 700 {wal}; touch {wal}/other",
+        )
+        refusal = read_refusal(cluster)
+        assert f"{wal} holds the WAL of other data" in refusal
+        assert f'"postgres" cannot use {space}' in refusal
+
+        cluster.run("vapp2", f"rm {wal}/other; rmdir {space}")
+        cluster.run("vapp1", f"{ADOPT} --yes")
+        assert cluster.run("vapp2", f"{SQL} 'table t'; readlink -f {DATA}/pg_wal") == f"7\n{wal}"
 
 
 def test_repeating_the_command_changes_the_policy_and_adds_health_checks() -> None:

@@ -22,7 +22,8 @@ from standfast.ricci.postgresql_account import RUN_S_MAX, ServerAccount, build_r
 from standfast.ricci.postgresql_patroni import Patroni
 from standfast.ricci.postgresql_server import find_postmaster
 from standfast.ricci.postgresql_settings import edit_settings, revert_settings
-from standfast.ricci.postgresql_target import describe_existing_data, has_entries
+from standfast.ricci.postgresql_target import describe_existing_data
+from standfast.ricci.postgresql_volumes import has_entries
 from standfast.wire.postgresql_steps import NodeSetup, PostgresqlServer, SlotChanges
 
 

@@ -17,6 +17,7 @@ from standfast.errors import RefusedError
 from standfast.linux.process_table import read_proc_file, scan_other_processes
 from standfast.ricci.postgresql_account import ServerAccount, build_refusal
 from standfast.ricci.postgresql_units import find_server_unit
+from standfast.ricci.postgresql_volumes import check_layout
 from standfast.wire.node_steps import MESSAGE_BYTES_MAX
 from standfast.wire.postgresql_steps import PostgresqlServer
 
@@ -29,7 +30,6 @@ _PROBLEMS = """select problem from (values
     (current_setting('wal_level') = 'minimal', 'wal_level is minimal; set it to replica'),
     (least(current_setting('max_wal_senders')::int, current_setting('max_replication_slots')::int) < 5,
         'max_wal_senders or max_replication_slots is below 5; set both to 10'),
-    (exists(select from pg_tablespace where oid >= 16384), 'it has tablespaces, which are not supported'),
     (exists(select from pg_file_settings f where error is not null and not exists(select from pg_settings s
             where lower(s.name) = lower(f.name) and source in ('command line', 'override')))
         or exists(select from pg_hba_file_rules where error is not null),
@@ -43,6 +43,10 @@ _FACTS = """select to_jsonb(r) from (select current_setting('config_file') as co
     (select coalesce(substring(lower(names) from '^ *(?:any|first)? *([0-9]+) *[(]')::int, (names <> '')::int)
         from current_setting('synchronous_standby_names') names) as sync_standbys,
     current_setting('max_replication_slots')::int as slots_max,
+    (select coalesce(jsonb_object_agg(pg_tablespace_location(oid), pg_tablespace_size(oid)), '{}')
+        from pg_tablespace where pg_tablespace_location(oid) like '/%') as tablespaces,
+    array(select distinct sourcefile from pg_file_settings where sourcefile !~ '[.]local[.]conf$'
+        and starts_with(sourcefile, regexp_replace(current_setting('config_file'), '[^/]*$', ''))) as shared_files,
     array(select file from (
         select setting from pg_settings where name ~ '^ssl_.*_file$' and current_setting('ssl') = 'on'
         union select sourcefile from pg_file_settings where sourcefile !~ '/conf[.]d/'
@@ -50,7 +54,8 @@ _FACTS = """select to_jsonb(r) from (select current_setting('config_file') as co
         except select current_setting('config_file')
         except select regexp_replace(current_setting('config_file'), '[^/]*$', 'pg_hba.conf')
     ) f (file) where file like '/%' and not starts_with(file, current_setting('data_directory') || '/')) as needed_files,
-    array(select 'logical replication slots do not survive a failover' from pg_replication_slots where slot_type = 'logical'
+    array(select 'logical replication slots without the option failover do not survive a failover'
+        from pg_replication_slots s where slot_type = 'logical' and (to_jsonb(s)->>'failover' = 'true') is not true
         union select 'pg_hba.conf allows no remote clients; add a line for their network' where not exists(
             select from pg_hba_file_rules where auth_method <> 'reject' and address not in ('127.0.0.1', '::1', 'localhost'))
     ) as warnings) r"""
@@ -85,6 +90,8 @@ class _Facts(Struct, frozen=True):
     timeline: int
     sync_standbys: int
     slots_max: int
+    tablespaces: dict[str, int]
+    shared_files: tuple[str, ...]
     needed_files: tuple[str, ...]
     warnings: tuple[str, ...]
 
@@ -112,14 +119,16 @@ def is_installed_by_root(program: Path) -> bool:
 def inspect_server(postmaster: Postmaster) -> PostgresqlServer:
     """Describe a running server. Raises RefusedError if it cannot be replicated."""
     data, account = postmaster.data, postmaster.account
-    problems = [*postmaster.run_sql(_PROBLEMS).splitlines(), *check_data_location(data, account)]
-    if (data / "pg_wal").is_symlink():
-        problems.append("pg_wal is a symbolic link, which is not supported")
+    wal_directory = str((data / "pg_wal").resolve()) if (data / "pg_wal").is_symlink() else ""
+    problems = postmaster.run_sql(_PROBLEMS).splitlines()
     if b"\0OCF_RESOURCE_INSTANCE=" in b"\0" + read_proc_file(postmaster.pid, "environ"):
         problems = ["a cluster service already runs it"]
+    heading = f"the server in {data} cannot be replicated:"
     if problems:
-        raise build_refusal(f"the server in {data} cannot be replicated:", *problems)
+        raise build_refusal(heading, *problems)
     facts = from_json(postmaster.run_sql(_FACTS), _Facts, bytes_max=MESSAGE_BYTES_MAX)
+    if problems := list(check_layout(data, filter(None, (wal_directory, *facts.tablespaces)))):
+        raise build_refusal(heading, *problems)
     return PostgresqlServer(
         user=account.name,
         bindir=str(postmaster.program.parent),
@@ -135,16 +144,10 @@ def inspect_server(postmaster: Postmaster) -> PostgresqlServer:
         timeline=facts.timeline,
         sync_standbys=facts.sync_standbys,
         slots_max=facts.slots_max,
+        wal_directory=wal_directory,
+        tablespaces=facts.tablespaces,
+        shared_files=facts.shared_files,
     )
-
-
-def check_data_location(data: Path, account: ServerAccount) -> Iterator[str]:
-    """Yield the reasons why a seed could not replace this data directory."""
-    parent = data.resolve().parent
-    if data.is_mount():
-        yield f"{data} is a mount point; mount the file system at {parent} instead"
-    if parent.exists() and not account.can_access(parent, "-w"):
-        yield f'"{account.name}" must be able to write to {parent}, because a seed replaces the data directory'
 
 
 def _verify_postmaster(pid: int) -> Postmaster | None:

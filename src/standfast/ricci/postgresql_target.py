@@ -4,7 +4,6 @@ Source: pg_controldata(1); the PostgreSQL documentation, "Database File Layout".
 """
 
 import re
-import shutil
 import socket
 from collections.abc import Iterator
 from pathlib import Path
@@ -15,8 +14,9 @@ from standfast.node.startstop.systemctl import find_systemd
 from standfast.ricci.postgresql_account import ServerAccount, build_refusal
 from standfast.ricci.postgresql_patroni import Patroni
 from standfast.ricci.postgresql_replication import describe_unfit_standby, inspect_setup
-from standfast.ricci.postgresql_server import Postmaster, check_data_location, find_postmaster
+from standfast.ricci.postgresql_server import Postmaster, find_postmaster
 from standfast.ricci.postgresql_units import find_server_unit, list_server_units, parse_debian_cluster
+from standfast.ricci.postgresql_volumes import can_create, check_seed, check_volumes, has_entries, is_movable
 from standfast.wire.postgresql_steps import NodeSetup, PostgresqlServer
 
 _SAME_DATABASE = "a copy of this database that the cluster did not make"
@@ -52,21 +52,18 @@ def check_target(server: PostgresqlServer, detached: NodeSetup | None) -> tuple[
             problems.append(
                 f"{data} is not empty: it holds {content}; if you do not need it, move it away{remedy}"
             )
-        problems += _check_space(server)
+        elif is_used and not is_movable(data, account):
+            problems.append(
+                f"{data} holds an unused database, but cannot be renamed; stop its server and empty it"
+            )
+        problems += check_seed(server, account)
     problems += (*_check_directories(server, account), *_check_other_servers(server, postmaster))
     for file in server.needed_files:
-        if not account.can_access(Path("/", file), "-r"):
+        if file not in server.shared_files and not account.can_access(Path("/", file), "-r"):
             problems.append(f'{file} is missing, or "{account.name}" cannot read it; create or copy it')
     if problems:
         raise build_refusal("it cannot hold a copy:", *problems)
     return setup, is_used and not content
-
-
-def has_entries(directory: Path, account: ServerAccount) -> bool:
-    """Return whether a directory exists and is not empty. Raises RefusedError if the user cannot read it."""
-    return directory.exists() and bool(
-        account.run("find", "-H", directory, "-mindepth", "1", "-print", "-quit")
-    )
 
 
 def describe_existing_data(server: PostgresqlServer, account: ServerAccount) -> str:
@@ -109,24 +106,10 @@ def _check_version(server: PostgresqlServer, account: ServerAccount) -> str:
 
 
 def _check_directories(server: PostgresqlServer, account: ServerAccount) -> Iterator[str]:
-    data, config = Path(server.directory), Path(server.config_file).parent
-    yield from check_data_location(data, account)
-    for directory in dict.fromkeys((data.parent, config)):
-        if directory.is_relative_to(data) or (directory == data.parent and directory.exists()):
-            continue
-        if not account.can_access(_find_existing_directory(directory), "-w"):
-            yield f'"{account.name}" cannot write to {directory}; run: install -d -o {account.name} {directory}'
-
-
-def _check_space(server: PostgresqlServer) -> Iterator[str]:
-    data = Path(server.directory)
-    free, needed = shutil.disk_usage(_find_existing_directory(data.parent)).free, server.size * 5 // 4
-    if free < needed:
-        yield f"{data.parent} has {free >> 20} MiB free, but the copy needs {needed >> 20} MiB; free some space"
-
-
-def _find_existing_directory(path: Path) -> Path:
-    return next(filter(Path.exists, (path, *path.parents)))
+    yield from check_volumes(server, account)
+    config = Path(server.config_file).parent
+    if not config.is_relative_to(server.directory) and not can_create(config, account):
+        yield f'"{account.name}" cannot write to {config}; run: install -d -o {account.name} {config}'
 
 
 def _check_other_servers(server: PostgresqlServer, own: Postmaster | None) -> Iterator[str]:

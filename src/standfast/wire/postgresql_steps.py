@@ -69,6 +69,9 @@ class PostgresqlServer(Struct, frozen=True, kw_only=True):
     timeline: int = 0
     sync_standbys: int = 0  # how many standbys a commit waits for
     slots_max: int = 0
+    wal_directory: str = ""  # the target of pg_wal, if that is a link
+    tablespaces: dict[str, int] = {}  # the size at each location
+    shared_files: tuple[str, ...] = ()  # the agent copies these even if they are in `needed_files`
     # Of the node that has returned this record, or that receives it in ReleasePostgresql.
     setup: NodeSetup = NodeSetup()
     slot_changes: SlotChanges = SlotChanges()

@@ -74,9 +74,15 @@ class Copy(Bench):
             "bindir": BINDIR,
             "port": "15432",
         }
+        self.variables: dict[str, str] = {}  # added to the agent's environment
         self.states: set[ReplicaState] = set()  # reported since the last order
         self.config, self.work = self.data, directory / "data.standfast"
         self.volume, self.shared_path = directory.parent / "volumes" / node, directory.parent / "volume"
+
+    def replace_server(self, server: ForkServer) -> ForkServer:
+        """Run the agent through another fork server, and return the previous one."""
+        previous, self._server = self._server, server
+        return previous
 
     def move_config_outside(self) -> None:
         """Change to Debian's layout. The copies share one machine, so their paths are local settings."""
@@ -104,9 +110,11 @@ class Copy(Bench):
         self.parameters["bindir"] = str(bindir)
 
     def environment(self, kind: str, level: int = 0, /, **parameters: str) -> dict[str, str]:
-        return super().environment(kind, level, **parameters) | {
-            ORDER_VARIABLE: json.encode(self.order).decode()
-        }
+        return (
+            super().environment(kind, level, **parameters)
+            | self.variables
+            | {ORDER_VARIABLE: json.encode(self.order).decode()}
+        )
 
     def call(self, action: str, expected: int = 0) -> str:
         status, text = self.agent("postgresql-replica", action, 10, **self.parameters)

@@ -130,6 +130,11 @@ def _plan_handover(context: ClusterContext, request: AdoptPostgresql, nodes: tup
     assert server is not None
     common = replace(server, setup=NodeSetup())
     targets = access.map(replicas, lambda node: access.run_step(node, CheckPostgresqlTarget(common)))
+    if (server.wal_directory or server.tablespaces) and (
+        old := [n for n in replicas if not targets[n].postgresql]
+    ):
+        text = f"{old[0]} cannot copy tablespaces or a WAL directory; install this release of Standfast there"
+        raise StandfastError(text, code="nodes-unfit")
     takeover = plan_takeover({own: server} | {node: targets[node].postgresql or common for node in replicas})
     request = replace(request, replication=request.replication or choose_policy(server))
     password, count = secrets.token_hex(16), max(1, min(server.sync_standbys, len(replicas)))
@@ -287,6 +292,7 @@ def _add_clone(
         "port": str(server.port),
         "user": server.user,
         "password": password,
+        **({"wal_directory": server.wal_directory} if server.wal_directory else {}),
     }
     return postgresql_edits.add_database(document, name, settings, nodes)
 
