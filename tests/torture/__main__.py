@@ -20,7 +20,7 @@ from tests.corosync import booted, lone_node
 from tests.simulation.breakages import SOURCE, Breakage, breakages, broken_tree
 from tests.torture.breakages import TORTURE_BREAKAGES
 from tests.torture.judge import Violation
-from tests.torture.postgresql.workload import SERVER
+from tests.torture.postgresql.workload import find_bindir
 from tests.torture.seeds import open_trial, run_rounds
 from tests.torture.trial import Interrupted
 from tests.torture.workload import OCF_PROVIDERS, PROGRAMS, Variant
@@ -90,7 +90,8 @@ class Campaign:
             results = (
                 f"{counts['failover']} failovers ({counts['failover on 2 nodes']} on two nodes,"
                 f" {counts['failover on 3 nodes']} on three), {counts['switchover']} switchovers,"
-                f" {counts['forced promotion']} forced promotions, {counts['row']} acknowledged rows"
+                f" {counts['forced promotion']} forced promotions, {counts['row']} acknowledged rows,"
+                f" {counts['wrong edit']} wrong edits, {counts['restore']} restores"
             )
         else:
             results = (
@@ -112,8 +113,11 @@ def main() -> int:
     if options.kind in OCF_KINDS and not OCF_PROVIDERS.is_dir():
         print(f"torture: --{options.kind} needs {OCF_PROVIDERS}; install resource-agents", file=sys.stderr)
         return 2
-    if options.kind == "postgresql" and not SERVER.exists():
-        print(f"torture: --postgresql needs {SERVER}; install postgresql-15", file=sys.stderr)
+    if options.kind == "postgresql" and not find_bindir():
+        print(
+            "torture: --postgresql needs a PostgreSQL server; install one, or set POSTGRESQL_BINDIR",
+            file=sys.stderr,
+        )
         return 2
     if options.plant or options.kind in (*OCF_KINDS, "postgresql"):
         kernel_calls.unshare(kernel_calls.NEW_MOUNTS)

@@ -58,3 +58,31 @@ def test_new_primary_counts_once_it_acknowledges_a_write_on_another_node() -> No
     assert not changes
     judge_lines(f"{restart}; acknowledged b 4; acknowledged a 3; acknowledged b 5", changes)
     assert changes == [("a", "b")]
+
+
+def test_restored_backup_must_have_the_rows_that_were_due() -> None:
+    judge = judge_lines("acknowledged a 1; acknowledged a 3; acknowledged a 4")
+    assert judge.describe_archive_gap(2, "{[1,2),[3,4)}") == ""
+    assert judge.describe_archive_gap(3, "{[1,4)}") == "the restored backup lacks 1 rows, such as [4]"
+    assert "lacks 3 rows" in judge.describe_archive_gap(3, "")  # the recovery has failed
+
+
+def test_failover_that_was_called_safe_needs_a_new_writable_server() -> None:
+    lines = "writable a 1 1-2; called-safe a; writable a 1 3-4"
+    with pytest.raises(Violation, match="no failover from a, although the status called it safe"):
+        judge_lines(lines).check_promise()
+    judge_lines(f"{lines}; writable b 1 5-6").check_promise()
+
+
+def test_only_a_primary_must_have_the_physical_slot_once_it_exists() -> None:
+    lines = "slot a primary; slot a primary 100; slot b standby"
+    assert judge_lines(lines).slot_positions == {"a": 100, "b": 0}
+    with pytest.raises(Violation, match="slot lost: the primary on b"):
+        judge_lines(f"{lines}; slot b primary")
+
+
+def test_primary_must_have_the_rows_that_the_logical_slot_has_delivered_before_the_read() -> None:
+    lines = "decoded vip {[1,3)}; reading b; decoded vip {[3,4)}; rows b standby {}; rows b primary "
+    judge_lines(lines + "{[1,3)}")
+    with pytest.raises(Violation, match=r"logical consumer ahead: the primary on b lacks the rows \[2\]"):
+        judge_lines(lines + "{[1,2)}")

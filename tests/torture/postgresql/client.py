@@ -3,7 +3,8 @@
 usage: client.py JOURNAL VIRTUAL_IP NODE...
 
 It writes numbered rows to the virtual IP and to every server that accepts them, probes each server on its node's own
-address, and appends what it learns to the journal. It calls libpq directly, so that a connection costs no process.
+address, consumes replication slots, and appends what it learns to the journal.
+It calls libpq directly, so that a connection costs no process.
 """
 
 import ctypes
@@ -17,10 +18,15 @@ from contextlib import closing, suppress
 PROBE_S = 0.05
 WRITE_S = 0.1
 READ_S = 1.0
+DECODE_S = 0.5
 RECONNECT_S = 0.2
+FAILOVER_SLOTS_SINCE = 170000
 CONNINFO = (
     "user=postgres sslmode=disable gssencmode=disable connect_timeout=5"
     " keepalives_idle=1 keepalives_interval=1 tcp_user_timeout=3000"
+)
+SLOT = (
+    "select restart_lsn - '0/0' from pg_replication_slots where slot_name = 'backup' and wal_status <> 'lost'"
 )
 _COMMAND_OK, _TUPLES_OK = 1, 2
 
@@ -69,6 +75,44 @@ class Client:
                     time.sleep(WRITE_S)
             time.sleep(RECONNECT_S)
 
+    def consume_physical_slot(self, host: str) -> None:
+        """Create a slot once, and advance it forever, as a WAL receiver for backups would."""
+        is_created = False
+        while True:
+            with suppress(ConnectionError), closing(Connection(host)) as connection:
+                if not is_created:
+                    connection.query("select pg_create_physical_replication_slot('backup', true)")
+                    is_created = True
+                while True:
+                    connection.query(
+                        "select pg_replication_slot_advance('backup', pg_current_wal_flush_lsn())"
+                    )
+                    time.sleep(READ_S)
+            time.sleep(RECONNECT_S)
+
+    def consume_logical_slot(self, host: str) -> None:
+        """Record the rows that a failover slot delivers. It is created again if it was lost before its first copy."""
+        while True:
+            with suppress(ConnectionError), closing(Connection(host)) as connection:
+                if int(connection.query("show server_version_num")) < FAILOVER_SLOTS_SINCE:
+                    return
+                if (
+                    connection.query("select count(*) from pg_replication_slots where slot_name = 'capture'")
+                    == "0"
+                ):
+                    connection.query(
+                        "select pg_create_logical_replication_slot('capture', 'test_decoding', failover => true)"
+                    )
+                    self._record("logical-slot-created", host)
+                while True:
+                    rows = connection.query(
+                        "select range_agg(int4range(n, n + 1)) from pg_logical_slot_get_changes('capture', null, null),"
+                        " cast(substring(data from 'INSERT.*:([0-9]+)$') as int) n where n is not null"
+                    )
+                    self._record("decoded", host, rows or "{}")
+                    time.sleep(DECODE_S)
+            time.sleep(RECONNECT_S)
+
     def probe_server(self, node: str) -> None:
         """Record forever whether a server is writable and which rows it has, even while its commits block."""
         while True:
@@ -90,6 +134,7 @@ class Client:
                 self._record("reading", node)
                 rows = connection.query("select range_agg(int4range(n, n + 1)) from numbers")
                 self._record("rows", node, role, rows or "{}")
+                self._record("slot", node, role, connection.query(f"select ({SLOT})"))
                 read_at, last_role = time.monotonic() + READ_S, role
             time.sleep(PROBE_S)
 
@@ -99,6 +144,8 @@ def main() -> None:
     client = Client(journal, nodes)
     for host in (address, *nodes):
         threading.Thread(target=client.write_rows, args=(host,)).start()
+    for consume in (client.consume_physical_slot, client.consume_logical_slot):
+        threading.Thread(target=consume, args=(address,)).start()
     for node in nodes:
         threading.Thread(target=client.probe_server, args=(node,)).start()
 

@@ -20,7 +20,7 @@ class Span(NamedTuple):
 class DatabaseJudge(Judge):
     """Calls `on_new_primary(old, new)` when a server acknowledges its first write after one on another node."""
 
-    QUIET_KINDS = (*Judge.QUIET_KINDS, "acknowledged", "writable", "reading", "rows")
+    QUIET_KINDS = (*Judge.QUIET_KINDS, "acknowledged", "writable", "reading", "rows", "slot", "decoded")
 
     def __init__(self, on_new_primary: Callable[[str, str], None]) -> None:
         super().__init__(lambda _server, _node: "")
@@ -30,6 +30,11 @@ class DatabaseJudge(Judge):
         self.last_acknowledged: dict[str, int] = {}  # by address: an index into `acknowledged`
         self.roles: dict[str, str] = {}  # by node, at its last read
         self.verified: dict[str, int] = {}  # by node: how many acknowledged rows its last read has confirmed
+        self.slot_positions: dict[str, int] = {}  # by node: the oldest WAL that its physical slot retains
+        self.promised = ""  # the lost primary, if the status has called a failover safe and none has followed
+        self._decoded: list[int] = []  # rows that the logical slot has delivered
+        self._due_decoded: dict[str, int] = {}
+        self._has_slot = False  # a primary has had the physical slot
         self._on_new_primary = on_new_primary
         self.spans: dict[tuple[str, str], Span] = {}  # by node and start time of the server
         self._due: dict[str, int] = {}  # by node: how many rows were acknowledged before its current read
@@ -42,6 +47,13 @@ class DatabaseJudge(Judge):
                 self._check_writable(event.node, event.server, *map(int, event.instance.split("-")))
             case "reading":
                 self._due[event.node] = len(self.acknowledged)
+                self._due_decoded[event.node] = len(self._decoded)
+            case "decoded":
+                self._decoded += _parse_rows(event.server)
+            case "slot":
+                self._check_slot(event.node, event.server, event.instance)
+            case "called-safe":
+                self.promised = event.node
             case "rows":
                 self._check_rows(event.node, event.server, event.instance)
             case _:
@@ -58,7 +70,7 @@ class DatabaseJudge(Judge):
     def _check_writable(self, node: str, started: str, request: int, answer: int) -> None:
         """A server stays writable until it exits, so it was writable throughout its span."""
         if (node, started) not in self.spans:
-            self.writable = node
+            self.writable, self.promised = node, ""
         first_answer = self.spans.get((node, started), Span(answer, 0)).first_answer
         self.spans[node, started] = Span(first_answer, request)
         for (other, _), span in self.spans.items():
@@ -66,14 +78,36 @@ class DatabaseJudge(Judge):
                 raise Violation(f"two writable servers: {other} and {node}")
 
     def _check_rows(self, node: str, role: str, ranges: str) -> None:
-        """`ranges` is a PostgreSQL multirange, such as {[1,5),[7,9)}."""
-        present = set[int]()
-        for low, high in re.findall(r"(\d+),(\d+)", ranges):
-            present.update(range(int(low), int(high)))
+        present = _parse_rows(ranges)
         due = self.acknowledged[: self._due[node]]
         missing = [number for number in due if number not in present]
         if missing and role == "primary":
             raise Violation(
                 f"acknowledged rows missing: the primary on {node} lacks {len(missing)}, such as {missing[:5]}"
             )
+        phantoms = [number for number in self._decoded[: self._due_decoded[node]] if number not in present]
+        if phantoms and role == "primary":
+            raise Violation(f"logical consumer ahead: the primary on {node} lacks the rows {phantoms[:5]}")
         self.roles[node], self.verified[node] = role, due.index(missing[0]) if missing else len(due)
+
+    def _check_slot(self, node: str, role: str, position: str) -> None:
+        self.slot_positions[node] = int(position or 0)
+        if role == "primary" and self._has_slot and not position:
+            raise Violation(f"slot lost: the primary on {node} lacks the physical slot")
+        self._has_slot |= role == "primary" and bool(position)
+
+    def check_promise(self) -> None:
+        """Raise Violation unless a new server has been writable since the status last called a failover safe."""
+        if self.promised:
+            raise Violation(f"no failover from {self.promised}, although the status called it safe")
+
+    def describe_archive_gap(self, due: int, ranges: str) -> str:
+        """Return what a restored backup lacks of the first `due` acknowledged rows, or ""."""
+        present = _parse_rows(ranges)
+        missing = [number for number in self.acknowledged[:due] if number not in present]
+        return f"the restored backup lacks {len(missing)} rows, such as {missing[:5]}" if missing else ""
+
+
+def _parse_rows(ranges: str) -> set[int]:
+    """Return the numbers of a PostgreSQL multirange, such as {[1,5),[7,9)}."""
+    return {n for low, high in re.findall(r"(\d+),(\d+)", ranges) for n in range(int(low), int(high))}

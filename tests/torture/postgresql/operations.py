@@ -1,6 +1,6 @@
 """The rounds of a cluster with replicated PostgreSQL.
 
-A round begins on a healthy cluster with one scenario. Further faults may follow while the cluster reacts to it.
+A round begins on a healthy cluster with an edit and one scenario. Further faults may follow while the cluster reacts to it.
 """
 
 import time
@@ -11,10 +11,13 @@ from random import Random
 
 from tests.torture import operations
 from tests.torture.operations import FENCING_WAIT_S, inject_fault
-from tests.torture.postgresql.trial import DatabaseTrial, await_recovery
+from tests.torture.postgresql.edits import EDITS
+from tests.torture.postgresql.trial import DatabaseTrial, await_recovery, verify_archive
 from tests.torture.postgresql.workload import HOME
+from tests.torture.recovery import RECOVERY_TIMEOUT_S
 
 from standfast.errors import StandfastError
+from standfast.wire.replicas import FailoverRisk
 
 STORE = Path("/var/lib/standfast/store.json")
 REBUILD_WAIT_S = 40
@@ -24,8 +27,10 @@ DROP_WAIT_S = 60
 def run_round(trial: DatabaseTrial, seed: int, number: int) -> None:
     rng = Random(f"{seed}/{number}")
     rows = len(trial.judge.acknowledged)
+    _apply(EDITS, trial, Random(f"{seed}/{number}/edit"))
     _apply(SCENARIOS, trial, rng)
     await_recovery(trial)
+    verify_archive(trial)
     trial.counts["row"] += len(trial.judge.acknowledged) - rows
 
 
@@ -48,6 +53,19 @@ def _is_synchronous(trial: DatabaseTrial, primary: str, standby: str) -> bool:
 def _watch_takeover(trial: DatabaseTrial, old: str) -> None:
     """Wait for another writable server, but not for long: the cluster may have to wait for the old one."""
     trial.watch(FENCING_WAIT_S, until=lambda: trial.judge.writable != old)
+
+
+def _fail_primary(trial: DatabaseTrial, rng: Random, faults: Mapping[Callable[..., None], int]) -> None:
+    """Apply one fault to the primary. If the status calls a failover safe, a new server must become writable."""
+    old = trial.judge.writable
+    replicas = trial.read_replicas(old)
+    is_safe = bool(replicas) and replicas.failover is FailoverRisk.SAFE
+    if is_safe:
+        trial.workload.record_event("called-safe", old)
+    _apply(faults, trial, rng, old)
+    if is_safe:
+        trial.watch(RECOVERY_TIMEOUT_S, until=lambda: not trial.judge.promised)
+        trial.judge.check_promise()
 
 
 # Faults of one node
@@ -120,7 +138,7 @@ def _add_fault(trial: DatabaseTrial, rng: Random) -> None:
 def lose_primary(trial: DatabaseTrial, rng: Random) -> None:
     """Another node must take over without any help."""
     old = trial.judge.writable
-    _apply({cut_power: 4, hang_node: 2, lose_record: 1}, trial, rng, old)
+    _fail_primary(trial, rng, {cut_power: 4, hang_node: 2, lose_record: 1})
     if trial.workload.variant.fence_action == "off":
         trial.await_condition(lambda: trial.judge.writable != old, f"no failover from {old}")
     _watch_takeover(trial, old)
@@ -128,7 +146,7 @@ def lose_primary(trial: DatabaseTrial, rng: Random) -> None:
 
 
 def crash_primary(trial: DatabaseTrial, rng: Random) -> None:
-    _apply({kill_postgres: 1}, trial, rng, trial.judge.writable)
+    _fail_primary(trial, rng, {kill_postgres: 1})
     trial.watch(2)
 
 

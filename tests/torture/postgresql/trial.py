@@ -23,6 +23,7 @@ from standfast.wire.control import Status
 from standfast.wire.replicas import FailoverRisk, ReplicaStatus
 
 CLIENT = Path(__file__).with_name("client.py")
+MISTAKE = "# mistake"  # ends each wrong line in a configuration file
 
 
 class DatabaseTrial(Trial):
@@ -32,6 +33,8 @@ class DatabaseTrial(Trial):
         self.lab = self.nodes.lab
         self.is_planned = False  # an operator's command of this round may move the primary
         self.may_diverge = False  # a replication record was deleted in this round
+        self.mistaken: set[str] = set()  # nodes whose files were edited wrongly in this round
+        self.connections = 40  # the highest max_connections so far
         self._blocked: set[str] = set()  # nodes with a firewall rule against replication
 
     def _count_new_primary(self, old: str, new: str) -> None:
@@ -46,6 +49,23 @@ class DatabaseTrial(Trial):
             result = self.nodes.run_command(node, "sh", "-c", script)
             self.log(f"{node}# {script} -> exit {result.returncode} {result.stderr.strip()}")
             assert result.returncode != 127, result
+
+    def reload_server(self, node: str) -> None:
+        self.run_shell(node, f"kill -HUP $(head -1 {HOME}/data/postmaster.pid)")
+
+    def correct_mistakes(self) -> None:
+        """Correct the files where they were edited, and on the primary, which may have received them."""
+        for node in {*self.mistaken, self.judge.writable} if self.mistaken else ():
+            with suppress(OSError):  # a rewind has moved the directory
+                files = self.locate_file(node, HOME / "data").glob("*.conf")
+                if names := " ".join(one.name for one in files if MISTAKE in one.read_text()):
+                    self.run_shell(node, f"cd {HOME}/data && sed -i '/{MISTAKE}/d' {names}")
+                    self.reload_server(node)
+
+    def switch_wal(self) -> str:
+        """Complete the primary's WAL segment, and return its name, or "" if the primary does not answer."""
+        psql = (f"{self.workload.bindir}/psql", "-XAt", "-Upostgres", f"-h{self.judge.writable}")
+        return self.nodes.run_command(CORE, *psql, "-cselect pg_walfile_name(pg_switch_wal())").stdout.strip()
 
     def start_node(self, node: str) -> None:
         """Leave a node alone while it boots, because it starts its daemon by itself."""
@@ -80,6 +100,10 @@ class DatabaseTrial(Trial):
             raise Violation(f"{violation} within {RECOVERY_TIMEOUT_S} s")
 
     def keep_evidence(self, directory: Path) -> None:
+        archived = sorted(path.name for path in self.workload.directory.glob("archive/*"))
+        (directory / "archive.list").write_text("\n".join(archived) + "\n")
+        with suppress(OSError):
+            shutil.copy(self.workload.directory / "restore.log", directory)
         for node in self.names:
             for file in (HOME / "server.log", HOME / "data.standfast/state.json"):
                 with suppress(OSError):
@@ -94,8 +118,8 @@ def create_database(trial: DatabaseTrial) -> None:
     """Create the database on the first node, start the client, and wait until every node has a copy."""
     shared, first = trial.workload.directory, trial.names[0]
     for node in trial.names:
-        options = () if node == first else ("empty",)
-        result = trial.nodes.run_command(node, f"{shared}/create-database", str(HOME), *options)
+        arguments = (str(trial.workload.bindir), str(HOME), *(() if node == first else ("empty",)))
+        result = trial.nodes.run_command(node, f"{shared}/create-database", *arguments)
         assert result.returncode == 0, result
     client = f"{sys.executable} -IS {CLIENT} {shared}/journal {ADDRESS} {' '.join(trial.names)}"
     trial.run_shell(CORE, f"setsid {client} >{shared}/client.log 2>&1 </dev/null &")
@@ -113,6 +137,7 @@ def await_recovery(trial: DatabaseTrial) -> None:
     trial.restore_replication()
     trial.observe()
     due = len(trial.judge.acknowledged)
+    slot_position = max(trial.judge.slot_positions.values(), default=0)
     deadline = time.monotonic() + RECOVERY_TIMEOUT_S
     retry_at = time.monotonic()
     problems = []
@@ -123,19 +148,39 @@ def await_recovery(trial: DatabaseTrial) -> None:
             if problems:
                 trial.log(f"waiting: {'; '.join(problems)}")
             retry_at = time.monotonic() + NODE_RETRY_S
+        trial.correct_mistakes()
         trial.watch(1)
         if problems := _attend_cluster(trial):
             due = len(trial.judge.acknowledged)
-        elif not (problems := _list_differences(trial, due)):
+        elif not (problems := _list_differences(trial, due, slot_position)):
             break
         if time.monotonic() > deadline:
             raise Violation(f"no recovery within {RECOVERY_TIMEOUT_S} s: {'; '.join(problems)}")
     trial.is_planned = trial.may_diverge = False
+    trial.mistaken.clear()
     trial.log(f"recovered: primary on {trial.judge.primary}, {len(trial.judge.acknowledged)} rows")
 
 
-def _list_differences(trial: DatabaseTrial, due: int) -> list[str]:
-    """Return what the client has not seen since it had `due` acknowledgements."""
+def verify_archive(trial: DatabaseTrial) -> None:
+    """Wait until the first backup and the archive restore every row that is acknowledged now; raises Violation."""
+    shared, due = trial.workload.directory, len(trial.judge.acknowledged)
+    deadline = time.monotonic() + RECOVERY_TIMEOUT_S
+    segment = trial.switch_wal()
+    trial.await_condition(
+        (shared / "archive" / segment).is_file, f'archive stalled: "{segment}" was not archived'
+    )
+    restore = (f"{shared}/restore-database", str(trial.workload.bindir), str(int(segment[:8], 16)))
+    while gap := trial.judge.describe_archive_gap(due, trial.nodes.run_command(CORE, *restore).stdout):
+        if time.monotonic() > deadline:
+            raise Violation(f"hole in the archive: {gap}")
+        trial.log(f"waiting: {gap}")  # a former primary may still be archiving
+        trial.watch(NODE_RETRY_S)
+    trial.counts["restore"] += 1
+    trial.log(f"restored {due} rows up to {segment}")
+
+
+def _list_differences(trial: DatabaseTrial, due: int, slot_position: int) -> list[str]:
+    """Return what the client has not seen since it had `due` acknowledgements and its slot was at this position."""
     judge = trial.judge
     return [
         *(
@@ -144,6 +189,11 @@ def _list_differences(trial: DatabaseTrial, due: int) -> list[str]:
             if judge.last_acknowledged.get(host, -1) < due
         ),
         *(f"{node} lacks new rows" for node in trial.names if judge.verified.get(node, 0) <= due),
+        *(
+            f"the slot on {node} is missing or does not advance"
+            for node in trial.names
+            if judge.slot_positions.get(node, 0) <= slot_position
+        ),
     ]
 
 

@@ -1,16 +1,30 @@
 """The configuration of a replicated PostgreSQL database with a virtual IP."""
 
+import os
+import re
 from pathlib import Path
 from random import Random
 from typing import NamedTuple
 
-from tests.torture.workload import Workload
+from tests.torture.workload import Variant, Workload
 
 from standfast.lab.layout import ISOLATED_NETWORK
 
 ADDRESS = ISOLATED_NETWORK.service_address
 HOME = Path("/var/lib/corosync/postgresql")  # below a directory that is private to each lab machine
-SERVER = Path("/usr/lib/postgresql/15/bin/postgres")
+
+
+def find_bindir() -> Path | None:
+    """Return POSTGRESQL_BINDIR, or the programs of the newest version that the distribution has installed."""
+    if chosen := os.environ.get("POSTGRESQL_BINDIR"):
+        return Path(chosen) if Path(chosen, "postgres").exists() else None
+    servers = (
+        *Path("/usr/lib/postgresql").glob("[0-9]*/bin/postgres"),
+        *Path("/usr").glob("pgsql-[0-9]*/bin/postgres"),
+    )
+    return max(
+        (one.parent for one in servers), key=lambda one: int(re.findall("[0-9]+", str(one))[0]), default=None
+    )
 
 
 class Settings(NamedTuple):
@@ -38,6 +52,11 @@ class DatabaseWorkload(Workload):
 
     POST_JOIN_DELAY_S = 20
 
+    def __init__(self, directory: Path, variant: Variant) -> None:
+        super().__init__(directory, variant)
+        directory.parent.chmod(0o711)  # the database's user writes the archive
+        self.bindir = find_bindir()
+
     def create_services(self, rng: Random) -> None:
         return None
 
@@ -50,7 +69,7 @@ class DatabaseWorkload(Workload):
         return f"""<clone primaries="1" replication="{services.policy}" sync_standbys="{services.sync_standbys}">
 <service name="db" recovery="{services.recovery}">
 <postgresql-replica name="db" directory="{HOME}/data" password="torture-test-password"
-  listen_addresses="{services.listen_addresses}"/>
+  listen_addresses="{services.listen_addresses}" bindir="{self.bindir}"/>
 </service></clone>
 <service name="db-ip">
 <colocate service="db" role="primary"/><after service="db" role="primary"/><ip address="{ADDRESS}"/>
