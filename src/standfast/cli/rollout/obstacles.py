@@ -4,7 +4,7 @@ A check returns the obstacle as a sentence, or "" if there is none. Pure.
 """
 
 from collections import Counter
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterable, Iterator
 
 from standfast.conf.instances import get_configured_name, is_primary
 from standfast.ids import ServiceName
@@ -13,6 +13,7 @@ from standfast.wire.control import Moves, NodeState, NodeStatus, Status
 from standfast.wire.health import Check
 from standfast.wire.maintenance import MAINTENANCE_NOTE
 from standfast.wire.replica_slots import describe_lost_slots
+from standfast.wire.replicas import ReplicaStatus
 from standfast.wire.rollout import RolloutOrder, RolloutStatus
 
 TEST_ATTRIBUTE = "standfast-cluster-test"  # set on a node while it runs `standfast cluster test`
@@ -96,16 +97,12 @@ def predict_service_loss(plan: Moves, order: RolloutOrder, name: str) -> str:
     return plan.refusal
 
 
-def predict_slot_losses(status: Status, order: RolloutOrder) -> Iterator[str]:
-    """Describe the replication slots that the rollout's switchovers would lose."""
-    for clone in status.replicas:
+def predict_slot_losses(clones: Iterable[ReplicaStatus], nodes: Collection[str]) -> Iterator[str]:
+    """Describe the replication slots that a rollout on these nodes would lose."""
+    for clone in clones:
         reports = {copy.node: copy.report for copy in clone.copies if copy.report is not None}
         primary = reports.pop(clone.primary or "", None)
-        if (
-            primary
-            and clone.primary in order.nodes
-            and (loss := describe_lost_slots(primary, reports.values()))
-        ):
+        if primary and clone.primary in nodes and (loss := describe_lost_slots(primary, reports.values())):
             yield f"{clone.service}: {loss} when the primary leaves {clone.primary}"
 
 

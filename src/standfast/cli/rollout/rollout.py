@@ -215,7 +215,7 @@ def _start_rollout(cluster: ClusterClient, order: RolloutOrder, given: Mapping[s
         return 0
     out.writelines(
         f"warning: {replace_unprintable(loss)}\n"
-        for loss in predict_slot_losses(cluster.fetch_status(), order)
+        for loss in predict_slot_losses(cluster.fetch_status().replicas, order.nodes)
     )
     rollout = cluster.send_rollout_request(BeginRollout(order)).rollout
     if rollout is None or rollout.order.id != order.id:

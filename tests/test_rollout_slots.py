@@ -1,0 +1,30 @@
+"""A rollout names the replication slots that it would lose before it begins."""
+
+from standfast.cli.rollout.obstacles import predict_slot_losses
+from standfast.wire.replica_agent import ReplicaReport
+from standfast.wire.replicas import CopyStatus, FailoverRisk, ReplicaStatus
+
+SLOTS = {"a": ("backup", "capture", "new"), "b": ("backup", "new"), "c": ("backup",)}
+CLONE = ReplicaStatus(
+    service="service:db",
+    policy="degrade",
+    identity="1",
+    term=1,
+    primary="a",
+    failover=FailoverRisk.SAFE,
+    text="",
+    copies=(
+        *(CopyStatus(node=node, report=ReplicaReport(slots=slots)) for node, slots in SLOTS.items()),
+        CopyStatus(node="stopped"),
+    ),
+)
+
+
+def test_slots_that_any_successor_lacks_are_named() -> None:
+    assert list(predict_slot_losses([CLONE], ["b", "a"])) == [
+        "service:db: the replication slots capture, new would be lost when the primary leaves a"
+    ]
+
+
+def test_rollout_that_skips_the_primary_loses_no_slot() -> None:
+    assert not list(predict_slot_losses([CLONE], ["b", "c"]))
