@@ -88,7 +88,7 @@ def test_status_explains_a_blocked_file_system(lab: StorageLab) -> None:
     assert "vapp2: the check timed out" in run(a, f"! {STORAGE} check /dev/disk/shared0")
     b.wait_until("standfast status | grep 'its disk'")
     b.set_disk_state(DiskState.HEALTHY, 0)
-    run(a, "ccs --setfencedaemon post_fail_delay=40 --sync --activate")
+    run(a, "ccs --setfencedaemon post_fail_delay=40; ccs --sync --activate")
     lab.switch_off(b.name)
     a.wait_until("standfast status | grep 'fencing of vapp2'")
     run(a, "standfast status || true; touch /srv/data/recovered")
