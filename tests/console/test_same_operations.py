@@ -116,6 +116,9 @@ EXCUSED = {
     "storage quorum-disk list": _QUERY,
     **dict.fromkeys(("replica adopt", "replica mirror", "replica promote", "replica reseed"), _DATA),
     **dict.fromkeys(
+        (f"replica {verb}" for verb in ("restore", "upgrade", "declare", "revert", "confirm")), _DATA
+    ),
+    **dict.fromkeys(
         ("storage create", "storage enable", "storage disable", "storage quorum-disk init"), _DISKS
     ),
     "config declare": "its input is Ansible's, and tests/corosync/test_ansible.py covers it",

@@ -30,6 +30,7 @@ from standfast.decoding import UnreadableError, from_json
 from standfast.resources.drbd_config import CONFIG_BYTES_MAX, match_node, parse_config
 from standfast.ricci import postgresql_patroni_config as patroni
 from standfast.wire.control import LINE_BYTES_MAX, Moves, Status
+from standfast.wire.replacements import JOURNAL_BYTES_MAX, parse_journal
 from standfast.wire.replica_agent import ORDER_VARIABLE, ReplicaOrder
 from standfast.wire.rolling_reboot import build_start_command, parse_rollout
 from standfast.wire.rollout import Rollout
@@ -128,6 +129,16 @@ REPLICATION_READERS = (
                 StoredRecord(REPLICATION, "db", permanent=data.decode(errors="replace")), ReplicationRecord
             )
         ),
+    ),
+    Reader(
+        name="the journal of a restore or upgrade",
+        writer="`standfast replica`",
+        bytes_max=JOURNAL_BYTES_MAX,
+        sound=st.just(
+            b'{"kind":"revert","node":"a","token":"0f","term":1,"timeline":2,"old_identity":"7","paths":{"bindir":"/b"}}'
+        ),
+        read=plain(lambda data: parse_journal(data.decode(errors="replace"))),
+        covers=("wire/replacements.py:parse_journal",),
     ),
     Reader(
         name="a replica order",

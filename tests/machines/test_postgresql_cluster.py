@@ -72,9 +72,9 @@ class Database:
 
 
 @contextmanager
-def open_database(services: str, count: int) -> Iterator[Database]:
+def open_database(services: str, count: int, *, agents: bool = False) -> Iterator[Database]:
     """Yield nodes of which only the first has a database."""
-    with open_ocf_cluster(services, count, in_memory=True) as cluster:
+    with open_ocf_cluster(services, count, in_memory=True, agents=agents) as cluster:
         for node in cluster.nodes:
             cluster.run(
                 node,

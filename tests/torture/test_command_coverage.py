@@ -43,6 +43,9 @@ EXCUSES = {
     "it creates or destroys the cluster, which the test does itself; tests/corosync and tests/machines run it": (
         "cluster setup, cluster destroy, replica adopt, replica mirror, lab *"
     ),
+    "it discards acknowledged writes, or needs a second version of PostgreSQL; tests/machines runs it": (
+        "replica restore, replica upgrade, replica declare, replica revert, replica confirm"
+    ),
     "it needs machines that reboot themselves; tests/corosync runs it": "reboot, rollout",
     "it needs further links, a quorum server, cluster storage or a boot server, which the test lacks": (
         "link *, reconfigure, quorum device *, storage *, boot *"

@@ -161,6 +161,18 @@ REMOTE_FORMS: tuple[tuple[str, RemoteForm], ...] = (
     )),
     ("standfast replica promote", RemoteForm(_CONFIG, "<service> <node> --force --yes", dry_run="-n")),
     ("standfast replica reseed", RemoteForm(_CONFIG, "<service> <node> --yes", dry_run="-n")),
+    # These run programs of the caller's choice as the database's user. A change of cluster.conf can do so as root.
+    ("standfast replica restore", RemoteForm(
+        _CONFIG,
+        "<service> --restore-command --target-time --target-name --target-lsn --target-timeline --node --yes --json",
+        requires="--command", dry_run="-n",
+    )),
+    ("standfast replica upgrade", RemoteForm(
+        _CONFIG, "<service> --directory --yes --json", requires="--bindir", dry_run="-n",
+    )),
+    ("standfast replica declare", RemoteForm(_CONFIG, "<service> <node> --yes --json", dry_run="-n")),
+    ("standfast replica revert", RemoteForm(_CONFIG, "<service> --yes --json", dry_run="-n")),
+    ("standfast replica confirm", RemoteForm(_CONFIG, "<service> --yes --json", dry_run="-n")),
     ("standfast storage check", RemoteForm(_CONFIG, "<device>")),
     ("standfast storage quorum-disk list", RemoteForm(_CONFIG, "--json")),
     ("standfast storage create", RemoteForm(
@@ -178,5 +190,6 @@ FILE_PLACEHOLDERS = frozenset({"file", "definition"})
 SLASH_PLACEHOLDERS = frozenset(
     {"address", "device", "directory", "label", "mountpoint", "name", "node=disk", "options"}
     | {"node:name=value", "service", "service=node", "setting", "value"}
+    | {"lsn", "shell-command"}  # the latter is only for forms that need the permission to configure
 )
 """Values that may contain a slash, because the command does not show or run a file of that name."""

@@ -51,7 +51,7 @@ def check_replication(root: Element, config: Cluster) -> Iterator[Finding]:
                 spot, "I461", f"replicated clone {name} needs {count + 1} nodes, but has {len(nodes)}"
             )
         is_degrading_pair = len(nodes) <= 2 and clone.replication.policy is ReplicationPolicy.DEGRADE
-        if not is_degrading_pair and _has_drbd(service.element):
+        if not is_degrading_pair and "drbd-replica" in list_resource_types(service.element):
             yield error(
                 spot, "I463", f'<drbd-replica> in clone {name} needs two nodes and replication="degrade"'
             )
@@ -66,5 +66,8 @@ def check_replication(root: Element, config: Cluster) -> Iterator[Finding]:
                     )
 
 
-def _has_drbd(element: ResourceElement) -> bool:
-    return element.type.lower() == "drbd-replica" or any(map(_has_drbd, element.children))
+def list_resource_types(element: ResourceElement) -> tuple[str, ...]:
+    """Return the types of all resources below a service or resource."""
+    return tuple(
+        kind for child in element.children for kind in (child.type.lower(), *list_resource_types(child))
+    )

@@ -18,6 +18,7 @@ from standfast.ricci import (
     node_checks,
     node_files,
     postgresql_steps,
+    replacement_step,
     restore_steps,
     takeover_steps,
 )
@@ -29,6 +30,7 @@ from standfast.wire.drbd_steps import CreateMirror, InspectMirrorDisk, RemoveMir
 from standfast.wire.node_steps import MESSAGE_BYTES_MAX, NodeStep, StepResult
 from standfast.wire.paths import PREFIX_VARIABLE
 from standfast.wire.postgresql_steps import CheckPostgresqlTarget, InspectPostgresql, ReleasePostgresql
+from standfast.wire.replacements import ReplaceData
 from standfast.wire.restore_steps import CompareStores, ExportStore, MergeStore
 from standfast.wire.takeover_steps import EditPacemaker, InspectPacemaker, InspectTakeover, RunTakeoverStage
 
@@ -96,6 +98,8 @@ def _run_step(step: NodeStep, paths: NodePaths, name_override: str) -> StepResul
             return StepResult(changed=alert_step.install_alerts(paths, step))
         case InspectPostgresql() | CheckPostgresqlTarget() | ReleasePostgresql():
             return postgresql_steps.run_step(step, paths.state_dir)
+        case ReplaceData():
+            return replacement_step.run_step(step)
         case InspectMirrorDisk() | CreateMirror() | RemoveMirror():
             return drbd_steps.run_step(step)
         case InspectTakeover() | InspectPacemaker() | RunTakeoverStage() | EditPacemaker():

@@ -20,6 +20,7 @@ from standfast.wire.postgresql_steps import (
     PostgresqlServer,
     ReleasePostgresql,
 )
+from standfast.wire.replacements import DataFacts, ReplaceData
 from standfast.wire.restore_steps import RestoreStep, StoreComparison
 from standfast.wire.takeover_steps import PacemakerFacts, TakeoverFacts, TakeoverStep
 
@@ -174,6 +175,7 @@ NodeStep = (
     | InspectPostgresql
     | CheckPostgresqlTarget
     | ReleasePostgresql
+    | ReplaceData
     | InspectMirrorDisk
     | CreateMirror
     | RemoveMirror
@@ -216,6 +218,7 @@ class StepResult(Struct, frozen=True, kw_only=True):
     store: bytes = b""
     comparison: StoreComparison | None = None
     postgresql: PostgresqlServer | None = None
+    data: DataFacts | None = None
     mirror: MirrorFacts | None = None
     takeover: TakeoverFacts | None = None
     pacemaker: PacemakerFacts | None = None

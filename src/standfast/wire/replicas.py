@@ -78,6 +78,7 @@ class ReplicaStatus(Struct, frozen=True, kw_only=True):
     text: str
     copies: tuple[CopyStatus, ...]
     promotions: tuple[Promotion, ...] = ()  # the latest ones, oldest first
+    agents: tuple[str, ...] = ()  # the types of its resources
     blocks_writes: bool = False  # commits wait for standbys that are missing; `text` says which
 
 

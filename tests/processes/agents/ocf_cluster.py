@@ -129,10 +129,12 @@ class OcfCluster:
 
 
 @contextmanager
-def open_ocf_cluster(services: str, count: int = 3, *, in_memory: bool = False) -> Iterator[OcfCluster]:
+def open_ocf_cluster(
+    services: str, count: int = 3, *, in_memory: bool = False, agents: bool = False
+) -> Iterator[OcfCluster]:
     """Boot nodes whose <rm> holds `services`. Prepare the servers with `run`, then call `start`.
 
-    `in_memory` puts their disks on a tmpfs, for servers that call fsync very often.
+    `in_memory` puts their disks on a tmpfs, for servers that call fsync very often. `agents` adds the management agents.
     """
     names = [f"node{number}" for number in range(1, count + 1)]
     directory = Path(tempfile.mkdtemp(prefix="sf-ocf-", dir="/tmp"))
@@ -143,7 +145,7 @@ def open_ocf_cluster(services: str, count: int = 3, *, in_memory: bool = False) 
         config = directory / "cluster.conf"
         config.write_text(_build_config(names, directory / "lab/power.sock", services))
         options = LabOptions(directory=directory / "lab", config=config, start_daemons=False)
-        layout = replace(build_lab_layout(options), own_disks=True, shared=(str(directory),))
+        layout = replace(build_lab_layout(options), own_disks=True, agents=agents, shared=(str(directory),))
         layout = replace(layout, sequencer=(*layout.sequencer, "--token-ms", str(PATIENT_TOKEN_MS)))
         with (
             Lab(options.directory, starting.start(layout, lambda _: None)) as lab,

@@ -34,6 +34,8 @@ def describe_unknown_data(instance: Instance) -> str:
     """Return why the data directory must be left alone, or "" if it is empty or may hold the cluster's database."""
     identity, wanted = instance.read_control_file().identity, instance.order.identity
     remedy = "move it away, or run: standfast replica reseed"
+    if wanted and identity != wanted and instance.has_recorded_lineage():
+        return f"{instance.data} holds data that a restore has replaced; unless a seed begins, run: standfast replica reseed"
     if identity and wanted and identity != wanted:
         return f"{instance.data} holds another database (system identifier {identity}); {remedy}"
     if not identity and not instance.is_empty():

@@ -13,11 +13,17 @@ from standfast.ids import ServiceName
 from standfast.operations.daemon_client import (
     make_daemon_client,
 )
-from standfast.operations.services.replicas import ChangeCopy, CopyPlan, fetch_replicated_clones
+from standfast.operations.services.replicas import (
+    ChangeCopy,
+    CopyPlan,
+    fetch_journals,
+    fetch_replicated_clones,
+)
 from standfast.text import (
     align_columns,
     replace_unprintable,
 )
+from standfast.wire.replacements import Replacement
 from standfast.wire.replica_agent import ReplicaReport
 from standfast.wire.replicas import ReplicaAction, ReplicaStatus
 
@@ -37,7 +43,11 @@ def _show_status(args: Invocation) -> int:
     if args.json:
         args.print_line(json.encode(clones).decode())
     else:
-        args.print_line("\n\n".join(map(format_replica_status, clones)) or "No clone has replication.")
+        journals = fetch_journals(make_daemon_client(args.environ))
+        texts = (
+            format_replica_status(one) + _describe_journal(one, journals.get(one.service)) for one in clones
+        )
+        args.print_line("\n\n".join(texts) or "No clone has replication.")
     return 0
 
 
@@ -118,6 +128,15 @@ def format_promotions(clone: ReplicaStatus) -> str:
         rows.append((str(one.term), when, one.node, one.timeline, _format_position(one.position), notes))
     lines = align_columns(rows) if clone.promotions else ["No promotion is recorded."]
     return "\n".join(map(replace_unprintable, (f"{clone.service}:", *lines)))
+
+
+def _describe_journal(clone: ReplicaStatus, journal: Replacement | None) -> str:
+    if journal is None:
+        return ""
+    name = replace_unprintable(clone.service.removeprefix("service:"))
+    if journal.is_finished:
+        return f"\nThe data from before the {journal.kind} are kept; to delete them, run: {PROGRAM} confirm {name}"
+    return f"\nThe {journal.kind} is unfinished; if its command has ended, repeat it, or run: {PROGRAM} revert {name}"
 
 
 def _format_position(position: int) -> str:

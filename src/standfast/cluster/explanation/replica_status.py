@@ -86,6 +86,7 @@ def _build_status(state: ClusterState, view: CloneView) -> ReplicaStatus:
             for node in view.nodes
         ),
         promotions=record.promotions,
+        agents=index_replicated_clones(state.config)[view.name].agents,
         blocks_writes=bool(blockage),
     )
 

@@ -9,7 +9,7 @@ from standfast.cluster.state import ClusterState
 from standfast.conf.instances import make_copy_name, make_primary_name
 from standfast.conf.model import Cluster
 from standfast.conf.policy_model import Replication
-from standfast.conf.replication_checks import list_replica_nodes
+from standfast.conf.replication_checks import list_replica_nodes, list_resource_types
 from standfast.ids import ServiceName
 from standfast.services.identity_cache import cache_by_identity
 from standfast.services.record import ServiceRecord, ServiceState
@@ -21,13 +21,18 @@ class ReplicatedClone(Struct, frozen=True):
 
     settings: Replication
     nodes: tuple[str, ...]
+    agents: tuple[str, ...]
 
 
 @cache_by_identity
 def index_replicated_clones(config: Cluster) -> Mapping[ServiceName, ReplicatedClone]:
     """Return the clones that have `replication`."""
     return {
-        service.name: ReplicatedClone(service.clone.replication, list_replica_nodes(service, config))
+        service.name: ReplicatedClone(
+            service.clone.replication,
+            list_replica_nodes(service, config),
+            list_resource_types(service.element),
+        )
         for service in config.rm.services
         if service.clone is not None and service.clone.replication is not None
     }

@@ -7,10 +7,12 @@ from collections.abc import Iterator
 
 from msgspec.structs import replace
 
-from standfast.cluster.replication.releases import CLONES_SINCE
+from standfast.cluster.replication.releases import CLONES_SINCE, DECLARATION_SINCE
+from standfast.conf.edit.postgresql_edits import AGENT
 from standfast.conf.instances import get_copy_node
 from standfast.console.cluster_picture import ClusterPicture
 from standfast.console.pages.action import NO_VALUES, Action, ActionField, Values, supports_protocol
+from standfast.console.pages.replacement_actions import iter_replacement_actions
 from standfast.console.pages.service_actions import list_service_actions, list_state_actions
 from standfast.wire.control import CloneStatus, ServiceStatus
 from standfast.wire.replicas import ReplicaStatus
@@ -27,7 +29,10 @@ def list_clone_actions(
         return ()
     name, label = service.name, service.name.removeprefix("service:")
     if replica := next((one for one in cluster.status.replicas if one.service == name), None):
-        return tuple(_iter_replica_actions(cluster, replica, values.get("node", "")))
+        actions = tuple(_iter_replica_actions(cluster, replica, values.get("node", "")))
+        if AGENT in replica.agents and supports_protocol(cluster, DECLARATION_SINCE):
+            actions += tuple(iter_replacement_actions(cluster.status, replica, values))
+        return actions
     if isinstance(service, CloneStatus):
         unclone = ("standfast", "service", "unclone", label)
         action = Action(
@@ -74,7 +79,7 @@ def list_copy_actions(
     recovery = (
         replace(action, preset={"node": node, "preview": "yes"})
         for action in list_clone_actions(cluster, clone)
-        if action.has_form and node in action.fields[0].choices
+        if action.has_form and action.fields[0].name == "node" and node in action.fields[0].choices
     )
     return (*switchover, *list_service_actions(cluster, copy), *recovery)
 

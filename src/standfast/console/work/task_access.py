@@ -51,5 +51,7 @@ def _mask_word(word: str, before: str) -> str:
 
 
 def _is_secret_name(name: str) -> bool:
-    """Whether an option or a setting holds a secret. The value of --pair contains a pairing code."""
-    return name == "--pair" or is_secret(name.lstrip("-").rpartition(".")[2], "")
+    """Whether an option or a setting holds a secret. The value of --pair contains a pairing code, and a command may."""
+    return name in {"--pair", "--command", "--restore-command"} or is_secret(
+        name.lstrip("-").rpartition(".")[2], ""
+    )

@@ -24,8 +24,10 @@ def fetch_service_status(context: ClusterContext) -> Status:
     return status
 
 
-def wait_for_standbys(context: ClusterContext, service: str, dependents: Sequence[str]) -> None:
-    """Show each copy's progress until all stream, a failover is possible and the dependent services run."""
+def wait_for_standbys(
+    context: ClusterContext, service: str, dependents: Sequence[str], absent: Sequence[str] = ()
+) -> None:
+    """Show each copy's progress until all but the `absent` stream, a failover is possible and the dependents run."""
     context.reporter.report(
         "The cluster continues even if you interrupt this command; see: standfast replica status"
     )
@@ -42,11 +44,12 @@ def wait_for_standbys(context: ClusterContext, service: str, dependents: Sequenc
                     changed_at = time.monotonic()
                 if copy.report and copy.report.state is ReplicaState.SEEDING and not copy.report.problem:
                     changed_at = time.monotonic()  # the agent ends a seed that stalls
-            states = {copy.report and copy.report.state for copy in clone.copies}
+            states = {copy.report and copy.report.state for copy in clone.copies if copy.node not in absent}
+            is_protected = clone.failover is not FailoverRisk.UNAVAILABLE and ReplicaState.STREAMING in states
             if (
                 has_dependents
-                and clone.failover is not FailoverRisk.UNAVAILABLE
-                and states == {ReplicaState.PRIMARY, ReplicaState.STREAMING}
+                and (is_protected or absent or len(clone.copies) == 1)
+                and states - {ReplicaState.STREAMING} == {ReplicaState.PRIMARY}
             ):
                 return
         time.sleep(0.5)

@@ -16,6 +16,7 @@ from standfast.operations.operation import Context
 from standfast.text import describe_unknown_node, list_matching_nodes, match_node_name
 from standfast.wire.control import Acknowledged, GetStatus
 from standfast.wire.reasons import ReasonCode
+from standfast.wire.replacements import Replacement, find_journal
 from standfast.wire.replica_agent import ReplicaReport, ReplicaState
 from standfast.wire.replicas import ChangeReplica, ReplicaAction, ReplicaStatus
 
@@ -101,6 +102,12 @@ def has_reseed_begun(before: ReplicaReport, now: ReplicaReport) -> bool:
 
 def _find_report(clone: ReplicaStatus, node: str) -> ReplicaReport:
     return next((copy.report for copy in clone.copies if copy.node == node and copy.report), ReplicaReport())
+
+
+def fetch_journals(ask: DaemonRequestSender) -> dict[str, Replacement | None]:
+    """Return the unconfirmed restore or upgrade of each replicated clone. Raises StandfastError."""
+    status = extract_status(ask(GetStatus(), timeout_s=ANSWER_S_MAX))
+    return {clone.service: find_journal(status, clone) for clone in status.replicas}
 
 
 def fetch_replicated_clones(

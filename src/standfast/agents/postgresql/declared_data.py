@@ -1,0 +1,167 @@
+"""Puts declared data into service on their node, and lists and deletes the data that they have replaced."""
+
+import re
+import shutil
+from collections import Counter
+from pathlib import Path
+
+from standfast.agents.contract import Exit, OperationError
+from standfast.agents.postgresql import history_files, layout, offline_server, staging
+from standfast.agents.postgresql.instance import (
+    DECLARATION_FILE,
+    HOLDING,
+    Instance,
+    LocalState,
+    read_text,
+    update_file,
+)
+from standfast.agents.postgresql.observation import BUNDLE, read_newest_history
+from standfast.agents.postgresql.offline_server import STAGE, TARGET_SETTINGS
+from standfast.wire.replacements import DataFacts, KeptData, ReplaceData
+
+MEASURE_S_MAX = 150.0
+
+_KEPT_STAGES = ("replaced-*", "discarded-*")
+_SERVER_FILES = re.compile(
+    r"PG_VERSION|postmaster\..*|.*\.signal|backup_.*|tablespace_map.*|current_logfiles|standfast_.*|.*\.log"
+)
+_RECOVERY_TARGET = re.compile(r"^[ \t]*recovery_target\w*\b.*\n?", re.MULTILINE | re.IGNORECASE)
+
+
+def inspect_data(instance: Instance, other: Instance) -> DataFacts:
+    """Describe the copy. `other` is the copy with the paths of another major version, which may be the same."""
+    identity, version = instance.read_control_file().identity, instance.read_version()
+    kept = [instance.relocate(path) for path in _list_kept_stages(instance)]
+    if other.data != instance.data and not other.is_empty():
+        kept.append(other)
+    return DataFacts(
+        identity=identity,
+        version=int(version) if version.isdecimal() else 0,
+        programs_version=offline_server.read_programs_version(instance),
+        timeline=int(read_newest_history(instance)[-1].name) if identity else 0,
+        is_running=instance.find_postmaster() is not None,
+        needs_recovery=any((instance.data / name).exists() for name in ("recovery.signal", "backup_label")),
+        kept=tuple(KeptData(str(one.data), one.read_control_file().identity) for one in kept),
+        space_problem=describe_missing_space(instance, instance) if identity else "",
+        is_done=True,
+    )
+
+
+def describe_missing_space(instance: Instance, target: Instance) -> str:
+    """Return why a second copy of the data, without their WAL, does not fit beside the target's; "" if it does."""
+    sources = {instance.data: layout.locate_stage(target, STAGE)}
+    sources |= {location: location for location in layout.list_tablespaces(instance.data).values()}
+    needed, places = Counter[int](), dict[int, Path]()
+    for source, destination in sources.items():
+        place = next(filter(Path.exists, (destination, *destination.parents)))
+        needed[place.stat().st_dev] += measure_data(instance, source) * 5 // 4
+        places[place.stat().st_dev] = place
+    for device, place in places.items():
+        if (free := shutil.disk_usage(place).free) < needed[device]:
+            return f"{place} has {free >> 20} MiB free, but the new data need {needed[device] >> 20} MiB; free some space"
+    return ""
+
+
+def measure_data(instance: Instance, *directories: Path) -> int:
+    """Return the bytes in data directories or tablespaces, without WAL and stages."""
+    # du fails if the running server removes a file, but still prints the total.
+    script = f'du -csxk --exclude=pg_wal --exclude={HOLDING} -- "$@" 2>/dev/null | tail -n1 | cut -f1'
+    return (
+        int(instance.run(("sh", "-c", script, "sh", *map(str, directories)), limit_s=MEASURE_S_MAX) or 0)
+        * 1024
+    )
+
+
+def copy_settings(source: Instance, staged: Instance) -> None:
+    """Replace the administrator's files in a staged data directory, such as settings and certificates, with the source's."""
+    for path in source.data.iterdir():
+        target = staged.data / path.name
+        if path.is_dir():
+            if not re.fullmatch(r"base|global|pg_.*|\..*|lost\+found", path.name) and any(
+                path.rglob("*.conf")
+            ):
+                shutil.rmtree(target, ignore_errors=True)
+                shutil.copytree(path, target, symlinks=True, dirs_exist_ok=True)
+        elif path.is_file() and not _SERVER_FILES.fullmatch(path.name):
+            target.unlink(missing_ok=True)
+            shutil.copy(path, target, follow_symlinks=False)
+
+
+def mark_data(instance: Instance, token: str) -> None:
+    """Give complete data their new identity, and make them durable. They can then start only as a secondary."""
+    automatic = instance.data / "postgresql.auto.conf"
+    lines = _RECOVERY_TARGET.sub("", read_text(automatic)).splitlines(keepends=True)
+    stage = str(instance.data) if instance.data.name == STAGE else "\0"  # in a backup tool's restore_command
+    update_file(automatic, "".join(line for line in lines if stage not in line))
+    (instance.data / BUNDLE).unlink(missing_ok=True)  # the promotion publishes the current files
+    update_file(instance.data / "standby.signal", "")
+    status, output = offline_server.run_logged(
+        instance, (instance.find_program("initdb"), "--sync-only", "-D", str(instance.data))
+    )
+    if status:
+        raise OperationError(Exit.GENERIC, f"cannot flush {instance.data}: {output.strip()[-300:]}")
+    update_file(instance.data / DECLARATION_FILE, f"{token}\n")
+
+
+def install_data(instance: Instance, step: ReplaceData) -> DataFacts:
+    """Make the declared data this node's copy, on a timeline that the database has not used. It can be repeated."""
+    offline_server.require_stopped(instance)
+    staging.finish_move(instance)
+    staged = instance.relocate(layout.locate_stage(instance, STAGE))
+    if step.old_token:
+        staging.activate(instance, f"replaced-{step.old_token}", f"replaced-{step.token}")
+    elif staged.read_control_file().identity == step.identity:
+        staging.activate(instance, STAGE, f"replaced-{step.token}")
+    staging.discard_stage(instance, STAGE)  # of a replacement that was reverted before its installation
+    control = instance.read_control_file()
+    if not control.identity or control.identity not in (step.identity, step.source_identity):
+        raise OperationError(
+            Exit.GENERIC, f"{instance.data} does not hold the declared data, which are missing"
+        )
+    if (timeline := control.timeline) < step.timeline:
+        settings = dict.fromkeys(TARGET_SETTINGS, "") | {
+            "restore_command": "false",
+            "recovery_target_timeline": "current",
+        }
+        offline_server.recover_to_new_timeline(instance, settings, range(timeline + 1, step.timeline + 1))
+    history_files.fill_gaps(instance)
+    if control.identity != step.identity:
+        mark_data(instance, step.token)
+    update_file(instance.data / "standby.signal", "")
+    instance.state = LocalState()
+    instance.refresh_data_id()
+    instance.state.data_id = step.token
+    instance.save_state()
+    return DataFacts(identity=step.identity)
+
+
+def discard_preparation(instance: Instance, other: Instance) -> None:
+    """Delete the stage with new data for `other`, and what pg_upgrade has put beside the live tablespaces for it."""
+    staged = other.relocate(layout.locate_stage(other, STAGE))
+    if other.data != instance.data and (version := staged.read_version()) != instance.read_version():
+        for location in layout.list_tablespaces(staged.data).values():
+            for directory in location.glob(f"PG_{version}_*"):
+                shutil.rmtree(directory)
+    staging.discard_stage(other, STAGE)
+
+
+def delete_old_data(instance: Instance, other: Instance, identity: str) -> None:
+    """Delete what replacements and reseeds have moved aside, and the data of the other major version."""
+    if instance.read_control_file().identity != identity:
+        raise OperationError(
+            Exit.GENERIC, "its copy does not have the new data yet; see: standfast replica status"
+        )
+    if other.data != instance.data and other.work.exists():
+        offline_server.require_stopped(other)
+        discard_preparation(instance, other)
+        staging.set_aside(other, "replaced-version")
+        for path in (*_list_kept_stages(other), layout.locate_stage(other, "previous")):
+            staging.discard_stage(other, path.name)
+        shutil.rmtree(other.work)
+    for path in _list_kept_stages(instance):
+        staging.discard_stage(instance, path.name)
+
+
+def _list_kept_stages(instance: Instance) -> list[Path]:
+    directory = layout.locate_stage(instance, STAGE).parent
+    return sorted(path for pattern in _KEPT_STAGES for path in directory.glob(pattern))

@@ -1,0 +1,274 @@
+"""Upgrades a copy to another major version. `old` and `new` are the copy with the paths of each version.
+
+pg_upgrade copies the files, so the old data stay usable. Source: pg_upgrade(1), initdb(1), pg_createcluster(1).
+"""
+
+import os
+import re
+import shlex
+import shutil
+import stat
+import sys
+import tempfile
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+
+from msgspec import Struct, json, structs
+
+from standfast.agents.contract import Exit, OperationError, wait_until
+from standfast.agents.postgresql import (
+    archive,
+    layout,
+    offline_server,
+    processes,
+    rebuild,
+    sql,
+    staging,
+    wal_spool,
+)
+from standfast.agents.postgresql.declared_data import (
+    copy_settings,
+    describe_missing_space,
+    discard_preparation,
+    mark_data,
+)
+from standfast.agents.postgresql.instance import Instance, list_contents, read_text, update_file
+from standfast.agents.postgresql.offline_server import LOG, STAGE
+from standfast.wire.replacements import DataFacts, ReplaceData
+
+QUERY_S_MAX = 60.0
+ARCHIVE_S_MAX = 300.0
+
+_BACKLOG = "WAL is waiting for the archive; see: standfast replica status"
+_CHECK_STAGE = "upgrade-check"
+_PROGRAMS = "initdb pg_basebackup pg_config pg_controldata pg_ctl pg_dumpall pg_rewind pg_upgrade psql"
+_NEEDED_FILES = """
+    select extname || '.control' from pg_extension
+    union select probin from pg_proc join pg_language l on l.oid = prolang where lanname = 'c' and pg_proc.oid >= 16384
+    union select btrim(unnest(string_to_array(setting, ',')), ' "') from pg_settings
+        where name in ('shared_preload_libraries', 'session_preload_libraries', 'archive_library')
+"""
+_CLUSTER = """
+    select (select rolname from pg_roles where oid = 10) as superuser, to_jsonb(d) - 'oid' - 'datacl' as template,
+        pg_encoding_to_char(encoding) as encoding,
+        array(select datname from pg_database where datallowconn) as databases
+    from pg_database d where datname = 'template0'
+"""
+_INITDB_OPTIONS = "initdb.json"  # in the agent's directory; the stopped server cannot be asked
+
+
+class _Cluster(Struct, frozen=True):
+    """What the new database cluster must have in common with the old one."""
+
+    superuser: str
+    encoding: str
+    template: dict[str, str | int | bool | None]
+    databases: tuple[str, ...]
+
+
+def add_requirements(old: Instance, new: Instance, facts: DataFacts) -> DataFacts:
+    """Return the facts with the version of the new programs and, on the primary, the files that its databases need."""
+    program = Path(new.find_program("postgres"))
+    for path in (program, program.parent) if program.exists() else ():
+        if path.stat().st_uid not in {0, old.account.pw_uid} or path.stat().st_mode & stat.S_IWOTH:
+            raise OperationError(
+                Exit.GENERIC, f"another user can change {path}; install the programs as root"
+            )
+    files = set[str]()
+    if old.find_postmaster() and not old.is_standby():
+        for name in sql.query_row(old, _CLUSTER, _Cluster).databases:
+            conninfo = f"{sql.build_local_conninfo(old)} dbname={sql.quote_value(name)}"
+            files.update(sql.run_sql(old, _NEEDED_FILES, conninfo, QUERY_S_MAX).splitlines())
+    version = offline_server.read_programs_version(new)
+    return structs.replace(facts, other_version=version, needed_files=tuple(sorted(files - {""})))
+
+
+def check_node(old: Instance, new: Instance, needed_files: Sequence[str]) -> None:
+    """Raise OperationError with every reason why this node cannot run the new version. A primary also runs pg_upgrade."""
+    if problems := list(filter(None, _list_problems(old, new, needed_files))):
+        raise OperationError(Exit.GENERIC, "\n  ".join(("it cannot be upgraded:", *problems)))
+    if old.find_postmaster() and not old.is_standby():
+        if archive.count_backlog(old) > archive.NORMAL_BACKLOG:
+            raise OperationError(Exit.GENERIC, _BACKLOG)
+        update_file(old.work / _INITDB_OPTIONS, json.encode(_list_initdb_options(old)).decode())
+        update_file(old.work / LOG, "")
+        try:
+            _run_pg_upgrade(old, _create_cluster(old, new, old, _CHECK_STAGE), "--check")
+        finally:
+            staging.discard_stage(old, _CHECK_STAGE)
+
+
+def upgrade_data(old: Instance, new: Instance, step: ReplaceData) -> DataFacts:
+    """Prepare the upgraded data in a stage of the new directory. Raises OperationError."""
+    if old.read_control_file().identity != step.identity:
+        raise OperationError(Exit.GENERIC, f"{old.data} no longer holds the cluster's database")
+    _archive_remaining_wal(old)
+    discard_preparation(old, new)
+    offline_server.run_single_user(old, {})  # pg_upgrade refuses data that were shut down as a secondary
+    try:
+        new.work.mkdir(mode=0o700, parents=True, exist_ok=True)
+        staged = _create_cluster(old, new, new, STAGE)
+        _run_pg_upgrade(old, staged)
+    finally:
+        update_file(old.data / "standby.signal", "")
+    copy_settings(old, staged)
+    _rewrite_paths(old, new, staged.data)
+    mark_data(staged, step.token)
+    return DataFacts(identity=staged.read_control_file().identity)
+
+
+def migrate_settings(old: Instance, new: Instance) -> None:
+    """Give the new version's directories this node's settings."""
+    if new.data != old.data:
+        new.work.mkdir(mode=0o700, parents=True, exist_ok=True)
+    rebuild.save_local_includes(old)
+    for saved in old.work.glob("local-*"):
+        update_file(new.work / saved.name, read_text(saved))
+    if _has_new_config_directory(old, new):
+        shutil.copytree(old.config.parent, new.config.parent, dirs_exist_ok=True)
+        _rewrite_paths(old, new, new.config.parent)
+        if new.config.is_relative_to("/etc/postgresql"):  # Debian would start the server at boot
+            update_file(new.config.with_name("start.conf"), "# Standfast runs this server.\nmanual\n")
+        os.sync()
+
+
+def _archive_remaining_wal(old: Instance) -> None:
+    """Archive what the stopped server has left. The new version's archive may not accept it."""
+    if archive.count_backlog(old):
+        processes.start_worker(old, "archiver", sys.stdout)
+        wait_until(lambda: not processes.is_worker_running(old, "archiver"), ARCHIVE_S_MAX, 0.1)
+        processes.stop_worker(old, "archiver", sys.stdout)
+    if wal_spool.list_status(wal_spool.locate_spool(old), "ready"):
+        raise OperationError(Exit.GENERIC, _BACKLOG)
+
+
+def _has_new_config_directory(old: Instance, new: Instance) -> bool:
+    return new.config.parent != old.config.parent and not new.config.is_relative_to(new.data)
+
+
+def _list_problems(old: Instance, new: Instance, needed_files: Sequence[str]) -> Iterator[str]:
+    if missing := [path for path in map(new.find_program, _PROGRAMS.split()) if not Path(path).is_file()]:
+        yield f"{', '.join(missing)} must be installed"
+        return
+    libraries, shared = old.run((new.find_program("pg_config"), "--pkglibdir", "--sharedir")).splitlines()
+    for name in needed_files:
+        path = Path(
+            f"{shared}/extension" if name.endswith(".control") else libraries, name.removeprefix("$libdir/")
+        )
+        if not path.exists() and not Path(f"{path}.so").exists():
+            yield f"{path} is missing; install the extension for the new version"
+    try:
+        options = (
+            "-D",
+            str(old.data),
+            f"--config_file={old.config}",
+            "--log_line_prefix=",
+            "--lc_messages=C",
+        )
+        old.run((new.find_program("postgres"), "-C", "port", *options))
+    except OperationError as error:
+        yield f"the new version rejects the settings ({error}); correct them on the primary"
+    directories = [new.data, layout.choose_wal_volume(new)] if new.data != old.data else []
+    for directory in filter(
+        None, (*directories, new.config.parent if _has_new_config_directory(old, new) else None)
+    ):
+        parent = next(filter(Path.exists, (directory, *directory.parents)))
+        if parent == directory and list_contents(directory):
+            yield f"{directory} is not empty; if you do not need it, move it away"
+        elif not os.access(parent, os.W_OK, effective_ids=True):
+            yield f'"{old.account.pw_name}" cannot write to {parent}; run: install -d -o {old.account.pw_name} {directory}'
+    yield describe_missing_space(old, new)
+
+
+def _list_initdb_options(old: Instance) -> list[str]:
+    cluster, control = sql.query_row(old, _CLUSTER, _Cluster), old.read_control_data()
+    template = cluster.template
+    provider = {"i": "icu", "b": "builtin"}.get(str(template["datlocprovider"]), "")
+    locale = template.get("datlocale") or template.get("daticulocale")  # renamed in 17
+    return [
+        f"--username={cluster.superuser}",
+        f"--encoding={cluster.encoding}",
+        f"--lc-collate={template['datcollate']}",
+        f"--lc-ctype={template['datctype']}",
+        *([f"--locale-provider={provider}", f"--{provider}-locale={locale}"] if provider else ()),
+        f"--wal-segsize={int(control['Bytes per WAL segment']) >> 20}",
+        *(["--data-checksums"] if control["Data page checksum version"] != "0" else ()),
+    ]
+
+
+def _read_initdb_options(old: Instance) -> list[str]:
+    try:
+        return json.decode(read_text(old.work / _INITDB_OPTIONS), type=list[str])
+    except ValueError:
+        raise OperationError(Exit.GENERIC, "the result of the checks is lost; repeat the command") from None
+
+
+def _create_cluster(old: Instance, new: Instance, place: Instance, name: str) -> Instance:
+    """Run the new version's initdb for a stage of `place`, and return that stage."""
+    staging.discard_stage(place, name)
+    staged, options = new.relocate(staging.create_stage(place, name)), _read_initdb_options(old)
+    if "--data-checksums" not in options and offline_server.read_programs_version(new) >= 18:
+        options.append("--no-data-checksums")
+    staged.work = old.work  # for the log
+    _run_checked(
+        old, "initdb", (new.find_program("initdb"), "--no-sync", "--auth=trust", *options, str(staged.data))
+    )
+    return staged
+
+
+def _run_pg_upgrade(old: Instance, staged: Instance, *options: str) -> None:
+    """Run pg_upgrade. Its servers use the current settings, and listen only in a private directory."""
+    server = old.find_postmaster()
+    with tempfile.TemporaryDirectory(prefix="standfast-", dir="/tmp") as directory:
+        update_file(hba := Path(directory, "pg_hba.conf"), "local all all trust\n")
+        common = (
+            *(
+                f"config_file={old.config}",
+                f"hba_file={hba}",
+                f"external_pid_file={directory}/pid",
+                "ssl=off",
+            ),
+            *("synchronous_standby_names=", "logging_collector=off", "max_logical_replication_workers=0"),
+        )
+        own = (f"data_directory={staged.data}", "archive_mode=off", "shared_buffers=128MB", "huge_pages=off")
+        words = (
+            *("env", f"--chdir={old.work}", staged.find_program("pg_upgrade"), *options),
+            *(f"--old-bindir={Path(old.find_program('postgres')).parent}", f"--old-datadir={old.data}"),
+            *(f"--new-datadir={staged.data}", f"--socketdir={directory}", _read_initdb_options(old)[0]),
+            *(
+                [f"--old-port={server.port}", f"--new-port={50432 + (server.port == '50432')}"]
+                if server
+                else ()
+            ),
+            f"--old-options={shlex.join(f'--{one}' for one in (*common, f'data_directory={old.data}'))}",
+            f"--new-options={shlex.join(f'--{one}' for one in (*common, *own))}",
+        )
+        try:
+            _run_checked(old, "pg_upgrade", words)
+        except OperationError as error:  # its reports are in the stage, which is deleted
+            shutil.rmtree(reports := old.work / "pg_upgrade_output.d", ignore_errors=True)
+            if (staged.data / reports.name).exists():
+                shutil.copytree(staged.data / reports.name, reports)
+            raise OperationError(Exit.GENERIC, str(error).replace(str(staged.data), str(old.work))) from None
+
+
+def _run_checked(instance: Instance, name: str, words: Sequence[str]) -> None:
+    status, output = offline_server.run_logged(instance, words)
+    if status:
+        cause = re.split(r" ok\n", output)[-1].replace("Failure, exiting", "")
+        raise OperationError(Exit.GENERIC, f"{name} failed: {' '.join(cause.split())[:900]}")
+
+
+def _rewrite_paths(old: Instance, new: Instance, directory: Path) -> None:
+    """Make the configuration files below a directory name the new version's directories, and Debian's cluster."""
+    names = {str(old.data): str(new.data), str(old.config.parent): str(new.config.parent)}
+    if _has_new_config_directory(old, new):
+        before, after = (one.config.parent.parts[-2:] for one in (old, new))
+        names |= {
+            f"/{'-'.join(before)}.pid": f"/{'-'.join(after)}.pid",
+            f"'{'/'.join(before)}": f"'{'/'.join(after)}",
+        }
+    pattern = re.compile(f"(?:{'|'.join(map(re.escape, names))})(?![\\w.-])")
+    for path in (*directory.glob("*.conf"), *directory.glob("*/*.conf")):
+        if not path.is_symlink():
+            update_file(path, pattern.sub(lambda found: names[found[0]], read_text(path)))

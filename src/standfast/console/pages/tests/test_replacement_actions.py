@@ -1,0 +1,57 @@
+"""The console offers the restore and upgrade of a PostgreSQL database, and the way back, to those who may configure it."""
+
+import pytest
+from msgspec.structs import replace
+
+from standfast.command_line.remote_access import get_required_permission
+from standfast.console.pages.clone_actions import list_clone_actions
+from standfast.console.pages.tests.test_action_pages import DB, REPLICA, make_cluster
+from standfast.console.work.task_access import format_masked_command
+from standfast.wire.replacements import Replacement, ReplacementKind, build_journal_write
+from standfast.wire.ricci import Right
+
+DATABASE = replace(REPLICA, agents=("postgresql-replica",))
+JOURNAL = Replacement(
+    kind=ReplacementKind.RESTORE, node="a", token="0f", term=1, timeline=2, old_identity="0", identity="1"
+)
+VALUES = {
+    "command": "KEY=secret tool --into=%p /srv",
+    "target-time": "2026-03-01 14:02+01",
+    "bindir": "/b",
+    "source": "a",
+}
+
+
+def list_actions(clone=DATABASE, journal=None, protocol=4, values=VALUES):
+    attributes = (build_journal_write(clone.service, journal),) if journal else ()
+    shop = make_cluster(protocol=protocol, replicas=(clone,), attributes=attributes)
+    return {
+        one.key: one for one in list_clone_actions(shop, DB, values) if one.key not in ("reseed", "promote")
+    }
+
+
+@pytest.mark.parametrize("values", [VALUES, {}], ids=["filled", "empty"])
+@pytest.mark.parametrize(
+    ("situation", "keys"),
+    [
+        ({}, "restore upgrade"),
+        ({"clone": REPLICA}, ""),
+        ({"protocol": 3}, ""),
+        ({"clone": replace(DATABASE, primary=None)}, "restore declare"),
+        ({"journal": JOURNAL}, "restore upgrade revert"),
+        ({"journal": replace(JOURNAL, is_finished=True)}, "restore upgrade confirm revert"),
+        ({"journal": replace(JOURNAL, is_finished=True, is_confirmed=True)}, "restore upgrade confirm"),
+        ({"journal": replace(JOURNAL, identity="of an earlier database")}, "restore upgrade"),
+    ],
+)
+def test_actions_follow_the_journal_and_need_the_permission_to_configure(situation, keys, values):
+    actions = list_actions(**situation, values=values)
+    assert list(actions) == keys.split()
+    commands = [words for one in actions.values() for words in (one.arguments, one.preview)]
+    assert all(get_required_permission(words) is Right.CONFIG for words in commands)
+
+
+def test_restore_command_reaches_the_node_as_one_word_and_is_masked_in_tasks():
+    arguments = list_actions()["restore"].arguments
+    assert f"--command={VALUES['command']}" in arguments
+    assert "secret" not in format_masked_command(arguments)

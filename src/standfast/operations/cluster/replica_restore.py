@@ -1,0 +1,170 @@
+"""Restores a replicated PostgreSQL database from a backup, or declares data that the operator has put in place."""
+
+from hashlib import sha256
+
+from msgspec import Struct, json
+from msgspec.structs import replace
+
+from standfast.errors import StandfastError
+from standfast.ids import ServiceName
+from standfast.operations.cluster import replacement
+from standfast.operations.cluster.context import ClusterContext, ClusterResult
+from standfast.operations.cluster.replacement import Database, ReplacementPlan
+from standfast.wire.replacements import (
+    DataAction,
+    DataFacts,
+    Recovery,
+    ReplaceData,
+    Replacement,
+    ReplacementKind,
+)
+from standfast.wire.replicas import get_base_identity, make_declared_identity
+
+
+class RestoreDatabase(Struct, frozen=True, kw_only=True):
+    """Recover a backup beside the running database, then replace all copies with it. `node` defaults to the primary's."""
+
+    service: ServiceName
+    node: str = ""
+    recovery: Recovery
+
+    def plan(self, context: ClusterContext) -> ReplacementPlan:
+        """Check the nodes. The backup and the target are checked by the recovery, before anything stops."""
+        database = replacement.open_database(context, self.service)
+        request = sha256(json.encode(self)).hexdigest()[:16]
+        if journal := replacement.find_resumable(database, ReplacementKind.RESTORE, request):
+            return replacement.plan_resumption(database, journal)
+        node, facts = self._choose_node(database), _inspect_nodes(context, database)
+        if problems := [f"{name}: {one.space_problem}" for name, one in facts.items() if one.space_problem]:
+            raise StandfastError("\n".join(problems), code="nodes-unfit")
+        journal = replacement.begin_journal(database, ReplacementKind.RESTORE, request, node, facts)
+        target = self.recovery.target
+        goal = f"the {target[0]} {target[1]}" if target else "the command's target, or the end of the archive"
+        changes = (
+            f"restore a backup into a staging directory on {node}, and recover it to {goal}",
+            f"stop all copies of {database.name}",
+            f"make the recovered data the primary on {node}, and keep its old data until you confirm",
+            *replacement.describe_reseeds(database, node),
+        )
+        consequence = "discards every write after the target"
+        return ReplacementPlan(
+            summary="", changes=changes, consequence=consequence, database=database, journal=journal
+        )
+
+    def execute(self, context: ClusterContext, plan: ReplacementPlan) -> ClusterResult:
+        """Recover the backup, and put it into service."""
+        database = plan.database
+
+        def recover(journal: Replacement) -> str:
+            context.reporter.report(f"Restoring the backup on {journal.node}")
+            # The newest timeline in the archive may be that of a test restore.
+            timeline = self.recovery.timeline or _find_live_timeline(database) or journal.timeline
+            return _recover(context, database, journal, replace(self.recovery, timeline=timeline))
+
+        replacement.carry_out(context, plan, while_running=recover)
+        name = database.name
+        return ClusterResult(
+            f"{name} is restored. Check the data and take a new backup, then run one of:\n"
+            f"  standfast replica confirm {name}\n  standfast replica revert {name}"
+        )
+
+    def _choose_node(self, database: Database) -> str:
+        clone = database.clone
+        if not (name := self.node or clone.primary or "".join(one.node for one in clone.promotions[-1:])):
+            raise StandfastError(
+                f"{database.name} has never had a primary; add --node", code="request-failed"
+            )
+        node = replacement.choose_node(database, name)
+        if clone.primary not in (None, node):
+            text = f"a restore runs on the primary's node; first run: standfast service move {database.name} {node}"
+            raise StandfastError(text, code="request-failed")
+        return node
+
+
+class DeclareData(Struct, frozen=True, kw_only=True):
+    """Make the data directory on `node` the database, whatever it holds. The clone must be disabled."""
+
+    service: ServiceName
+    node: str
+
+    def plan(self, context: ClusterContext) -> ReplacementPlan:
+        """Check that the node has data that its programs can run."""
+        database = replacement.open_database(context, self.service)
+        node, name = replacement.choose_node(database, self.node), database.name
+        last = database.journal
+        is_same = last is not None and (last.kind, last.node) == (ReplacementKind.DECLARE, node)
+        if last and is_same and not last.is_finished and last.is_committed(database.clone):
+            return replacement.plan_resumption(database, last)
+        if database.is_enabled:
+            text = f"{name} is enabled; before you change its data, run: standfast service disable {name}"
+            raise StandfastError(text, code="request-failed")
+        facts = _inspect_nodes(context, database)
+        if problem := _describe_unusable_data(database, node, facts):
+            raise StandfastError(problem, code="nodes-unfit")
+        own = facts[node]
+        journal = replacement.begin_journal(database, ReplacementKind.DECLARE, "", node, facts)
+        identity = make_declared_identity(get_base_identity(own.identity), journal.token)
+        changes = (
+            *([f"finish the recovery of the data on {node}"] if own.needs_recovery else ()),
+            f"make the data on {node} (system identifier {get_base_identity(identity)}) the primary, and enable {name}",
+            *replacement.describe_reseeds(database, node),
+        )
+        return ReplacementPlan(
+            summary="",
+            changes=changes,
+            consequence=f"discards every write that {node} lacks",
+            database=database,
+            journal=journal
+            if own.needs_recovery
+            else replace(journal, source_identity=own.identity, identity=identity),
+        )
+
+    def execute(self, context: ClusterContext, plan: ReplacementPlan) -> ClusterResult:
+        """Record the data, and put them into service."""
+        database = plan.database
+        replacement.carry_out(
+            context,
+            plan,
+            while_stopped=lambda one: one.identity or _recover(context, database, one, Recovery()),
+        )
+        return ClusterResult(
+            f"{database.name} has the data of {plan.journal.node}. "
+            f"To delete the old data of the other nodes, run: standfast replica confirm {database.name}"
+        )
+
+
+def _inspect_nodes(context: ClusterContext, database: Database) -> dict[str, DataFacts]:
+    step = ReplaceData(action=DataAction.INSPECT, parameters=database.parameters)
+    return replacement.run_on_nodes(context, database.nodes, step)
+
+
+def _describe_unusable_data(database: Database, node: str, facts: dict[str, DataFacts]) -> str:
+    own, directory = facts[node], database.parameters.get("directory")
+    if not own.identity:
+        return f"{node}: {directory} holds no database; restore one there, or choose another node"
+    for name, one in facts.items():
+        if one.is_running:
+            return f"{name}: a server runs in {directory}; stop it"
+    if own.version != own.programs_version:
+        return (
+            f"{node}: the data are of PostgreSQL {own.version}, but the programs of {own.programs_version}; "
+            f"run: standfast resource set {database.name} postgresql-replica bindir=DIRECTORY"
+        )
+    return ""
+
+
+def _find_live_timeline(database: Database) -> int:
+    histories = (copy.report.history for copy in database.clone.copies if copy.is_primary and copy.report)
+    return next((int(one[-1].name) for one in histories if one and one[-1].name.isdecimal()), 0)
+
+
+def _recover(context: ClusterContext, database: Database, journal: Replacement, recovery: Recovery) -> str:
+    step = ReplaceData(
+        action=DataAction.RECOVER,
+        parameters=database.parameters,
+        token=journal.token,
+        identity=journal.old_identity,
+        timeline=journal.timeline,
+        recovery=recovery,
+    )
+    return replacement.run_step(context, journal.node, step).identity

@@ -1,0 +1,30 @@
+"""Runs the node step of a restore, upgrade or declaration. The resource agent's own code does the work."""
+
+import os
+import subprocess
+import sys
+
+from msgspec import json
+
+from standfast.decoding import collapse_to_line, from_json
+from standfast.errors import RefusedError
+from standfast.wire.node_steps import MESSAGE_BYTES_MAX, StepResult
+from standfast.wire.paths import PREFIX_VARIABLE
+from standfast.wire.replacements import DataFacts, ReplaceData
+
+_PROGRAM = (sys.executable, "-I", "-m", "standfast.agents.postgresql.replacement")
+
+
+def run_step(step: ReplaceData) -> StepResult:
+    """Run one step. Raises RefusedError."""
+    env = {name: os.environ[name] for name in ("PATH", PREFIX_VARIABLE) if name in os.environ}
+    done = subprocess.run(
+        _PROGRAM, input=json.encode(step), capture_output=True, check=False, cwd="/", env=env
+    )
+    if done.returncode:
+        text = collapse_to_line(done.stderr.decode(errors="replace"), 400) or "the step was killed"
+        raise RefusedError(text, code="step-failed")
+    facts = from_json(done.stdout, DataFacts, bytes_max=MESSAGE_BYTES_MAX)
+    if facts.error:
+        raise RefusedError(facts.error, code="step-failed")
+    return StepResult(data=facts)
