@@ -40,6 +40,7 @@ nav:
       - workloads/virtual-ip.md
       - workloads/servers.md
       - workloads/postgresql.md
+      - workloads/postgresql-backups.md
       - workloads/postgresql-restore.md
       - workloads/ocf-agents.md
       - workloads/shared-disks.md

@@ -11,6 +11,8 @@ from tests.fuzz.reading import plain
 
 from standfast.agents.contract import OperationError
 from standfast.agents.postgresql import (
+    archive,
+    archiver,
     conditions,
     config_includes,
     config_snapshots,
@@ -18,6 +20,7 @@ from standfast.agents.postgresql import (
     health,
     shared_config,
     slots,
+    staging,
     standby,
     timelines,
 )
@@ -90,6 +93,7 @@ def read_copy_files(data: bytes, directory: Path) -> object:
     for path in (
         instance.work / "state.json",
         instance.work / "progress",
+        instance.work / archive.TAKEOVER_FILE,
         instance.data / "postmaster.pid",
         instance.data / "global/pg_control",
         instance.config,
@@ -99,6 +103,11 @@ def read_copy_files(data: bytes, directory: Path) -> object:
     assert 0 <= standby.report_rebuild(instance).progress <= 100
     assert instance.find_postmaster() is None
     instance.read_control_file()
+    archive.read_takeover(instance)
+    archiver.find_guarded_path(os.fsdecode(data), "name")
+    timelines.cut_history_file(os.fsdecode(data), 3)
+    with suppress(UnreadableError):
+        staging.parse_journal(os.fsdecode(data))
     file_settings.compute_digest(instance)
     with suppress(OperationError):
         config_includes.ConfigReader(instance.data).expand_rules(instance.config.name)

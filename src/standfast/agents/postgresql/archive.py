@@ -40,6 +40,7 @@ PENDING_MAX = 10_000  # files that a standby keeps track of
 FREE_SHARE_MIN = 0.2  # of the WAL volume; a standby holds no further copies below it
 
 ERROR_FILE = "archive-error"  # the last file that the archiver process could not archive, and why
+SPOOL_STEP = "spool"  # in ERROR_FILE, instead of a name, if the process could not fill the spool
 TAKEOVER_FILE = "archive-takeover.json"
 
 # The position is read first, so each segment up to it is either listed or archived.
@@ -197,13 +198,20 @@ def _list_backlog(instance: Instance) -> dict[str, Path]:
 
 def _list_conditions(instance: Instance) -> tuple[ReplicaCondition, ...]:
     backlog, times = _list_backlog(instance), {}
+    if is_takeover_due(instance, read_takeover(instance)):
+        backlog[SPOOL_STEP] = instance.work / TAKEOVER_FILE
     for name, status in backlog.items():
         with suppress(FileNotFoundError):
             times[name] = int(status.stat().st_mtime)
     if not times or time.time() - (since_s := max(0, min(times.values()))) < BACKLOG_S:
         return ()
-    waiting = f"{len(times)} WAL files are" if len(times) > 1 else "1 WAL file is"
-    text = f"{waiting} not archived, beginning with {min(times)}"
+    names = sorted(times.keys() - {SPOOL_STEP})
+    waiting = f"{len(names)} WAL files are" if len(names) > 1 else "1 WAL file is"
+    text = (
+        f"{waiting} not archived, beginning with {names[0]}"
+        if names
+        else "the old primary's last WAL is not archived"
+    )
     failed, _, cause = read_text(instance.work / ERROR_FILE).partition(" ")
     remedy = "fix the archive; archive_command must also succeed if the archive has an identical file"
     if failed not in backlog:

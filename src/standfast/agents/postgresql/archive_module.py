@@ -10,6 +10,7 @@ import re
 import shutil
 import signal
 import subprocess
+from collections.abc import Callable
 from contextlib import ExitStack
 
 from standfast.agents.contract import Exit, OperationError, wait_until
@@ -17,12 +18,12 @@ from standfast.agents.postgresql import wal_spool
 from standfast.agents.postgresql.instance import Instance, read_text, update_file
 from standfast.agents.postgresql.shell_commands import build_command_environment
 
-_UNUSED_SEGMENT = "7FFFFFFF0000000000000001"  # so that the server never reads one of the files as its own
 _FAILURE = re.compile(r"^(?:ERROR|FATAL|PANIC|WARNING(?=: +archiv)): +(.*)", re.MULTILINE)
 _SETTINGS = (
     "archive_mode=always",
     "hot_standby=off",
     "recovery_target_timeline=current",
+    "wal_retrieve_retry_interval=1h",
     "shared_buffers=1MB",
     "huge_pages=off",
     "ssl=off",
@@ -49,25 +50,32 @@ class ModuleArchiver:
         """Archive a file of the spool. Raises OperationError."""
         if self._server is None:
             self._create_data()
-        link, log = self._data / "pg_wal" / name, self._data / "output"
+            self._server = self._start_server()
+            # From then on it does not need its own WAL, whose names a file may share.
+            self._wait_for(lambda: "\nstandby" in read_text(self._data / "postmaster.pid"), 0)
+        link, logged = self._data / "pg_wal" / name, len(read_text(self._data / "output"))
         ready = self._data / f"pg_wal/archive_status/{name}.ready"
-        logged = len(read_text(log))
+        link.unlink(missing_ok=True)
         link.symlink_to(wal_spool.locate_spool(self._instance) / name)
         ready.touch()
-        if self._server is None:
-            self._server = self._start_server()
-        else:
-            self._server.send_signal(signal.SIGHUP)  # wakes the archiver
+        self._server.send_signal(signal.SIGHUP)  # wakes the archiver
+        try:
+            self._wait_for(ready.with_suffix(".done").exists, logged)
+        finally:
+            ready.unlink(missing_ok=True)
+            link.unlink()
+
+    def _wait_for(self, is_done: Callable[[], bool], logged: int) -> None:
+        """Raise OperationError if the server exits first, or logs a failure after the first `logged` characters."""
         server = self._server
+        assert server
 
         def find_failure() -> str:
-            found = _FAILURE.search(read_text(log)[logged:])
+            found = _FAILURE.search(read_text(self._data / "output")[logged:])
             return found[1] if found else "" if server.poll() is None else "its server has exited"
 
-        wait_until(lambda: not ready.exists() or bool(find_failure()), self._limit_s, 0.02)
-        ready.unlink(missing_ok=True)
-        link.unlink()
-        if not ready.with_suffix(".done").exists():
+        wait_until(lambda: is_done() or bool(find_failure()), self._limit_s, 0.02)
+        if not is_done():
             raise OperationError(Exit.GENERIC, f"archive_library failed: {find_failure() or 'timed out'}")
 
     def _create_data(self) -> None:
@@ -76,7 +84,6 @@ class ModuleArchiver:
         self._stack.callback(shutil.rmtree, data, ignore_errors=True)
         options = ("--no-sync", "--no-locale", "--auth=reject", "--wal-segsize=1")
         instance.run((instance.find_program("initdb"), *options, str(data)))
-        instance.run((instance.find_program("pg_resetwal"), f"--next-wal-file={_UNUSED_SEGMENT}", str(data)))
         update_file(data / "postgresql.auto.conf", read_text(instance.data / "postgresql.auto.conf"))
         (data / "standby.signal").touch()
 

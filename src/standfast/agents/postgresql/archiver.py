@@ -147,11 +147,11 @@ def main() -> None:
             try:
                 step(instance)
             except (OperationError, OSError) as error:  # archiving may free the space that the step lacks
-                _record_failure(instance, "spool", error)
+                _record_failure(instance, archive.SPOOL_STEP, error)
         try:
             _archive_due_files(instance, lambda: bool(signals))
         except OSError as error:
-            _record_failure(instance, "spool", error)
+            _record_failure(instance, archive.SPOOL_STEP, error)
 
 
 if __name__ == "__main__":

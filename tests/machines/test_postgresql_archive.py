@@ -1,0 +1,275 @@
+"""The WAL archive of replicated PostgreSQL across changes of the primary, and seeds from a backup."""
+
+import os
+import time
+from pathlib import Path
+
+import pytest
+from tests.contract.agents.postgresql_archive import (
+    AlwaysArchive,
+    BackRestArchive,
+    ModuleArchive,
+    PlainArchive,
+    await_archived,
+    is_supported_by_pgbackrest,
+    list_spool,
+    skip_pauses,
+    write_segments,
+)
+from tests.contract.agents.postgresql_copies import (
+    BINDIR,
+    MARKS,
+    Copy,
+    create_template,  # noqa: F401 - a fixture
+    open_copies,
+)
+
+from standfast.wire.replica_agent import ConditionKind, ReplicaState
+
+pytestmark = MARKS
+
+NEEDS_PGBACKREST = pytest.mark.skipif(not is_supported_by_pgbackrest(), reason="no suitable pgBackRest")
+
+
+class RestoringArchive(PlainArchive):
+    """A directory that the copies also restore from."""
+
+    def list_settings(self) -> dict[str, str]:
+        return super().list_settings() | {"restore_command": self.restore_command}
+
+
+def keep_little_wal(primary: Copy, *others: str) -> None:
+    """Lower the limits on WAL to 2 MB, and wait until a seed would copy them."""
+    bundle = (primary.data / "standfast_config.json").read_text()
+    names = ("wal_keep_size", "min_wal_size", "max_wal_size", *others)
+    primary.query(*(f"alter system set {name} = 2" for name in names), "select pg_reload_conf()")
+    primary.wait_for(lambda _: (primary.data / "standfast_config.json").read_text() != bundle)
+
+
+def format_rows(count: int) -> str:
+    return " ".join(map(str, range(1, count + 1)))
+
+
+@pytest.mark.parametrize(
+    "kind",
+    [PlainArchive, ModuleArchive, AlwaysArchive, pytest.param(BackRestArchive, marks=NEEDS_PGBACKREST)],
+)
+def test_first_backup_restores_every_row_after_a_switchover_and_a_lost_primary(
+    template: Path, kind: type[PlainArchive]
+) -> None:
+    archive = kind()
+    with open_copies(template, prepare=archive.prepare) as (a, b):
+        archive.take_backup(a)
+        b.follow(a)
+        archive.set_available(is_available=False)
+        first = write_segments(a, 1, 2, 3)
+        a.query("insert into t values (4)")
+        a.call("demote")
+        b.promote()
+        a.follow(b)
+        b.synchronize(a)
+        second = write_segments(b, 5, 6)
+        b.query("insert into t values (7)")
+        b.crash()  # and never returns
+        a.promote()
+        assert not (first | second) & archive.list_names()
+
+        archive.set_available(is_available=True)
+        await_archived(a, archive, first | second | write_segments(a, 8))
+        assert {"00000003.history", "00000004.history"} <= archive.list_names()
+        assert archive.recover_rows() == format_rows(8)
+
+        b.call("start")  # it finds most of its files in the archive
+        b.follow(a)
+        await_archived(b, archive, set())
+
+
+@pytest.mark.parametrize("rebuild", [ReplicaState.REWINDING, ReplicaState.SEEDING])
+def test_wal_that_only_the_former_primary_has_survives_its_rebuild(
+    template: Path, rebuild: ReplicaState
+) -> None:
+    archive = PlainArchive()
+    with open_copies(template, prepare=archive.prepare) as (a, b):
+        archive.take_backup(a)
+        b.follow(a)
+        b.detach()
+        archive.set_available(is_available=False)
+        segments = write_segments(a, 1, 2, 3)
+        a.crash()
+        b.promote()
+        theirs = write_segments(b, -1, -2)
+        a.call("start")
+        data_id = a.detach().data_id
+        a.follow(b, discard=data_id if rebuild is ReplicaState.SEEDING else "")
+        assert rebuild in a.states
+        a.await_rows("-2 -1")
+        a.wait_for(lambda _: list_spool(a, "ready") >= segments)
+        assert not list_spool(a, "ready") & theirs
+
+        past = time.time() - 100
+        for status in a.data.glob("pg_wal/*/unarchived/archive_status/*"):
+            os.utime(status, (past, past))
+        (condition,) = a.wait_for(
+            lambda report: any("denied" in one.text for one in report.conditions)
+        ).conditions
+        assert (condition.kind, condition.since_s) == (ConditionKind.ARCHIVE_FAILED, int(past))
+
+        archive.set_available(is_available=True)
+        await_archived(a, archive, segments)
+        assert not a.reach(ReplicaState.STREAMING).conditions
+        await_archived(b, archive, theirs)
+        assert archive.recover_rows("recovery_target_timeline = 2") == "1 2 3"
+        assert archive.recover_rows() == "-2 -1"
+
+
+def test_backlog_survives_the_recycling_of_wal_on_every_copy(template: Path) -> None:
+    archive = PlainArchive()
+    with open_copies(template, prepare=archive.prepare) as (a, b):
+        keep_little_wal(a)
+        archive.take_backup(a)
+        b.follow(a)
+        archive.set_available(is_available=False)
+        segments = write_segments(a, 1, 2, 3, 4)
+        contents = {name: (a.data / "pg_wal" / name).read_bytes() for name in segments}
+        past = time.time() - 100
+        os.utime(a.data / f"pg_wal/archive_status/{min(segments)}.ready", (past, past))
+        a.wait_for(lambda report: [one.kind for one in report.conditions] == [ConditionKind.ARCHIVE_FAILED])
+        b.wait_for(lambda _: skip_pauses(b) or list_spool(b, "held") >= segments)
+        a.call("demote")
+        b.promote()
+        a.follow(b)
+
+        def is_recycled(_report: object) -> bool:
+            b.query("select pg_logical_emit_message(false, '', '')", "select pg_switch_wal()", "checkpoint")
+            a.query("checkpoint")
+            (a.work / "updated").unlink(missing_ok=True)
+            return not any(os.path.lexists(one.data / "pg_wal" / max(segments)) for one in (a, b))
+
+        a.wait_for(is_recycled)
+        later = write_segments(b, 5, 6, 7, 8)
+        a.await_rows(format_rows(8))
+        b.wait_for(lambda _: skip_pauses(b) or list_spool(b, "ready") >= segments)
+        for copy in (a, b):
+            (spool,) = copy.data.glob("pg_wal/*/unarchived")
+            assert {name: (spool / name).read_bytes() for name in segments} == contents
+
+        a.wait_for(lambda _: skip_pauses(a) or list_spool(a, "held") >= later)
+        archive.set_available(is_available=True)
+        await_archived(b, archive, segments | later)
+        await_archived(a, archive, set())
+        a.wait_for(lambda _: skip_pauses(a) or not list_spool(a, "held"))
+        assert archive.recover_rows() == format_rows(8)
+
+
+def test_demotion_lets_a_slow_command_finish_its_file(template: Path) -> None:
+    archive = PlainArchive()
+    with open_copies(template, 1, prepare=archive.prepare) as (a,):
+        slow = f"(head -c 9 %p; sleep 0.5; tail -c +10 %p) >{archive.root}/wal/%f"
+        a.query(f"alter system set archive_command = '{slow}'", "select pg_reload_conf()")
+        segments = write_segments(a, *range(8))
+        a.call("demote")
+        assert list_spool(a, "ready") & segments
+        assert {path.stat().st_size for path in archive.root.glob("wal/" + "?" * 24)} == {2**20}
+
+
+@pytest.mark.parametrize("is_ahead", [False, True])
+def test_timeline_of_a_test_restore_is_neither_followed_nor_reused(template: Path, *, is_ahead: bool) -> None:
+    archive = RestoringArchive()
+    with open_copies(template, 3, prepare=archive.prepare) as (a, b, c):
+        archive.take_backup(a)
+        b.follow(a)
+        c.follow(a)
+        await_archived(a, archive, write_segments(a, 1))
+        settings = (f"{name} = '{value}'" for name, value in archive.list_settings().items())
+        assert archive.recover_rows(*settings) == "1"
+        foreign = (archive.root / "wal/00000003.history").read_text()
+        if is_ahead:
+            a.query("insert into t values (2)", "checkpoint")
+            b.await_rows("1 2")
+            b.query("checkpoint")
+        b.call("stop")
+        if is_ahead:  # an earlier release has let the server fetch it
+            (b.data / "pg_wal/00000003.history").write_text(foreign)
+        b.call("start")
+        assert b.follow(a).history[-1].name == "2"
+        a.synchronize(b)
+        a.query("insert into t values (2)" if not is_ahead else "checkpoint")
+        c.call("stop")
+        a.crash()
+        b.promote()
+        assert [one.name for one in b.reach(ReplicaState.PRIMARY).history] == ["1", "2", "4"]
+        await_archived(b, archive, write_segments(b, 3))
+        c.call("start")
+        c.follow(b)
+        c.await_rows("1 2 3")
+        assert not c.states & {ReplicaState.SEEDING, ReplicaState.REWINDING}
+        assert (archive.root / "wal/00000003.history").read_text() == foreign
+        assert archive.recover_rows() == "1 2 3"
+
+
+def test_absent_copy_catches_up_from_the_archive_without_the_abandoned_wal(template: Path) -> None:
+    archive = RestoringArchive()
+    with open_copies(template, 3, prepare=archive.prepare) as (a, b, c):
+        keep_little_wal(a, "max_slot_wal_keep_size")
+        b.follow(a)
+        c.follow(a)
+        c.call("stop")
+        write_segments(a, 1)
+        a.query("insert into t values (2)")
+        b.await_rows("1 2")
+        b.detach()
+        archive.set_available(is_available=False)
+        abandoned = write_segments(a, -1, -2)
+        a.crash()
+        b.promote()
+        archive.set_available(is_available=True)
+        a.call("start")
+        a.give_order()
+        await_archived(a, archive, abandoned)
+        await_archived(b, archive, write_segments(b, *range(3, 9)))
+        b.query("checkpoint", "checkpoint")
+        assert not any(b.data.glob("pg_wal/00000002" + "?" * 16))
+        c.call("start")
+        c.follow(b)
+        c.await_rows(format_rows(8))
+        assert not c.states & {ReplicaState.SEEDING, ReplicaState.REWINDING}
+
+
+def reseed(copy: Copy, primary: Copy) -> None:
+    copy.follow(primary, discard=copy.detach().data_id)
+
+
+@NEEDS_PGBACKREST
+def test_seed_from_an_older_timeline_with_pgbackrest_and_a_tablespace(template: Path) -> None:
+    archive = BackRestArchive()
+    with open_copies(template, prepare=archive.prepare, has_volumes=True) as (a, b):
+        a.query(f"create tablespace s location '{a.shared_path}'", "alter table t set tablespace s")
+        for command in ("stanza-create", "backup"):
+            a.run_as_node(*archive.build_command(a), command)
+        keep_little_wal(a)
+        write_segments(a, 1)
+        a.call("demote")
+        a.promote()
+        await_archived(a, archive, write_segments(a, 2, 3, 4, 5))
+        b.wrap_program("pg_basebackup", "exit 1")
+        b.parameters["seed_command"] = " ".join(archive.build_command(b)) + " restore --pg1-path=%p %t"
+        b.parameters["wal_directory"] = str(b.folder / "wal")
+        for _ in range(2):  # the second time, the tablespace's location is in use
+            b.follow(a, discard=b.wait_for(lambda _: True).data_id)
+            b.await_rows(format_rows(5))
+        assert (b.data / "pg_wal").readlink() == b.folder / "wal"
+        assert [path.readlink() for path in b.data.glob("pg_tblspc/*")] == [b.shared_path]
+
+
+def test_seed_falls_back_to_pg_basebackup_with_the_rate_limit(template: Path) -> None:
+    with open_copies(template) as (a, b):
+        calls = b.folder / "calls"
+        b.wrap_program("pg_basebackup", f'echo "$@" >>{calls}; exec $real "$@"')
+        b.parameters |= {"seed_rate": "900M", "seed_command": "touch %p/half; echo no such backup; false"}
+        b.follow(a)
+        b.parameters["seed_command"] = f"{BINDIR}/initdb --no-sync --wal-segsize=1 %p"
+        reseed(b, a)
+        assert calls.read_text().count("--max-rate=900M") == 2
+        log = "".join(path.read_text() for path in b.folder.glob("run/standfast/output/*rebuild*"))
+        assert "no such backup" in log
+        assert "another database" in log
