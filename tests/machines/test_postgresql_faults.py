@@ -22,8 +22,8 @@ from tests.contract.agents.postgresql_copies import (
     run_initdb,
 )
 
-from standfast.agents.postgresql.sql import derive_standby_name
 from standfast.cluster.replicas.promotion_rule import contains_log
+from standfast.wire.postgresql_names import derive_standby_name
 from standfast.wire.replica_agent import ReplicaState
 
 pytestmark = MARKS

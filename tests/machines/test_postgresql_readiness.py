@@ -19,7 +19,7 @@ from tests.contract.agents.postgresql_copies import (
 )
 
 from standfast.agents.postgresql.liveness import STALL_S_MAX
-from standfast.agents.postgresql.sql import derive_standby_name
+from standfast.wire.postgresql_names import derive_standby_name
 from standfast.wire.replica_agent import ConditionKind, ReplicaCondition, ReplicaReport, ReplicaState
 
 pytestmark = MARKS

@@ -8,9 +8,9 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from standfast.agents.contract import OperationError
-from standfast.agents.postgresql import sql
 from standfast.agents.postgresql.instance import Instance, read_text
 from standfast.agents.postgresql.liveness import Ping, ping_server
+from standfast.wire.postgresql_names import derive_standby_name
 from standfast.wire.replica_agent import ConditionKind, ReplicaCondition, ReplicaReport, ReplicaState
 
 REJECTING_S = 5
@@ -56,7 +56,7 @@ def _assess_primary(instance: Instance, report: ReplicaReport) -> ReplicaConditi
     order, setting = instance.order, _STANDBY_NAMES.fullmatch(instance.state.loaded_standby_names)
     if report.state is not ReplicaState.PRIMARY or report.has_drifted or setting is None:
         return None
-    connected = {sql.derive_standby_name(link.node) for link in report.links} & set(setting[2].split(", "))
+    connected = {derive_standby_name(link.node) for link in report.links} & set(setting[2].split(", "))
     # The cluster itself reports an order that names too few standbys.
     if len(connected) >= int(setting[1]) or len(order.wait_for) < order.wait_count:
         return None

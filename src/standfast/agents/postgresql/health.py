@@ -26,6 +26,7 @@ from standfast.agents.postgresql.conditions import DROPPED_MARK
 from standfast.agents.postgresql.instance import Instance
 from standfast.agents.postgresql.standby import describe_unknown_data
 from standfast.decoding import UnreadableError
+from standfast.wire.postgresql_names import derive_standby_name
 
 CACHE_S = 1.0  # requests cause at most one query on the primary in this time
 REQUEST_BYTES_MAX = 8192
@@ -137,7 +138,7 @@ class HealthServer(socketserver.ThreadingTCPServer):
         """Return this standby as the primary sees it."""
         instance = self._instance
         select = f"""select sync_priority > 0 as is_synchronous, pg_current_wal_flush_lsn() - replay_lsn as lag
-            from pg_stat_replication where application_name = '{sql.derive_standby_name(instance.order.node)}' limit 1"""
+            from pg_stat_replication where application_name = '{derive_standby_name(instance.order.node)}' limit 1"""
         with self._lock:
             if time.monotonic() >= self._expires_at:
                 self._link = Link()

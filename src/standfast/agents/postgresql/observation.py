@@ -14,6 +14,7 @@ from standfast.agents.postgresql.instance import JSON_BYTES_MAX, Instance, read_
 from standfast.agents.postgresql.slots import ALL_SLOTS, Slot
 from standfast.agents.postgresql.timelines import History, parse_history, parse_lsn
 from standfast.decoding import from_json
+from standfast.wire.postgresql_names import NAME_PREFIX
 from standfast.wire.replicas import get_base_identity
 
 BUNDLE = "standfast_config.json"  # in the data directory; see shared_config.py
@@ -22,7 +23,7 @@ _TIMELINE_HEX = "left(pg_walfile_name(pg_current_wal_lsn()), 8)"
 _TIMELINE = f"('x' || {_TIMELINE_HEX})::bit(32)::int as timeline"
 _CONFIG_STATE = "array(select name from pg_settings where pending_restart) as pending_restart"
 _OWN_SLOTS = (
-    f"from pg_replication_slots where starts_with(slot_name, '{sql.NAME_PREFIX}') and slot_type = 'physical'"
+    f"from pg_replication_slots where starts_with(slot_name, '{NAME_PREFIX}') and slot_type = 'physical'"
 )
 _VALID_SLOTS = f"array(select slot_name {_OWN_SLOTS} and wal_status is distinct from 'lost') as slots"
 _PRIMARY = f"""

@@ -23,6 +23,7 @@ from standfast.agents.postgresql.processes import POLL_S, is_worker_running, sta
 from standfast.agents.postgresql.replay import finish_replay
 from standfast.agents.postgresql.shared_config import publish_config
 from standfast.agents.postgresql.timelines import ORIGIN_COMMENT
+from standfast.wire.postgresql_names import derive_standby_name
 from standfast.wire.replica_agent import BRANCHES_MAX, ReplicaReport, ReplicaState, StandbyLink
 
 RELOAD_S_MAX = 20.0
@@ -154,7 +155,7 @@ def _prepare_switchover(instance: Instance) -> bool:
 
 def _map_flushed(instance: Instance, view: PrimaryView) -> dict[str, int]:
     """Return the flushed position of each node that streams through its own slot."""
-    nodes = {sql.derive_standby_name(node): node for node in instance.peers}
+    nodes = {derive_standby_name(node): node for node in instance.peers}
     genuine = (one for one in view.senders if one.has_role and one.has_slot and one.is_streaming)
     return {nodes[one.name]: one.flushed for one in genuine if one.name in nodes}
 
@@ -188,7 +189,7 @@ def _maintain_server(instance: Instance, view: PrimaryView) -> str:
     try:
         for pid in _list_foreign_senders(view):
             sql.run_sql(instance, f"select pg_terminate_backend({pid})")
-        if view.slots != set(map(sql.derive_standby_name, peers)):
+        if view.slots != set(map(derive_standby_name, peers)):
             sql.run_sql(instance, sql.build_slot_script(peers))
         if settings.write_settings(instance):
             settings.reload_settings(instance)
@@ -203,7 +204,7 @@ def _pass_barrier(instance: Instance, view: PrimaryView) -> bool:
     order, state = instance.order, instance.state
     if not order.wait_count:
         return True
-    names = set(map(sql.derive_standby_name, order.wait_for))
+    names = set(map(derive_standby_name, order.wait_for))
     if any(one.is_synchronous and one.name not in names for one in view.senders):
         return False  # that sender has not reloaded, and still releases commits
     # Commits only wait once the checkpointer has reloaded, whatever pg_stat_replication shows.

@@ -37,6 +37,7 @@ from standfast.agents.postgresql.shell_commands import build_command_environment
 from standfast.agents.postgresql.standby import describe_unknown_data
 from standfast.agents.postgresql.timelines import is_on_timeline
 from standfast.decoding import from_json
+from standfast.wire.postgresql_names import derive_standby_name
 from standfast.wire.replica_agent import ReplicaState
 
 STALL_S_MAX = 900.0  # longest time without progress; checkpoints and the final fsync print nothing
@@ -211,7 +212,7 @@ def _copy_source(
         instance.find_program("pg_basebackup", version),
         f"--pgdata={staging.create_stage(instance, 'seed')}",
         f"--dbname={sql.build_conninfo(instance, order.source)}",
-        f"--slot={sql.derive_standby_name(order.node)}",
+        f"--slot={derive_standby_name(order.node)}",
         *("--checkpoint=fast", "--no-manifest", "--no-password", "--progress"),
     ]
     for tablespace in tablespaces:

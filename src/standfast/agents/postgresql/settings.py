@@ -22,13 +22,8 @@ from standfast.agents.postgresql.file_settings import (
 )
 from standfast.agents.postgresql.instance import Instance, read_text, update_file
 from standfast.agents.postgresql.slots import list_slot_settings
-from standfast.agents.postgresql.sql import (
-    NAME_PREFIX,
-    ROLE,
-    build_conninfo,
-    derive_standby_name,
-    quote_value,
-)
+from standfast.agents.postgresql.sql import ROLE, build_conninfo, quote_value
+from standfast.wire.postgresql_names import NAME_PREFIX, derive_standby_name
 
 RESERVE_FROM = 20  # the lowest max_connections of which the agent reserves some for pg_rewind
 

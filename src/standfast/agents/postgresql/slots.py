@@ -13,6 +13,7 @@ from msgspec import Meta, Struct, structs
 from standfast.agents.postgresql import sql
 from standfast.agents.postgresql.instance import JSON_BYTES_MAX, Instance
 from standfast.decoding import from_json
+from standfast.wire.postgresql_names import NAME_PREFIX, derive_standby_name
 from standfast.wire.replica_agent import SLOTS_MAX, ConditionKind, ReplicaCondition, ReplicaReport
 from standfast.wire.replica_slots import format_slot_names
 
@@ -58,7 +59,7 @@ class SlotChanges(Struct, frozen=True):
 
 def index_foreign_slots(slots: Iterable[Slot]) -> dict[str, Slot]:
     """Return the valid slots of other tools, by name."""
-    return {one.name: one for one in slots if not one.is_lost and not one.name.startswith(sql.NAME_PREFIX)}
+    return {one.name: one for one in slots if not one.is_lost and not one.name.startswith(NAME_PREFIX)}
 
 
 def plan_slot_changes(
@@ -106,7 +107,7 @@ def build_advance_script(positions: Mapping[str, int]) -> str:
 def transfer_slots(instance: Instance, source: Collection[Slot], replayed: int) -> None:
     """Make a streaming standby's slots match those of the primary. The caller must then apply the settings."""
     positions = {one.name: one.position for one in source if one.position and not one.is_logical}
-    positions = dict.fromkeys(map(sql.derive_standby_name, instance.peers), replayed) | positions
+    positions = dict.fromkeys(map(derive_standby_name, instance.peers), replayed) | positions
     script = sql.build_slot_script(instance.peers) + build_advance_script(positions)
     local = _run_and_list_slots(instance, script)
     state, originals = instance.state, index_foreign_slots(source)
@@ -160,7 +161,7 @@ def record_primary_slots(instance: Instance) -> None:
     control, state = instance.read_control_file(), instance.state
     if control.is_shut_down or control.is_in_production:
         names = (path.name for path in instance.data.glob("pg_replslot/*"))
-        state.shared_slots = tuple(sorted(name for name in names if not name.startswith(sql.NAME_PREFIX)))
+        state.shared_slots = tuple(sorted(name for name in names if not name.startswith(NAME_PREFIX)))
         state.ready_slots = state.missing_slots = state.lagging_slots = ()
 
 
@@ -183,7 +184,7 @@ def select_awaited_slots(standby_names: str, peers: Iterable[str]) -> list[str]:
     """
     if (setting := re.fullmatch(r"ANY ([0-9]+) \((.*)\)", standby_names)) is None:
         return []
-    slots = sorted(map(sql.derive_standby_name, peers))
+    slots = sorted(map(derive_standby_name, peers))
     named = [name for name in slots if name in setting[2].split(", ")]
     return named if len(named) >= int(setting[1]) else slots
 

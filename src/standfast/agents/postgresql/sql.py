@@ -10,7 +10,6 @@ import base64
 import hashlib
 import hmac
 import os
-import re
 import time
 from contextlib import suppress
 from typing import TypeVar
@@ -18,10 +17,10 @@ from typing import TypeVar
 from standfast.agents.contract import Exit, OperationError, parameter
 from standfast.agents.postgresql.instance import JSON_BYTES_MAX, Instance, read_text, update_file
 from standfast.decoding import from_json
+from standfast.wire.postgresql_names import NAME_PREFIX, derive_standby_name
 
 ROLE = "standfast_replication"
 AGENT_ROLE = "standfast_agent"  # a superuser without a password, for the local socket only
-NAME_PREFIX = "standfast_"
 QUERY_S_MAX = 3.0  # an election waits for the report of a copy whose server hangs
 FALLBACK_LOGIN_S = 60.0  # after this time, the agent tries its own role and an ordinary connection again
 
@@ -40,12 +39,6 @@ _SESSION = (
     "-c search_path=pg_catalog -c statement_timeout=0 -c default_transaction_isolation=read\\ committed"
 )
 _Row = TypeVar("_Row")
-
-
-def derive_standby_name(node: str) -> str:
-    """Return the slot and application name of a node. It needs no quoting, and differs for similar node names."""
-    readable = re.sub("[^a-z0-9]", "_", node.lower())[:40]
-    return f"{NAME_PREFIX}{readable}_{hashlib.sha256(node.encode()).hexdigest()[:8]}"
 
 
 def quote_value(value: object) -> str:

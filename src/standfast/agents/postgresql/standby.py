@@ -22,6 +22,7 @@ from standfast.agents.postgresql.observation import (
 from standfast.agents.postgresql.shared_config import receive_config
 from standfast.agents.postgresql.timelines import History, Rejoin, choose_rejoin
 from standfast.agents.servers import server_process
+from standfast.wire.postgresql_names import derive_standby_name
 from standfast.wire.replica_agent import BRANCHES_MAX, ReplicaReport, ReplicaState
 
 RETRY_S = 15.0  # pause after a failed seed
@@ -125,7 +126,7 @@ def _converge_running(instance: Instance, out: TextIO) -> ReplicaReport:
             os.kill(view.receiver_pid, signal.SIGTERM)
     problem = ""
     try:
-        if view.slots != set(map(sql.derive_standby_name, instance.peers)):
+        if view.slots != set(map(derive_standby_name, instance.peers)):
             sql.run_sql(instance, sql.build_slot_script(instance.peers))
         if order.may_rebuild and view.sender == state.source == order.source:
             state.is_rewound, state.problem = False, ""

@@ -12,8 +12,8 @@ from standfast.agents.postgresql.slots import (
     plan_slot_changes,
     select_awaited_slots,
 )
-from standfast.agents.postgresql.sql import derive_standby_name
 from standfast.decoding import UnreadableError, from_json
+from standfast.wire.postgresql_names import derive_standby_name
 
 PHYSICAL = Slot("s", position=100, segment=5)
 UNRESERVED = Slot("s")
