@@ -81,8 +81,14 @@ def test_only_a_primary_must_have_the_physical_slot_once_it_exists() -> None:
         judge_lines(f"{lines}; slot b primary")
 
 
-def test_primary_must_have_the_rows_that_the_logical_slot_has_delivered_before_the_read() -> None:
-    lines = "decoded vip {[1,3)}; reading b; decoded vip {[3,4)}; rows b standby {}; rows b primary "
+def test_primary_must_have_the_rows_that_the_logical_slot_has_delivered_before_its_promotion() -> None:
+    lines = "decoded vip {[1,3)}; writable b 1 1-2; decoded vip {[3,4)}; reading b; rows b primary "
     judge_lines(lines + "{[1,3)}")
     with pytest.raises(Violation, match=r"logical consumer ahead: the primary on b lacks the rows \[2\]"):
         judge_lines(lines + "{[1,2)}")
+
+
+def test_logical_slot_must_survive_if_every_copy_had_it() -> None:
+    judge_lines("called-safe a; logical-slot-created vip")
+    with pytest.raises(Violation, match="lacks the logical slot"):
+        judge_lines("called-safe a with-slots; logical-slot-created vip")

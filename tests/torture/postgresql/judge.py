@@ -32,7 +32,9 @@ class DatabaseJudge(Judge):
         self.verified: dict[str, int] = {}  # by node: how many acknowledged rows its last read has confirmed
         self.slot_positions: dict[str, int] = {}  # by node: the oldest WAL that its physical slot retains
         self.promised = ""  # the lost primary, if the status has called a failover safe and none has followed
+        self.must_keep_slots = False  # every copy had all slots then, and no other fault has followed
         self._decoded: list[int] = []  # rows that the logical slot has delivered
+        # By node: how many of them earlier servers have delivered. A server's own commits may not be visible yet.
         self._due_decoded: dict[str, int] = {}
         self._has_slot = False  # a primary has had the physical slot
         self._on_new_primary = on_new_primary
@@ -47,13 +49,14 @@ class DatabaseJudge(Judge):
                 self._check_writable(event.node, event.server, *map(int, event.instance.split("-")))
             case "reading":
                 self._due[event.node] = len(self.acknowledged)
-                self._due_decoded[event.node] = len(self._decoded)
             case "decoded":
                 self._decoded += _parse_rows(event.server)
             case "slot":
                 self._check_slot(event.node, event.server, event.instance)
             case "called-safe":
-                self.promised = event.node
+                self.promised, self.must_keep_slots = event.node, bool(event.server)
+            case "logical-slot-created" if self.must_keep_slots:
+                raise Violation("slot lost: the new primary lacks the logical slot that its report had named")
             case "rows":
                 self._check_rows(event.node, event.server, event.instance)
             case _:
@@ -71,6 +74,7 @@ class DatabaseJudge(Judge):
         """A server stays writable until it exits, so it was writable throughout its span."""
         if (node, started) not in self.spans:
             self.writable, self.promised = node, ""
+            self._due_decoded[node] = len(self._decoded)
         first_answer = self.spans.get((node, started), Span(answer, 0)).first_answer
         self.spans[node, started] = Span(first_answer, request)
         for (other, _), span in self.spans.items():
@@ -85,7 +89,9 @@ class DatabaseJudge(Judge):
             raise Violation(
                 f"acknowledged rows missing: the primary on {node} lacks {len(missing)}, such as {missing[:5]}"
             )
-        phantoms = [number for number in self._decoded[: self._due_decoded[node]] if number not in present]
+        phantoms = [
+            number for number in self._decoded[: self._due_decoded.get(node, 0)] if number not in present
+        ]
         if phantoms and role == "primary":
             raise Violation(f"logical consumer ahead: the primary on {node} lacks the rows {phantoms[:5]}")
         self.roles[node], self.verified[node] = role, due.index(missing[0]) if missing else len(due)

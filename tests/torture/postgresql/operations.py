@@ -17,16 +17,18 @@ from tests.torture.postgresql.workload import HOME
 from tests.torture.recovery import RECOVERY_TIMEOUT_S
 
 from standfast.errors import StandfastError
-from standfast.wire.replicas import FailoverRisk
+from standfast.wire.replicas import FailoverRisk, ReplicaStatus
 
 STORE = Path("/var/lib/standfast/store.json")
 REBUILD_WAIT_S = 40
 DROP_WAIT_S = 60
+SLOT_WAIT_S = 60
 
 
 def run_round(trial: DatabaseTrial, seed: int, number: int) -> None:
     rng = Random(f"{seed}/{number}")
     rows = len(trial.judge.acknowledged)
+    trial.watch(SLOT_WAIT_S, until=lambda: _are_slots_copied(trial.read_replicas(trial.judge.writable)))
     _apply(EDITS, trial, Random(f"{seed}/{number}/edit"))
     _apply(SCENARIOS, trial, rng)
     await_recovery(trial)
@@ -50,6 +52,11 @@ def _is_synchronous(trial: DatabaseTrial, primary: str, standby: str) -> bool:
     return bool(replicas) and any(one.node == standby and one.is_synchronous for one in replicas.copies)
 
 
+def _are_slots_copied(replicas: ReplicaStatus | None) -> bool:
+    """Return True if all copies report the same slots. A new logical slot needs up to a minute for that."""
+    return bool(replicas) and len({one.report and one.report.slots for one in replicas.copies}) == 1
+
+
 def _watch_takeover(trial: DatabaseTrial, old: str) -> None:
     """Wait for another writable server, but not for long: the cluster may have to wait for the old one."""
     trial.watch(FENCING_WAIT_S, until=lambda: trial.judge.writable != old)
@@ -61,7 +68,7 @@ def _fail_primary(trial: DatabaseTrial, rng: Random, faults: Mapping[Callable[..
     replicas = trial.read_replicas(old)
     is_safe = bool(replicas) and replicas.failover is FailoverRisk.SAFE
     if is_safe:
-        trial.workload.record_event("called-safe", old)
+        trial.workload.record_event("called-safe", old, "with-slots" * _are_slots_copied(replicas))
     _apply(faults, trial, rng, old)
     if is_safe:
         trial.watch(RECOVERY_TIMEOUT_S, until=lambda: not trial.judge.promised)

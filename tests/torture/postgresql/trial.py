@@ -156,7 +156,7 @@ def await_recovery(trial: DatabaseTrial) -> None:
             break
         if time.monotonic() > deadline:
             raise Violation(f"no recovery within {RECOVERY_TIMEOUT_S} s: {'; '.join(problems)}")
-    trial.is_planned = trial.may_diverge = False
+    trial.is_planned = trial.may_diverge = trial.judge.must_keep_slots = False
     trial.mistaken.clear()
     trial.log(f"recovered: primary on {trial.judge.primary}, {len(trial.judge.acknowledged)} rows")
 
