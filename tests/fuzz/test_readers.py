@@ -23,6 +23,7 @@ NOT_LISTED = {
     "boot/running_nodes.py": "a command's output, by from_json alone",
     "simulation/daemon_services.py": "a replica order that the simulated daemon has just encoded",
     "ricci/postgresql_handover.py": "its own record, by read_typed_json alone",
+    "ricci/replacement_step.py": "the answer of the agent's own program, by from_json alone",
     "ricci/postgresql_replication.py": "rows from psql, by from_json alone",
     "ricci/postgresql_server.py": "a row from psql, by from_json alone",
     "ricci/takeover_steps.py": "its own record of corosync's setup, by read_typed_json alone",

@@ -86,7 +86,7 @@ class ReasonCode(Enum):
     REPLICA_NOT_STOPPED = "a copy of {service} may still be running; see: standfast status"
     REPLICA_TERM_CHANGED = "a copy was promoted in the meantime; repeat the command"
     REPLICA_MAY_RETURN = (
-        "{nodes} could boot alone and promote the old data; start it, or run: standfast cluster node remove"
+        "{nodes} could boot alone and promote the old data; start it, or run: standfast node remove"
     )
     NOT_PROMOTABLE = "the copy on {node} cannot be promoted: {text}"
     PRIMARY_CONFLICT = "{nodes} were both found as primary; compare their data, then run: {command}"

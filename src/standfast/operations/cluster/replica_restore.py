@@ -103,6 +103,8 @@ class DeclareData(Struct, frozen=True, kw_only=True):
             raise StandfastError(problem, code="nodes-unfit")
         own = facts[node]
         journal = replacement.begin_journal(database, ReplacementKind.DECLARE, "", node, facts)
+        if last and last.is_committed(database.clone):  # `confirm` still deletes the other version's data
+            journal = replace(journal, old_paths=last.old_paths)
         identity = make_declared_identity(get_base_identity(own.identity), journal.token)
         changes = (
             *([f"finish the recovery of the data on {node}"] if own.needs_recovery else ()),
