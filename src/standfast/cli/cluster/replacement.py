@@ -57,6 +57,7 @@ def _get_service(args: Invocation) -> ServiceName:
     Option(
         "--command <shell-command>",
         "A shell command that restores a backup into the directory %p, as the database's user",
+        key="backup_command",
         convert=_parse_text,
         required=True,
     ),
@@ -78,7 +79,7 @@ def _get_service(args: Invocation) -> ServiceName:
     f"Without a target, that of the backup tool applies, or the end of the archive. {_RESUME}",
 )
 def _restore_backup(args: Invocation) -> int:
-    command = args.values["command"]
+    command = args.backup_command
     if "%p" not in command:
         raise UsageError("--command must restore into %p, the staging directory")
     targets = ((kind, args.values[f"target_{kind}"]) for kind in ("time", "name", "lsn"))

@@ -12,7 +12,6 @@ from collections.abc import Callable, Mapping, Sequence
 from msgspec import Struct
 from msgspec.structs import replace
 
-from standfast.cluster.replication.releases import DECLARATION_SINCE
 from standfast.conf.document import Document
 from standfast.conf.edit.element_paths import LocatedElement
 from standfast.conf.edit.postgresql_edits import AGENT
@@ -42,7 +41,7 @@ from standfast.wire.replacements import (
     build_journal_write,
     find_journal,
 )
-from standfast.wire.replicas import ChangeReplica, ReplicaAction, ReplicaStatus
+from standfast.wire.replicas import REPLACEMENT_SINCE, ChangeReplica, ReplicaAction, ReplicaStatus
 
 STOP_S_MAX = 300.0
 
@@ -89,7 +88,7 @@ def open_database(context: ClusterContext, service: ServiceName) -> Database:
     status, document = fetch_service_status(context), context.coordinator.read_config()
     resource = find_definition(document, _find_resource(document, clone.service)).element
     rows = [one for one in status.services or () if get_configured_name(one.name) == clone.service]
-    if status.protocol < DECLARATION_SINCE:
+    if status.protocol < REPLACEMENT_SINCE:
         raise StandfastError("a node runs an earlier release; upgrade all nodes first", code="upgrade-needed")
     if status.maintenance:
         raise StandfastError(str(ReasonCode.IN_MAINTENANCE()), code="request-failed")
