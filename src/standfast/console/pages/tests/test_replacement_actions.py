@@ -5,7 +5,7 @@ from msgspec.structs import replace
 
 from standfast.command_line.remote_access import get_required_permission
 from standfast.console.pages.clone_actions import list_clone_actions
-from standfast.console.pages.tests.test_action_pages import DB, REPLICA, make_cluster
+from standfast.console.pages.tests.test_action_pages import DB, NOW_MS, ONE, REPLICA, Visitor, make_cluster
 from standfast.console.work.task_access import format_masked_command
 from standfast.wire.replacements import Replacement, ReplacementKind, build_journal_write
 from standfast.wire.ricci import Right
@@ -55,3 +55,11 @@ def test_restore_command_reaches_the_node_as_one_word_and_is_masked_in_tasks():
     arguments = list_actions()["restore"].arguments
     assert f"--command={VALUES['command']}" in arguments
     assert "secret" not in format_masked_command(arguments)
+
+
+def test_restore_is_offered_on_the_service_page_and_asks_for_a_confirmation(tmp_path):
+    visitor = Visitor(tmp_path, (make_cluster(protocol=4, replicas=(DATABASE,)),), NOW_MS)
+    assert "/do/restore?" in visitor.get(f"{ONE}/services/service:db")[1]
+    assert 'name="target-time"' in visitor.get(f"{ONE}/do/restore?name=service:db")[1]
+    status, text = visitor.send(f"{ONE}/do/restore", name="service:db", command="tool %p")
+    assert (status, "confirmation required" in text) == (400, True)
