@@ -58,16 +58,17 @@ def measure_disk_usage(
         paths.cluster_conf: "no node can activate a new cluster.conf",
     }
     found: dict[Path, FilesystemUsage] = {}
+    effects: dict[Path, dict[str, None]] = {}
     for path, need in (needs | parts).items():
         try:
             mount_point = _find_mount_point(Path(path))
             room = os.statvfs(mount_point)
         except OSError:
             continue
-        known = found.get(mount_point)
+        effects.setdefault(mount_point, {})[need] = None
         found[mount_point] = FilesystemUsage(
             mount_point=str(mount_point),
-            needs=need if known is None else "; ".join(dict.fromkeys((*known.needs.split("; "), need))),
+            needs="; ".join(effects[mount_point]),
             # A database's user cannot use the blocks that are reserved for root.
             free_bytes=(room.f_bavail if path in parts else room.f_bfree) * room.f_frsize,
             scarce_bytes=DATABASE_SCARCE_BYTES if path in parts else SCARCE_BYTES,

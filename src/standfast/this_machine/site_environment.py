@@ -14,6 +14,15 @@ from standfast.this_machine.process_settings import (
 VARIABLES_BYTES_MAX = 64 * 1024  # execve(2) may fail from 128 KiB, for one variable or for all
 
 
+class UnusableEnvironmentError(ValueError):
+    """The agents' environment file cannot be used, for a reason other than its syntax."""
+
+    def __init__(self, cause: str, remedy: str) -> None:
+        super().__init__(f"{cause}; {remedy}")
+        self.cause = cause
+        self.remedy = remedy
+
+
 def locate_site_environment(prefix: str) -> Path:
     """Return the path of the agents' environment file. `prefix` is the node's root directory."""
     return Path(f"{prefix.rstrip('/')}/etc/cluster/agents.env")
@@ -25,18 +34,21 @@ def read_site_environment(path: Path) -> Arguments:
         with open(path, "rb", opener=lambda name, flags: os.open(name, flags | os.O_NONBLOCK)) as file:
             status = os.fstat(file.fileno())
             if not stat.S_ISREG(status.st_mode):
-                raise ValueError("it is not a regular file; replace it with one")
+                raise UnusableEnvironmentError("it is not a regular file", "replace it with one")
             # A variable such as BASH_ENV runs code with the daemon's privileges.
             if status.st_uid not in (0, os.geteuid()) or status.st_mode & (stat.S_IWGRP | stat.S_IWOTH):
-                raise ValueError("other users can change it; give it the owner root and the mode 600")
+                raise UnusableEnvironmentError(
+                    "other users can change it", "give it the owner root and the mode 600"
+                )
             variables = parse_environment_file(file.read(ENVIRONMENT_BYTES_MAX + 1))
     except FileNotFoundError:
         return ()
     except OSError as error:
-        raise ValueError(f"{error.strerror}; make it a file that root can read") from None
+        raise UnusableEnvironmentError(f"{error.strerror}", "make it a file that root can read") from None
     if sum(len(os.fsencode(f"{name}={value}")) for name, value in variables.items()) > VARIABLES_BYTES_MAX:
-        raise ValueError(
-            f"its variables exceed {VARIABLES_BYTES_MAX // 1024} KiB; move long values to files of their own"
+        raise UnusableEnvironmentError(
+            f"its variables exceed {VARIABLES_BYTES_MAX // 1024} KiB",
+            "move long values to files of their own",
         )
     return tuple(pair for pair in variables.items() if not pair[0].startswith(RESERVED_PREFIXES))
 

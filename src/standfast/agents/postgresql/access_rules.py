@@ -4,11 +4,10 @@ Source: the PostgreSQL documentation, "The pg_hba.conf File" and "User Name Maps
 """
 
 import re
-import time
 from contextlib import suppress
 from pathlib import Path
 
-from standfast.agents.postgresql.instance import Instance, read_text, update_file
+from standfast.agents.postgresql.instance import Instance, is_recent, read_text, update_file
 from standfast.agents.postgresql.sql import AGENT_ROLE, ROLE
 
 HBA, IDENT = "pg_hba.conf", "pg_ident.conf"
@@ -44,10 +43,6 @@ def restore_managed_lines(instance: Instance) -> bool:
     for name, path in locate_access_files(instance).items():
         with suppress(OSError):
             # With only the agent's lines, an empty pg_hba.conf would become valid and lock out every client.
-            if (text := read_text(path)) or (name == IDENT and not _may_be_in_editor(path)):
+            if (text := read_text(path)) or (name == IDENT and not is_recent(path, EDIT_S_MAX)):
                 has_changed |= update_file(path, add_managed_lines(instance, name, text))
     return has_changed
-
-
-def _may_be_in_editor(path: Path) -> bool:
-    return path.exists() and 0 <= time.time() - path.stat().st_mtime < EDIT_S_MAX

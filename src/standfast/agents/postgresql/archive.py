@@ -23,6 +23,7 @@ from standfast.agents.postgresql.instance import (
     ArchiveProgress,
     ArchiveSettings,
     Instance,
+    is_recent,
     read_text,
     update_file,
 )
@@ -70,7 +71,7 @@ def maintain_archive(instance: Instance, report: ReplicaReport, out: TextIO) -> 
             settings = refresh_archive_settings(instance)
             with suppress(OperationError):
                 _follow_primary(instance, settings, report.state)
-            if _has_work(instance) and not _is_recent(instance.work / ERROR_FILE, RETRY_S):
+            if _has_work(instance) and not is_recent(instance.work / ERROR_FILE, RETRY_S):
                 _start_archiver(instance, out)
             conditions = _list_conditions(instance) if settings.mode != "off" else ()
     return structs.replace(report, conditions=(*report.conditions, *conditions))
@@ -161,7 +162,7 @@ def _follow_primary(instance: Instance, settings: ArchiveSettings, state: Replic
         return
     restore_filter.follow_order(instance, settings.restore_command)
     is_attached = state is ReplicaState.STREAMING and order.may_rebuild
-    if settings.mode == "on" and is_attached and not _is_recent(stamp, POLL_S):
+    if settings.mode == "on" and is_attached and not is_recent(stamp, POLL_S):
         stamp.touch()
         conninfo = sql.build_conninfo(instance, order.source)
         progress = sql.query_row(instance, _PROGRESS, ArchiveProgress, conninfo)
@@ -224,7 +225,3 @@ def _list_conditions(instance: Instance) -> tuple[ReplicaCondition, ...]:
     else:
         kind, remedy = ConditionKind.ARCHIVE_BACKLOG, "check that archive_command is set, and can keep up"
     return (ReplicaCondition(kind=kind, text=text, remedy=remedy, since_s=since_s),)
-
-
-def _is_recent(stamp: Path, limit_s: float) -> bool:
-    return stamp.exists() and 0 <= time.time() - stamp.stat().st_mtime < limit_s

@@ -11,6 +11,7 @@ import re
 import shutil
 import struct
 import subprocess
+import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -132,6 +133,11 @@ def read_text(path: Path) -> str:
         return os.fsdecode(path.read_bytes())
     except (FileNotFoundError, NotADirectoryError):
         return ""
+
+
+def is_recent(stamp: Path, limit_s: float) -> bool:
+    """Return whether a file exists and was modified within the last `limit_s` seconds."""
+    return stamp.exists() and 0 <= time.time() - stamp.stat().st_mtime < limit_s
 
 
 def update_file(path: Path, text: str) -> bool:

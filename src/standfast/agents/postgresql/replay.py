@@ -6,11 +6,9 @@ Source: the PostgreSQL documentation, "Hot Standby": "Handling Query Conflicts" 
 from pathlib import Path
 from typing import TextIO
 
-from msgspec import json
-
 from standfast.agents.contract import Exit, OperationError, retry_generic_errors, time_left_s, wait_until
 from standfast.agents.postgresql import processes, settings, sql
-from standfast.agents.postgresql.instance import Instance
+from standfast.agents.postgresql.instance import JSON_BYTES_MAX, Instance
 from standfast.agents.postgresql.observation import (
     StandbyView,
     observe_standby,
@@ -18,6 +16,7 @@ from standfast.agents.postgresql.observation import (
     read_newest_history,
 )
 from standfast.agents.servers import server_process
+from standfast.decoding import from_json
 from standfast.linux.file_replacement import replace_file_durably
 from standfast.wire.replica_agent import ConditionKind, ReplicaCondition
 
@@ -96,7 +95,7 @@ def _release_replay(instance: Instance, view: StandbyView) -> None:
 def _has_insufficient_settings(instance: Instance) -> bool:
     """Return whether the primary has raised a limit above the running value. Resuming would then stop the server."""
     select = "select jsonb_object_agg(name, setting) from pg_settings where name like 'max%'"
-    running = json.decode(sql.run_sql(instance, select), type=dict[str, str])
+    running = from_json(sql.run_sql(instance, select), dict[str, str], bytes_max=JSON_BYTES_MAX)
     return bool(settings.list_lowered_capacities(instance, running))
 
 

@@ -2,14 +2,12 @@
 
 import os
 import signal
-import time
 from contextlib import suppress
-from pathlib import Path
 from typing import TextIO
 
 from standfast.agents.contract import Exit, OperationError
 from standfast.agents.postgresql import processes, replay, restore_filter, settings, slots, sql
-from standfast.agents.postgresql.instance import Instance, Postmaster, read_text, update_file
+from standfast.agents.postgresql.instance import Instance, Postmaster, is_recent, read_text, update_file
 from standfast.agents.postgresql.observation import (
     StandbyView,
     fetch_updates,
@@ -102,7 +100,7 @@ def _converge_starting(instance: Instance, server: Postmaster, out: TextIO) -> R
         _set_source(instance, order.source if is_safe else "")
         segment = processes.read_awaited_segment(server)
         update_file(stamp, f"{server.pid} {order.term} {segment}")
-        if segment and not _is_recent(stamp, STUCK_S):
+        if segment and not is_recent(stamp, STUCK_S):
             return _begin_rebuild(instance, ReplicaState.SEEDING, out)
     except OperationError as error:
         return _report_recovery(instance, str(error))
@@ -158,7 +156,7 @@ def _converge_running(instance: Instance, out: TextIO) -> ReplicaReport:
 def _copy_updates(instance: Instance, view: StandbyView) -> None:
     """Copy the primary's configuration, and its slots, which the other copies and tools need after a failover."""
     stamp = instance.work / "updated"
-    if _is_recent(stamp, UPDATE_S) and not instance.order.is_switchover:
+    if is_recent(stamp, UPDATE_S) and not instance.order.is_switchover:
         return
     stamp.touch()
     updates = fetch_updates(instance)
@@ -169,10 +167,6 @@ def _copy_updates(instance: Instance, view: StandbyView) -> None:
     # A reload also wakes the server's synchronization of logical slots.
     if settings.write_settings(instance) or (instance.order.is_switchover and instance.state.syncs_slots):
         settings.reload_settings(instance)
-
-
-def _is_recent(stamp: Path, limit_s: float) -> bool:
-    return stamp.exists() and 0 <= time.time() - stamp.stat().st_mtime < limit_s
 
 
 def _compare(instance: Instance, view: StandbyView, source: History, oldest_wal: int) -> Rejoin:
@@ -211,7 +205,7 @@ def _await_free_connection(instance: Instance) -> bool:
         stamp.unlink(missing_ok=True)
         return True
     update_file(stamp, f"{order.source} {order.term}")
-    if _is_recent(stamp, FULL_S):
+    if is_recent(stamp, FULL_S):
         raise OperationError(
             Exit.GENERIC,
             f"{order.source} has no free connection for pg_rewind; end a session there, or this copy is seeded",
@@ -227,7 +221,7 @@ def _set_source(instance: Instance, source: str) -> None:
 
 def _begin_rebuild(instance: Instance, kind: ReplicaState, out: TextIO) -> ReplicaReport:
     progress = instance.work / "progress"
-    if not (instance.state.problem and _is_recent(progress, RETRY_S)):
+    if not (instance.state.problem and is_recent(progress, RETRY_S)):
         observe_source(instance)
         processes.stop_worker(instance, "rebuild", out)
         progress.write_text(kind)

@@ -32,8 +32,15 @@ from standfast.agents.postgresql.declared_data import (
     discard_preparation,
     mark_data,
 )
-from standfast.agents.postgresql.instance import Instance, list_contents, read_text, update_file
+from standfast.agents.postgresql.instance import (
+    JSON_BYTES_MAX,
+    Instance,
+    list_contents,
+    read_text,
+    update_file,
+)
 from standfast.agents.postgresql.offline_server import LOG, STAGE
+from standfast.decoding import UnreadableError, from_json
 from standfast.wire.replacements import DataFacts, ReplaceData
 
 QUERY_S_MAX = 60.0
@@ -198,8 +205,8 @@ def _list_initdb_options(old: Instance) -> list[str]:
 
 def _read_initdb_options(old: Instance) -> list[str]:
     try:
-        return json.decode(read_text(old.work / _INITDB_OPTIONS), type=list[str])
-    except ValueError:
+        return from_json(read_text(old.work / _INITDB_OPTIONS), list[str], bytes_max=JSON_BYTES_MAX)
+    except UnreadableError:
         raise OperationError(Exit.GENERIC, "the result of the checks is lost; repeat the command") from None
 
 

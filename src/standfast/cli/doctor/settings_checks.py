@@ -9,7 +9,7 @@ from pathlib import Path
 from standfast.cli.doctor.findings import Finding, Grade
 from standfast.this_machine.node_settings import DEFAULTS, parse_settings
 from standfast.this_machine.process_settings import parse_environment_file
-from standfast.this_machine.site_environment import read_site_environment
+from standfast.this_machine.site_environment import UnusableEnvironmentError, read_site_environment
 
 SUBJECT = "settings"
 
@@ -34,13 +34,10 @@ def check_agents_environment(path: Path) -> Iterator[Finding]:
     except OSError:
         return
     except ValueError as error:
-        cause, _, remedy = str(error).partition("; ")
-        yield Finding(
-            Grade.WARNING,
-            SUBJECT,
-            f"agents run without {path}: {cause}",
-            remedy or "write each setting as NAME=value",
-        )
+        cause, remedy = str(error), "write each setting as NAME=value"
+        if isinstance(error, UnusableEnvironmentError):
+            cause, remedy = error.cause, error.remedy
+        yield Finding(Grade.WARNING, SUBJECT, f"agents run without {path}: {cause}", remedy)
         return
     yield from _check_lines(str(path), data, variables, "the daemon")
 
