@@ -43,6 +43,7 @@ def read_steps(text: str) -> Iterator[Step]:
 
 
 def _normalize(text: str) -> str:
+    text = re.sub(r"\d{4}-\d\d-\d\d (?=\d\d:\d\d)", "", text)  # a time on another day has its date
     return re.sub(r"\s+", "", re.sub(r"\d+(?:\.\d+)*", "0", text))
 
 
