@@ -118,7 +118,7 @@ def choose_node(database: Database, name: str) -> str:
 
 
 def find_resumable(database: Database, kind: ReplacementKind, request: str) -> Replacement | None:
-    """Return the journal of this request, or None if it starts anew. Raises StandfastError if another one is pending."""
+    """Return the journal of this request, or None if it is a new one. Raises StandfastError if another is pending."""
     journal, name = database.journal, database.name
     if journal is None:
         return None
