@@ -7,12 +7,12 @@ import pytest
 from tests.machines.conftest import site_of
 from tests.machines.test_ways_to_boot import ROOTS, serve_roots
 
-from standfast.lab.emulated.boot_site import WAIT_S, BootSite, build_rack_hardware
+from standfast.lab.emulated.boot_site import IMAGES, WAIT_S, BootSite, build_rack_hardware
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(3600)]
 
 BY_OTHERS = f"""\
-cd /data/bootserv/img/1
+cd "{IMAGES}/$1"
 for layer in root standfast; do unsquashfs -quiet -no-progress -f -d {ROOTS}/old $layer.squashfs; done
 cp vmlinuz "{ROOTS}/old/boot/vmlinuz-$(ls {ROOTS}/old/lib/modules)"
 """
@@ -22,16 +22,18 @@ SETTINGS = "CMAN_NODENAME=vapp1\nSTANDFAST_WATCHDOG=/dev/watchdog\n"
 @pytest.fixture(scope="module")
 def site() -> Iterator[BootSite]:
     with site_of(build_rack_hardware(2)) as site:
-        shell = ("standfast", "boot", "image", "shell", "1")
+        built = str(site.find_newest_image())
+        shell = ("standfast", "boot", "image", "shell", built)
         site.core.run(
             shell, text="echo softdog >/etc/modules-load.d/dog.conf\n", timeout_s=WAIT_S, check=True
         )
         site.write_server_file("/etc/cluster/overlay/node/vapp1/etc/default/standfast", SETTINGS)
-        site.run_and_show("standfast", "boot", "image", "pin", "vapp1", "2")
+        site.run_and_show("standfast", "boot", "image", "pin", "vapp1", str(site.find_newest_image()))
         serve_roots(site)
-        site.run_quietly("sh", "-ec", BY_OTHERS)
+        site.run_quietly("sh", "-ec", BY_OTHERS, "sh", built)
         site.run_and_show("standfast", "boot", "image", "adopt", f"{ROOTS}/old")
-        site.run_and_show("standfast", "boot", "node", "set", "vapp2", "--root", "nfs", "--image", "3")
+        adopted = str(site.find_newest_image())
+        site.run_and_show("standfast", "boot", "node", "set", "vapp2", "--root", "nfs", "--image", adopted)
         yield site
 
 
@@ -41,7 +43,8 @@ def test_machine_whose_daemon_stands_still_is_reset_by_its_watchdog(site: BootSi
     since = time.time()
     site.nodes["vapp1"].run(("systemctl", "kill", "--kill-whom=main", "--signal=STOP", "standfastd"))
     site.await_boots("vapp1", since=since)
-    assert [boot.image for boot in site.list_boots("vapp1")] == [2, 2]
+    _, changed, _ = sorted(map(int, site.run_quietly("ls", IMAGES).split()))
+    assert [boot.image for boot in site.list_boots("vapp1")] == [changed, changed]
 
 
 def test_node_with_its_root_over_nfs_joins(site: BootSite) -> None:

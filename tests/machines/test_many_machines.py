@@ -4,7 +4,7 @@ import time
 
 import pytest
 
-from standfast.lab.emulated.boot_site import WAIT_S, BootSite
+from standfast.lab.emulated.boot_site import BootSite
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(7200)]
 
@@ -18,6 +18,5 @@ def test_eight_machines_that_are_switched_on_within_a_minute_join_and_nobody_is_
     assert time.time() - since < 60
     eight.await_boots(*eight.nodes, since=since)
     eight.await_members(*eight.nodes)
-    history = eight.narrator.run(eight.nodes["vapp1"], "standfast", "fence", "history", limit_s=WAIT_S)
-    assert "vapp" not in history
+    assert eight.list_fenced_nodes("vapp1") == []
     assert {len(eight.list_boots(name)) for name in eight.nodes} == {1}

@@ -29,13 +29,15 @@ KEYS = ("/var/lib/standfast/boot/site.key", "/var/lib/standfast/boot/site.pub")
 
 
 @pytest.fixture(scope="module")
-def store():
-    """A boot server's images, below a folder that is kept: the next run has the packages already."""
-    home = get_cache_directory(os.environ) / "boot-server"
+def store(tmp_path_factory):
+    """A boot server's images. It shares the labs' build cache, so the packages are installed only once."""
+    home, cache = tmp_path_factory.mktemp("boot-server"), get_cache_directory(os.environ) / "image-parts"
     site = Site(network=NETWORK, address="10.1.4.1", interface="br0", domain="test", www=f"{home}/www")
     site = replace(site, packages=("linux-image-cloud-amd64",))
     store = ImageStore(paths=boot_paths_under(str(home)), site=site)
     make_site_key(store.paths)
+    cache.mkdir(parents=True, exist_ok=True)
+    store.build_cache.symlink_to(cache)
     yield store
     shutil.rmtree(store.http_directory)
 

@@ -37,7 +37,7 @@ def owner(site: BootSite, asked: str) -> str:
 
 
 def test_program_that_the_cluster_does_not_need_is_read_from_the_server(site: BootSite) -> None:
-    theirs = site.run_quietly("sha256sum", f"{ROOTS}/1{FAR}").split()[0]
+    theirs = site.run_quietly("sha256sum", f"{ROOTS}/{site.find_newest_image()}{FAR}").split()[0]
     assert on(site, "vapp1", f"sha256sum {FAR}").split()[0] == theirs
     assert on(site, "vapp1", f"tr -d '\\000' </run/standfast-root/kept/kept-root{FAR}") == ""
 
@@ -56,7 +56,7 @@ def test_nodes_tell_of_the_server_and_fence_without_it(site: BootSite) -> None:
         since = time.time()
         site.lab.freeze(victim)
         site.wait("the service has moved", lambda: owner(site, survivor) == survivor, pause_s=3)
-        assert victim in on(site, survivor, "standfast fence history")
+        assert victim in site.list_fenced_nodes(survivor)
         site.run_quietly("busybox", "ping", "-c", "1", "-w", "30", ADDRESS)
     finally:
         site.run_quietly("sh", "-c", 'kill -CONT "$(cat /run/ganesha.pid)"')

@@ -25,8 +25,10 @@ from standfast.lab.emulated.emulated_lab import EmulatedLab
 from standfast.lab.emulated.hardware import Hardware, build_example_hardware
 from standfast.lab.emulated.kernel_package import get_cache_directory
 from standfast.lab.emulated.qemu import KERNEL_OPTIONS
+from standfast.wire.fencing import FenceRecord
 
 CONF = "/etc/cluster/cluster.conf"
+IMAGES = "/data/bootserv/img"
 SERVICE = "VirtualHTTP"
 ADDRESS = "10.1.4.150"
 WAIT_S = 900.0  # timeout for each step; without KVM, a boot on a busy host takes minutes
@@ -198,8 +200,8 @@ class BootSite:
         )
         self.write_server_file(_PATHS.settings, settings + self.run_quietly("cat", _PATHS.settings))
 
-    def build_image(self) -> None:
-        """Build an image from Debian packages, which are cached."""
+    def build_image(self) -> int:
+        """Build an image from Debian packages, which are cached, and return its number."""
         keep = 'mkdir -p "$2"; mount --bind "$1" "$2"; rm -f "$2"/last-number'
         self.run_quietly("sh", "-ec", keep, "sh", str(self._cache / "image-parts"), _PATHS.image_cache_dir)
         if not any((self._cache / "image-parts").glob("*/packages")):
@@ -207,6 +209,11 @@ class BootSite:
         self.narrator.run(
             HostNetworkCommandRunner(self.core), "standfast", "boot", "image", "build", limit_s=2 * WAIT_S
         )
+        return self.find_newest_image()
+
+    def find_newest_image(self) -> int:
+        """Return the number of the newest image. Labs that run at the same time draw numbers from one counter."""
+        return max(map(int, self.run_quietly("ls", IMAGES).split()))
 
     def create_cluster_conf(self) -> None:
         """Write a cluster.conf with the machines' BMCs as fence devices, but without nodes yet."""
@@ -292,6 +299,12 @@ class BootSite:
             return from_json(done.stdout, ClusterStatus, bytes_max=_BYTES_MAX)
         except UnreadableError:
             return ClusterStatus()
+
+    def list_fenced_nodes(self, on: str) -> list[str]:
+        """Return the victim of each fencing by an agent. The history also lists nodes that joined late."""
+        done = self.nodes[on].run(("standfast", "fence", "history", "--json"), timeout_s=WAIT_S)
+        records = from_json(done.stdout, tuple[FenceRecord, ...], bytes_max=_BYTES_MAX)
+        return [record.victim for record in records if record.how == "agent"]
 
     def wait_for_service_response(self, *owners: str) -> str:
         """Wait until the service answers from one of these machines, and return which."""
