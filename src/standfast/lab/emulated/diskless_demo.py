@@ -69,9 +69,11 @@ def _add_third_node(site: boot_site.BootSite) -> None:
     vapp1.run(("tee", new), text=site.run_quietly("cat", boot_site.CONF), timeout_s=boot_site.WAIT_S)
     since = time.time()
     site.run_and_show("standfast", "boot", "node", "on", "vapp3")
-    site.narrator.run(vapp1, "standfast", "reconfigure", "--yes", new, limit_s=boot_site.WAIT_S)
+    site.narrator.run(
+        vapp1, "standfast", "config", "apply", "--full-stop", "--yes", new, limit_s=boot_site.WAIT_S
+    )
     site.narrator.run_on_all(
-        (vapp1, site.nodes["vapp2"]), "standfast", "up", "--no-wait", limit_s=boot_site.WAIT_S
+        (vapp1, site.nodes["vapp2"]), "standfast", "node", "start", "--no-wait", limit_s=boot_site.WAIT_S
     )
     site.await_boots("vapp3", since=since)
     site.show_members("vapp3", "vapp1", "vapp2", "vapp3")
@@ -79,7 +81,7 @@ def _add_third_node(site: boot_site.BootSite) -> None:
 
 def _remove_third_node(site: boot_site.BootSite) -> None:
     site.narrator.print_heading("Remove vapp3")
-    site.narrator.run(site.nodes["vapp3"], "standfast", "down", limit_s=boot_site.WAIT_S)
+    site.narrator.run(site.nodes["vapp3"], "standfast", "node", "stop", limit_s=boot_site.WAIT_S)
     for word in ("off", "remove"):
         site.run_and_show("standfast", "boot", "node", word, "vapp3")
     site.narrator.run(site.nodes["vapp1"], "clustat")
