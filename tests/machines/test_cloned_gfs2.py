@@ -23,7 +23,7 @@ ExecStart=/bin/sh -c "while sleep 1; do touch %H; done"
 
 
 def wait_for_writes(reader: Machine, writer: Machine) -> None:
-    reader.wait_until(f"clustat | grep -q 'copy:writer@{writer.name} .*started'; {MOUNTED}")
+    reader.wait_until(f"{MOUNTED}; clustat | grep -q 'copy:writer@{writer.name} .*started'")
     reader.shell(f"rm -f /srv/web/{writer.name}")
     reader.wait_until(f"test -e /srv/web/{writer.name}")
 

@@ -23,6 +23,7 @@ DISKS_MIB = (48, 40, 16, 16, 16, 16, 8)
 # The default of half a second is too short for emulated machines.
 COMMON = "global { usage-count no; } common { net { ping-timeout 100; } }"
 MIRROR = f"standfast replica mirror data vapp1={DISK.format(0)} vapp2={DISK.format(1)} --mount /srv/data"
+MOUNTED = "grep -q ' /srv/data ' /proc/mounts"
 ROWS = "/srv/data/rows"
 CUT_LINK = """nft add table inet cut
 for hook in input output; do
@@ -47,8 +48,10 @@ exec mke2fs -t ext4 "$@"
 
 
 def wait_for_status(machine: Machine, pattern: str, service: str = "data") -> None:
-    machine.wait_until(f"standfast replica status {service} | grep -qE {shlex.quote(pattern)}")
-    print(machine.shell(f"standfast replica status {service}"), flush=True)
+    machine.wait_until(
+        f"standfast replica status {service} >/run/status; grep -qE {shlex.quote(pattern)} /run/status"
+    )
+    print(machine.shell("cat /run/status"), flush=True)
 
 
 def read_term(machine: Machine) -> int:
@@ -105,7 +108,9 @@ class Volume:
 
     def verify(self, primary: Machine) -> None:
         """Wait for the mount on this node, write to it, and check that it has every acknowledged row."""
-        primary.wait_until(f"clustat | grep -q 'service:data-fs .*{primary.name} .*started'; touch {ROWS}")
+        primary.wait_until(
+            f"{MOUNTED}; clustat | grep -q 'service:data-fs .*{primary.name} .*started'; touch {ROWS}"
+        )
         assert self.append_row(primary)
         acknowledged = set(self.acknowledged)
         assert acknowledged <= set(re.findall(r"row-\d+", primary.shell(f"cat {ROWS}")))
@@ -234,7 +239,8 @@ def test_link_loss_is_recorded_before_the_primary_writes_alone(volume: Volume) -
     secondary.shell(CUT_LINK)
     assert volume.append_row(primary)
     assert "the cluster waits for it" in primary.shell("standfast replica status data")
-    assert "fence-peer helper returned 4" in primary.shell("dmesg")
+    # The agent can resume I/O before the handler has exited.
+    primary.wait_until("dmesg | grep -q 'fence-peer helper returned 4'", timeout_s=60)
     secondary.wait_until("drbdadm dstate data | grep -qx UpToDate/DUnknown")
     run_refused(secondary, "drbdadm primary data")
     run_refused(primary, "standfast move data")

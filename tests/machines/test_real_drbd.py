@@ -1,5 +1,6 @@
 """The drbd resource with the kernel's own DRBD, on two machines whose disks are in their memory."""
 
+import json
 from collections.abc import Iterator
 
 import pytest
@@ -30,6 +31,7 @@ drbdadm wait-connect r0
 drbdadm new-current-uuid --clear-bitmap r0
 drbdadm primary r0
 mkfs.ext4 -q /dev/drbd0
+udevadm settle
 drbdadm secondary r0
 """
 SERVICE = """\
@@ -46,6 +48,12 @@ def on(site: BootSite, name: str, script: str, text: str | None = None) -> str:
     return done.stdout.strip()
 
 
+def is_confirmed_stopped(site: BootSite) -> bool:
+    """Until both nodes have confirmed this for a new service, they may demote DRBD, and rg_test refuses a start."""
+    services = json.loads(on(site, "vapp1", "clustat --json")).get("services") or ()
+    return [(one["state"], one.get("unconfirmed_on", [])) for one in services] == [("disabled", [])]
+
+
 @pytest.fixture(scope="module")
 def site() -> Iterator[BootSite]:
     with site_of(build_rack_hardware(2), "drbd-utils") as site:
@@ -55,6 +63,7 @@ def site() -> Iterator[BootSite]:
             on(site, name, PREPARE, RESOURCE)
         on(site, "vapp1", FORMAT)
         site.add_service("vapp1", SERVICE)
+        site.wait("db is stopped on both nodes", lambda: is_confirmed_stopped(site), pause_s=3)
         yield site
 
 
