@@ -43,7 +43,7 @@ def test_machines_die_with_the_program_that_has_them(folder: Path, kernel: Kerne
     prefix: tuple[str, ...] = ()
     if ordinary:
         if os.geteuid() != 0 or not can_run(PROGRAM[:1], user=NOBODY, group=NOBODY):
-            return  # this user is an ordinary one already, or others cannot enter this checkout
+            pytest.skip("needs root, and a checkout that other users can enter")
         (folder / "devices").mkdir()
         prefix = ("unshare", "--mount", "sh", "-c", WITH_TUNNELS, "sh", str(folder / "devices"))
     shutil.copytree(kernel.tree, folder / "kernel")  # others cannot read this user's cache

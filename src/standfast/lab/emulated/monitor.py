@@ -33,6 +33,20 @@ async def wait_for_reset(path: Path) -> str:
     return ""
 
 
+def is_ready(path: Path) -> bool:
+    """Return whether a starting QEMU accepts commands. Its socket file appears before it listens.
+
+    Raises StandfastError if QEMU accepts the connection but does not reply.
+    """
+    try:
+        send_qmp_command(path, "query-status")
+    except StandfastError as failure:
+        if failure.code == "lab-off":
+            return False
+        raise
+    return True
+
+
 def send_qmp_command(path: Path, command: str, arguments: Mapping[str, object] | None = None) -> None:
     """Send a QMP command to the socket at `path`. Raises StandfastError if it fails."""
     request = {"execute": command, **({"arguments": dict(arguments)} if arguments else {})}

@@ -90,12 +90,10 @@ class MachinePowerControl(Struct, eq=False):
         name = self._machine.name
         try:
             async with asyncio.timeout(READY_S_MAX):
-                while not self._rack.get_qmp_socket(name).exists() and not end.done():
+                while not end.done() and not await asyncio.to_thread(
+                    monitor.is_ready, self._rack.get_qmp_socket(name)
+                ):
                     await asyncio.sleep(_POLL_S)
-                if not end.done():
-                    await asyncio.to_thread(
-                        monitor.send_qmp_command, self._rack.get_qmp_socket(name), "query-status"
-                    )
         except (TimeoutError, StandfastError) as failure:
             if not end.done():
                 raise StandfastError(
