@@ -1,5 +1,7 @@
 """Replication slots and the preparation of a switchover, with real servers. The logical slots need version 17."""
 
+import os
+import signal
 import subprocess
 from pathlib import Path
 
@@ -115,7 +117,7 @@ def test_failover_slot_survives_and_waits_only_for_the_synchronous_standbys(temp
         """The server keeps a copy of the slot only once the consumer has passed the point of its creation."""
 
         def is_copied(report: ReplicaReport) -> bool:
-            primary.query("checkpoint", "select pg_current_xact_id()", "select pg_log_standby_snapshot()")
+            primary.query("select pg_current_xact_id()")
             assert primary.query(DECODE) == ""
             return "capture" in report.slots
 
@@ -158,6 +160,42 @@ def test_failover_slot_survives_and_waits_only_for_the_synchronous_standbys(temp
         await_copy(a, b)
         a.query("select pg_drop_replication_slot('capture')")
         b.wait_for(lambda _: b.query(NAMES, "show hot_standby_feedback") == "off")
+
+
+def test_new_failover_slot_is_reported_until_its_consumer_has_advanced_and_then_survives(
+    template: Path,
+) -> None:
+    if int((template / "PG_VERSION").read_text()) < 17:
+        pytest.skip("set POSTGRESQL_BINDIR to PostgreSQL 17 or later")
+    with open_copies(template) as (a, b):
+        enable_logical_decoding(a)
+        b.follow(a)
+        a.synchronize(b)
+        # Without its background writer, the primary logs the running transactions only on request.
+        writer = a.find_pid("background writer")
+        os.kill(writer, signal.SIGSTOP)
+        try:
+            a.query(
+                "select pg_create_logical_replication_slot('capture', 'test_decoding', failover => true)",
+                "insert into t values (1)",
+            )
+            b.await_rows("1")
+            b.give_order(source=a.node, may_rebuild=True, missing_slots=("capture",))
+            report = b.reach(ReplicaState.STREAMING)
+            assert list_slot_warnings(report) == ["the copy lacks data that these slots need: capture"]
+            assert [(one.is_advisory, one.grace_s) for one in report.conditions] == [(True, 0)]
+            assert report.is_preparing
+
+            b.wait_for(lambda _: b.query("select temporary from pg_replication_slots where synced") == "t")
+            assert a.query(DECODE) == "1"
+            report = b.wait_for(lambda report: not a.query(DECODE) and "capture" in report.slots)
+            assert (report.conditions, report.is_preparing) == ((), False)
+        finally:
+            os.kill(writer, signal.SIGCONT)
+        a.query("insert into t values (2)")
+        a.crash()
+        b.promote()
+        assert b.query(DECODE).endswith("2")
 
 
 def test_each_switchover_begins_with_a_checkpoint(template: Path) -> None:

@@ -3,7 +3,10 @@
 import pytest
 from msgspec.structs import replace
 
+from standfast.cli.services.replica import format_replica_status
+from standfast.cluster.explanation.replica_status import list_replica_statuses
 from standfast.cluster.forecast.move_plan import forecast_moves
+from standfast.cluster.replicas.orders import build_assignment
 from standfast.cluster.state import DrainRequest
 from standfast.conf.policy_model import Replication, ReplicationPolicy
 from standfast.node.services.switchover_preparation import PREPARE_S_MAX
@@ -70,7 +73,8 @@ def test_switchover_proceeds_if_the_checkpoint_never_ends():
     assert 0 <= measure_stop_delay_ms((0, MOVE), checkpoint_ms=10**9) - 1000 * PREPARE_S_MAX < 5_000
 
 
-def test_plan_names_the_slots_that_the_successor_lacks():
+@pytest.fixture(name="state", scope="module")
+def create_state_with_a_missing_slot():
     world, states = create_world(), []
     world.time.call_at(BEGIN_MS, lambda: states.append(world.machines[1].daemon.participant.session.state))
     run_world(world)
@@ -79,8 +83,26 @@ def test_plan_names_the_slots_that_the_successor_lacks():
     reports = {
         n: replace(one, report=replace(one.report, slots=slots[n])) for n, one in replicas.reports.items()
     }
-    state = replace(states[0], replicas={name: replace(replicas, reports=reports)})
+    return replace(states[0], replicas={name: replace(replicas, reports=reports)})
 
+
+def test_status_names_the_slots_that_a_failover_keeps_and_those_that_it_can_lose(state):
+    (status,) = list_replica_statuses(state)
+    assert format_replica_status(status).splitlines()[-2:] == [
+        "Replication slots that a failover keeps: backup",
+        "Replication slots that a failover can lose: capture",
+    ]
+
+
+def test_standby_is_told_at_once_which_slots_it_lacks(state):
+    assignments = [build_assignment(state, "service:s0", nodeid) for nodeid in (1, 2)]
+    assert [(one.order.missing_slots, one.is_urgent) for one in assignments] == [
+        ((), False),
+        (("capture",), True),
+    ]
+
+
+def test_plan_names_the_slots_that_the_successor_lacks(state):
     plan = forecast_moves(state, DrainRequest(id="plan", asked_by=1, nodeid=1, drained=True))
 
     assert [(one.service, one.because) for one in plan.moves if "slot" in one.because] == [

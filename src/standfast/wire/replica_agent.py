@@ -37,6 +37,7 @@ class ReplicaOrder(Struct, frozen=True, kw_only=True, omit_defaults=True):
     discard: str = ""  # an operator's reseed: replace the data with this `data_id`, whatever its identity
     force: str = ""  # an operator's forced promotion: the data with this `data_id` are no longer UNCONFIRMED
     is_dropped: bool = False  # the primary does not use this standby, whose data may be arbitrarily old
+    missing_slots: tuple[str, ...] = ()  # in the primary's report, but not among this copy's `slots`
 
     # For the primary, from `promote` on. Commits block if `wait_for` has fewer than `wait_count` nodes.
     is_primary: bool = False
@@ -131,7 +132,8 @@ class ReplicaReport(Struct, frozen=True, kw_only=True, omit_defaults=True):
     # afterwards, under this revision.
     has_passed_barrier: bool = False
     has_drifted: bool = False  # the server's setting is not the one that the agent made last
-    is_preparing: bool = False  # the switchover should wait, as for a checkpoint
+
+    is_preparing: bool = False  # a switchover should wait: for the primary's checkpoint, or a standby's slots
 
     # The replication slots of other tools: on the primary all, and on a standby those that its promotion would keep.
     slots: Annotated[tuple[str, ...], Meta(max_length=SLOTS_MAX)] = ()

@@ -13,10 +13,14 @@ def format_slot_names(names: Collection[str]) -> str:
     return ", ".join(sorted(names)[:NAMES_MAX]) + more
 
 
+def list_lost_slots(primary: ReplicaReport, successors: Iterable[ReplicaReport]) -> tuple[str, ...]:
+    """Return the primary's slots that at least one of these copies lacks."""
+    return tuple(sorted({name for one in successors for name in primary.slots if name not in one.slots}))
+
+
 def describe_lost_slots(primary: ReplicaReport, successors: Iterable[ReplicaReport]) -> str:
     """Return which of the primary's slots are lost if one of these copies replaces it, or ""."""
-    names = {name for successor in successors for name in primary.slots if name not in successor.slots}
-    if not names:
+    if not (names := list_lost_slots(primary, successors)):
         return ""
     return f"the replication slot{'s' * (len(names) > 1)} {format_slot_names(names)} would be lost"
 

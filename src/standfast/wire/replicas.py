@@ -82,6 +82,9 @@ class ReplicaStatus(Struct, frozen=True, kw_only=True):
     promotions: tuple[Promotion, ...] = ()  # the latest ones, oldest first
     agents: tuple[str, ...] = ()  # the types of its resources
     blocks_writes: bool = False  # commits wait for standbys that are missing; `text` says which
+    # The primary's replication slots that a failover would keep, whichever copy is promoted, and the others.
+    protected_slots: tuple[str, ...] = ()
+    unprotected_slots: tuple[str, ...] = ()
 
 
 def make_declared_identity(base: str, token: str) -> str:

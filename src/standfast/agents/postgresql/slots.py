@@ -1,24 +1,36 @@
 """Keeps the primary's replication slots on the standbys, so that their consumers can continue after a promotion.
 
 The agent copies physical slots. From version 17 on, the server copies logical slots that have the option `failover`.
-Source: the PostgreSQL documentation, "Replication Slots", "Logical Replication Failover" and pg_replication_slots.
+Its copy is temporary, and lost in a promotion, until the original's catalog_xmin has passed the moment of the copying.
+That needs a record of the running transactions, which the primary writes every 15 s, a consumer that confirms this
+record, and another cycle of the standby's worker, which sleeps for up to 30 s. The agent hastens the first and the last.
+
+Source: the PostgreSQL documentation, "Replication Slots", "Logical Replication Failover" and pg_replication_slots;
+PostgreSQL's slotsync.c.
 """
 
 import re
 from collections.abc import Collection, Iterable, Mapping
+from contextlib import suppress
 from typing import Annotated
 
 from msgspec import Meta, Struct, structs
 
+from standfast.agents.contract import OperationError
 from standfast.agents.postgresql import sql
-from standfast.agents.postgresql.instance import JSON_BYTES_MAX, Instance
+from standfast.agents.postgresql.instance import JSON_BYTES_MAX, Instance, is_recent, update_file
 from standfast.decoding import from_json
 from standfast.wire.postgresql_names import NAME_PREFIX, derive_standby_name
 from standfast.wire.replica_agent import SLOTS_MAX, ConditionKind, ReplicaCondition, ReplicaReport
 from standfast.wire.replica_slots import format_slot_names
 
 FAILOVER_SINCE = 17  # the first version that synchronizes logical slots
-MISSING_GRACE_S = 60  # the server's synchronization pauses for up to 30 s
+URGENT_S = 30  # how long the agent hastens the transfer of a slot
+ADVISORY_S = 60  # how long a standby may lack a slot before that raises an alert
+
+# Files in the agent's directory while the standby lacks slots that it can get.
+_LAGGING_SINCE = "slots-lagging"
+_URGENT_SINCE = "slots-urgent"  # rewritten when the slots or the primary change
 
 # An SQL expression. The columns that only later versions have are read from `j`.
 ALL_SLOTS = """array(select to_jsonb(s) from (
@@ -88,7 +100,9 @@ def can_continue(original: Slot, copy: Slot | None) -> bool:
     """Return whether the consumer of the primary's slot could use a standby's copy after a promotion."""
     if copy is None or copy.is_logical != original.is_logical:
         return False
-    if original.is_logical or original.segment is None:
+    if original.is_logical:
+        return copy.is_synced
+    if original.segment is None:
         return True
     return copy.segment is not None and copy.segment <= original.segment
 
@@ -122,6 +136,30 @@ def transfer_slots(instance: Instance, source: Collection[Slot], replayed: int) 
         _record_transfer(instance, originals, local)
 
 
+def is_transfer_urgent(instance: Instance) -> bool:
+    """Return whether a standby should not wait for its next periodic transfer."""
+    order, state = instance.order, instance.state
+    has_new_slots = not set(order.missing_slots) <= set(state.missing_slots)
+    return order.is_switchover or has_new_slots or _is_catching_up(instance)
+
+
+def hasten_synchronization(instance: Instance) -> bool:
+    """Let the primary's logical slots advance if the standby lacks one. Return whether a reload should wake the worker."""
+    is_catching_up = _is_catching_up(instance)
+    if instance.state.syncs_slots and is_catching_up:
+        with suppress(OperationError):  # an earlier release has not granted the function
+            conninfo = sql.build_conninfo(instance, instance.order.source)
+            sql.run_sql(instance, "select pg_log_standby_snapshot()", conninfo)
+    return instance.state.syncs_slots and (is_catching_up or instance.order.is_switchover)
+
+
+def _is_catching_up(instance: Instance) -> bool:
+    """Return whether a standby lacks slots, and it is worth trying to get them within seconds."""
+    return bool(instance.state.lagging_slots) and (
+        instance.order.is_switchover or is_recent(instance.work / _URGENT_SINCE, URGENT_S)
+    )
+
+
 def _build_change_script(changes: SlotChanges) -> str:
     drops = (f"select pg_drop_replication_slot('{name}');" for name in changes.drop)
     creations = (
@@ -150,6 +188,12 @@ def _record_transfer(instance: Instance, originals: Mapping[str, Slot], local: C
         name for name in state.missing_slots if name in originals and _is_transferable(originals[name])
     )
     instance.save_state()
+    if state.lagging_slots:
+        update_file(instance.work / _LAGGING_SINCE, "")
+        update_file(instance.work / _URGENT_SINCE, f"{instance.order.term} {state.lagging_slots}")
+    else:
+        for stamp in (_LAGGING_SINCE, _URGENT_SINCE):
+            (instance.work / stamp).unlink(missing_ok=True)
 
 
 def _is_transferable(slot: Slot) -> bool:
@@ -163,6 +207,8 @@ def record_primary_slots(instance: Instance) -> None:
         names = (path.name for path in instance.data.glob("pg_replslot/*"))
         state.shared_slots = tuple(sorted(name for name in names if not name.startswith(NAME_PREFIX)))
         state.ready_slots = state.missing_slots = state.lagging_slots = ()
+        # The worker would fail on a slot that was created here, and restart only after 10 s.
+        state.syncs_slots = False
 
 
 def list_slot_settings(instance: Instance) -> list[str]:
@@ -218,6 +264,8 @@ def add_standby_slots(report: ReplicaReport, instance: Instance) -> ReplicaRepor
         kind=ConditionKind.SLOTS_UNSYNCHRONIZED,
         text=f"the copy lacks data that these slots need: {format_slot_names(state.lagging_slots)}",
         remedy="let their consumers catch up, or drop the slots on the primary",
-        grace_s=MISSING_GRACE_S,
+        is_advisory=is_recent(instance.work / _LAGGING_SINCE, ADVISORY_S),
     )
-    return structs.replace(report, conditions=(*report.conditions, condition))
+    return structs.replace(
+        report, is_preparing=_is_catching_up(instance), conditions=(*report.conditions, condition)
+    )

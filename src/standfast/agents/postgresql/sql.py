@@ -142,6 +142,8 @@ def build_role_script(instance: Instance) -> str:
         grant connect on database postgres to {ROLE};
         grant execute on function pg_ls_dir(text, boolean, boolean), pg_stat_file(text, boolean),
             pg_read_binary_file(text), pg_read_binary_file(text, bigint, bigint, boolean) to {ROLE};
+        select 'grant execute on function pg_log_standby_snapshot() to {ROLE}'
+            where to_regproc('pg_log_standby_snapshot') is not null \\gexec
         {_AGENT_ROLE_SCRIPT}
         commit;
     """

@@ -156,7 +156,7 @@ def _converge_running(instance: Instance, out: TextIO) -> ReplicaReport:
 def _copy_updates(instance: Instance, view: StandbyView) -> None:
     """Copy the primary's configuration, and its slots, which the other copies and tools need after a failover."""
     stamp = instance.work / "updated"
-    if is_recent(stamp, UPDATE_S) and not instance.order.is_switchover:
+    if is_recent(stamp, UPDATE_S) and not slots.is_transfer_urgent(instance):
         return
     stamp.touch()
     updates = fetch_updates(instance)
@@ -164,8 +164,7 @@ def _copy_updates(instance: Instance, view: StandbyView) -> None:
         receive_config(instance, bytes.fromhex(updates.bundle_hex))
     finally:
         slots.transfer_slots(instance, updates.slots, view.replayed)
-    # A reload also wakes the server's synchronization of logical slots.
-    if settings.write_settings(instance) or (instance.order.is_switchover and instance.state.syncs_slots):
+    if settings.write_settings(instance) or slots.hasten_synchronization(instance):
         settings.reload_settings(instance)
 
 

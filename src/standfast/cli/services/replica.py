@@ -115,6 +115,11 @@ def format_replica_status(clone: ReplicaStatus) -> str:
         f"{clone.service}: policy {clone.policy}, term {clone.term}",
         *align_columns(rows),
         f"Failover {clone.failover}: {clone.text}" if clone.primary else f"No primary: {clone.text}",
+        *(
+            f"Replication slots that a failover {effect}: {', '.join(names)}"
+            for effect, names in (("keeps", clone.protected_slots), ("can lose", clone.unprotected_slots))
+            if names
+        ),
     )
     return "\n".join(map(replace_unprintable, lines))
 

@@ -9,6 +9,7 @@ from standfast.cluster.replicas.replica_set import DataCopy, ReplicaSet, Replica
 from standfast.cluster.state import ClusterState
 from standfast.conf.policy_model import ReplicationPolicy
 from standfast.wire.replica_agent import ReplicaReport, ReplicaState
+from standfast.wire.replica_slots import list_lost_slots
 from standfast.wire.replicas import CopyStatus, FailoverRisk, ReplicaStatus
 
 _NO_RECORD = ReplicationRecord(primary=DataCopy("", ""))
@@ -66,6 +67,9 @@ def _build_status(state: ClusterState, view: CloneView) -> ReplicaStatus:
     blockage = _describe_blocked_writes(record, reports, view, is_fixed=is_fixed) if is_serving else ""
     if not (text := text or blockage):
         failover, text = _assess_failover(record, present, reports, view)
+    own = reports.get(primary or "", ReplicaReport())
+    successors = [reports[copy.node] for copy in present if copy.node != primary]
+    unprotected = list_lost_slots(own, successors) if successors else own.slots
     return ReplicaStatus(
         service=view.name,
         policy=view.settings.policy.value,
@@ -88,6 +92,8 @@ def _build_status(state: ClusterState, view: CloneView) -> ReplicaStatus:
         promotions=record.promotions,
         agents=index_replicated_clones(state.config)[view.name].agents,
         blocks_writes=bool(blockage),
+        protected_slots=tuple(name for name in own.slots if name not in unprotected),
+        unprotected_slots=unprotected,
     )
 
 

@@ -91,3 +91,16 @@ def select_fastest_candidates(candidates: Collection[str], reports: Reports, tol
     ready = [node for node in candidates if find_promotion_blocker(reports[node]) is None] or candidates
     least = min((reports[node].replay_lag for node in ready), default=0)
     return [node for node in ready if reports[node].replay_lag <= least + tolerance]
+
+
+def select_slot_holders(candidates: Collection[str], reports: Reports, last_primary: str) -> list[str]:
+    """Return the candidates except those that would keep only a part of another one's replication slots.
+
+    The last primary has all its slots, although it does not report them as a standby.
+    """
+    slots = {node: set(reports[node].slots) for node in candidates}
+    return [
+        node
+        for node in candidates
+        if node == last_primary or not any(slots[node] < other for other in slots.values())
+    ]

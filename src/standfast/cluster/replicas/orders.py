@@ -12,6 +12,7 @@ from standfast.cluster.state import ClusterState
 from standfast.conf.instances import get_configured_name, is_primary
 from standfast.ids import NodeId, ServiceName
 from standfast.wire.replica_agent import ReplicaOrder
+from standfast.wire.replica_slots import list_lost_slots
 
 
 class Assignment(Struct, frozen=True):
@@ -32,7 +33,8 @@ def build_assignment(state: ClusterState, name: ServiceName, me: NodeId) -> Assi
     record = replicas.record
     is_settled = record and (record.standbys, record.guaranteed) == (record.wait_for, record.wait_count)
     is_urgent = replicas.is_electing or not is_settled or len(replicas.scores) < len(view.running)
-    return Assignment(key, order, is_urgent or order.is_switchover, view.copies[node].generation)
+    is_urgent = is_urgent or order.is_switchover or bool(order.missing_slots)
+    return Assignment(key, order, is_urgent, view.copies[node].generation)
 
 
 def build_order(state: ClusterState, view: CloneView, me: NodeId) -> ReplicaOrder | None:
@@ -61,6 +63,9 @@ def build_order(state: ClusterState, view: CloneView, me: NodeId) -> ReplicaOrde
         )
     may_rebuild = view.is_promoted and view.owner in view.running and bool(record.identity)
     discard = find_discarded_data(replicas, node) if may_rebuild else ""
+    primary, own = replicas.reports.get(record.primary.node), replicas.reports.get(node)
+    if primary and own:
+        order = replace(order, missing_slots=list_lost_slots(primary.report, [own.report]))
     return replace(order, source=record.primary.node, may_rebuild=may_rebuild, discard=discard)
 
 

@@ -11,6 +11,7 @@ from standfast.cluster.replicas.conditions import (
     find_promotion_blocker,
     omit_unpromotable_standbys,
     select_fastest_candidates,
+    select_slot_holders,
 )
 from standfast.cluster.replicas.promotion_rule import (
     Election,
@@ -148,6 +149,7 @@ def _update_scores(state: ClusterState, view: CloneView) -> ReplicaSet:
     if state.protocol >= REPLICA_CONDITIONS_SINCE:
         reports = view.select_current_reports(replicas)
         fastest = select_fastest_candidates(fastest, reports, view.settings.max_lag)
+        fastest = select_slot_holders(fastest, reports, record.primary.node if record else "")
     scores = {node: 2 if node == forced else int(node in fastest) for node in election.candidates}
     return replace(replicas, scores=scores, obstacle=election.obstacle)
 

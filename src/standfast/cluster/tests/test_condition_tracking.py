@@ -7,6 +7,7 @@ from standfast.cluster.replicas.conditions import (
     UNRESPONSIVE_S,
     Onset,
     select_fastest_candidates,
+    select_slot_holders,
     track_conditions,
 )
 from standfast.wire.replica_agent import ReplicaCondition, ReplicaOrder, ReplicaReport, ReplicaState
@@ -47,3 +48,12 @@ def test_standby_that_streams_without_catching_up_becomes_a_condition():
 )
 def test_candidate_with_the_least_to_replay_is_preferred(first, second, expected):
     assert select_fastest_candidates("ab", {"a": first, "b": second}, 10) == expected
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "last_primary", "expected"),
+    [("x", "xy", "c", "b"), ("xy", "xy", "c", "ab"), ("x", "y", "c", "ab"), ("", "xy", "a", "ab")],
+)
+def test_candidate_that_keeps_the_slots_is_preferred(first, second, last_primary, expected):
+    reports = {"a": ReplicaReport(slots=tuple(first)), "b": ReplicaReport(slots=tuple(second))}
+    assert select_slot_holders("ab", reports, last_primary) == list(expected)

@@ -102,7 +102,8 @@ class SwitchoverPreparer:
         if state is None or state.protocol < REPLICA_CONDITIONS_SINCE or clone not in state.replicas:
             return True
         reports = (fact.report for fact in state.replicas[clone].reports.values())
-        return all(has_seen_slots(one, primary) for one in reports if one.state is ReplicaState.STREAMING)
+        standbys = (one for one in reports if one.state is ReplicaState.STREAMING)
+        return all(has_seen_slots(one, primary) and not one.is_preparing for one in standbys)
 
 
 def _list_clients(state: ClusterState, clone: ServiceName) -> set[ServiceName]:
