@@ -88,9 +88,10 @@ class Campaign:
         counts = self._counts
         if self._options.kind == "postgresql":
             results = (
-                f"{counts['failover']} failovers ({counts['failover on 2 nodes']} on two nodes,"
-                f" {counts['failover on 3 nodes']} on three), {counts['switchover']} switchovers,"
-                f" {counts['forced promotion']} forced promotions, {counts['row']} acknowledged rows,"
+                f"{counts['failover']} failovers ({counts['failover on 2 nodes']} on two nodes),"
+                f" {counts['called-safe']} faults called safe, {counts['switchover']} switchovers"
+                f" ({counts['switchover on 2 nodes']} on two nodes), {counts['forced promotion']} forced promotions,"
+                f" {counts['row']} acknowledged rows, {counts['kept slot']} kept slots,"
                 f" {counts['wrong edit']} wrong edits, {counts['restore']} restores"
             )
         else:

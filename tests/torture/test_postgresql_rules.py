@@ -2,7 +2,7 @@
 
 import pytest
 from tests.torture.judge import Event, Violation
-from tests.torture.postgresql.judge import DatabaseJudge
+from tests.torture.postgresql.judge import SEGMENT_BYTES, DatabaseJudge
 
 
 def judge_lines(lines: str, changes: list[tuple[str, str]] | None = None) -> DatabaseJudge:
@@ -88,7 +88,18 @@ def test_primary_must_have_the_rows_that_the_logical_slot_has_delivered_before_i
         judge_lines(lines + "{[1,2)}")
 
 
-def test_logical_slot_must_survive_if_every_copy_had_it() -> None:
-    judge_lines("called-safe a; logical-slot-created vip")
-    with pytest.raises(Violation, match="lacks the logical slot"):
-        judge_lines("called-safe a with-slots; logical-slot-created vip")
+def test_primary_must_have_the_slots_that_the_status_called_protected() -> None:
+    promise = "called-protected a backup,capture_1; reading b; "
+    judge_lines(promise + "slots b capture_1,backup")
+    judge_lines(promise + "slot-dropped vip capture_1; slots b backup")
+    judge_lines("reading a; called-protected a capture_1; slots a backup")  # created after the read
+    judge_lines("called-protected a capture_1; called-protected a; reading b; slots b")
+    with pytest.raises(Violation, match=r"slot lost: the primary on b lacks \['capture_1'\]"):
+        judge_lines(promise + "slots b backup,capture_2")
+
+
+def test_protected_physical_slot_must_retain_the_segment_that_its_consumer_needs() -> None:
+    lines = "called-protected a backup; slot-consumed vip 100; slot-resumed vip "
+    judge_lines(f"{lines}{SEGMENT_BYTES - 1}")
+    with pytest.raises(Violation, match="slot lost: the physical slot is at"):
+        judge_lines(f"{lines}{SEGMENT_BYTES}")

@@ -14,6 +14,7 @@ import sys
 import threading
 import time
 from contextlib import closing, suppress
+from pathlib import Path
 
 PROBE_S = 0.05
 WRITE_S = 0.1
@@ -27,6 +28,18 @@ CONNINFO = (
 )
 SLOT = (
     "select restart_lsn - '0/0' from pg_replication_slots where slot_name = 'backup' and wal_status <> 'lost'"
+)
+VALID_SLOTS = (
+    "select string_agg(slot_name, ',') from pg_replication_slots s"
+    " where wal_status is distinct from 'lost' and to_jsonb(s)->>'invalidation_reason' is null"
+)
+NUMBERED_SLOTS = (
+    "select string_agg(slot_name, ' ' order by slot_name) from pg_replication_slots"
+    " where slot_name ~ '^(capture|spare)_'"
+)
+DECODE = (
+    "select range_agg(int4range(n, n + 1)) from pg_logical_slot_get_changes('{}', null, null),"
+    " cast(substring(data from 'INSERT.*:([0-9]+)$') as int) n where n is not null"
 )
 _COMMAND_OK, _TUPLES_OK = 1, 2
 
@@ -57,6 +70,8 @@ class Client:
     def __init__(self, journal: str, nodes: list[str]) -> None:
         self._journal = os.open(journal, os.O_WRONLY | os.O_APPEND)
         self._numbers = itertools.count(1)
+        self._slot_numbers = itertools.count(1)
+        self._renewal = Path(journal).parent / "faults/slots.renewal"
         self._is_writable = {node: threading.Event() for node in nodes}
 
     def _record(self, *words: object) -> None:
@@ -83,35 +98,49 @@ class Client:
                 if not is_created:
                     connection.query("select pg_create_physical_replication_slot('backup', true)")
                     is_created = True
+                self._record("slot-resumed", host, connection.query(f"select ({SLOT})"))
                 while True:
+                    position = connection.query("select pg_current_wal_flush_lsn() - '0/0'")
+                    self._record("slot-consumed", host, position)
                     connection.query(
-                        "select pg_replication_slot_advance('backup', pg_current_wal_flush_lsn())"
+                        f"select pg_replication_slot_advance('backup', '0/0'::pg_lsn + {position})"
                     )
                     time.sleep(READ_S)
             time.sleep(RECONNECT_S)
 
-    def consume_logical_slot(self, host: str) -> None:
-        """Record the rows that a failover slot delivers. It is created again if it was lost before its first copy."""
+    def consume_numbered_slots(self, host: str) -> None:
+        """Keep an unused physical slot and, from version 17 on, a failover slot, whose rows it records.
+
+        Both are replaced under new names if one is lost, or if the test asks for that.
+        """
+        names: list[str] = []
         while True:
             with suppress(ConnectionError), closing(Connection(host)) as connection:
-                if int(connection.query("show server_version_num")) < FAILOVER_SLOTS_SINCE:
-                    return
-                if (
-                    connection.query("select count(*) from pg_replication_slots where slot_name = 'capture'")
-                    == "0"
-                ):
-                    connection.query(
-                        "select pg_create_logical_replication_slot('capture', 'test_decoding', failover => true)"
-                    )
-                    self._record("logical-slot-created", host)
-                while True:
-                    rows = connection.query(
-                        "select range_agg(int4range(n, n + 1)) from pg_logical_slot_get_changes('capture', null, null),"
-                        " cast(substring(data from 'INSERT.*:([0-9]+)$') as int) n where n is not null"
-                    )
-                    self._record("decoded", host, rows or "{}")
+                if not names or connection.query(NUMBERED_SLOTS).split() != names:
+                    names = self._replace_slots(host, connection)
+                while not self._renewal.exists():
+                    for name in names[:-1]:
+                        self._record("decoded", host, connection.query(DECODE.format(name)) or "{}")
                     time.sleep(DECODE_S)
+                self._renewal.unlink(missing_ok=True)
+                names = []
             time.sleep(RECONNECT_S)
+
+    def _replace_slots(self, host: str, connection: Connection) -> list[str]:
+        """Return the sorted names of the new slots. The physical one is the last."""
+        for name in connection.query(NUMBERED_SLOTS).split():
+            self._record("slot-dropped", host, name)
+            connection.query(f"select pg_drop_replication_slot('{name}')")
+        number = next(self._slot_numbers)
+        names = [f"spare_{number}"]
+        connection.query(f"select pg_create_physical_replication_slot('{names[0]}')")
+        if int(connection.query("show server_version_num")) >= FAILOVER_SLOTS_SINCE:
+            names.insert(0, f"capture_{number}")
+            connection.query(
+                f"select pg_create_logical_replication_slot('{names[0]}', 'test_decoding', failover => true)"
+            )
+        self._record("slots-created", host, ",".join(names))
+        return names
 
     def probe_server(self, node: str) -> None:
         """Record forever whether a server is writable and which rows it has, even while its commits block."""
@@ -135,6 +164,8 @@ class Client:
                 rows = connection.query("select range_agg(int4range(n, n + 1)) from numbers")
                 self._record("rows", node, role, rows or "{}")
                 self._record("slot", node, role, connection.query(f"select ({SLOT})"))
+                if role == "primary":
+                    self._record("slots", node, connection.query(VALID_SLOTS))
                 read_at, last_role = time.monotonic() + READ_S, role
             time.sleep(PROBE_S)
 
@@ -144,7 +175,7 @@ def main() -> None:
     client = Client(journal, nodes)
     for host in (address, *nodes):
         threading.Thread(target=client.write_rows, args=(host,)).start()
-    for consume in (client.consume_physical_slot, client.consume_logical_slot):
+    for consume in (client.consume_physical_slot, client.consume_numbered_slots):
         threading.Thread(target=consume, args=(address,)).start()
     for node in nodes:
         threading.Thread(target=client.probe_server, args=(node,)).start()

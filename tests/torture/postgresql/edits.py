@@ -7,6 +7,7 @@ from tests.torture.postgresql.trial import MISTAKE, DatabaseTrial
 from tests.torture.postgresql.workload import HOME
 
 DISTRIBUTION_S = 8  # long enough for the standbys to fetch the primary's files
+PROTECTION_S = 30
 
 # By file. postgresql.conf includes tuning.conf.
 MISTAKES = (
@@ -46,6 +47,18 @@ def delay_archive(trial: DatabaseTrial, rng: Random) -> None:
     for _ in range(rng.randint(1, 4)):
         trial.switch_wal()
         trial.watch(0.3)
+
+
+def renew_slots(trial: DatabaseTrial, rng: Random) -> None:
+    """Make the client replace its numbered slots, so that the next fault finds them seconds old, or just protected."""
+    old = set(trial.judge.protected)
+    inject_fault(trial, "slots", "renewal")
+
+    def are_protected() -> bool:
+        replicas = trial.read_replicas(trial.judge.writable)
+        return bool(replicas and set(replicas.protected_slots) - old and not replicas.unprotected_slots)
+
+    trial.watch(rng.choice((1, 3, PROTECTION_S, PROTECTION_S)), until=are_protected)
 
 
 def change_nothing(trial: DatabaseTrial, rng: Random) -> None:

@@ -9,6 +9,8 @@ from typing import NamedTuple
 
 from tests.torture.judge import Event, Judge, Violation
 
+SEGMENT_BYTES = 2**20  # of the WAL; see create-database
+
 
 class Span(NamedTuple):
     """The answer to a server's first probe that found it writable, and the request of its last one."""
@@ -20,7 +22,8 @@ class Span(NamedTuple):
 class DatabaseJudge(Judge):
     """Calls `on_new_primary(old, new)` when a server acknowledges its first write after one on another node."""
 
-    QUIET_KINDS = (*Judge.QUIET_KINDS, "acknowledged", "writable", "reading", "rows", "slot", "decoded")
+    QUIET_KINDS = (*Judge.QUIET_KINDS, "acknowledged", "writable", "reading", "rows", "decoded")
+    QUIET_KINDS += ("slot", "slots", "slot-consumed", "slot-resumed")
 
     def __init__(self, on_new_primary: Callable[[str, str], None]) -> None:
         super().__init__(lambda _server, _node: "")
@@ -32,7 +35,12 @@ class DatabaseJudge(Judge):
         self.verified: dict[str, int] = {}  # by node: how many acknowledged rows its last read has confirmed
         self.slot_positions: dict[str, int] = {}  # by node: the oldest WAL that its physical slot retains
         self.promised = ""  # the lost primary, if the status has called a failover safe and none has followed
-        self.must_keep_slots = False  # every copy had all slots then, and no other fault has followed
+        self.protected: set[str] = set()  # slots that a failover keeps, as the status said last
+        self._dropped: set[str] = set()  # slots that the client has dropped; it never uses a name again
+        self._due_slots: dict[
+            str, set[str]
+        ] = {}  # by node: those that were protected before its current read
+        self._consumed = 0  # the highest position that the physical slot's consumer has confirmed
         self._decoded: list[int] = []  # rows that the logical slot has delivered
         # By node: how many of them earlier servers have delivered. A server's own commits may not be visible yet.
         self._due_decoded: dict[str, int] = {}
@@ -49,14 +57,23 @@ class DatabaseJudge(Judge):
                 self._check_writable(event.node, event.server, *map(int, event.instance.split("-")))
             case "reading":
                 self._due[event.node] = len(self.acknowledged)
+                self._due_slots[event.node] = self.protected
             case "decoded":
                 self._decoded += _parse_rows(event.server)
             case "slot":
                 self._check_slot(event.node, event.server, event.instance)
             case "called-safe":
-                self.promised, self.must_keep_slots = event.node, bool(event.server)
-            case "logical-slot-created" if self.must_keep_slots:
-                raise Violation("slot lost: the new primary lacks the logical slot that its report had named")
+                self.promised = event.node
+            case "called-protected":
+                self.protected = set(filter(None, event.server.split(",")))
+            case "slot-dropped":
+                self._dropped.add(event.server)
+            case "slots":
+                self._check_protected_slots(event.node, event.server.split(","))
+            case "slot-consumed":
+                self._consumed = max(self._consumed, int(event.server))
+            case "slot-resumed":
+                self._check_retained_wal(int(event.server or 0))
             case "rows":
                 self._check_rows(event.node, event.server, event.instance)
             case _:
@@ -101,6 +118,19 @@ class DatabaseJudge(Judge):
         if role == "primary" and self._has_slot and not position:
             raise Violation(f"slot lost: the primary on {node} lacks the physical slot")
         self._has_slot |= role == "primary" and bool(position)
+
+    def _check_protected_slots(self, node: str, names: list[str]) -> None:
+        if lost := sorted(self._due_slots[node].difference(names, self._dropped)):
+            raise Violation(
+                f"slot lost: the primary on {node} lacks {lost}, which the status called protected"
+            )
+
+    def _check_retained_wal(self, position: int) -> None:
+        is_ahead = self._consumed and position // SEGMENT_BYTES > self._consumed // SEGMENT_BYTES
+        if is_ahead and "backup" in self.protected:
+            raise Violation(
+                f"slot lost: the physical slot is at {position}, its consumer at {self._consumed}"
+            )
 
     def check_promise(self) -> None:
         """Raise Violation unless a new server has been writable since the status last called a failover safe."""

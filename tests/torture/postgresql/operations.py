@@ -1,6 +1,7 @@
 """The rounds of a cluster with replicated PostgreSQL.
 
 A round begins on a healthy cluster with an edit and one scenario. Further faults may follow while the cluster reacts to it.
+Every third round has switchovers instead of faults.
 """
 
 import time
@@ -11,33 +12,38 @@ from random import Random
 
 from tests.torture import operations
 from tests.torture.operations import FENCING_WAIT_S, inject_fault
-from tests.torture.postgresql.edits import EDITS
+from tests.torture.postgresql.edits import EDITS, renew_slots
 from tests.torture.postgresql.trial import DatabaseTrial, await_recovery, verify_archive
 from tests.torture.postgresql.workload import HOME
 from tests.torture.recovery import RECOVERY_TIMEOUT_S
 
 from standfast.errors import StandfastError
-from standfast.wire.replicas import FailoverRisk, ReplicaStatus
+from standfast.wire.replicas import FailoverRisk
 
 STORE = Path("/var/lib/standfast/store.json")
 REBUILD_WAIT_S = 40
 DROP_WAIT_S = 60
-SLOT_WAIT_S = 60
+SWITCHOVER_INTERVAL = 3  # in rounds
 
 
 def run_round(trial: DatabaseTrial, seed: int, number: int) -> None:
     rng = Random(f"{seed}/{number}")
     rows = len(trial.judge.acknowledged)
-    trial.watch(SLOT_WAIT_S, until=lambda: _are_slots_copied(trial.read_replicas(trial.judge.writable)))
     _apply(EDITS, trial, Random(f"{seed}/{number}/edit"))
-    _apply(SCENARIOS, trial, rng)
+    if number > 1 and (slot_rng := Random(f"{seed}/{number}/slots")).random() < 0.4:
+        _apply({renew_slots: 1}, trial, slot_rng)
+    _apply(SCENARIOS if number % SWITCHOVER_INTERVAL else {switch_over: 1}, trial, rng)
     await_recovery(trial)
     verify_archive(trial)
     trial.counts["row"] += len(trial.judge.acknowledged) - rows
 
 
 def _apply(weights: Mapping[Callable[..., None], int], trial: DatabaseTrial, rng: Random, *node: str) -> None:
+    """Apply a random operation. One that takes a node is a fault."""
     (operation,) = rng.choices(list(weights), list(weights.values()))
+    if node:
+        trial.record_protected_slots()
+        trial.is_planned = False
     trial.log(operation.__name__.replace("_", " ") + "".join(f": {one}" for one in node))
     trial.counts["operation"] += 1
     operation(trial, rng, *node)
@@ -52,9 +58,10 @@ def _is_synchronous(trial: DatabaseTrial, primary: str, standby: str) -> bool:
     return bool(replicas) and any(one.node == standby and one.is_synchronous for one in replicas.copies)
 
 
-def _are_slots_copied(replicas: ReplicaStatus | None) -> bool:
-    """Return True if all copies report the same slots. A new logical slot needs up to a minute for that."""
-    return bool(replicas) and len({one.report and one.report.slots for one in replicas.copies}) == 1
+def _list_targets(trial: DatabaseTrial) -> list[str]:
+    """Return the nodes that the status offers for a switchover."""
+    replicas = trial.read_replicas(trial.judge.writable)
+    return [one.node for one in replicas.copies if one.is_eligible and one.is_synchronous] if replicas else []
 
 
 def _watch_takeover(trial: DatabaseTrial, old: str) -> None:
@@ -68,7 +75,7 @@ def _fail_primary(trial: DatabaseTrial, rng: Random, faults: Mapping[Callable[..
     replicas = trial.read_replicas(old)
     is_safe = bool(replicas) and replicas.failover is FailoverRisk.SAFE
     if is_safe:
-        trial.workload.record_event("called-safe", old, "with-slots" * _are_slots_copied(replicas))
+        trial.workload.record_event("called-safe", old)
     _apply(faults, trial, rng, old)
     if is_safe:
         trial.watch(RECOVERY_TIMEOUT_S, until=lambda: not trial.judge.promised)
@@ -87,6 +94,7 @@ def reboot_node(trial: DatabaseTrial, rng: Random, node: str) -> None:
 
 
 def hang_node(trial: DatabaseTrial, rng: Random, node: str) -> None:
+    trial.hung.add(node)
     with suppress(StandfastError):  # it is off
         trial.lab.freeze(node)
 
@@ -209,6 +217,7 @@ def disturb_rewind(trial: DatabaseTrial, rng: Random) -> None:
         if node != old:
             trial.block_replication(node)
     trial.watch(1)
+    trial.record_protected_slots()
     trial.switch_power(old, "off")
     _watch_takeover(trial, old)
     trial.restore_replication()
@@ -259,6 +268,7 @@ def start_cold(trial: DatabaseTrial, rng: Random) -> None:
 def run_planned_operation(trial: DatabaseTrial, rng: Random) -> None:
     """Switch over, drain or stop a node, or change the configuration, and sometimes add a fault meanwhile."""
     trial.is_planned = True
+    trial.record_protected_slots()
     primary, standby, asked = trial.judge.writable, _choose_standby(trial, rng), rng.choice(trial.names)
     match rng.choice(("move", "move", "drain", "down", "edit", "edit")):
         case "move":
@@ -274,6 +284,26 @@ def run_planned_operation(trial: DatabaseTrial, rng: Random) -> None:
         _add_fault(trial, rng)
     else:
         trial.watch(FENCING_WAIT_S, until=lambda: not trial.pending)
+
+
+def switch_over(trial: DatabaseTrial, rng: Random) -> None:
+    """Move the primary several times without a fault, each time as soon as the status offers a target."""
+    trial.is_planned = True
+    moves = ["service move db {target}"] * rng.randint(1, 2)
+    for command in (*moves, rng.choice(("service move db", "node standby {old}", "service restart db"))):
+        _run_switchover(trial, rng, command)
+
+
+def _run_switchover(trial: DatabaseTrial, rng: Random, template: str) -> None:
+    old, successes = trial.judge.writable, []
+    trial.watch(REBUILD_WAIT_S, until=lambda: _list_targets(trial))
+    command = template.format(old=old, target=rng.choice(_list_targets(trial) or [""]))
+    trial.record_protected_slots()
+    trial.start_command("db", rng.choice(trial.names), f"standfast {command}", lambda: successes.append(old))
+    trial.await_condition(lambda: not trial.pending, f"no switchover: no answer to {command}")
+    if successes:  # an edit may just have restarted the target
+        trial.await_condition(lambda: trial.judge.writable != old, f"no switchover from {old}")
+        trial.watch(2, until=lambda: trial.judge.primary != old)
 
 
 SCENARIOS = {

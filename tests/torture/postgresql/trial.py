@@ -31,10 +31,11 @@ class DatabaseTrial(Trial):
         super().__init__(**arguments)
         self.judge = DatabaseJudge(self._count_new_primary)
         self.lab = self.nodes.lab
-        self.is_planned = False  # an operator's command of this round may move the primary
+        self.is_planned = False  # an operator's command may move the primary, and no fault has followed it
         self.may_diverge = False  # a replication record was deleted in this round
         self.mistaken: set[str] = set()  # nodes whose files were edited wrongly in this round
         self.connections = 40  # the highest max_connections so far
+        self.hung: set[str] = set()  # nodes that may not answer a call
         self._blocked: set[str] = set()  # nodes with a firewall rule against replication
 
     def _count_new_primary(self, old: str, new: str) -> None:
@@ -42,6 +43,19 @@ class DatabaseTrial(Trial):
         self.log(f"      client: {kind} from {old} to {new}")
         self.counts[kind] += 1
         self.counts[f"{kind} on {len(self.names)} nodes"] += 1
+        self.counts["kept slot"] += len(self.judge.protected)
+
+    def record_protected_slots(self) -> ReplicaStatus | None:
+        """Bind the cluster to what its primary says about the slots, and return that status.
+
+        While there is no primary to ask, the last statement still holds.
+        """
+        self.observe()
+        node = self.judge.writable
+        replicas = None if node in self.hung else self.read_replicas(node)
+        if replicas and replicas.primary == node:
+            self.workload.record_event("called-protected", node, ",".join(replicas.protected_slots))
+        return replicas
 
     def run_shell(self, node: str, script: str) -> None:
         """Run a command that injects or ends a fault. It has no effect on a node that is off or hangs."""
@@ -134,6 +148,7 @@ def await_recovery(trial: DatabaseTrial) -> None:
     for node in trial.names:
         with suppress(StandfastError):  # it is off
             trial.lab.thaw(node)
+    trial.hung.clear()
     trial.restore_replication()
     trial.observe()
     due = len(trial.judge.acknowledged)
@@ -156,7 +171,8 @@ def await_recovery(trial: DatabaseTrial) -> None:
             break
         if time.monotonic() > deadline:
             raise Violation(f"no recovery within {RECOVERY_TIMEOUT_S} s: {'; '.join(problems)}")
-    trial.is_planned = trial.may_diverge = trial.judge.must_keep_slots = False
+    trial.record_protected_slots()
+    trial.is_planned = trial.may_diverge = False
     trial.mistaken.clear()
     trial.log(f"recovered: primary on {trial.judge.primary}, {len(trial.judge.acknowledged)} rows")
 
@@ -227,6 +243,7 @@ def _list_activities(trial: DatabaseTrial, status: Status, replicas: ReplicaStat
             * (status.config_version < trial.expected.acknowledged)
         ),
         *([replicas.text] * (replicas.failover is not FailoverRisk.SAFE)),
+        *(f"the slot {name} is not protected" for name in replicas.unprotected_slots),
         *(
             f"the copy on {one.node} is {f'{one.report.state} {one.report.problem}' if one.report else 'not running'}"
             for one in replicas.copies
