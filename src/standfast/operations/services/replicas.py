@@ -89,9 +89,8 @@ class ChangeCopy(Struct, frozen=True, kw_only=True):
 def is_reseed_refused(before: ReplicaReport, now: ReplicaReport) -> bool:
     """Return True if the agent has ended the request by a new `data_id`, and the same problem keeps the copy empty."""
     is_ended = now.data_id not in ("", before.data_id)
-    return (
-        is_ended and now.state is ReplicaState.EMPTY and bool(now.problem) and now.problem == before.problem
-    )
+    stays_empty = before.state is now.state is ReplicaState.EMPTY
+    return is_ended and stays_empty and bool(now.problem) and now.problem == before.problem
 
 
 def has_reseed_begun(before: ReplicaReport, now: ReplicaReport) -> bool:

@@ -20,3 +20,9 @@ FOREIGN = ReplicaReport(state=ReplicaState.EMPTY, data_id="old", problem="the di
 )
 def test_outcome_of_a_reseed_follows_from_the_reports(now, is_refused, has_begun):
     assert (is_reseed_refused(FOREIGN, now), has_reseed_begun(FOREIGN, now)) == (is_refused, has_begun)
+
+
+def test_disconnected_copy_that_has_discarded_its_data_has_not_refused():
+    before = ReplicaReport(state=ReplicaState.STANDBY, data_id="old", problem="not connected to its peer")
+    now = ReplicaReport(state=ReplicaState.EMPTY, data_id="new", problem=before.problem)
+    assert not is_reseed_refused(before, now)
