@@ -290,7 +290,10 @@ def switch_over(trial: DatabaseTrial, rng: Random) -> None:
     """Move the primary several times without a fault, each time as soon as the status offers a target."""
     trial.is_planned = True
     moves = ["service move db {target}"] * rng.randint(1, 2)
-    for command in (*moves, rng.choice(("service move db", "node standby {old}", "service restart db"))):
+    for command in (
+        *moves,
+        rng.choice(("service move db", "node standby {old} --yes", "service restart db")),
+    ):
         _run_switchover(trial, rng, command)
 
 
