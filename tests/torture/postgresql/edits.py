@@ -59,6 +59,7 @@ def renew_slots(trial: DatabaseTrial, rng: Random) -> None:
         return bool(replicas and set(replicas.protected_slots) - old and not replicas.unprotected_slots)
 
     trial.watch(rng.choice((1, 3, PROTECTION_S, PROTECTION_S)), until=are_protected)
+    trial.log(f"      the new slots are {'protected' if are_protected() else 'not protected yet'}")
 
 
 def change_nothing(trial: DatabaseTrial, rng: Random) -> None:

@@ -1,7 +1,7 @@
 """The rounds of a cluster with replicated PostgreSQL.
 
 A round begins on a healthy cluster with an edit and one scenario. Further faults may follow while the cluster reacts to it.
-Every third round has switchovers instead of faults.
+The scenario of every second round is a series of switchovers and crashes.
 """
 
 import time
@@ -23,7 +23,6 @@ from standfast.wire.replicas import FailoverRisk
 STORE = Path("/var/lib/standfast/store.json")
 REBUILD_WAIT_S = 40
 DROP_WAIT_S = 60
-SWITCHOVER_INTERVAL = 3  # in rounds
 
 
 def run_round(trial: DatabaseTrial, seed: int, number: int) -> None:
@@ -32,7 +31,7 @@ def run_round(trial: DatabaseTrial, seed: int, number: int) -> None:
     _apply(EDITS, trial, Random(f"{seed}/{number}/edit"))
     if number > 1 and (slot_rng := Random(f"{seed}/{number}/slots")).random() < 0.4:
         _apply({renew_slots: 1}, trial, slot_rng)
-    _apply(SCENARIOS if number % SWITCHOVER_INTERVAL else {switch_over: 1}, trial, rng)
+    _apply(SCENARIOS if number % 2 else {replace_primary_repeatedly: 1}, trial, rng)
     await_recovery(trial)
     verify_archive(trial)
     trial.counts["row"] += len(trial.judge.acknowledged) - rows
@@ -286,27 +285,31 @@ def run_planned_operation(trial: DatabaseTrial, rng: Random) -> None:
         trial.watch(FENCING_WAIT_S, until=lambda: not trial.pending)
 
 
-def switch_over(trial: DatabaseTrial, rng: Random) -> None:
-    """Move the primary several times without a fault, each time as soon as the status offers a target."""
-    trial.is_planned = True
-    moves = ["service move db {target}"] * rng.randint(1, 2)
+def replace_primary_repeatedly(trial: DatabaseTrial, rng: Random) -> None:
+    """Switch over or crash the primary several times, each time as soon as the status offers a successor."""
+    judge, move = trial.judge, "service move db {target}"
+    commands = rng.choices((move, None), k=rng.randint(3, 5))
     for command in (
-        *moves,
+        *commands,
         rng.choice(("service move db", "node standby {old} --yes", "service restart db")),
     ):
-        _run_switchover(trial, rng, command)
+        trial.watch(REBUILD_WAIT_S, until=lambda: judge.primary == judge.writable and _list_targets(trial))
+        if not (targets := _list_targets(trial)):
+            return
+        if command:
+            _switch_over(trial, rng, command.format(old=judge.writable, target=rng.choice(targets)))
+        else:
+            _fail_primary(trial, rng, {kill_postgres: 1})
 
 
-def _run_switchover(trial: DatabaseTrial, rng: Random, template: str) -> None:
+def _switch_over(trial: DatabaseTrial, rng: Random, command: str) -> None:
     old, successes = trial.judge.writable, []
-    trial.watch(REBUILD_WAIT_S, until=lambda: _list_targets(trial))
-    command = template.format(old=old, target=rng.choice(_list_targets(trial) or [""]))
+    trial.is_planned = True
     trial.record_protected_slots()
     trial.start_command("db", rng.choice(trial.names), f"standfast {command}", lambda: successes.append(old))
     trial.await_condition(lambda: not trial.pending, f"no switchover: no answer to {command}")
     if successes:  # an edit may just have restarted the target
         trial.await_condition(lambda: trial.judge.writable != old, f"no switchover from {old}")
-        trial.watch(2, until=lambda: trial.judge.primary != old)
 
 
 SCENARIOS = {
