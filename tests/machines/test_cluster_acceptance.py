@@ -21,10 +21,8 @@ SETUP = (
     "cluster setup shop vapp1 vapp2 vapp3",
     f"fence device add bmc fence_ipmilan lanplus=1 cipher=3 username=admin password={BMC_PASSWORD} {NODES}",
     "service create web --resource ip address=10.77.0.150 sleeptime=0",
-    "service create db --resource ocf:heartbeat:Stateful name=db",
-    "service clone db primaries=1 --yes",
-    "service create cache --resource ocf:heartbeat:Dummy name=cache",
-    "service clone cache copies=2 --yes",
+    "service create db primaries=1 --resource ocf:heartbeat:Stateful name=db",
+    "service create cache copies=2 --resource ocf:heartbeat:Dummy name=cache",
 )
 
 
