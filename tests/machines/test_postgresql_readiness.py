@@ -1,6 +1,7 @@
 """Real servers that run, but cannot serve or be promoted: the agent reports them, and repairs what it can."""
 
 import os
+import shutil
 import signal
 import subprocess
 import time
@@ -106,6 +107,17 @@ def test_paused_and_blocked_replay_are_reported_and_do_not_hold_up_a_promotion(t
             a.crash()
             b.promote()
         assert b.query("select n from t") == "1"
+
+
+def test_standby_with_a_full_disk_cannot_be_promoted_now(template: Path) -> None:
+    with open_copies(template) as (a, b):
+        assert not b.follow(a).conditions
+        filler = b.folder / "filler"
+        subprocess.run(["mount", "-o", "remount,size=256M", b.folder.parent], check=True)
+        filler.write_bytes(bytes(shutil.disk_usage(b.data).free - 2**20))
+        assert await_condition(b, ConditionKind.DISK_FULL).prevents_promotion
+        filler.unlink()
+        assert not b.reach(ReplicaState.STREAMING).conditions
 
 
 def raise_limit(primary: Copy, value: int) -> None:

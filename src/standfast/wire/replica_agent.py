@@ -90,7 +90,8 @@ class ConditionKind(StrEnum):
     REPLAY_PAUSED = "replay-paused"
     REPLAY_BLOCKED = "replay-blocked"
     NOT_STREAMING = "not-streaming"
-    LAGGING = "lagging"  # added by the daemon to the report of a dropped standby that streams
+    LAGGING = "lagging"  # added by the daemon to the report of a standby that is behind and makes no progress
+    DISK_FULL = "disk-full"  # of a standby, which could not begin a new timeline
     REJECTING = "rejecting"  # connections
     COMMITS_WAITING = "commits-waiting"
 

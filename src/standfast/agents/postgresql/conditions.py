@@ -21,8 +21,9 @@ DROPPED_MARK = "dropped"  # in the agent's directory while the order has `is_dro
 
 _STANDBY_NAMES = re.compile(r"ANY ([0-9]{1,9}) \((.*)\)")
 _RECEIVER_ERROR = re.compile(
-    r"FATAL: +(?:[0-9A-Z]{5}: )?((?:streaming replication receiver \S+ )?could not "
-    r"(?:connect to the primary server|start WAL streaming|receive data from WAL stream|write to (?:WAL|log) segment).*)"
+    r"FATAL: +(?:[0-9A-Z]{5}: )?((?:(?:streaming replication receiver \S+ )?could not "
+    r'(?:connect to the primary server|start WAL streaming|receive data from WAL stream|write to file "pg_wal/)'
+    r"|terminating walreceiver due to timeout|highest timeline [0-9]+ of the primary is behind).*)"
 )
 
 
@@ -73,6 +74,8 @@ def _assess_standby(instance: Instance, report: ReplicaReport) -> ReplicaConditi
     if report.state in {ReplicaState.STREAMING, ReplicaState.UNKNOWN}:
         return None
     text, remedy = report.problem, ""
+    if report.state is ReplicaState.SEEDING and text.startswith(f"{ReplicaState.REWINDING} failed"):
+        return None  # the seed is the remedy, and has not failed
     if not text and report.history:
         text = find_receiver_error(_read_log_tail(instance))
     if not text and report.state is ReplicaState.STANDBY:

@@ -3,6 +3,7 @@
 Source: the PostgreSQL documentation, "Hot Standby": "Handling Query Conflicts" and "Administrator's Overview".
 """
 
+import shutil
 from pathlib import Path
 from typing import TextIO
 
@@ -24,6 +25,7 @@ BLOCKED_S = 35  # by default, the server itself ends a conflict after 30 s
 SHUTDOWN_S_MAX = 3.0  # a standby needs no restartpoint, and `replicate` must not time out
 ANSWER_S_MAX = 20.0
 POLL_S = 0.1
+PROMOTION_SEGMENTS = 2  # a promotion copies the last WAL segment to a new file, and soon needs the next one
 
 # The server does not say which sessions hold a conflicting snapshot or buffer pin.
 _END_TRANSACTIONS = """
@@ -34,8 +36,17 @@ _END_TRANSACTIONS = """
 
 
 def list_replay_conditions(instance: Instance, view: StandbyView) -> tuple[ReplicaCondition, ...]:
-    """Return the condition of a standby whose replay is paused or blocked."""
-    if view.is_paused:
+    """Return the condition of a standby whose replay is paused or blocked, or that has no room for a promotion."""
+    needed = PROMOTION_SEGMENTS * view.segment_bytes
+    paths = (instance.data / "pg_wal", instance.data, instance.work)
+    if full := next((path for path in paths if shutil.disk_usage(path).free < needed), None):
+        condition = ReplicaCondition(
+            kind=ConditionKind.DISK_FULL,
+            text=f"the disk of {full} has less than {needed // 2**20} MB free",
+            remedy="free space there, or enlarge it",
+            prevents_promotion=True,
+        )
+    elif view.is_paused:
         condition = ReplicaCondition(
             kind=ConditionKind.REPLAY_PAUSED,
             text="pg_wal_replay_pause() was called",
