@@ -5,7 +5,12 @@ from functools import partial
 import pytest
 from msgspec.structs import replace
 
+from standfast.cli.rollout.obstacles import describe_stalled_clone, find_awaited_secondaries
+from standfast.cli.services.wait import assess_progress
+from standfast.cluster.explanation.replica_status import list_replica_statuses
 from standfast.cluster.explanation.status import build_cluster_status
+from standfast.cluster.replicas import catch_up
+from standfast.cluster.replicas.availability import list_replica_objections
 from standfast.cluster.replicas.orders import build_assignment
 from standfast.cluster.replicas.replica_state import apply_replica_report, is_report_needed
 from standfast.cluster.replication.releases import reset_newer_protocol_fields
@@ -17,7 +22,7 @@ from standfast.simulation.scenario import Scenario, Scheduled
 from standfast.simulation.world import World
 from standfast.wire.health import Severity
 from standfast.wire.operations import Code, Operation
-from standfast.wire.replica_agent import ConditionKind, ReplicaCondition
+from standfast.wire.replica_agent import ConditionKind, ReplicaCondition, ReplicaReport
 
 IMPAIRED_MS, OBSERVED_MS, FAULT_MS, REPAIRED_MS = 20_000, 28_000, 30_000, 50_000
 PAUSED = ReplicaCondition(
@@ -25,11 +30,37 @@ PAUSED = ReplicaCondition(
 )
 
 
+def propose_edit(world, edit):
+    machine = world.machines[1]
+    world.send_operator_request(machine, world.operators.config_request(machine, edit))
+
+
+def change_parameter(cluster):
+    """Return a configuration in which the database has a new parameter, which needs a restart."""
+    (service,) = cluster.rm.services
+    first, *others = service.element.children
+    first = replace(first, attributes=(*first.attributes, ("options", "new")))
+    service = replace(service, element=replace(service.element, children=(first, *others)))
+    return replace(
+        cluster, config_version=cluster.config_version + 1, rm=replace(cluster.rm, services=(service,))
+    )
+
+
 class Run:
     """A scenario in which one copy is impaired for a while. `state` and `status` are as of `at_ms`."""
 
     def __init__(
-        self, nodes, node, *conditions, lag=0, faults=(), later=(), policy="degrade", at_ms=OBSERVED_MS
+        self,
+        nodes,
+        node,
+        *conditions,
+        lag=0,
+        faults=(),
+        later=(),
+        policy="degrade",
+        at_ms=OBSERVED_MS,
+        repaired_ms=REPAIRED_MS,
+        edit=None,
     ):
         world = World(
             Scenario(
@@ -41,15 +72,20 @@ class Run:
                     *(Scheduled(FAULT_MS, one) for one in faults),
                     *later,
                 ),
-                faults_end_ms=REPAIRED_MS + 1,
+                faults_end_ms=repaired_ms + 1,
             )
         )
         impair = world.agents.database.impair
         world.time.call_at(IMPAIRED_MS, partial(impair, node, *conditions, replay_lag=lag))
-        world.time.call_at(REPAIRED_MS, partial(impair, node))
+        world.time.call_at(repaired_ms, partial(impair, node))
+        if edit:
+            world.time.call_at(FAULT_MS, partial(propose_edit, world, edit))
         world.time.call_at(at_ms, partial(self._observe, world))
         assert run_world(world).violations == ()
         self.promoted = [step.nodeid for step in world.chronicle if isinstance(step, ReplicaPromoted)]
+        self.final = next(
+            one.daemon for one in world.machines.values() if one.daemon
+        ).participant.session.state
         self.answers = [step for step in world.chronicle if isinstance(step, OperatorRequestAnswered)]
 
     def _observe(self, world):
@@ -104,10 +140,63 @@ def test_strict_policy_without_a_standby_is_an_outage():
     assert [(one.severity, one.state) for one in run.problems] == [(Severity.DOWN, "writes are blocked")]
 
 
-def test_rolling_restart_ends_at_a_standby_that_does_not_catch_up():
-    run = Run(3, "node2", PAUSED, faults=[Ask(1, Operation.RESTART, 0, None)])
+@pytest.mark.parametrize(("behind", "other"), [(2, 3), (3, 2)])
+def test_failover_prefers_the_standby_with_less_to_replay(behind, other):
+    assert Run(3, f"node{behind}", lag=2**30, faults=[Crash(1, 60_000)]).promoted == [1, other]
+
+
+@pytest.mark.parametrize("node", ["node2", "node3"])
+def test_rolling_restart_begins_and_ends_at_a_standby_that_does_not_catch_up(node):
+    run = Run(3, node, PAUSED, faults=[Ask(1, Operation.RESTART, 0, None)])
     (answer,) = run.answers
     assert (answer.code, answer.at_ms < REPAIRED_MS, run.promoted) == (Code.FAIL, True, [1])
+    restarted = [one.name for one in run.final.services if one != run.state.service(one.name)]
+    assert restarted == [f"copy:s0@{node}"]
+
+
+@pytest.mark.parametrize("node", ["node2", "node3"])
+def test_configuration_change_is_paused_until_a_stalled_standby_has_caught_up(node):
+    run = Run(3, node, PAUSED, edit=change_parameter, at_ms=REPAIRED_MS - 1)
+    copies = [one for one in run.status.services if one.is_copy]
+    assert [one.name for one in copies if one.waits_for != "change"] == [f"copy:s0@{node}"]
+    outcome = assess_progress(run.status, None, needs_all_nodes=True)
+    assert (outcome.settled, outcome.exit_status) == (True, 1)
+    assert outcome.problems == (
+        f"the change of service:s0 is paused, because copy:s0@{node} does not catch up: it was paused; resume it",
+    )
+    assert any("a configuration change is paused" in one.text for one in run.problems)
+    assert all(one.running_definition == one.definition for one in run.final.services)
+
+
+def find_rollout_stall(run, nodeid):
+    objecting = {one.service for one in list_replica_objections(run.state, nodeid)}
+    return describe_stalled_clone(find_awaited_secondaries(run.status.replicas, f"node{nodeid}", objecting))
+
+
+def test_rollout_stops_only_at_a_node_that_needs_the_stalled_standby():
+    run = Run(3, "node2", PAUSED)
+    stall = "the copy of service:s0 on node2 does not catch up: it was paused; resume it"
+    assert [find_rollout_stall(run, nodeid) for nodeid in (1, 2, 3)] == [stall, "", stall]
+
+
+def test_synchronous_standby_whose_replay_stays_behind_stalls_after_the_time_limit():
+    due_ms = IMPAIRED_MS + 1000 * catch_up.LAGGING_S
+    assert not find_rollout_stall(Run(2, "node2", lag=2**30), 1)
+    run = Run(2, "node2", lag=2**30, at_ms=due_ms + 30_000, repaired_ms=due_ms + 31_000)
+    assert "its lag has not decreased for 15 minutes" in find_rollout_stall(run, 1)
+    assert [one.state for one in run.problems] == ["the copy on node2 does not catch up"]
+
+
+def test_primary_that_cannot_be_managed_blocks_writes_once_its_standby_has_stopped():
+    state = Run(2, "node2").state
+    replicas = state.replicas["service:s0"]
+    unknown = ReplicaReport(conditions=(ReplicaCondition(kind=ConditionKind.UNRESPONSIVE, text="no login"),))
+    reports = replicas.reports | {"node1": replace(replicas.reports["node1"], report=unknown)}
+    state = replace(state, replicas={"service:s0": replace(replicas, reports=reports)})
+    assert not list_replica_statuses(state)[0].blocks_writes
+    (status,) = list_replica_statuses(replace(state, members=state.members[:1]))
+    assert status.text == "writes are blocked: node1 cannot be told to continue without node2"
+    assert status.blocks_writes
 
 
 def test_frozen_primary_that_loses_its_standby_is_an_outage():

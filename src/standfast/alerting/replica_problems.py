@@ -3,10 +3,11 @@
 Pure.
 """
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterable, Iterator
 
-from standfast.alerting.problem_builder import shorten_service_name
-from standfast.wire.health import Place, Problem, ProblemKind, Severity
+from standfast.alerting.problem_builder import build_warning, shorten_service_name
+from standfast.wire.control import ServiceStatus
+from standfast.wire.health import Place, Problem, ProblemKind, Severity, WarningFields
 from standfast.wire.replica_agent import ConditionKind, ReplicaCondition
 from standfast.wire.replicas import ReplicaStatus
 
@@ -21,6 +22,7 @@ _STATES: dict[str, str] = {
     ConditionKind.REPLAY_PAUSED: "replay is paused on {}",
     ConditionKind.REPLAY_BLOCKED: "replay is blocked on {}",
     ConditionKind.NOT_STREAMING: "the copy on {} does not replicate",
+    ConditionKind.DISK_FULL: "the copy on {} has no room for a promotion",
     ConditionKind.LAGGING: "the copy on {} does not catch up",
 }
 
@@ -30,6 +32,16 @@ def find_condition_problems(replica: ReplicaStatus, running: Collection[str]) ->
     for copy in replica.copies:
         for condition in copy.report.conditions if copy.report and copy.node in running else ():
             yield _build_problem(replica.service, copy.node, condition)
+
+
+def find_paused_changes(rows: Iterable[ServiceStatus]) -> Iterator[Problem]:
+    """Yield a problem for each clone in which a stalled secondary holds up a configuration change."""
+    warning = WarningFields(
+        "a configuration change is paused, because a secondary does not catch up",
+        "fix that copy, or undo the change; see: standfast replica status",
+    )
+    for service in sorted({row.service for row in rows if row.change_obstacle}):
+        yield build_warning(service, warning, topic="change", page="services", kind=ProblemKind.REPLICATION)
 
 
 def _build_problem(service: str, node: str, condition: ReplicaCondition) -> Problem:

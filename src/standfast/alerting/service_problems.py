@@ -15,7 +15,7 @@ from standfast.alerting.problem_builder import (
     build_warning,
     shorten_service_name,
 )
-from standfast.alerting.replica_problems import find_condition_problems
+from standfast.alerting.replica_problems import find_condition_problems, find_paused_changes
 from standfast.wire.control import CloneStatus, ServiceStatus, Status
 from standfast.wire.health import (
     Cause,
@@ -89,6 +89,7 @@ def find_service_problems(status: Status) -> ServiceProblems:
     _attribute_to_dependencies(status, own, waiting, found)
     found.problems.extend(own.values())
     _assess_replication(status, found)
+    found.problems.extend(find_paused_changes(status.services or ()))
     found.problems.extend(_find_freezes_and_remarks(status))
     return found
 

@@ -428,7 +428,7 @@ class Constraints:
 
     def _may_lead_on(self, rule: Constraint, nodeid: NodeId) -> bool:
         """Return True if the target is on the node or restarts there, or is new and the node has yet to report on it."""
-        if self._get_condition(rule, nodeid) in (StandbyCondition.OUT_OF_SYNC, StandbyCondition.STALLED):
+        if self._get_condition(rule, nodeid) == StandbyCondition.OUT_OF_SYNC:
             return False
         records = self._list_settled_records(rule.service, rule.role)
         return any(

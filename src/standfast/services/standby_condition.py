@@ -10,9 +10,13 @@ class StandbyCondition(StrEnum):
 
     UNKNOWN = "unknown"  # a service stays on the node, but does not start there
     OUT_OF_SYNC = "out of sync"
-    STALLED = "stalled"  # out of sync, and not catching up
 
 
 def make_condition_name(clone: ServiceName) -> str:
     """Return the attribute that holds the condition of each copy of a clone. Users cannot set an attribute of this name."""
     return f"standby {clone}"
+
+
+def make_stall_name(clone: ServiceName) -> str:
+    """Return the attribute that says why a copy with a condition will not catch up unaided, and what to do."""
+    return f"stalled {clone}"

@@ -293,6 +293,9 @@ class ServiceStatus(Struct, frozen=True, kw_only=True):
     preferred_node: str = ""  # the node that it prefers, if it runs on another
     has_blocker: bool = False  # `because` names what it waits for
     remark_fields: WarningFields | None = None  # of `remark`
+    change_obstacle: str = (
+        ""  # the stalled secondary that keeps its new definition from being applied, and a remedy
+    )
 
     @property
     def is_copy(self) -> bool:

@@ -4,7 +4,7 @@ A check returns the obstacle as a sentence, or "" if there is none. Pure.
 """
 
 from collections import Counter
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 from standfast.conf.instances import get_configured_name, is_primary
 from standfast.ids import ServiceName
@@ -12,8 +12,10 @@ from standfast.operations.services.selection import SETTLED
 from standfast.wire.control import Moves, NodeState, NodeStatus, Status
 from standfast.wire.health import Check
 from standfast.wire.maintenance import MAINTENANCE_NOTE
+from standfast.wire.replica_agent import ConditionKind
 from standfast.wire.replica_slots import describe_lost_slots
-from standfast.wire.replicas import ReplicaStatus
+from standfast.wire.replica_stalls import describe_stall, list_lagging_secondaries
+from standfast.wire.replicas import CopyStatus, ReplicaStatus
 from standfast.wire.rollout import RolloutOrder, RolloutStatus
 
 TEST_ATTRIBUTE = "standfast-cluster-test"  # set on a node while it runs `standfast cluster test`
@@ -104,6 +106,39 @@ def predict_slot_losses(clones: Iterable[ReplicaStatus], nodes: Collection[str])
         primary = reports.pop(clone.primary or "", None)
         if primary and clone.primary in nodes and (loss := describe_lost_slots(primary, reports.values())):
             yield f"{clone.service}: {loss} when the primary leaves {clone.primary}"
+
+
+def describe_invalid_files(clones: Iterable[ReplicaStatus], nodes: Collection[str]) -> Iterator[str]:
+    """Describe the copies on these nodes that would restart with invalid configuration files."""
+    for clone in clones:
+        for copy in clone.copies:
+            for one in copy.report.conditions if copy.report and copy.node in nodes else ():
+                if one.kind == ConditionKind.CONFIG_INVALID:
+                    yield f"{clone.service} on {copy.node}: {one.text}; {one.remedy}"
+
+
+def find_awaited_secondaries(
+    clones: Iterable[ReplicaStatus], name: str, objecting: Collection[str]
+) -> dict[str, list[CopyStatus]]:
+    """Return the secondaries on other nodes that this node's turn waits for, by clone.
+
+    `objecting` are the services that cannot spare the node. A primary also stays until it has a successor.
+    """
+    awaited = {
+        clone.service: [copy for copy in list_lagging_secondaries(clone) if copy.node != name]
+        for clone in clones
+        if clone.service in objecting
+        or (clone.primary == name and not any(copy.is_eligible for copy in clone.copies))
+    }
+    return {service: copies for service, copies in awaited.items() if copies}
+
+
+def describe_stalled_clone(awaited: Mapping[str, Sequence[CopyStatus]]) -> str:
+    """Describe a clone in which none of the awaited secondaries makes progress, or return ""."""
+    for service, copies in awaited.items():
+        if all(describe_stall(copy.report) for copy in copies):
+            return f"the copy of {service} on {copies[0].node} does not catch up: {describe_stall(copies[0].report)}"
+    return ""
 
 
 def may_stop(name: str, order: RolloutOrder) -> bool:

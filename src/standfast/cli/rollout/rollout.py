@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from standfast.cli.rollout import machine, unit_turn
 from standfast.cli.rollout.cluster_client import ClusterClient
 from standfast.cli.rollout.follow import follow_rollout, render_outcome, render_rollout_plan
-from standfast.cli.rollout.obstacles import predict_slot_losses
+from standfast.cli.rollout.obstacles import describe_invalid_files, predict_slot_losses
 from standfast.cli.services.drain import render_plan
 from standfast.cli.services.objections import render_warnings
 from standfast.command_line.declaration import Argument, Command, Invocation, Option, UsageError
@@ -207,6 +207,10 @@ def _start_rollout(cluster: ClusterClient, order: RolloutOrder, given: Mapping[s
         if found := cluster.find_drain_obstacle(name, order):
             raise StandfastError(f"cannot start the rollout: {found}", code="rollout-refused")
     out.write(render_rollout_plan(order))
+    clones = cluster.fetch_status().replicas
+    out.writelines(
+        f"warning: {replace_unprintable(one)}\n" for one in describe_invalid_files(clones, order.nodes)
+    )
     if given.keys() & {"-n", "--plan"}:
         for name in order.nodes:
             plan = cluster.drain(name, drained=True, plan=True)
@@ -214,8 +218,7 @@ def _start_rollout(cluster: ClusterClient, order: RolloutOrder, given: Mapping[s
             out.write(render_warnings(cluster.fetch_shutdown_blockers(name, order), name))
         return 0
     out.writelines(
-        f"warning: {replace_unprintable(loss)}\n"
-        for loss in predict_slot_losses(cluster.fetch_status().replicas, order.nodes)
+        f"warning: {replace_unprintable(loss)}\n" for loss in predict_slot_losses(clones, order.nodes)
     )
     rollout = cluster.send_rollout_request(BeginRollout(order)).rollout
     if rollout is None or rollout.order.id != order.id:

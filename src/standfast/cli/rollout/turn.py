@@ -7,7 +7,7 @@ point.
 import io
 import subprocess
 import time
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import assert_never
 
@@ -29,7 +29,9 @@ from standfast.conf.instances import is_primary
 from standfast.errors import StandfastError, UnreachableError
 from standfast.this_machine.dlm_state import DlmFiles
 from standfast.wire.control import Move
+from standfast.wire.objections import Objection
 from standfast.wire.paths import PREFIX_VARIABLE
+from standfast.wire.replica_stalls import list_lagging_secondaries, measure_progress
 from standfast.wire.rollout import (
     LINE_CHARS_MAX,
     ChangeRollout,
@@ -44,6 +46,7 @@ OBJECTION_PAUSE_S = 2.0  # before resources that need this node are asked again
 SHOW_S = 3.0  # interval between reports of the command's output
 ALONE_S_MAX = 120.0  # exit after this long without a daemon; the next daemon restarts the worker
 MOVES_NAMED = 5
+RENEWAL_RATIO = 0.25  # after this share of its timeout, a step begins again if a secondary has made progress
 
 
 class NodeRolloutRunner:
@@ -63,6 +66,10 @@ class NodeRolloutRunner:
         self._healthy_since_s: float | None = None
         self._is_rebooting = False
         self._has_asked_again = False
+        self._began_s = 0.0
+        self._progress: dict[
+            tuple[str, str], object
+        ] = {}  # of each awaited secondary, when it was first seen
         self._has_checkpoint = False  # a diskless node loses it when it reboots
         self._output: tuple[str, ...] = ()
 
@@ -89,6 +96,7 @@ class NodeRolloutRunner:
             self._step = (rollout.order.id, rollout.step)
             self._moves, self._healthy_since_s = None, None
             self._is_rebooting = self._has_asked_again = False
+            self._began_s, self._progress = time.monotonic(), {}
         note = turn_checkpoint.read_checkpoint(self._path)
         self._has_checkpoint = note.id == rollout.order.id
         if not self._has_checkpoint:
@@ -113,12 +121,10 @@ class NodeRolloutRunner:
 
     def _check_preconditions(self, rollout: Rollout, note: turn_checkpoint.TurnCheckpoint) -> None:
         status = self._cluster.fetch_status()
-        if found := obstacles.describe_service_in_transition(status) or self._cluster.find_drain_obstacle(
-            self._name, rollout.order
-        ):
+        if found := obstacles.describe_service_in_transition(status):
             self._report_waiting(rollout, found)
             return
-        if not self._check_no_shutdown_blockers(rollout):
+        if not (self._check_no_drain_obstacle(rollout) and self._check_no_shutdown_blockers(rollout)):
             return
         failed = machine.list_failed_units() if self._has_systemd else ()
         unfinished = machine.list_half_installed_packages() if self._has_systemd else ()
@@ -133,13 +139,8 @@ class NodeRolloutRunner:
 
     def _drain_node(self, rollout: Rollout, note: turn_checkpoint.TurnCheckpoint) -> None:
         if self._moves is None:
-            if not self._is_drained() and (
-                found := self._cluster.find_drain_obstacle(self._name, rollout.order)
-            ):
-                self._report_waiting(
-                    rollout, found
-                )  # the rollout was continued after its drain had been lifted
-                return
+            if not self._is_drained() and not self._check_no_drain_obstacle(rollout):
+                return  # the rollout was continued after its drain had been lifted
             self._moves = self._cluster.drain(self._name, drained=True).moves
         if not self._is_drained():
             self._stop(
@@ -284,13 +285,46 @@ class NodeRolloutRunner:
     def _is_drained(self) -> bool:
         return any(node.local and node.drained for node in self._cluster.fetch_status().nodes)
 
+    def _check_no_drain_obstacle(self, rollout: Rollout) -> bool:
+        """Return whether this node can be drained. If not, report what the rollout waits for."""
+        if not (found := self._cluster.find_drain_obstacle(self._name, rollout.order)):
+            return True
+        if any(map(list_lagging_secondaries, self._cluster.fetch_status().replicas)):
+            self._wait_for_secondaries(
+                rollout, found, self._cluster.fetch_shutdown_blockers(self._name, rollout.order)
+            )
+        else:
+            self._report_waiting(rollout, found)
+        return False
+
     def _check_no_shutdown_blockers(self, rollout: Rollout) -> bool:
         """Return whether the resources can spare this node. If not, report what the rollout waits for."""
         objections = self._cluster.fetch_shutdown_blockers(self._name, rollout.order)
         if objections:
-            self._report_waiting(rollout, objections[0].describe(self._name))
-            time.sleep(OBJECTION_PAUSE_S)
+            self._wait_for_secondaries(rollout, objections[0].describe(self._name), objections)
         return not objections
+
+    def _wait_for_secondaries(self, rollout: Rollout, text: str, objections: Sequence[Objection]) -> None:
+        """Report the obstacle `text`. Stop if the awaited secondaries have stalled, and extend the timeout if not."""
+        status = self._cluster.fetch_status()
+        awaited = obstacles.find_awaited_secondaries(
+            status.replicas, self._name, {one.service for one in objections}
+        )
+        if stall := obstacles.describe_stalled_clone(awaited):
+            self._stop(rollout, stall)
+            return
+        advancing = [
+            f"the copy of {service} on {copy.node} is catching up"
+            for service, copies in awaited.items()
+            for copy in copies
+            if (progress := measure_progress(copy, status.protocol)) is not None
+            and progress != self._progress.setdefault((service, copy.node), progress)
+        ]
+        if advancing and time.monotonic() - self._began_s > RENEWAL_RATIO * rollout.order.limit_s:
+            self._advance(rollout, rollout.phase, advancing[0])  # every daemon times the new step from now
+        else:
+            self._report_waiting(rollout, text)
+        time.sleep(OBJECTION_PAUSE_S)
 
     def _report_waiting(self, rollout: Rollout, text: str) -> None:
         if rollout.awaits != text[:LINE_CHARS_MAX]:

@@ -193,6 +193,7 @@ def assess_progress(
     }
     without_copies = {clone.name for clone in status.clones if not clone.copies}
     is_busy = any(_is_in_transition(one) or _awaits_cluster(one) for one in status.services or ())
+    paused = {one.service: one.change_obstacle for one in selected if one.change_obstacle}
     for one in selected:
         if _is_in_transition(one):
             blocker = f": {one.because}" if one.has_blocker else ""
@@ -211,6 +212,7 @@ def assess_progress(
     problems = [
         _describe_problem(one, own[one.name]) for one in failing if (one.service or one.name) not in covered
     ]
+    problems += [f"the change of {name} is paused, because {why}" for name, why in paused.items()]
     return WaitOutcome(
         settled=not pending,
         healthy=not pending and not problems,
@@ -239,7 +241,8 @@ def _describe_problem(row: ServiceStatus, problem: Problem | None) -> str:
 
 
 def _is_in_transition(service: ServiceStatus) -> bool:
-    return service.state not in SETTLED or service.under_way or service.waits_for == "change"
+    is_changing = service.waits_for == "change" and not service.change_obstacle
+    return service.state not in SETTLED or service.under_way or is_changing
 
 
 def _awaits_cluster(service: ServiceStatus) -> bool:

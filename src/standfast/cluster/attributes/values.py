@@ -2,13 +2,13 @@
 
 from collections.abc import Iterator, Mapping
 
-from standfast.cluster.replicas.availability import assess_standbys
+from standfast.cluster.replicas.availability import assess_standbys, find_stall
 from standfast.cluster.state import ClusterState
 from standfast.cluster.store.durable_store import ATTRIBUTE, Store, StoredRecord, select_kind
 from standfast.conf.model import Cluster
 from standfast.ids import NodeId
 from standfast.services.promotion_score import make_replica_score_name
-from standfast.services.standby_condition import make_condition_name
+from standfast.services.standby_condition import make_condition_name, make_stall_name
 from standfast.wire.attributes import AttributeKind, NodeAttribute
 
 PlacementAttributes = Mapping[NodeId, Mapping[str, str]]
@@ -55,6 +55,8 @@ def build_placement_attributes(state: ClusterState, last: PlacementAttributes) -
             found.setdefault(nodeids[node], {})[make_replica_score_name(clone)] = str(replicas.scores[node])
     for (clone, node), condition in assess_standbys(state).items():
         found.setdefault(nodeids[node], {})[make_condition_name(clone)] = condition
+        if stall := find_stall(state.replicas[clone], node):
+            found[nodeids[node]][make_stall_name(clone)] = stall
     if found == last:
         return last
     return {nodeid: last[nodeid] if last.get(nodeid) == new else new for nodeid, new in found.items()}

@@ -44,6 +44,8 @@ from standfast.conf.model import Cluster
 from standfast.fencing.device_checks import filter_current_reports
 from standfast.ids import NodeId
 from standfast.services.claims import NO_USAGE
+from standfast.services.clones.copy_set import CopySet
+from standfast.services.clones.rolling_change import explain_stalled_change
 from standfast.services.handover import may_run_removed_resources
 from standfast.services.placement import get_counts
 from standfast.services.record import ServiceRecord, get_migration_target
@@ -289,6 +291,7 @@ def _build_service_status(
     owner = get_migration_target(record) or record.owner
     service = context.placement.services.get(record.name)
     explanation = assess_service_state(record, state, context)
+    is_changing_copy = record.change_interrupts and record.pinned_to is not None and not record.removed
     return ServiceStatus(
         name=record.name,
         state=record.state.value,
@@ -313,4 +316,7 @@ def _build_service_status(
         planned=is_planned(record, state, context),
         cause=find_service_cause(record, state, context, explanation.text),
         preferred_node=find_preferred_node(record, context),
+        change_obstacle=explain_stalled_change(record, CopySet(record.name, context))
+        if is_changing_copy
+        else "",
     )

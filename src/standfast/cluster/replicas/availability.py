@@ -3,7 +3,6 @@
 from collections.abc import Iterator
 
 from standfast.cluster.replicas.clone_view import CloneView, index_replicated_clones
-from standfast.cluster.replicas.conditions import is_stalled
 from standfast.cluster.replicas.promotion_rule import has_final_position, join_nodes
 from standfast.cluster.replicas.replica_set import DataCopy, ReplicaSet
 from standfast.cluster.state import ClusterState
@@ -13,18 +12,23 @@ from standfast.services.standby_condition import StandbyCondition
 from standfast.wire.objections import Objection
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 from standfast.wire.replica_agent import ReplicaState
+from standfast.wire.replica_stalls import describe_stall
 
 
 def assess_standbys(state: ClusterState) -> dict[tuple[ServiceName, str], StandbyCondition]:
     """Return the copies, by clone and node, that are not known to follow the primary."""
     return {
-        (name, node): StandbyCondition.STALLED
-        if _has_stalled(state.replicas[name], node, condition)
-        else condition
+        (name, node): condition
         for name, clone in index_replicated_clones(state.config).items()
         for node in (clone.nodes if name in state.replicas else ())
         if (condition := _assess_copy(state.replicas[name], node)) is not None
     }
+
+
+def find_stall(replicas: ReplicaSet, node: str) -> str:
+    """Return why a copy of `assess_standbys` will not catch up unaided, with a remedy, or "" if it may."""
+    record, fact = replicas.record, replicas.reports.get(node)
+    return describe_stall(fact.report) if record and fact and record.primary.node != node else ""
 
 
 def find_missing_successor(state: ClusterState, nodeid: NodeId) -> Reason:
@@ -60,11 +64,6 @@ def _iter_serving_clones(state: ClusterState) -> Iterator[tuple[CloneView, Repli
     for name in index_replicated_clones(state.config):
         if name in state.replicas and (view := CloneView(state, name)).is_promoted:
             yield view, state.replicas[name]
-
-
-def _has_stalled(replicas: ReplicaSet, node: str, condition: StandbyCondition) -> bool:
-    fact = replicas.reports.get(node)
-    return condition is StandbyCondition.OUT_OF_SYNC and fact is not None and is_stalled(fact.report)
 
 
 def _assess_copy(replicas: ReplicaSet, node: str) -> StandbyCondition | None:

@@ -14,13 +14,12 @@ from standfast.conf.policy_model import Replication
 from standfast.wire.replica_agent import (
     ConditionKind,
     ReplicaCondition,
-    ReplicaOrder,
     ReplicaReport,
     ReplicaState,
 )
+from standfast.wire.replica_stalls import describe_stall
 
 UNRESPONSIVE_S = 15  # how long a copy's state may be unknown before that is a problem
-LAGGING_S = 900  # how long a standby may stream without catching up
 
 
 class Onset(Struct, frozen=True):
@@ -31,11 +30,12 @@ class Onset(Struct, frozen=True):
 
 
 def track_conditions(
-    report: ReplicaReport, order: ReplicaOrder, onsets: Mapping[str, Onset], now: Onset
+    report: ReplicaReport, onsets: Mapping[str, Onset], now: Onset, lagging: ReplicaCondition | None = None
 ) -> tuple[ReplicaReport, dict[str, Onset]]:
     """Return a report with the conditions that have outlasted their grace period, and the onset of each kind.
 
-    `onsets` is the result for the previous report. The texts are repeated in `problem`, which every release shows.
+    `onsets` is the result for the previous report. `lagging` counts only if no other condition explains the stall.
+    The texts are repeated in `problem`, which every release shows.
     """
     found = report.conditions
     if report.state is ReplicaState.UNKNOWN and not find_promotion_blocker(report):
@@ -45,16 +45,11 @@ def track_conditions(
                 kind=ConditionKind.UNRESPONSIVE, text=text, prevents_promotion=True, grace_s=UNRESPONSIVE_S
             ),
         )
-    elif report.state is ReplicaState.STREAMING and order.is_dropped and not find_promotion_blocker(report):
-        text = f"it has been more than max_lag behind for over {LAGGING_S // 60} minutes"
-        remedy = "check its disk and network, or raise max_lag"
-        found += (ReplicaCondition(kind=ConditionKind.LAGGING, text=text, remedy=remedy, grace_s=LAGGING_S),)
-    onsets = {one.kind: onsets.get(one.kind, now) for one in found}
-    lasting = tuple(
-        replace(one, since_s=one.since_s or onsets[one.kind].wall_s, grace_s=0)
-        for one in found
-        if now.local_s - onsets[one.kind].local_s >= one.grace_s
-    )
+    onsets = {one.kind: onsets.get(one.kind, now) for one in (*found, *filter(None, [lagging]))}
+    found = tuple(one for one in found if now.local_s - onsets[one.kind].local_s >= one.grace_s)
+    if lagging and not describe_stall(replace(report, conditions=found)):
+        found += (lagging,)
+    lasting = tuple(replace(one, since_s=one.since_s or onsets[one.kind].wall_s, grace_s=0) for one in found)
     notes = [one.text for one in lasting if report.history and one.text not in report.problem]
     problem = "; ".join(filter(None, (report.problem, *notes)))
     return replace(report, conditions=lasting, problem=problem), dict(onsets)
@@ -63,12 +58,6 @@ def track_conditions(
 def find_promotion_blocker(report: ReplicaReport) -> ReplicaCondition | None:
     """Return a condition because of which a copy cannot be promoted now."""
     return next((one for one in report.conditions if one.prevents_promotion), None)
-
-
-def is_stalled(report: ReplicaReport) -> bool:
-    """Return True if a standby that is out of sync cannot be expected to catch up unaided."""
-    kinds = (ConditionKind.NOT_STREAMING, ConditionKind.LAGGING)
-    return any(one.prevents_promotion or one.kind in kinds for one in report.conditions)
 
 
 def omit_unpromotable_standbys(

@@ -3,24 +3,23 @@
 import pytest
 
 from standfast.cluster.replicas.conditions import (
-    LAGGING_S,
     UNRESPONSIVE_S,
     Onset,
     select_fastest_candidates,
     select_slot_holders,
     track_conditions,
 )
-from standfast.wire.replica_agent import ReplicaCondition, ReplicaOrder, ReplicaReport, ReplicaState
+from standfast.wire.replica_agent import ReplicaCondition, ReplicaReport, ReplicaState
 
 BLOCKED = (ReplicaCondition(kind="blocked", text="a query blocks it", prevents_promotion=True),)
 
 
-def track_reports(*reports, is_dropped=False):
+def track_reports(*reports, lagging=None):
     """Return the conditions of the last of several reports, which are UNRESPONSIVE_S apart."""
-    order, onsets = ReplicaOrder(node="b", is_dropped=is_dropped), {}
+    onsets = {}
     for number, report in enumerate(reports):
         tracked, onsets = track_conditions(
-            report, order, onsets, Onset(number * UNRESPONSIVE_S, 100 + number)
+            report, onsets, Onset(number * UNRESPONSIVE_S, 100 + number), lagging
         )
     return [(one.kind, one.text, one.since_s) for one in tracked.conditions]
 
@@ -31,10 +30,12 @@ def test_unknown_state_becomes_a_condition_only_if_it_lasts():
     assert track_reports(unknown, known, unknown) == []
 
 
-def test_standby_that_streams_without_catching_up_becomes_a_condition():
-    reports = [ReplicaReport(state=ReplicaState.STREAMING)] * (LAGGING_S // UNRESPONSIVE_S + 1)
-    assert [kind for kind, _, _ in track_reports(*reports, is_dropped=True)] == ["lagging"]
-    assert track_reports(*reports[1:], is_dropped=True) == track_reports(*reports) == []
+def test_lack_of_progress_is_a_condition_only_if_no_other_one_explains_it():
+    lagging = ReplicaCondition(kind="lagging", text="no progress")
+    silent = ReplicaReport(state=ReplicaState.STANDBY)
+    blocked = ReplicaReport(state=ReplicaState.STANDBY, conditions=BLOCKED)
+    assert track_reports(silent, silent, lagging=lagging) == [("lagging", "no progress", 100)]
+    assert track_reports(blocked, lagging=lagging) == [("blocked", "a query blocks it", 100)]
 
 
 @pytest.mark.parametrize(

@@ -6,6 +6,12 @@ from collections.abc import Callable
 from msgspec.structs import replace
 
 from standfast.cluster.participant import Participant, compute_permission
+from standfast.cluster.replicas.catch_up import (
+    CatchUp,
+    find_lagging_condition,
+    measure_backlog,
+    track_catch_up,
+)
 from standfast.cluster.replicas.clone_view import CloneView
 from standfast.cluster.replicas.conditions import Onset, track_conditions
 from standfast.cluster.replicas.orders import Assignment, build_assignment, build_order
@@ -39,6 +45,7 @@ class ReplicaDriver:
         self._wakeups: dict[ServiceName, asyncio.Event] = {}  # of the loops that are running
         self._missing_since: dict[ServiceName, dict[tuple[int, str], float]] = {}  # by term and standby
         self._onsets: dict[ServiceName, dict[str, Onset]] = {}  # by kind of condition
+        self._catch_ups: dict[ServiceName, CatchUp] = {}
         self._generations: dict[ServiceName, int] = {}  # of the copy that had these conditions
 
     def get_order(self, instance: ServiceName) -> ReplicaOrder:
@@ -100,12 +107,26 @@ class ReplicaDriver:
             now_s, state.wall_s + (cluster_now_ms(session, int(now_s * 1000)) - state.now_ms) // 1000
         )
 
+    def _track_conditions(
+        self, name: ServiceName, assignment: Assignment, report: ReplicaReport
+    ) -> ReplicaReport:
+        if self._generations.get(name) != assignment.generation:  # a restarted copy has new grace periods
+            self._generations[name], self._onsets[name], self._catch_ups[name] = (
+                assignment.generation,
+                {},
+                CatchUp(),
+            )
+        state, now = self._get_participant().session.state, self._read_clock()
+        replicas = state.replicas.get(name) if state else None
+        backlog = measure_backlog(replicas, assignment.order, report) if replicas else None
+        progress = self._catch_ups[name] = track_catch_up(self._catch_ups[name], report, backlog, now.local_s)
+        lagging = find_lagging_condition(progress, report, now.local_s)
+        report, self._onsets[name] = track_conditions(report, self._onsets[name], now, lagging)
+        return report
+
     def _submit_report(self, name: ServiceName, assignment: Assignment, report: ReplicaReport) -> None:
         order, now_s = assignment.order, self._loop.time()
-        # A copy that has restarted has new grace periods.
-        onsets = self._onsets.get(name, {}) if self._generations.get(name) == assignment.generation else {}
-        report, self._onsets[name] = track_conditions(report, order, onsets, self._read_clock())
-        self._generations[name] = assignment.generation
+        report = self._track_conditions(name, assignment, report)
         fact = ReplicaReported(service=name, key=assignment.key, report=report)
         before = self._missing_since.pop(name, {})
         if report.state is ReplicaState.PRIMARY:

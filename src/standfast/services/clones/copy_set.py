@@ -13,7 +13,7 @@ from standfast.services.proposal import ServiceProposal, ServiceRequest, Start
 from standfast.services.record import Goal, ServiceRecord, ServiceState
 from standfast.services.scheduler_context import SchedulerContext
 from standfast.services.sorted_records import select_by_prefix
-from standfast.services.standby_condition import StandbyCondition, make_condition_name
+from standfast.services.standby_condition import make_condition_name, make_stall_name
 
 Decide = Callable[[ServiceRecord, Service, ServiceRequest | None, SchedulerContext], ServiceProposal | None]
 """Returns the next proposal for an instance, given the first request that is queued for it."""
@@ -125,17 +125,19 @@ class CopySet:
             for record in filter(None, map(self._counts.get_record, watchers))
         )
 
-    def find_lagging_standby(self, among: Iterable[ServiceRecord]) -> ServiceRecord | None:
-        """Return a started copy of a replicated clone that has not caught up with a running primary."""
+    def list_lagging_standbys(self, among: Iterable[ServiceRecord]) -> list[ServiceRecord]:
+        """Return the started copies of a replicated clone that have not caught up with a running primary."""
         if not any(primary.state is ServiceState.STARTED for primary in self.primaries):
-            return None
+            return []
         attributes, name = self.context.placement.attributes, make_condition_name(self.name)
-        return next((r for r in among if r.owner is not None and name in attributes.get(r.owner, ())), None)
+        return [r for r in among if r.owner is not None and name in attributes.get(r.owner, ())]
 
-    def has_stalled(self, copy: ServiceRecord) -> bool:
-        """Return True for a started copy of a replicated clone that will not catch up unaided."""
+    def describe_stall(self, copy: ServiceRecord) -> str:
+        """Return why a started copy of a replicated clone will not catch up unaided, with a remedy, or ""."""
         values = {} if copy.owner is None else self.context.placement.attributes.get(copy.owner, {})
-        return values.get(make_condition_name(self.name)) == StandbyCondition.STALLED
+        if copy.frozen and make_condition_name(self.name) in values:  # its agent gets no orders
+            return f"it is frozen; run: standfast service unfreeze {self.name}"
+        return values.get(make_stall_name(self.name), "")
 
     def _can_start(self, record: ServiceRecord, decide: Decide) -> bool:
         if record.state is not ServiceState.STOPPED or record.intent is not None:

@@ -245,7 +245,7 @@ def _finish_enable(request: ServiceRequest, copies: CopySet, decide: Decide) -> 
 
 
 def _restart_next_copy(request: ServiceRequest, copies: CopySet, decide: Decide) -> AddSteps | Answer | None:
-    """Restart the started copies one at a time, primaries last, until one fails."""
+    """Restart the started copies one at a time, stalled secondaries first and primaries last, until one fails."""
     if failure := next(_iter_failures(request), None):
         text = f"{failure.text or failure.code.name.lower()}; the remaining copies were not restarted"
         return answer_request(request, failure.code, _attribute(failure.service, text))
@@ -255,12 +255,12 @@ def _restart_next_copy(request: ServiceRequest, copies: CopySet, decide: Decide)
     if not done and not copies.started:
         return answer_request(request, Code.INVALID, ReasonCode.NO_COPY_RUNNING())
     remaining = sorted(
-        (r for r in copies.started if r.name not in done), key=lambda copy: not copy.may_change
+        (r for r in copies.started if r.name not in done),
+        key=lambda copy: (not copy.may_change, copy.frozen or not copies.describe_stall(copy)),
     )
-    restarted = [r for r in copies.started if r.name in done]
-    if remaining and copies.find_lagging_standby(restarted):
-        if stalled := next(filter(copies.has_stalled, restarted), None):
-            text = "it does not catch up, so the remaining copies were not restarted; see: standfast replica status"
+    if remaining and (lagging := copies.list_lagging_standbys(r for r in copies.started if r.name in done)):
+        if stalled := next(filter(copies.describe_stall, lagging), None):
+            text = f"it does not catch up, so the remaining copies were not restarted: {copies.describe_stall(stalled)}"
             return answer_request(request, Code.FAIL, _attribute(stalled.name, text))
         return None
     return _add_steps(request, remaining[:1]) or _summarize(request)

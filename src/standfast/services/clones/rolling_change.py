@@ -1,4 +1,4 @@
-"""Applies a new definition to the copies of a clone one at a time, and pauses if a copy fails with it."""
+"""Applies a new definition to the copies of a clone one at a time, and pauses if a copy fails or stalls with it."""
 
 from standfast.conf.instances import get_configured_name
 from standfast.services.clones.copy_set import CopySet, Decide
@@ -34,7 +34,7 @@ def _is_next(record: ServiceRecord, copies: CopySet, decide: Decide) -> bool:
     if (
         _find_changing_copy(copies)
         or _find_failed_copy(copies)
-        or (record.change_interrupts and _find_lagging_copy(copies))
+        or _list_awaited_copies(record, copies)
         or any(map(is_restarting_for_change, copies.records))
         or _holds_removed_role(record, copies)
     ):
@@ -42,7 +42,9 @@ def _is_next(record: ServiceRecord, copies: CopySet, decide: Decide) -> bool:
     if any(copy.failed_change and copies.is_in_transition(copy, decide) for copy in copies.records):
         return False  # the copy that failed with the previous definition tries this one first
     operation = next((r.operation for r in copies.context.requests if r.service == copies.name), None)
-    is_first = record is next(filter(is_change_pending, copies.started), None)
+    # A stalled secondary goes first: the cluster loses nothing without it, and the change may be its fix.
+    pending = filter(is_change_pending, copies.started)
+    is_first = record is min(pending, key=lambda copy: not copies.describe_stall(copy), default=None)
     return is_first and operation is not Operation.RESTART and copies.is_settled(decide)
 
 
@@ -63,18 +65,29 @@ def explain_pending_change(record: ServiceRecord, copies: CopySet) -> str:
             f"it keeps its previous definition because {failed.name} failed with the new one; correct cluster.conf, "
             f"or fix the cause and run: {format_service_command('enable', failed.name)}"
         )
-    if record.change_interrupts and (lagging := _find_lagging_copy(copies)):
-        return f"it applies the current definition when {lagging.name} has caught up; see: standfast replica status"
+    if stall := explain_stalled_change(record, copies):
+        return f"it keeps its previous definition because {stall}"
+    if lagging := _list_awaited_copies(record, copies):
+        return f"it applies the current definition when {lagging[0].name} has caught up; see: standfast replica status"
     changing = _find_changing_copy(copies)
     return f"it applies the current definition after {changing.name if changing else 'the other copies'}"
+
+
+def explain_stalled_change(record: ServiceRecord, copies: CopySet) -> str:
+    """Return which stalled secondary keeps a copy from applying the current definition, why and what to do, or ""."""
+    awaited = _list_awaited_copies(record, copies) if is_change_pending(record) else ()
+    stalled = next(filter(copies.describe_stall, awaited), None)
+    return f"{stalled.name} does not catch up: {copies.describe_stall(stalled)}" if stalled else ""
 
 
 def _find_changing_copy(copies: CopySet) -> ServiceRecord | None:
     return next((copy for copy in copies.records if copy.may_change and copy.owner is not None), None)
 
 
-def _find_lagging_copy(copies: CopySet) -> ServiceRecord | None:
-    return copies.find_lagging_standby(copy for copy in copies.started if not is_change_pending(copy))
+def _list_awaited_copies(record: ServiceRecord, copies: CopySet) -> list[ServiceRecord]:
+    """Return the secondaries that have had their turn, and must catch up before this copy is interrupted."""
+    changed = (copy for copy in copies.started if not is_change_pending(copy))
+    return copies.list_lagging_standbys(changed) if record.change_interrupts else []
 
 
 def _find_failed_copy(copies: CopySet) -> ServiceRecord | None:

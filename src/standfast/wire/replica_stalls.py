@@ -1,0 +1,30 @@
+"""Tells an operation that waits for a secondary whether that copy makes progress."""
+
+from standfast.wire.replica_agent import ConditionKind, ReplicaReport
+from standfast.wire.replicas import CopyStatus, ReplicaStatus
+
+STALLS_SINCE = 4  # the protocol version with conditions; for commands, which cannot import the core
+
+_STALLS = (ConditionKind.NOT_STREAMING, ConditionKind.LAGGING)
+
+
+def describe_stall(report: ReplicaReport | None) -> str:
+    """Return why a secondary that is behind will not catch up unaided, with a remedy, or "" if it may."""
+    for one in report.conditions if report else ():
+        if one.prevents_promotion or one.kind in _STALLS:
+            return f"{one.text}; {one.remedy or 'see: standfast replica status'}"
+    return ""
+
+
+def list_lagging_secondaries(clone: ReplicaStatus) -> list[CopyStatus]:
+    """Return the running secondaries that could not take over from the primary yet."""
+    others = (copy for copy in clone.copies if copy.report and not (copy.is_primary or copy.is_eligible))
+    return list(others) if clone.primary else []
+
+
+def measure_progress(copy: CopyStatus, protocol: int) -> object:
+    """Return a value that changes while a secondary catches up, or None if it has stalled or that cannot be known."""
+    report = copy.report
+    if report is None or protocol < STALLS_SINCE or describe_stall(report):
+        return None
+    return report.state, report.progress, report.position, report.replay_lag
