@@ -16,6 +16,7 @@ from tests.contract.agents.postgresql_copies import (  # noqa: F401 - a fixture
     run_as_postgres,
 )
 
+from standfast.cluster.replicas.promotion_rule import has_final_position
 from standfast.wire.replica_agent import ConditionKind, ReplicaReport, ReplicaState
 from standfast.wire.replica_slots import describe_lost_slots, has_seen_slots
 
@@ -107,6 +108,20 @@ def test_physical_slots_survive_and_a_former_primary_keeps_no_orphan(template: P
         b.crash()
         a.promote()
         assert a.query(f"select ({POSITION}) >= '{end}'") == "t"
+
+
+def test_copy_has_the_physical_slots_in_the_first_report_that_can_make_it_a_successor(template: Path) -> None:
+    with open_copies(template) as (a, b):
+        a.query("select pg_create_physical_replication_slot('backup')")
+        b.give_order(source=a.node, may_rebuild=True, missing_slots=("backup",))
+        assert b.wait_for(has_final_position).slots == ("backup",)
+        b.reach(ReplicaState.STREAMING)
+
+        a.call("demote")
+        b.promote()
+        a.detach()
+        a.give_order(source=b.node, may_rebuild=True, missing_slots=("backup",))
+        assert a.wait_for(has_final_position).slots == ("backup",)
 
 
 def test_failover_slot_survives_and_waits_only_for_the_synchronous_standbys(template: Path) -> None:

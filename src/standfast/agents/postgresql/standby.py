@@ -133,8 +133,12 @@ def _converge_running(instance: Instance, out: TextIO) -> ReplicaReport:
         elif order.is_switchover and view.sender == state.source == order.source:
             with suppress(OperationError):  # the primary may be shutting down
                 _copy_updates(instance, view)
-        elif order.may_rebuild and view.is_end_known and (rebuild := _rejoin(instance, view)):
-            return _begin_rebuild(instance, rebuild, out)
+        elif order.may_rebuild and view.is_end_known:
+            if rebuild := _rejoin(instance, view):
+                return _begin_rebuild(instance, rebuild, out)
+            if state.source and order.missing_slots:  # it may count as synchronous before the next call
+                with suppress(OperationError):
+                    _copy_updates(instance, view)
         elif not order.may_rebuild and state.source != order.source and _can_follow(instance, view):
             _set_source(instance, order.source)
     except OperationError as error:

@@ -11,7 +11,7 @@ from standfast.cluster.replicas.switchover import is_switchover_planned
 from standfast.cluster.state import ClusterState
 from standfast.conf.instances import get_configured_name, is_primary
 from standfast.ids import NodeId, ServiceName
-from standfast.wire.replica_agent import ReplicaOrder
+from standfast.wire.replica_agent import ReplicaOrder, ReplicaReport
 from standfast.wire.replica_slots import list_lost_slots
 
 
@@ -63,9 +63,9 @@ def build_order(state: ClusterState, view: CloneView, me: NodeId) -> ReplicaOrde
         )
     may_rebuild = view.is_promoted and view.owner in view.running and bool(record.identity)
     discard = find_discarded_data(replicas, node) if may_rebuild else ""
-    primary, own = replicas.reports.get(record.primary.node), replicas.reports.get(node)
-    if primary and own:
-        order = replace(order, missing_slots=list_lost_slots(primary.report, [own.report]))
+    if primary := replicas.reports.get(record.primary.node):
+        own = replicas.reports[node].report if node in replicas.reports else ReplicaReport()
+        order = replace(order, missing_slots=list_lost_slots(primary.report, [own]))
     return replace(order, source=record.primary.node, may_rebuild=may_rebuild, discard=discard)
 
 
