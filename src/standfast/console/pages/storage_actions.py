@@ -19,7 +19,8 @@ from standfast.console.pages.action import (
 
 _FEATURES = {"dlm": "Lock manager (for GFS2)", "lvm": "Shared LVM", "quorum-disk": "Quorum disk"}
 _POLICIES = {
-    "": "Degrade: synchronous while a standby is available",
+    "": "Automatic: strict if commits wait for a secondary now, otherwise degrade",
+    "degrade": "Degrade: synchronous while a secondary is available",
     "strict": "Strict: always synchronous",
     "async": "Asynchronous",
 }
@@ -101,25 +102,39 @@ def _build_mirror_action(values: Values, nodes: Mapping[str, str]) -> Action:
 
 
 def _build_postgresql_action(values: Values, nodes: Mapping[str, str]) -> Action:
-    options = _format_options(values, "replicas", "address", "read-address", "replication")
+    options = _format_options(values, "replicas", "address", "read-address", "replication", "health-port")
     return _build_action(
         "adopt",
         "Replicate PostgreSQL",
         "Replicate a running PostgreSQL server",
-        ("replica", "adopt", "postgresql", *(word.replace(" ", "") for word in options)),
+        (
+            "replica",
+            "adopt",
+            "postgresql",
+            *(word.replace(" ", "") for word in options),
+            *_format_options(values, "data"),
+        ),
         (
             ActionField(
                 name="node", label="First node (runs the server now)", choices=nodes, is_required=True
             ),
             ActionField(
-                name="replicas", label="Standby nodes", hint=", ".join([*nodes][1:3]), is_required=True
+                name="replicas",
+                label="Nodes of the secondaries",
+                hint=", ".join([*nodes][1:3]),
+                is_required=True,
             ),
             ActionField(name="address", label="Virtual IP of the primary"),
             ActionField(name="read-address", label="Virtual IP for read-only clients"),
             ActionField(name="replication", label="Replication policy", choices=_POLICIES),
+            ActionField(
+                name="health-port", label="Port for the health checks of load balancers", hint="8008"
+            ),
+            ActionField(name="data", label="Data directory, if several servers are running"),
         ),
         notes=(
-            "The server is restarted under the cluster, and the standbys are seeded from it.",
+            "The server and its secondaries restart once under the cluster. A node without a secondary is seeded.",
+            "If Patroni manages the server, pause it first.",
             _ACCESS_NOTE,
         ),
         node=nodes.get(values["node"], ANYWHERE),

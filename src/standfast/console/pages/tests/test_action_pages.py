@@ -52,6 +52,8 @@ VALUES = {
     "replicas": "a, c",
     "address": "10.1.4.50/24",
     "replication": "strict",
+    "health-port": "8008",
+    "data": "/srv/my data",
     "for": "30m",
     "copies": "2",
     "force": "yes",
@@ -88,6 +90,12 @@ def test_nodes_accept_every_command(status: dict[str, object]) -> None:
             if words[:1] == ("standfast",):
                 invocation = Invocation(load_command("standfast"), None, None, None, {})
                 assert _CommandLineParser(invocation, words[1:]).parse(), words
+
+
+def test_adoption_can_replace_the_health_checks_of_patroni() -> None:
+    (action,) = (one for one in list_storage_actions(make_cluster(), VALUES) if one.key == "adopt")
+    assert {"--replicas=a,c", "--health-port=8008", "--data=/srv/my data"} <= set(action.arguments)
+    assert {"health-port", "data"} <= {field.name for field in action.fields}
 
 
 def test_operator_can_neither_change_the_configuration_nor_discard_data() -> None:
