@@ -19,32 +19,34 @@ pytestmark = MARKS
 
 ADDRESS, READ_ADDRESS = "10.1.4.150", "10.1.4.151"
 ADOPT = "standfast adopt postgresql --replicas vapp2"
-BINDIR, PARENT, CONFIG = "/usr/lib/postgresql/15/bin", "/var/lib/postgresql/15", "/etc/postgresql/15/main"
+VERSION = postgresql.find_version()  # the lab runs the newest one that is installed
+BINDIR, PARENT = f"/usr/lib/postgresql/{VERSION}/bin", f"/var/lib/postgresql/{VERSION}"
+CONFIG, CONTROL = f"/etc/postgresql/{VERSION}/main", f"pg_ctlcluster {VERSION} main"
 DATA = f"{PARENT}/main"
 SQL = "runuser -u postgres -- psql -XAtq -c"
 SNAPSHOT = (
     f"cat /etc/cluster/cluster.conf {CONFIG}/*.conf; ls {PARENT} /var/lib/standfast/postgresql* 2>&1 || true; "
     f"head -1 {DATA}/postmaster.pid || true"
 )
-SET_ASIDE = f"pg_ctlcluster 15 main stop; mv {DATA} {DATA}.kept"
-PUT_BACK = f"rm -rf {DATA}; mv {DATA}.kept {DATA}; pg_ctlcluster 15 main start"
+SET_ASIDE = f"{CONTROL} stop; mv {DATA} {DATA}.kept"
+PUT_BACK = f"rm -rf {DATA}; mv {DATA}.kept {DATA}; {CONTROL} start"
 ADD_LARGE_OBJECT = "select lo_from_bytea(1, int4send(1))"
 # Each has the node, a script that causes the problem, one that removes it, and the message.
 PROBLEMS = {
     "fsync": (
         "vapp1",
-        f"echo fsync=off >{CONFIG}/conf.d/a.conf; pg_ctlcluster 15 main reload",
-        f"rm {CONFIG}/conf.d/a.conf; pg_ctlcluster 15 main reload",
+        f"echo fsync=off >{CONFIG}/conf.d/a.conf; {CONTROL} reload",
+        f"rm {CONFIG}/conf.d/a.conf; {CONTROL} reload",
         "fsync is off",
     ),
     "version of the programs": (
         "vapp2",
         (
-            "printf '#!/bin/sh\\necho \"postgres (PostgreSQL) 16.4\"' >/run/postgres; chmod +x /run/postgres; "
+            "printf '#!/bin/sh\\necho \"postgres (PostgreSQL) 14.4\"' >/run/postgres; chmod +x /run/postgres; "
             f"mount --bind /run/postgres {BINDIR}/postgres"
         ),
         f"umount {BINDIR}/postgres",
-        r"is postgres \(PostgreSQL\) 16.4; install PostgreSQL 15",
+        rf"is postgres \(PostgreSQL\) 14.4; install PostgreSQL {VERSION}",
     ),
     "missing programs": (
         "vapp2",
@@ -60,23 +62,20 @@ PROBLEMS = {
     ),
     "system identifier": (
         "vapp2",
-        f"{SET_ASIDE}; cp -a {DATA}.kept {DATA}; pg_ctlcluster 15 main start; {SQL} 'create table mine ()'",
-        f"pg_ctlcluster 15 main stop; {PUT_BACK}",
+        f"{SET_ASIDE}; cp -a {DATA}.kept {DATA}; {CONTROL} start; {SQL} 'create table mine ()'",
+        f"{CONTROL} stop; {PUT_BACK}",
         r"holds another database \(system identifier \d+, not \d+\)",
     ),
     "crashed database": (
         "vapp2",
-        (
-            f"{SET_ASIDE}; cp -a {DATA}.kept {DATA}; pg_ctlcluster 15 main start; "
-            "pg_ctlcluster 15 main stop -m immediate"
-        ),
+        f"{SET_ASIDE}; cp -a {DATA}.kept {DATA}; {CONTROL} start; {CONTROL} stop -m immediate",
         PUT_BACK,
         "holds another database",
     ),
     "large object": (
         "vapp2",
-        f"{SET_ASIDE}; cp -a {DATA}.kept {DATA}; pg_ctlcluster 15 main start; {SQL} '{ADD_LARGE_OBJECT}'",
-        f"pg_ctlcluster 15 main stop; {PUT_BACK}",
+        f"{SET_ASIDE}; cp -a {DATA}.kept {DATA}; {CONTROL} start; {SQL} '{ADD_LARGE_OBJECT}'",
+        f"{CONTROL} stop; {PUT_BACK}",
         "holds another database",
     ),
     "unknown files": (
@@ -87,8 +86,8 @@ PROBLEMS = {
     ),
     "space": (
         "vapp2",
-        f"pg_ctlcluster 15 main stop; mount -t tmpfs -o size=1M,mode=777 tmpfs {PARENT}",
-        f"umount {PARENT}; pg_ctlcluster 15 main start",
+        f"{CONTROL} stop; mount -t tmpfs -o size=1M,mode=777 tmpfs {PARENT}",
+        f"umount {PARENT}; {CONTROL} start",
         r"has 1 MiB free, but the copy needs \d+ MiB",
     ),
     "unused database on a mount point": (
@@ -99,8 +98,8 @@ PROBLEMS = {
     ),
     "link to a directory of root": (
         "vapp2",
-        "mkdir /run/protected; mv /etc/postgresql/15 /etc/postgresql/kept; ln -s /run/protected /etc/postgresql/15",
-        "rm /etc/postgresql/15; mv /etc/postgresql/kept /etc/postgresql/15; rmdir /run/protected",
+        f"mkdir /run/protected; cd /etc/postgresql; mv {VERSION} kept; ln -s /run/protected {VERSION}",
+        f"cd /etc/postgresql; rm {VERSION}; mv kept {VERSION}; rmdir /run/protected",
         f'"postgres" cannot write to {CONFIG}',
     ),
 }
@@ -185,11 +184,11 @@ class TestRefusals:
         is_running = "grep -x postgres /proc/$(head -1 /run/own/postmaster.pid)/comm"
         cluster.wait_for(lambda: cluster.try_run("vapp1", is_running), "the program")
         assert f"copy {DATA} " in cluster.run("vapp1", f"{ADOPT} --dry-run")
-        cluster.run("vapp1", "pg_ctlcluster 15 main stop")
+        cluster.run("vapp1", f"{CONTROL} stop")
         try:
             assert re.search('root did not install.*/run/own.*"nobody"', read_refusal(cluster), re.DOTALL)
         finally:
-            cluster.run("vapp1", "pg_ctlcluster 15 main start")
+            cluster.run("vapp1", f"{CONTROL} start")
 
 
 def test_fencing_that_only_cuts_off_storage_is_refused() -> None:
@@ -238,13 +237,13 @@ def test_tablespace_wal_directory_and_mount_point_are_copied() -> None:
         wal, space = f"{PARENT}/wal", f"{PARENT}/space"
         cluster.run(
             "vapp1",
-            f"pg_ctlcluster 15 main stop; mv {DATA}/pg_wal {wal}; ln -s {wal} {DATA}/pg_wal",
-            f"pg_ctlcluster 15 main start; install -d -o postgres {space}",
+            f"{CONTROL} stop; mv {DATA}/pg_wal {wal}; ln -s {wal} {DATA}/pg_wal",
+            f"{CONTROL} start; install -d -o postgres {space}",
             f"{SQL} \"create tablespace s location '{space}'\" -c 'create table t tablespace s as select 7'",
         )
         cluster.run(
             "vapp2",
-            f"pg_ctlcluster 15 main stop; mount -t tmpfs -o mode=700,uid=$(id -u postgres) tmpfs {DATA}",
+            f"{CONTROL} stop; mount -t tmpfs -o mode=700,uid=$(id -u postgres) tmpfs {DATA}",
             f"mkdir {DATA}/lost+found {space}; install -d -o postgres -m 700 {wal}; touch {wal}/other",
         )
         refusal = read_refusal(cluster)

@@ -40,7 +40,11 @@ class Patroni:
     @property
     def active_config(self) -> DynamicConfig | None:
         """The shared settings, unless they are left over from a Patroni that no longer manages the server."""
-        return self._dynamic if self._dynamic and (self._processes or self._dynamic.is_paused) else None
+        if self._processes:
+            return self._dynamic
+        # An adoption leaves the file in place, because it keeps a Patroni that is started by mistake paused.
+        was_adopted = Path(f"{self._data}.standfast").exists()
+        return self._dynamic if self._dynamic and self._dynamic.is_paused and not was_adopted else None
 
     def inspect(self) -> PatroniSetup | None:
         """Describe Patroni, or return None if there is none. Raises RefusedError unless it can be replaced now."""
@@ -127,11 +131,12 @@ class Patroni:
         )
 
     def _list_idle_units(self) -> Iterator[tuple[str, LocalConfig]]:
+        """Yield the units that would manage the server but have no process, as during an automatic restart."""
         if (systemd := find_systemd()) is None:
             return
         for unit in sorted({"patroni.service", *systemd.list_loaded_units("patroni*.service")}):
             command = re.search(r"argv\[\]=([^;]*)", systemd.read_property(unit, "ExecStart"))
-            if command and not systemd.is_busy(unit):
+            if command and systemd.read_property(unit, "MainPID") == "0":
                 paths = [Path("/", word) for word in find_arguments(command[1].split()) or ()]
                 config = self._read_config(paths, {})
                 if self._manages(config, Path("/")) or (self._dynamic and not config.data_dir):
@@ -149,7 +154,7 @@ class Patroni:
                 self._account.read_file(file) or "" for file in files if self._account.can_access(file, "-r")
             )
         if directory := environ.get("PATRONI_POSTGRESQL_DATA_DIR"):
-            texts.append(f'data_dir: "{directory}"')
+            texts.append(f'postgresql: data_dir: "{directory}"')
         if address := environ.get("PATRONI_RESTAPI_LISTEN"):
             texts.append(f'restapi: listen: "{address}"')
         return parse_local_config("\n".join(texts))

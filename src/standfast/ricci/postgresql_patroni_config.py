@@ -17,6 +17,8 @@ CONFIG_BYTES_MAX = 65536
 
 _Flag = bool | int | str | None
 _COMMENT = re.compile(r"(?:^|[ \t])#.*", re.MULTILINE)
+# Every section that has a key named data_dir or listen.
+_SECTION = re.compile(r"""(?<![\w./-])(postgresql|raft|restapi)["']?[ \t]*:(?=[\s{])""")
 _TRUE = {"1", "on", "true", "yes"}
 _UNTRANSLATED = ("nofailover", "nosync", "noloadbalance", "failover_priority", "callbacks")
 
@@ -60,7 +62,7 @@ class DynamicConfig(Struct, frozen=True):
     @property
     def is_strict(self) -> bool:
         """Whether writes block without a synchronous standby."""
-        is_synchronous = _is_true(self.synchronous_mode) or self.synchronous_mode == "quorum"
+        is_synchronous = _is_true(self.synchronous_mode) or str(self.synchronous_mode).lower() == "quorum"
         return is_synchronous and _is_true(self.synchronous_mode_strict)
 
     @property
@@ -82,15 +84,14 @@ def parse_dynamic_config(text: str) -> DynamicConfig:
 
 
 def parse_local_config(text: str) -> LocalConfig:
-    """Search YAML or JSON for a few keys, without parsing its structure. The last value of a key counts."""
+    """Search YAML or JSON for a few keys, each of which belongs to the last known section before it."""
     text = _COMMENT.sub("", text[:CONFIG_BYTES_MAX])
-    directories = _find_values("data_dir", text)
-    addresses = _find_values("listen", text.rpartition("restapi")[2]) if "restapi" in text else []
-    port = re.search(r":([0-9]{1,5})$", addresses[0]) if addresses else None
+    directory = _find_setting("postgresql", "data_dir", text)
+    port = re.search(r":([0-9]{1,5})$", _find_setting("restapi", "listen", text))
     tags = (tag for tag in _UNTRANSLATED[:3] if any(map(_is_true, _find_values(tag, text))))
     others = (key for key in _UNTRANSLATED[3:] if _find_values(key, text))
     return LocalConfig(
-        directories[-1] if directories and not directories[-1].startswith(("*", "&")) else "",
+        "" if directory.startswith(("*", "&")) else directory,
         int(port[1]) if port else 0,
         (*tags, *others),
     )
@@ -105,6 +106,13 @@ def find_arguments(words: Sequence[str]) -> Sequence[str] | None:
         if not (name.startswith("python") if index == 0 else words[index].startswith("-")):
             break
     return None
+
+
+def _find_setting(section: str, key: str, text: str) -> str:
+    """Return the last value of a key in a section, or "". Later files override earlier ones."""
+    parts = _SECTION.split(text)
+    bodies = (body for name, body in zip(parts[1::2], parts[2::2], strict=True) if name == section)
+    return ["", *_find_values(key, "\n".join(bodies))][-1]
 
 
 def _find_values(key: str, text: str) -> list[str]:

@@ -30,6 +30,8 @@ _POLL_S = 0.1
 _SLOT_NAME = re.compile(r"[a-z0-9_]{1,63}")
 # The agent passes these to the server itself.
 _ENFORCED = "'port', 'listen_addresses', 'config_file', 'data_directory', 'synchronous_standby_names'"
+# From version 17 on, a standby copies logical slots itself, and refuses to drop them.
+_IS_SYNCHRONIZED = "(pg_is_in_recovery() and (to_jsonb(s)->>'synced' = 'true') is true)"
 _SETUP = f"""select to_jsonb(r) from (select
     (select jsonb_build_object('slot', coalesce(slot_name, ''), 'name', coalesce(
         nullif(btrim(substring(conninfo from '(?:^| )application_name=(''[^'']*''|[^ ]*)'), ''''), ''),
@@ -39,7 +41,7 @@ _SETUP = f"""select to_jsonb(r) from (select
         from pg_stat_replication left join pg_replication_slots on active_pid = pid
         where state not in ('startup', 'backup') and slot_type is distinct from 'logical') as receivers,
     array(select jsonb_build_object('name', slot_name, 'is_active', active, 'is_logical', slot_type = 'logical')
-        from pg_replication_slots where not temporary order by slot_name) as slots,
+        from pg_replication_slots s where not temporary and not {_IS_SYNCHRONIZED} order by slot_name) as slots,
     (select coalesce(jsonb_object_agg(name, left(encode(sha256(textsend(reset_val)), 'hex'), 16)), '{{}}') from pg_settings
         where source in ('configuration file', 'command line') and reset_val is distinct from boot_val) as settings,
     (select coalesce(jsonb_object_agg(name, current_setting(name)), '{{}}') from pg_settings s
@@ -51,6 +53,7 @@ _STANDBY = """select to_jsonb(r) from (select pg_is_in_recovery() as is_in_recov
     current_setting('config_file') as config_file,
     coalesce((select received_tli from pg_stat_wal_receiver where status = 'streaming'), 0) as timeline,
     current_setting('recovery_min_apply_delay') <> '0' as is_delayed,
+    case when pg_is_in_recovery() then pg_is_wal_replay_paused() else false end as is_paused,
     exists(select from pg_settings where name = 'primary_conninfo' and source = 'command line') as is_pinned) r"""
 
 
@@ -59,6 +62,7 @@ class _StandbyState(Struct, frozen=True):
     config_file: str
     timeline: int  # 0 unless it is streaming
     is_delayed: bool
+    is_paused: bool
     is_pinned: bool
 
 
@@ -93,6 +97,7 @@ def describe_unfit_standby(server: PostgresqlServer, postmaster: Postmaster | No
             state.is_delayed,
             "it has a recovery_min_apply_delay; remove that, or leave the node out of --replicas",
         ),
+        (state.is_paused, "its replay is paused; call pg_wal_replay_resume() there"),
         (state.is_pinned, "primary_conninfo is on its command line; move that to postgresql.conf"),
     )
     return next((problem for applies, problem in checks if applies), "")

@@ -6,7 +6,7 @@ Source: the PostgreSQL documentation, "Database File Layout" and "Log-Shipping S
 import pwd
 import re
 import stat
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path
 
@@ -20,6 +20,8 @@ from standfast.ricci.postgresql_units import find_server_unit
 from standfast.ricci.postgresql_volumes import check_layout
 from standfast.wire.node_steps import MESSAGE_BYTES_MAX
 from standfast.wire.postgresql_steps import PostgresqlServer
+
+DATABASES_MAX = 500  # whose extensions are checked; each takes a connection
 
 _PROBLEMS = """select problem from (values
     (current_setting('server_version_num')::int < 150000, 'it is older than PostgreSQL 15; upgrade it'),
@@ -54,11 +56,24 @@ _FACTS = """select to_jsonb(r) from (select current_setting('config_file') as co
         except select current_setting('config_file')
         except select regexp_replace(current_setting('config_file'), '[^/]*$', 'pg_hba.conf')
     ) f (file) where file like '/%' and not starts_with(file, current_setting('data_directory') || '/')) as needed_files,
-    array(select 'logical replication slots without the option failover do not survive a failover'
-        from pg_replication_slots s where slot_type = 'logical' and (to_jsonb(s)->>'failover' = 'true') is not true
+    array(select datname from pg_database where datallowconn order by oid) as databases,
+    array(select format('the logical replication slot %s will not survive a failover; %s', slot_name,
+            case when to_jsonb(s) ? 'failover' then 'turn on the option failover of the slot or its subscription'
+            else 'that needs PostgreSQL 17 or later' end)
+        from pg_replication_slots s
+        where slot_type = 'logical' and not temporary and (to_jsonb(s)->>'failover' = 'true') is not true
         union select 'pg_hba.conf allows no remote clients; add a line for their network' where not exists(
             select from pg_hba_file_rules where auth_method <> 'reject' and address not in ('127.0.0.1', '::1', 'localhost'))
     ) as warnings) r"""
+# The server looks for a library under its name, and then with the platform's suffix.
+_LIBRARIES = """select file from (
+        select probin from pg_proc where oid >= 16384
+        union select plugin from pg_replication_slots
+        union select btrim(unnest(string_to_array(setting, ',')), ' "') from pg_settings
+            where name in ('shared_preload_libraries', 'session_preload_libraries', 'archive_library')
+    ) libraries (library), pg_config, unnest(array['', '.so']) suffix,
+    concat(case when library !~ '^/' then setting || '/' end, regexp_replace(library, '^[$]libdir/', ''), suffix) file
+    where name = 'PKGLIBDIR' and library <> '' and not (pg_stat_file(file, true)).isdir"""
 
 
 class Postmaster(Struct, frozen=True, kw_only=True):
@@ -71,10 +86,11 @@ class Postmaster(Struct, frozen=True, kw_only=True):
     port: str
     socket_directory: Path
 
-    def run_sql(self, script: str) -> str:
+    def run_sql(self, script: str, database: str = "postgres") -> str:
         """Run a script as the server's user, and return the rows. Raises RefusedError."""
         options = ("-XAtqw", "-vON_ERROR_STOP=1", f"-h{self.socket_directory}", f"-p{self.port}")
-        return self.account.run(self.program.with_name("psql"), *options, "postgres", text=script)
+        name = re.sub(r"['\\]", r"\\\g<0>", database)  # psql would take some names for connection strings
+        return self.account.run(self.program.with_name("psql"), *options, f"dbname='{name}'", text=script)
 
     def is_ready(self) -> bool:
         """Return whether the server has started to accept connections."""
@@ -93,6 +109,7 @@ class _Facts(Struct, frozen=True):
     tablespaces: dict[str, int]
     shared_files: tuple[str, ...]
     needed_files: tuple[str, ...]
+    databases: tuple[str, ...]
     warnings: tuple[str, ...]
 
 
@@ -147,7 +164,17 @@ def inspect_server(postmaster: Postmaster) -> PostgresqlServer:
         wal_directory=wal_directory,
         tablespaces=facts.tablespaces,
         shared_files=facts.shared_files,
+        libraries=_list_libraries(postmaster, facts.databases[:DATABASES_MAX]),
     )
+
+
+def _list_libraries(postmaster: Postmaster, databases: Iterable[str]) -> tuple[str, ...]:
+    """Return the shared libraries that the server or one of these databases uses."""
+    files = set[str]()
+    for database in databases:
+        with suppress(RefusedError):  # pg_hba.conf need not admit the server's user to every database
+            files.update(postmaster.run_sql(_LIBRARIES, database).splitlines())
+    return tuple(sorted(files))
 
 
 def _verify_postmaster(pid: int) -> Postmaster | None:

@@ -8,18 +8,17 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 
 from standfast.ricci.postgresql_account import ServerAccount
-from standfast.wire.postgresql_steps import PostgresqlServer
+from standfast.wire.postgresql_steps import REPLICATION_SETTINGS, PostgresqlServer
 
 _DISABLED = "#disabled by Standfast: "
 _ADDED = " # added by Standfast"
-# The agent overrides these, but they would apply again if the server left the cluster.
-_REPLACED = ("synchronous_standby_names", "primary_conninfo", "primary_slot_name")
 
 
 def edit_settings(server: PostgresqlServer, account: ServerAccount) -> None:
     """Move the command line's settings into postgresql.conf, and disable the old replication. Idempotent."""
     setup = server.setup
-    names = [*(name for name in _REPLACED if name in setup.settings), *setup.command_line]
+    # The agent overrides these, but they would apply again if the server left the cluster.
+    names = [*(name for name in REPLICATION_SETTINGS if name in setup.settings), *setup.command_line]
     if names:
         config, automatic = _locate_files(server)
         _edit_file(account, config, names, setup.command_line)

@@ -61,6 +61,9 @@ def check_target(server: PostgresqlServer, detached: NodeSetup | None) -> tuple[
     for file in server.needed_files:
         if file not in server.shared_files and not account.can_access(Path("/", file), "-r"):
             problems.append(f'{file} is missing, or "{account.name}" cannot read it; create or copy it')
+    for file in server.libraries:
+        if not account.can_access(Path("/", file), "-f"):
+            problems.append(f"the library {file} is missing; install the package that provides it")
     if problems:
         raise build_refusal("it cannot hold a copy:", *problems)
     return setup, is_used and not content

@@ -4,6 +4,14 @@ from enum import StrEnum
 
 from msgspec import Struct
 
+# The cluster's own values replace these.
+REPLICATION_SETTINGS = (
+    "synchronous_standby_names",
+    "synchronized_standby_slots",
+    "primary_conninfo",
+    "primary_slot_name",
+)
+
 
 class WalReceiver(Struct, frozen=True, kw_only=True):
     """A client of physical replication: its application name, and its slot or ""."""
@@ -72,6 +80,7 @@ class PostgresqlServer(Struct, frozen=True, kw_only=True):
     wal_directory: str = ""  # the target of pg_wal, if that is a link
     tablespaces: dict[str, int] = {}  # the size at each location
     shared_files: tuple[str, ...] = ()  # the agent copies these even if they are in `needed_files`
+    libraries: tuple[str, ...] = ()  # the files that its settings, extensions and slots load
     # Of the node that has returned this record, or that receives it in ReleasePostgresql.
     setup: NodeSetup = NodeSetup()
     slot_changes: SlotChanges = SlotChanges()

@@ -190,6 +190,10 @@ def _hand_over_servers(
             run_on(nodes, ReleaseAction.UNDO)
 
     with undo_on_failure(context, "restoring the servers and their units", undo):
+        if with_patroni := [node for node in nodes if servers[node].setup.patroni]:
+            context.reporter.report(f"Stopping Patroni on {', '.join(with_patroni)}")
+        if takeover.kept:
+            context.reporter.report("Taking a checkpoint, and waiting for the secondaries to catch up")
         run_on(prepared, ReleaseAction.PREPARE_STANDBY)
         run_on([own], ReleaseAction.PREPARE_PRIMARY)
         run_on([node for node in replicas if node not in takeover.kept], ReleaseAction.STANDBY)

@@ -3,7 +3,7 @@
 Pure.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -11,12 +11,16 @@ from msgspec.structs import replace
 from standfast.errors import StandfastError
 from standfast.operations.cluster.context import describe_action
 from standfast.wire.postgresql_names import NAME_PREFIX, derive_standby_name
-from standfast.wire.postgresql_steps import NodeSetup, PostgresqlServer, SlotChanges, WalReceiver
+from standfast.wire.postgresql_steps import (
+    REPLICATION_SETTINGS,
+    NodeSetup,
+    PostgresqlServer,
+    SlotChanges,
+    WalReceiver,
+)
 
 # The agent sets these on every copy, whatever the files say.
-_MANAGED = frozenset(
-    {"port", "listen_addresses", "synchronous_standby_names", "primary_conninfo", "primary_slot_name"}
-)
+_MANAGED = frozenset({"port", "listen_addresses", *REPLICATION_SETTINGS})
 
 
 class Takeover(Struct, frozen=True, kw_only=True):
@@ -36,17 +40,23 @@ def plan_takeover(servers: Mapping[str, PostgresqlServer]) -> Takeover:
     foreign = _list_foreign_receivers(own, setups)
     replacements = {link.slot: derive_standby_name(node) for node, link in upstreams.items() if link.slot}
     in_use = {(node, receiver.slot) for node, receiver in foreign}
+
+    def select_dropped(node: str) -> dict[str, str]:
+        return {
+            slot.name: replacements.get(slot.name, "")
+            for slot in setups[node].slots
+            if (slot.name in replacements or (slot.is_patroni and not slot.is_active))
+            and (node, slot.name) not in in_use
+            and not slot.name.startswith(NAME_PREFIX)
+        }
+
+    # The agent continues a standby's copy of these slots. A new copy would lack the WAL that their consumers need.
+    shared = {slot.name for slot in primary.setup.slots if not slot.is_logical} - select_dropped(own).keys()
     changes = {
         node: SlotChanges(
-            dropped={
-                slot.name: replacements.get(slot.name, "")
-                for slot in setup.slots
-                if (slot.name in replacements or (slot.is_patroni and not slot.is_active))
-                and (node, slot.name) not in in_use
-                and not slot.name.startswith(NAME_PREFIX)
-            }
+            dropped={old: new for old, new in select_dropped(node).items() if old not in shared}
         )
-        for node, setup in setups.items()
+        for node in setups
     }
     created = tuple(map(derive_standby_name, upstreams))
     awaited = tuple(link.name for link in upstreams.values())
@@ -62,7 +72,7 @@ def plan_takeover(servers: Mapping[str, PostgresqlServer]) -> Takeover:
         servers=planned,
         kept=tuple(upstreams),
         changes=(*_describe_changes(planned), *_describe_receivers(foreign)),
-        warnings=tuple(_list_warnings(planned, foreign)),
+        warnings=tuple(_list_warnings(planned, foreign, shared)),
     )
 
 
@@ -113,7 +123,7 @@ def _describe_receivers(foreign: list[tuple[str, WalReceiver]]) -> Iterator[str]
 
 
 def _list_warnings(
-    servers: Mapping[str, PostgresqlServer], foreign: list[tuple[str, WalReceiver]]
+    servers: Mapping[str, PostgresqlServer], foreign: list[tuple[str, WalReceiver]], shared: Collection[str]
 ) -> Iterator[str]:
     for node, server in servers.items():
         setup = server.setup
@@ -121,7 +131,7 @@ def _list_warnings(
         for slot in setup.slots:
             if slot.name in server.slot_changes.dropped or slot.name.startswith(NAME_PREFIX):
                 continue
-            if not slot.is_active:
+            if not slot.is_active and not (setup.upstream and slot.name in shared):
                 yield f"{node}: the unused slot {slot.name} stays and retains WAL; drop it if nothing needs it"
     if next(iter(servers.values())).setup.patroni:
         for _, one in foreign:

@@ -11,6 +11,7 @@ from standfast.wire.replica_agent import ReplicaState
 from standfast.wire.replicas import CopyStatus, FailoverRisk
 
 STALL_S_MAX = 300.0  # longest wait without a change, unless a seed is running
+PROBLEM_GRACE_S = 10.0  # a secondary cannot log in until the new primary has created the replication role
 _BAR_WIDTH = 20
 
 
@@ -31,14 +32,18 @@ def wait_for_standbys(
     context.reporter.report(
         "The cluster continues even if you interrupt this command; see: standfast replica status"
     )
-    shown, changed_at = set[str](), time.monotonic()
+    shown, changed_at, first_problem_at = set[str](), time.monotonic(), dict[str, float]()
     while time.monotonic() - changed_at < STALL_S_MAX:
         status = fetch_status(context)
         started = {one.name for one in status.services or () if one.state == "started"}
         has_dependents = all(f"service:{name}" in started for name in dependents)
         for clone in (one for one in status.replicas if one.service == f"service:{service}"):
             for copy in clone.copies:
-                if (line := _format_progress(copy)) not in shown:
+                line = _format_progress(copy)
+                if copy.report and (problem := copy.report.problem):
+                    since = first_problem_at.setdefault(copy.node, time.monotonic())
+                    line += f" ({problem})" if time.monotonic() - since >= PROBLEM_GRACE_S else ""
+                if line not in shown:
                     context.reporter.report(line)
                     shown.add(line)
                     changed_at = time.monotonic()
@@ -66,4 +71,4 @@ def _format_progress(copy: CopyStatus) -> str:
     if report.progress is not None:
         done = report.progress * _BAR_WIDTH // 100
         text += f" [{'#' * done:{_BAR_WIDTH}}] {done * 100 // _BAR_WIDTH}%"
-    return f"{text} ({report.problem})" if report.problem else text
+    return text

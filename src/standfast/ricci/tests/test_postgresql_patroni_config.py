@@ -37,6 +37,12 @@ SLOTS = '{"slots": {"barman": null}, "ignore_slots": [{"name": "mine"}, {"plugin
             "postgresql: {data_dir: /old}\npostgresql: {data_dir: /new, listen: a:1}",
             LocalConfig("/new", 0, ()),
         ),
+        ("postgresql:\n  data_dir: /d\nraft:\n  data_dir: /raft", LocalConfig("/d", 0, ())),
+        ("raft:\n  self_addr: postgresql:2222\n  data_dir: /raft", LocalConfig("", 0, ())),
+        (
+            "restapi:\n  listen: a:8008\n  keyfile: /etc/restapi.key\npostgresql:\n  listen: a:5432",
+            LocalConfig("", 8008, ()),
+        ),
         ("postgresql:\n  data_dir: *alias", LocalConfig("", 0, ())),
     ],
 )

@@ -89,9 +89,21 @@ def test_patroni_member_that_is_not_adopted_keeps_its_slot_and_causes_a_warning(
     )
     assert [list(one.slot_changes.dropped) for one in takeover.servers.values()] == [
         ["two", "down"],
-        ["one", "three"],
+        ["one"],
     ]
     assert 'if Patroni runs "third"' in takeover.warnings[0]
+
+
+def test_standby_keeps_its_copy_of_a_physical_slot_that_stays_on_the_primary() -> None:
+    logical = ExistingSlot(name="capture", is_active=True, is_logical=True)
+    slots = (*build_slots("barman"), *build_slots("down", is_active=False, is_patroni=True), logical)
+    copies = (
+        *build_slots("barman", "down", is_active=False, is_patroni=True),
+        replace(logical, is_active=False, is_patroni=True),
+    )
+    takeover = plan(NodeSetup(receivers=(SECOND,), slots=slots), NodeSetup(upstream=SECOND, slots=copies))
+    assert list(takeover.servers["vapp2"].slot_changes.dropped) == ["down", "capture"]
+    assert not takeover.warnings
 
 
 def test_standby_of_another_server_is_refused() -> None:
@@ -119,7 +131,13 @@ def test_too_few_free_slots_are_refused() -> None:
 def test_plan_names_the_settings_that_a_standby_loses() -> None:
     primary = NodeSetup(receivers=(SECOND,), settings={"work_mem": "1", "ssl": "1", "listen_addresses": "1"})
     standby = NodeSetup(
-        upstream=SECOND, settings={"restore_command": "1", "ssl": "1", "primary_conninfo": "1"}
+        upstream=SECOND,
+        settings={
+            "restore_command": "1",
+            "ssl": "1",
+            "synchronized_standby_slots": "1",
+            "primary_conninfo": "1",
+        },
     )
     assert plan(primary, standby).changes == (
         "give vapp2 the primary's values of: restore_command, work_mem",
