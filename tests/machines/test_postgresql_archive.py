@@ -5,6 +5,8 @@ import time
 from pathlib import Path
 
 import pytest
+from msgspec import json
+from tests.contract.agents.network import eventually
 from tests.contract.agents.postgresql_archive import (
     AlwaysArchive,
     BackRestArchive,
@@ -22,9 +24,14 @@ from tests.contract.agents.postgresql_copies import (
     Copy,
     create_template,  # noqa: F401 - a fixture
     open_copies,
+    run_as_postgres,
 )
 
-from standfast.wire.replica_agent import ConditionKind, ReplicaState
+from standfast.agents.postgresql.archive import TAKEOVER_FILE, Takeover
+from standfast.agents.postgresql.instance import ArchiveProgress
+from standfast.agents.postgresql.restore_filter import RESTORE_S_MAX
+from standfast.linux.process_table import read_start_time
+from standfast.wire.replica_agent import ConditionKind, ReplicaReport, ReplicaState
 
 pytestmark = MARKS
 
@@ -235,8 +242,112 @@ def test_absent_copy_catches_up_from_the_archive_without_the_abandoned_wal(templ
         assert not c.states & {ReplicaState.SEEDING, ReplicaState.REWINDING}
 
 
-def reseed(copy: Copy, primary: Copy) -> None:
-    copy.follow(primary, discard=copy.detach().data_id)
+def test_held_files_outlast_a_seed_but_not_the_archive(template: Path) -> None:
+    archive = PlainArchive()
+    with open_copies(template, prepare=archive.prepare) as (a, b):
+        b.follow(a)
+        a.query("alter system set archive_command = ''", "select pg_reload_conf()")
+        segments = write_segments(a, 1, 2, 3, 4)
+        os.utime(a.data / f"pg_wal/archive_status/{max(segments)}.ready", (1, 1))
+        assert [one.kind for one in a.reach(ReplicaState.PRIMARY).conditions] == [
+            ConditionKind.ARCHIVE_BACKLOG
+        ]
+        b.wait_for(lambda _: skip_pauses(b) or max(segments) in list_spool(b, "held"))
+        held = list_spool(b, "held")
+        b.give_order(source=a.node, may_rebuild=True, discard=b.detach().data_id)
+        b.reach(ReplicaState.SEEDING)
+        b.detach()  # so it cannot ask the primary
+        b.wait_for(lambda _: not (b.work / "unarchived").exists())
+        b.follow(a)
+        assert (list_spool(b, "held") >= held, list_spool(b, "ready")) == (True, set())
+
+        b.write_include("off.local.conf", "archive_mode = off\n")
+        b.wait_for(lambda _: not list_spool(b, "held") | list_spool(b, "ready"))
+
+
+def test_former_primary_does_not_archive_a_timeline_whose_number_was_reused(template: Path) -> None:
+    archive = PlainArchive()
+    with open_copies(template, prepare=archive.prepare) as (a, b):
+        archive.take_backup(a)
+        b.follow(a)
+        b.detach()
+        archive.set_available(is_available=False)
+        a.call("demote")
+        a.promote()
+        abandoned = write_segments(a, -1, -2, -3)
+        a.crash()
+        b.promote()
+        b.query("insert into t values (1)")
+        archive.set_available(is_available=True)
+        a.call("start")
+        a.follow(b)
+        await_archived(a, archive, set())
+        assert abandoned <= {path.name for path in a.work.glob("previous/pg_wal/*")}
+        await_archived(b, archive, write_segments(b, 2, 3, 4))
+        assert archive.recover_rows() == "1 2 3 4"
+
+
+def test_copy_whose_promotion_failed_archives_no_incomplete_segment(template: Path) -> None:
+    archive = PlainArchive()
+    with open_copies(template, prepare=archive.prepare) as (a, b):
+        b.follow(a)
+        archive.set_available(is_available=False)
+        complete = write_segments(a, 1)
+        a.query("insert into t values (2)")
+        b.await_rows("1 2")
+        takeover = b.work / TAKEOVER_FILE
+        takeover.write_bytes(json.encode(Takeover(b.detach().data_id, 2, ArchiveProgress())))
+        incomplete = write_segments(a, 3, 4)
+        a.call("demote")
+        a.promote()
+        run_as_postgres("cp", a.data / "pg_wal/00000003.history", b.data / "pg_wal")
+        b.wait_for(lambda _: not takeover.exists())
+        assert list_spool(b, "ready") & (complete | incomplete) == complete
+
+
+def test_broken_restore_command_does_not_prevent_a_failover(template: Path) -> None:
+    with open_copies(template) as (a, b):
+        b.follow(a)
+        pid_file = b.folder / "restoring"
+        hang = f"echo $$ >{pid_file}; exec sleep 900"
+        b.write_include("restore.local.conf", f"restore_command = '{hang}'\n")
+        b.reach(ReplicaState.STREAMING)
+        a.crash()
+        assert eventually(lambda: pid_file.exists() and pid_file.read_text())
+        b.give_order()
+        b.wait_for(lambda _: True)
+        assert eventually(lambda: read_start_time(int(pid_file.read_text())) is None, RESTORE_S_MAX / 3)
+
+        b.write_include("restore.local.conf", "restore_command = 'no-such-program %f %p'\n")
+        run_as_postgres("touch", left := b.data / "pg_wal/pgsql_tmp.99999999")
+        b.promote()
+        b.query("insert into t values (1)")
+        assert not left.exists()
+
+
+def test_copy_is_seeded_if_its_next_record_continues_in_a_hole_of_the_archive(template: Path) -> None:
+    archive = RestoringArchive()
+    with open_copies(template, prepare=archive.prepare) as (a, b):
+        b.follow(a)
+        b.call("stop")
+        keep_little_wal(a, "max_slot_wal_keep_size")
+        write_segments(a, 1)
+        a.query("insert into t values (2)")
+        missing = a.query("select pg_walfile_name(pg_logical_emit_message(true, '', repeat('x', 1048576)))")
+        await_archived(a, archive, write_segments(a, *range(3, 9)))
+        a.query("checkpoint", "checkpoint")
+        (archive.root / "wal" / missing).unlink()
+        b.call("start")
+        b.give_order(source=a.node, may_rebuild=True)
+        b.await_rows("1 2")
+
+        def has_given_up(report: ReplicaReport) -> bool:
+            if (b.work / "recovery").exists():
+                os.utime(b.work / "recovery", (0, 0))
+            return report.state is ReplicaState.SEEDING
+
+        b.wait_for(has_given_up)
+        b.reach(ReplicaState.STREAMING)
 
 
 @NEEDS_PGBACKREST
@@ -265,10 +376,19 @@ def test_seed_falls_back_to_pg_basebackup_with_the_rate_limit(template: Path) ->
     with open_copies(template) as (a, b):
         calls = b.folder / "calls"
         b.wrap_program("pg_basebackup", f'echo "$@" >>{calls}; exec $real "$@"')
-        b.parameters |= {"seed_rate": "900M", "seed_command": "touch %p/half; echo no such backup; false"}
+        b.parameters |= {
+            "seed_rate": "900M",
+            "seed_command": "sleep 900 & touch %p/half; echo no such backup; false",
+        }
         b.follow(a)
-        b.parameters["seed_command"] = f"{BINDIR}/initdb --no-sync --wal-segsize=1 %p"
-        reseed(b, a)
+        wait = f"until test -e {b.folder}/continue; do sleep 0.1; done"
+        b.parameters["seed_command"] = (
+            f"exec >/dev/null 2>&1; {BINDIR}/initdb --no-sync --wal-segsize=1 %p; {wait}"
+        )
+        b.give_order(source=a.node, may_rebuild=True, discard=b.detach().data_id)
+        b.wait_for(lambda report: report.progress)
+        (b.folder / "continue").touch()
+        b.reach(ReplicaState.STREAMING)
         assert calls.read_text().count("--max-rate=900M") == 2
         log = "".join(path.read_text() for path in b.folder.glob("run/standfast/output/*rebuild*"))
         assert "no such backup" in log

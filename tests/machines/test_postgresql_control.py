@@ -149,6 +149,10 @@ def test_invalid_settings_prevent_neither_steering_nor_a_failover(template: Path
 
         a.crash()
         assert not b.detach().conditions[0].prevents_promotion
+        snapshots = (b.work / "snapshots").rename(b.folder / "snapshots")  # an earlier release has kept none
+        assert b.reach(ReplicaState.STANDBY).conditions[0].prevents_promotion
+        shutil.rmtree(b.work / "snapshots", ignore_errors=True)
+        snapshots.rename(b.work / "snapshots")
         b.promote()
         b.query("insert into t values (1)")
 
@@ -213,6 +217,25 @@ def test_agent_logs_in_whatever_the_administrator_requires(template: Path) -> No
         assert "pg_ident.conf is invalid" in describe(a.reach(ReplicaState.PRIMARY), INVALID)
 
 
+def test_password_is_changed_without_a_rebuild(template: Path) -> None:
+    with open_copies(template) as (a, b):
+        data_id = b.follow(a).data_id
+        for copy in (b, a):
+            copy.parameters["password"] = "another-long-password"
+            restart(copy)
+        a.promote()
+        assert b.follow(a).data_id == data_id
+
+
+def test_server_cannot_make_the_agent_signal_another_process(template: Path) -> None:
+    with open_copies(template) as (a, b), subprocess.Popen(["cat"], stdin=subprocess.PIPE) as other:
+        b.follow(a)
+        edit = f's/"receiver_pid": [0-9]*/"receiver_pid": {other.pid}/; s/"sender": "[^"]*"/"sender": "x"/'
+        b.wrap_program("psql", f"""$real "$@" | sed '{edit}'""")
+        b.reach(ReplicaState.RECOVERING)
+    assert other.returncode == 0
+
+
 def test_full_primary_keeps_no_secondary_out(template: Path) -> None:
     with open_copies(template) as (a, b):
         a.query("alter system set max_connections = 6")
@@ -228,6 +251,10 @@ def test_full_primary_keeps_no_secondary_out(template: Path) -> None:
             assert not b.follow(a).problem
             a.synchronize(b)
             assert eventually(lambda: is_healthy(f"http://127.0.0.1:{port}/sync?lag=1MB"))
+        assert is_healthy(f"http://127.0.0.1:{port}/replica")
+        b.give_order(source=a.node, may_rebuild=True, is_dropped=True)
+        b.reach(ReplicaState.STREAMING)
+        assert not is_healthy(f"http://127.0.0.1:{port}/replica")
 
         b.promote()
         a.query("set synchronous_commit = local", "insert into t values (-1)")

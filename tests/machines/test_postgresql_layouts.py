@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 from tests.contract.agents.postgresql_archive import PlainArchive, await_archived, write_segments
 from tests.contract.agents.postgresql_copies import (
+    BINDIR,
     MARKS,
     Copy,
     create_template,  # noqa: F401 - a fixture
@@ -101,6 +102,17 @@ def test_seed_leaves_the_files_of_other_data_alone(template: Path) -> None:
         (b.folder / "wal/archive_status").rmdir()
         b.wait_for(lambda report: "is a tablespace of other data" in report.problem)
         assert [path.name for path in b.volume.iterdir()] == [name]
+
+
+def test_backup_without_its_tablespace_is_not_used_as_a_seed(template: Path) -> None:
+    with open_copies(template, has_volumes=True) as (a, b):
+        a.query(f"create tablespace s location '{a.shared_path}'", "alter table t set tablespace s")
+        a.query("insert into t values (1)")
+        options = ("-Ft", "-Xfetch", "-cfast", "--no-sync", "-h", a.folder, "-p15432")
+        a.run_as_node(f"{BINDIR}/pg_basebackup", *options, "-D", a.folder / "backup")
+        b.parameters["seed_command"] = f"tar -xf {a.folder}/backup/base.tar -C %p # %t"
+        b.follow(a)
+        b.await_rows("1")
 
 
 def test_mount_point_in_a_directory_of_root_gets_a_work_directory(template: Path) -> None:

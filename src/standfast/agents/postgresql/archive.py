@@ -27,9 +27,9 @@ from standfast.agents.postgresql.instance import (
     read_text,
     update_file,
 )
-from standfast.agents.postgresql.observation import read_newest_history
+from standfast.agents.postgresql.observation import observe_source, read_newest_history
 from standfast.agents.postgresql.shell_commands import refresh_archive_settings
-from standfast.agents.postgresql.timelines import History, is_segment_of
+from standfast.agents.postgresql.timelines import History, find_reused_timelines, is_segment_of
 from standfast.decoding import UnreadableError, from_json
 from standfast.wire.replica_agent import ConditionKind, ReplicaCondition, ReplicaReport, ReplicaState
 
@@ -69,10 +69,10 @@ def maintain_archive(instance: Instance, report: ReplicaReport, out: TextIO) -> 
     with suppress(OperationError, OSError):  # invalid files and failed disks are reported elsewhere
         if instance.find_postmaster() and instance.has_recorded_lineage():
             settings = refresh_archive_settings(instance)
-            with suppress(OperationError):
+            with suppress(OperationError, OSError):  # archiving may free the space that this lacks
                 _follow_primary(instance, settings, report.state)
             if _has_work(instance) and not is_recent(instance.work / ERROR_FILE, RETRY_S):
-                _start_archiver(instance, out)
+                _start_archiver(instance, report.state, out)
             conditions = _list_conditions(instance) if settings.mode != "off" else ()
     return structs.replace(report, conditions=(*report.conditions, *conditions))
 
@@ -89,6 +89,21 @@ def prepare_promotion(instance: Instance, timeline: int, out: TextIO) -> None:
         restore_filter.prepare_promotion(instance, settings.restore_command, timeline)
     except (OperationError, OSError) as error:
         warn(out, f"the promotion continues without the WAL archive: {error}")
+
+
+def release_reused_timelines(instance: Instance, primary: History) -> bool:
+    """Give up the files of this copy's timelines whose numbers the primary has used too. Return whether there are any.
+
+    In the archive, they would take the place of the primary's files. A seed keeps them with the previous data.
+    """
+    reused, spool = (
+        find_reused_timelines(read_newest_history(instance), primary),
+        wal_spool.locate_spool(instance),
+    )
+    for name in (*wal_spool.list_status(spool, "ready"), *wal_spool.list_status(spool, "held")):
+        if int(name[:8], 16) in reused:
+            wal_spool.release_file(instance, name)
+    return bool(reused)
 
 
 def count_backlog(instance: Instance) -> int:
@@ -147,8 +162,11 @@ def has_room_to_hold(instance: Instance) -> bool:
 def list_outdated_holds(instance: Instance) -> dict[str, str]:
     """Return the held files that the primary no longer lists, or that an earlier primary listed, with that timeline."""
     progress = instance.state.archive_progress
+    settings, pending = instance.state.archive_settings, set(progress.pending)
+    # After a seed, the primary must be asked first. Its server may fail on a file that this copy has archived.
+    if not progress.newest and settings and settings.mode == "on":
+        return {}
     held = wal_spool.list_status(wal_spool.locate_spool(instance), "held")
-    pending = set(progress.pending)
     return {
         name: timeline
         for name, status in held.items()
@@ -158,6 +176,9 @@ def list_outdated_holds(instance: Instance) -> dict[str, str]:
 
 def _follow_primary(instance: Instance, settings: ArchiveSettings, state: ReplicaState) -> None:
     order, stamp = instance.order, instance.work / "archive-polled"
+    if settings.mode == "off" and instance.state.archive_progress.pending:  # nothing is to be held any longer
+        instance.state.archive_progress = ArchiveProgress()
+        instance.save_state()
     if order.is_primary:
         return
     restore_filter.follow_order(instance, settings.restore_command)
@@ -182,10 +203,20 @@ def _has_work(instance: Instance) -> bool:
     )
 
 
-def _start_archiver(instance: Instance, out: TextIO) -> None:
-    if not processes.is_worker_running(instance, "archiver"):
+def _start_archiver(instance: Instance, state: ReplicaState, out: TextIO) -> None:
+    if not processes.is_worker_running(instance, "archiver") and _may_archive(instance, state):
         processes.stop_worker(instance, "archiver", out)
         processes.start_worker(instance, "archiver", out)
+
+
+def _may_archive(instance: Instance, state: ReplicaState) -> bool:
+    """Return False while this copy's files may have the same names as different files of the primary."""
+    order = instance.order
+    if order.is_primary or not order.source or state is ReplicaState.STREAMING:
+        return True
+    with suppress(OperationError):
+        return order.may_rebuild and not release_reused_timelines(instance, observe_source(instance).history)
+    return False
 
 
 def _list_backlog(instance: Instance) -> dict[str, Path]:

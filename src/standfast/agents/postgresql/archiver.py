@@ -44,6 +44,8 @@ def _take_over(instance: Instance) -> None:
         return
     wal = instance.data / "pg_wal"
     names = list({path.name for path in wal.iterdir()} - wal_spool.list_status(wal, "ready").keys())
+    if instance.is_standby():  # its promotion may have failed, and the next primary may have had more WAL
+        names = list(wal_spool.list_status(wal, "done"))
     history, size = read_newest_history(instance), instance.read_segment_bytes()
     held = wal_spool.list_status(spool, "held")
     for name in sorted({*held, *archive.select_unconfirmed(names, takeover, history, size)}):
@@ -106,8 +108,9 @@ def _archive_file(instance: Instance, module: ModuleArchiver, name: str) -> None
 
 
 def _record_failure(instance: Instance, name: str, error: Exception) -> None:
-    log_line(sys.stdout, f"{name}: {error}")
-    replace_file(instance.work / archive.ERROR_FILE, f"{name} {error}".encode(errors="replace"))
+    with suppress(OSError):  # on a full disk, only archiving frees space
+        log_line(sys.stdout, f"{name}: {error}")
+        replace_file(instance.work / archive.ERROR_FILE, f"{name} {error}".encode(errors="replace"))
 
 
 def _archive_due_files(instance: Instance, is_stopping: Callable[[], bool]) -> None:

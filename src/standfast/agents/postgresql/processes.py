@@ -27,7 +27,7 @@ from standfast.agents.postgresql.shell_commands import read_server_variables
 from standfast.agents.postgresql.start_fallback import start_with_fallback
 from standfast.agents.servers import postgres_8, server_agent, server_process
 from standfast.agents.servers.resource_processes import resume_processes
-from standfast.linux.process_table import read_proc_file, scan_other_processes
+from standfast.linux.process_table import read_proc_file, read_process_stat, scan_other_processes
 
 POLL_S = 0.01
 SEND_S_MAX = 2.0  # how long WAL senders and the archiver may continue after the shutdown checkpoint
@@ -143,6 +143,14 @@ def stop_server(instance: Instance, out: TextIO, limit_s: float) -> None:
         )
 
 
+def terminate_child(instance: Instance, pid: int) -> None:
+    """Send SIGTERM to a process of the server. The PID is untrusted, and the real user root may signal any process."""
+    server, process = instance.find_postmaster(), read_process_stat(pid)
+    if server and process and process.parent == server.pid:
+        with suppress(ProcessLookupError):
+            os.kill(pid, signal.SIGTERM)
+
+
 def _signal_server(instance: Instance, number: int) -> None:
     if server := instance.find_postmaster():
         with suppress(ProcessLookupError):
@@ -154,8 +162,7 @@ def _stop_archiver(instance: Instance) -> None:
     if server := instance.find_postmaster():
         for pid, title in _read_child_titles(server).items():
             if re.match(rb"postgres: (.*: )?archiver\b", title):
-                with suppress(ProcessLookupError):
-                    os.kill(pid, signal.SIGTERM)
+                terminate_child(instance, pid)
 
 
 def _read_child_titles(server: Postmaster) -> dict[int, bytes]:

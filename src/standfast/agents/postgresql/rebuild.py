@@ -22,8 +22,15 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from standfast.agents.contract import Exit, OperationError, log_line, parameter, write_file_atomically
-from standfast.agents.postgresql import history_files, layout, processes, sql, staging, wal_spool
+from standfast.agents.contract import (
+    Exit,
+    OperationError,
+    log_line,
+    parameter,
+    wait_until,
+    write_file_atomically,
+)
+from standfast.agents.postgresql import archive, history_files, layout, processes, sql, staging, wal_spool
 from standfast.agents.postgresql.instance import (
     Instance,
     LocalState,
@@ -135,7 +142,10 @@ def _rewind(instance: Instance) -> None:
 
 def _seed(instance: Instance) -> None:
     order = instance.order
-    version = str(observe_source(instance).version)
+    source = observe_source(instance)
+    version = str(source.version)
+    if instance.has_recorded_lineage():
+        archive.release_reused_timelines(instance, source.history)
     installed = instance.run((instance.find_program("postgres", version), "--version"))
     if not re.search(rf"\(PostgreSQL\) {version}(?![0-9])", installed):
         raise OperationError(
@@ -194,6 +204,11 @@ def _try_seed_command(instance: Instance, locations: Mapping[str, Path], size: i
             raise OperationError(Exit.GENERIC, f"the backup is of another database ({control.identity})")
         if not is_on_timeline(source.history, control.timeline, control.checkpoint):
             raise OperationError(Exit.GENERIC, "the backup is of a timeline that the primary has left")
+        # The server would start without the files of a tablespace, and only fail when they are read.
+        if layout.list_tablespaces(staged.data) != {
+            oid: layout.locate_part(location, "seed") for oid, location in locations.items()
+        }:
+            raise OperationError(Exit.GENERIC, "the backup's tablespaces are not those that %t names")
         (staged.data / "recovery.signal").unlink(missing_ok=True)
         history_files.replace_history(staged, source.timeline, source.history_file)
         update_file(staged.data / BUNDLE, os.fsdecode(bytes.fromhex(fetch_updates(instance).bundle_hex)))
@@ -287,11 +302,15 @@ def _run_with_progress(
         assert process.stdout
         process.stdin.close()
         while True:
-            if select.select([process.stdout], [], [], MEASURE_S)[0]:
+            # A command may redirect its output, or leave it to a background process, so its end means nothing.
+            has_exited = process.poll() is not None
+            if select.select([process.stdout], [], [], 0 if has_exited else MEASURE_S)[0]:
                 if not (piece := os.read(process.stdout.fileno(), 65536)):
-                    break
-                if piece != last:
+                    wait_until(lambda: process.poll() is not None, MEASURE_S, processes.POLL_S)
+                elif piece != last:
                     tail, last, changed_at = (tail + piece)[-_TAIL_BYTES:], piece, time.monotonic()
+            if has_exited:
+                break
             if measure and time.monotonic() - measured_at >= MEASURE_S:
                 before, (done, expected), measured_at = done, measure(), time.monotonic()
                 changed_at = measured_at if done != before else changed_at

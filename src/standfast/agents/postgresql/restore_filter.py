@@ -3,30 +3,48 @@
 The server's restore_command is a script of the agent. It passes segments of the primary's timelines to the
 administrator's command, and nothing while the copy has no primary. History files only come from the primary.
 
-Source: the PostgreSQL documentation, "Timelines" and "Standby Server Operation".
+The server would wait for a command without a time limit, even during a promotion, and would exit if the command were
+killed or not found. The script turns all of these into a missing file.
+
+Source: the PostgreSQL documentation, "Timelines" and "Standby Server Operation"; RestoreArchivedFile in xlogarchive.c.
 """
 
 import os
 import re
 import shlex
+import shutil
+import signal
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from itertools import pairwise
 from pathlib import Path
 
-from standfast.agents.contract import OperationError
+from standfast.agents.contract import PROGRAM_PATH, OperationError
 from standfast.agents.postgresql import history_files
 from standfast.agents.postgresql.instance import Instance, read_text, update_file
-from standfast.agents.postgresql.observation import observe_source, observe_standby, read_history
+from standfast.agents.postgresql.observation import (
+    observe_source,
+    observe_standby,
+    read_history,
+    read_newest_history,
+)
 from standfast.agents.postgresql.shell_commands import (
     CommandTimeoutError,
     expand_command,
     refresh_archive_settings,
     run_command,
 )
-from standfast.agents.postgresql.timelines import History, is_on_timeline, name_segment, parse_history
+from standfast.agents.postgresql.timelines import (
+    History,
+    find_reused_timelines,
+    is_on_timeline,
+    name_segment,
+    parse_history,
+)
+from standfast.linux.process_table import read_proc_file, scan_other_processes
 
 PROBE_S_MAX = 5.0  # a promotion or a report waits for it
+RESTORE_S_MAX = 15.0  # for one segment; a standby does not stream meanwhile
 RESERVED_MAX = 100  # timelines; a command that succeeds for any name must not hold up a promotion
 
 _SCRIPT = "restore.sh"
@@ -34,12 +52,18 @@ _SCRIPT = "restore.sh"
 
 def build_server_option(instance: Instance) -> str:
     """Return the argument of postgres that replaces the administrator's restore_command."""
-    script = shlex.quote(str(instance.work / _SCRIPT)).replace("%", "%%")
+    script = _quote_script_path(instance).replace("%", "%%")
     return f"--restore_command=set -- %f %p %r; test -f {script} && . {script}"
 
 
-def format_script(command: str, history: History, segment_bytes: int) -> str:
-    """Return a script that runs a restore_command for the segments of a history. Its arguments are %f, %p and %r."""
+def format_script(
+    command: str, history: History, segment_bytes: int, limit_s: float, on_failure: str = ""
+) -> str:
+    """Return a script that runs a restore_command for the segments of a history. Its arguments are %f, %p and %r.
+
+    It exits with 0 or 1. SIGWINCH, which is harmless at any other moment, makes it give up.
+    """
+    timeout = shlex.quote(shutil.which("timeout", path=PROGRAM_PATH) or "timeout")
     lines = ["case $1 in", "*.*) exit 1;;"]
     for branch, child in pairwise(history):
         # From the segment with the fork on, this timeline holds WAL that the primary has abandoned.
@@ -48,12 +72,24 @@ def format_script(command: str, history: History, segment_bytes: int) -> str:
     lines += [f"{int(history[-1].name):08X}*) ;;", "*) exit 1;;", "esac"]
     arguments = {"%f": '"$1"', "%p": '"$2"', "%r": '"$3"', "%%": "%"}
     pieces = (arguments.get(piece) or shlex.quote(piece) for piece in re.split("(%.)", command))
-    return "\n".join((*lines, f"eval {''.join(pieces)}\n"))
+    lines += [
+        f"{timeout} -s KILL {limit_s:g} /bin/sh -c {''.join(pieces)} &",
+        "trap 'kill -s KILL -- -$! $!' WINCH TERM QUIT",  # timeout has left the server's process group
+        "wait $! && exit 0",
+    ]
+    return "\n".join((*lines, on_failure, "exit 1\n"))
 
 
 def close_archive(instance: Instance) -> None:
-    """Let the server restore nothing."""
+    """Let the server restore nothing, and end a command that it is waiting for."""
+    if not (instance.work / _SCRIPT).exists():
+        return
     (instance.work / _SCRIPT).unlink(missing_ok=True)
+    call = os.fsencode(f"&& . {_quote_script_path(instance)}\0")
+    for process in scan_other_processes():
+        with suppress(OSError):
+            if process.name == "sh" and read_proc_file(process.pid, "cmdline").endswith(call):
+                os.kill(process.pid, signal.SIGWINCH)
 
 
 def follow_order(instance: Instance, command: str) -> None:
@@ -65,11 +101,14 @@ def follow_order(instance: Instance, command: str) -> None:
     elif not read_text(script).startswith(title):
         close_archive(instance)
         history = observe_source(instance).history
-        update_file(script, title + format_script(command, history, instance.read_segment_bytes()))
+        if not find_reused_timelines(read_newest_history(instance), history):  # or it would mix the two
+            text = format_script(command, history, instance.read_segment_bytes(), RESTORE_S_MAX)
+            update_file(script, title + text)
 
 
 def prepare_promotion(instance: Instance, command: str, timeline: int) -> None:
     """Keep the next timeline from taking a number that the archive has, and let the server restore what it lacks."""
+    close_archive(instance)
     if not command:
         return
     for used in range(timeline + 1, timeline + 1 + RESERVED_MAX):
@@ -85,8 +124,10 @@ def prepare_promotion(instance: Instance, command: str, timeline: int) -> None:
         history_files.write_history_file(
             instance, used, text if is_valid and not is_reachable else history_files.PLACEHOLDER
         )
-    history = read_history(instance, timeline)
-    update_file(instance.work / _SCRIPT, format_script(command, history, instance.read_segment_bytes()))
+    history, size = read_history(instance, timeline), instance.read_segment_bytes()
+    # The server asks again after it has left standby mode, and then a truncated file would be fatal.
+    close = f"rm -f {_quote_script_path(instance)}"
+    update_file(instance.work / _SCRIPT, format_script(command, history, size, PROBE_S_MAX, close))
 
 
 def has_archived_wal(instance: Instance, history: History, position: int) -> bool:
@@ -102,6 +143,9 @@ def has_archived_wal(instance: Instance, history: History, position: int) -> boo
 @contextmanager
 def fetch_file(instance: Instance, command: str, name: str, limit_s: float) -> Iterator[Path | None]:
     """Yield a temporary copy of an archived file, or None if there is none. Raises CommandTimeoutError."""
+    for left in instance.data.glob("pg_wal/pgsql_tmp.[0-9]*"):  # by a process that was killed
+        if not Path("/proc", left.suffix[1:]).exists():
+            left.unlink(missing_ok=True)
     relative = f"pg_wal/pgsql_tmp.{os.getpid()}"
     path = instance.data / relative
     values = {"f": name, "p": relative, "r": "0" * 24}
@@ -115,3 +159,7 @@ def fetch_file(instance: Instance, command: str, name: str, limit_s: float) -> I
         yield path if path.exists() else None
     finally:
         path.unlink(missing_ok=True)
+
+
+def _quote_script_path(instance: Instance) -> str:
+    return shlex.quote(str(instance.work / _SCRIPT))

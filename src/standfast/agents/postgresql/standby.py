@@ -1,7 +1,5 @@
 """Makes a copy follow its source, and decides when it must be rewound or seeded."""
 
-import os
-import signal
 from contextlib import suppress
 from typing import TextIO
 
@@ -26,7 +24,7 @@ from standfast.wire.replica_agent import BRANCHES_MAX, ReplicaReport, ReplicaSta
 RETRY_S = 15.0  # pause after a failed seed
 FULL_S = 30.0  # how long a rewind waits for a free connection before a seed takes its place
 UPDATE_S = 5.0  # interval for copying the primary's configuration and slots
-STUCK_S = 60.0  # how long a server that accepts no connections may stay at one WAL segment without streaming
+STUCK_S = 60.0  # how long a recovery that needs the archive, or accepts no connections, may make no progress
 
 
 def describe_unknown_data(instance: Instance) -> str:
@@ -90,7 +88,7 @@ def _converge_stopped(instance: Instance, out: TextIO) -> ReplicaReport:
 
 def _converge_starting(instance: Instance, server: Postmaster, out: TextIO) -> ReplicaReport:
     """Handle a server that cannot be queried yet. It may need WAL from the primary to accept connections."""
-    order, stamp = instance.order, instance.work / "recovery"
+    order = instance.order
     if not order.may_rebuild:
         _set_source(instance, "")
         return _report_recovery(instance)
@@ -99,12 +97,18 @@ def _converge_starting(instance: Instance, server: Postmaster, out: TextIO) -> R
         is_safe = read_newest_history(instance) == observe_source(instance).history
         _set_source(instance, order.source if is_safe else "")
         segment = processes.read_awaited_segment(server)
-        update_file(stamp, f"{server.pid} {order.term} {segment}")
-        if segment and not is_recent(stamp, STUCK_S):
+        if _is_stuck(instance, segment) and segment:
             return _begin_rebuild(instance, ReplicaState.SEEDING, out)
     except OperationError as error:
         return _report_recovery(instance, str(error))
     return _report_recovery(instance)
+
+
+def _is_stuck(instance: Instance, place: object) -> bool:
+    """Record how far the server's recovery has come, and return whether it has been there for STUCK_S."""
+    server, stamp = instance.find_postmaster(), instance.work / "recovery"
+    update_file(stamp, f"{server and server.pid} {instance.order.term} {place}")
+    return not is_recent(stamp, STUCK_S)
 
 
 def _converge_running(instance: Instance, out: TextIO) -> ReplicaReport:
@@ -120,8 +124,7 @@ def _converge_running(instance: Instance, out: TextIO) -> ReplicaReport:
         settings.reload_settings(instance)
     elif view.receiver_pid and view.sender not in {"", state.source}:
         # A receiver that is idle between two timelines survives a reload, and keeps its connection.
-        with suppress(ProcessLookupError):
-            os.kill(view.receiver_pid, signal.SIGTERM)
+        processes.terminate_child(instance, view.receiver_pid)
     problem = ""
     try:
         if view.slots != set(map(derive_standby_name, instance.peers)):
@@ -187,8 +190,11 @@ def _can_follow(instance: Instance, view: StandbyView) -> bool:
 def _rejoin(instance: Instance, view: StandbyView) -> ReplicaState | None:
     """Attach the standby to the primary if their histories allow it; otherwise return the rebuild that it needs."""
     source = observe_source(instance)
-    is_archived = view.position < source.oldest_wal and restore_filter.has_archived_wal(
-        instance, source.history, view.position
+    is_archived = (
+        view.position < source.oldest_wal
+        # The file may be damaged, or its last record may continue in one that is missing.
+        and not (_is_stuck(instance, view.position) and view.is_wal_exhausted)
+        and restore_filter.has_archived_wal(instance, source.history, view.position)
     )
     step = _compare(instance, view, source.history, 0 if is_archived else source.oldest_wal)
     _set_source(instance, instance.order.source if step is Rejoin.FOLLOW else "")

@@ -7,6 +7,7 @@ Pure. Source: the PostgreSQL documentation, "Timelines" and "pg_lsn Type".
 """
 
 import re
+from collections.abc import Iterable
 from enum import Enum, auto
 
 from standfast.wire.replica_agent import Branch
@@ -73,6 +74,11 @@ def is_segment_of(history: History, name: str, segment_bytes: int) -> bool:
     )
 
 
+def find_reused_timelines(own: Iterable[Branch], primary: History) -> set[int]:
+    """Return the numbers that stand for one timeline on a copy, and for another in the primary's history."""
+    return {int(branch.name) for branch in {*own} - {*primary}} & {int(branch.name) for branch in primary}
+
+
 def choose_rejoin(
     own: History, newest: History, replayed: int, end: int, *, primary: History, oldest_wal: int
 ) -> Rejoin:
@@ -81,7 +87,7 @@ def choose_rejoin(
     The standby is replaying `own`. `newest` is its latest history file, which the server tries to reach.
     """
     # Neither the server nor pg_rewind can tell two timelines with the same number apart.
-    if {branch.name for branch in {*own, *newest} - {*primary}} & {branch.name for branch in primary}:
+    if find_reused_timelines((*own, *newest), primary):
         return Rejoin.SEED
     if any(history != primary[: len(history)] for history in (own, newest)):
         return Rejoin.REWIND

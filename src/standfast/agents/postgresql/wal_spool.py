@@ -55,7 +55,8 @@ def prepare_start(instance: Instance) -> None:
     with layout.lock_files(instance):
         spool_pending(instance)
     control = instance.read_control_file()
-    if control.is_shut_down or control.is_in_production:
+    is_seeded = (instance.data / "backup_label").exists()  # its control file is that of its source
+    if (control.is_shut_down or control.is_in_production) and not is_seeded:
         segments = filter(SEGMENT.fullmatch, list_status(instance.data / "pg_wal", "done"))
         instance.state.archive_progress = ArchiveProgress(max(segments, default=""))
 

@@ -60,13 +60,25 @@ def test_promoted_copy_archives_the_complete_files_that_were_not_confirmed(progr
 
 def test_only_segments_of_the_primary_reach_the_restore_command(tmp_path):
     script = tmp_path / "restore.sh"
-    script.write_text(format_script("""echo '%f' "%p" %r 100%% # it's a comment""", HISTORY, SEGMENT_BYTES))
+    script.write_text(
+        format_script("""echo '%f' "%p" %r 100%% # it's a comment""", HISTORY, SEGMENT_BYTES, 60)
+    )
     output = "".join(
         subprocess.run(["sh", script, file, "to", "r"], capture_output=True, text=True, check=False).stdout
         for file in (*FILES, name(3, 1, 1))
     )
     passed = (name(1, 0, 1), name(2, 0, 2), name(2, 0, 0xFE), name(2, 0, 0xFF), name(2, 1, 0), name(4, 1, 1))
     assert output.splitlines() == [f"{file} to r 100%" for file in passed]
+
+
+@pytest.mark.parametrize(
+    ("command", "limit_s"), [("no-such-program", 600), ("kill $$", 600), ("sleep 600; true", 0.1)]
+)
+def test_command_that_would_end_or_block_the_server_counts_as_a_missing_file(tmp_path, command, limit_s):
+    script = tmp_path / "restore.sh"
+    script.write_text(format_script(command, HISTORY, SEGMENT_BYTES, limit_s, "echo failed"))
+    ended = subprocess.run(["sh", script, name(4, 1, 1)], capture_output=True, text=True, check=False)
+    assert (ended.returncode, ended.stdout) == (1, "failed\n")
 
 
 @pytest.mark.parametrize(("timeline", "expected"), [(1, ""), (2, SECOND), (4, FOURTH)])
