@@ -211,6 +211,13 @@ def test_drain_of_the_primary_is_refused_until_a_standby_has_caught_up():
     assert moves["primary:s0"] == "node2"
 
 
+def test_rolling_restart_stops_the_primary_only_when_the_restarted_standby_can_take_over():
+    states = sample_states(2, (0, Ask(1, Operation.RESTART, 0, None)))
+    stopping = next(state for state in states if state.service("copy:s0@node1").state == "stopping")
+    assert [copy.node for copy in stopping.replicas["service:s0"].record.standbys] == ["node2"]
+    assert states[-1].service("primary:s0").owner == 2
+
+
 def test_rolling_restart_keeps_a_synchronous_standby_until_the_primary_restarts():
     states = sample_states(3, (0, Ask(1, Operation.RESTART, 0, None)))
     before = list(takewhile(lambda state: state.service("primary:s0").state == "started", states))

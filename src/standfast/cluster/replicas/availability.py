@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from standfast.cluster.replicas.clone_view import CloneView, index_replicated_clones
 from standfast.cluster.replicas.promotion_rule import has_final_position, join_nodes
 from standfast.cluster.replicas.replica_set import DataCopy, ReplicaSet
+from standfast.cluster.replication.releases import REPLICA_CONDITIONS_SINCE
 from standfast.cluster.state import ClusterState
 from standfast.conf.policy_model import ReplicationPolicy
 from standfast.ids import NodeId, ServiceName
@@ -21,7 +22,7 @@ def assess_standbys(state: ClusterState) -> dict[tuple[ServiceName, str], Standb
         (name, node): condition
         for name, clone in index_replicated_clones(state.config).items()
         for node in (clone.nodes if name in state.replicas else ())
-        if (condition := _assess_copy(state.replicas[name], node)) is not None
+        if (condition := _assess_copy(state.replicas[name], node) or _assess_barrier(state, name, node))
     }
 
 
@@ -64,6 +65,17 @@ def _iter_serving_clones(state: ClusterState) -> Iterator[tuple[CloneView, Repli
     for name in index_replicated_clones(state.config):
         if name in state.replicas and (view := CloneView(state, name)).is_promoted:
             yield view, state.replicas[name]
+
+
+def _assess_barrier(state: ClusterState, name: ServiceName, node: str) -> StandbyCondition | None:
+    """Return UNKNOWN for a standby that the primary has begun to use, until the barrier lets it take over."""
+    record, reports = state.replicas[name].record, state.replicas[name].reports
+    if state.protocol < REPLICA_CONDITIONS_SINCE or record is None or record.primary.node not in reports:
+        return None
+    own = reports[record.primary.node].report
+    can_pass = own.state is ReplicaState.PRIMARY and len(record.wait_for) >= record.wait_count
+    is_joining = any(copy.node == node and copy not in record.standbys for copy in record.wait_for)
+    return StandbyCondition.UNKNOWN if is_joining and can_pass and not own.has_drifted else None
 
 
 def _assess_copy(replicas: ReplicaSet, node: str) -> StandbyCondition | None:
