@@ -52,7 +52,7 @@ def hold_table(copy: Copy) -> Iterator[None]:
     with subprocess.Popen(words, user="postgres", cwd="/", stdout=subprocess.DEVNULL) as session:
         try:
             sleeping = "select count(*) from pg_stat_activity where wait_event = 'PgSleep'"
-            eventually(lambda: copy.query(sleeping) == "1", within_s=WAIT_S_MAX)
+            assert eventually(lambda: copy.query(sleeping) == "1", within_s=WAIT_S_MAX)
             yield
         finally:
             session.kill()
@@ -88,7 +88,7 @@ def test_crash_recovery_fails_only_without_progress(template: Path) -> None:
                 let_time_limit_pass(a)
                 return "no progress" in a.agent("postgresql-replica", "status", 10, **a.parameters)[1]
 
-            eventually(has_failed, within_s=WAIT_S_MAX)
+            assert eventually(has_failed, within_s=WAIT_S_MAX)
 
 
 def test_paused_and_blocked_replay_are_reported_and_do_not_hold_up_a_promotion(template: Path) -> None:
@@ -152,7 +152,9 @@ def test_standby_says_why_it_does_not_stream_and_the_primary_that_commits_wait(t
         b.detach()
         assert await_condition(a, ConditionKind.COMMITS_WAITING).blocks_writes
         slot = derive_standby_name(b.node)
-        eventually(lambda: a.query("select count(*) from pg_stat_replication") == "0", within_s=WAIT_S_MAX)
+        assert eventually(
+            lambda: a.query("select count(*) from pg_stat_replication") == "0", within_s=WAIT_S_MAX
+        )
         a.query(f"select pg_drop_replication_slot('{slot}')")
         b.give_order(source=a.node, may_rebuild=True, is_dropped=True)
         b.wait_for(lambda report: any(f'"{slot}" does not exist' in one.text for one in report.conditions))

@@ -63,7 +63,9 @@ def test_operations_end_at_a_stalled_secondary_and_wait_for_a_slow_one() -> None
         assert "The rollout has stopped at node1. Done: node2." in output
         assert re.search(f"the copy of service:db on node2 does not catch up: .*{cause}", output)
         assert re.search(f"remaining copies were not restarted: .*{cause}", run_failing("service restart db"))
-        output = run_failing("resource set db postgresql-replica health_port=8009 seed_rate=200k --wait")
+        output = run_failing(
+            "resource set db postgresql-replica health_port=8009 seed_rate=200k --yes --wait"
+        )
         assert re.search(f"the change of service:db is paused, .*{cause}", output)
         assert "timed out" not in output
         assert database.verify() == "node1"
@@ -79,6 +81,23 @@ def test_operations_end_at_a_stalled_secondary_and_wait_for_a_slow_one() -> None
         database.wait_until_safe("node1")
         database.verify()
 
-        cluster.run("node1", "standfast resource set db postgresql-replica password=another-long-one --wait")
+        cluster.run(
+            "node1", "standfast resource set db postgresql-replica password=another-long-one --yes --wait"
+        )
         database.wait_until_safe("node1")
         database.verify()
+
+        # The daemon watches every disk of its copy, here that of a tablespace.
+        cluster.run(
+            "node2",
+            "mount -t tmpfs -o size=64k tmpfs /mnt",
+            "fallocate -l 64k /mnt/filler",
+            f"ln -s /mnt {DATA}/pg_tblspc/1",
+        )
+        cluster.wait_for(
+            lambda: (
+                'the database "db" stops'
+                in cluster.run("node1", "sleep 2; standfast status --json").replace("\\", "")
+            ),
+            "a warning",
+        )
