@@ -9,11 +9,14 @@ from standfast.cli.rollout.obstacles import describe_stalled_clone, find_awaited
 from standfast.cli.services.wait import assess_progress
 from standfast.cluster.explanation.replica_status import list_replica_statuses
 from standfast.cluster.explanation.status import build_cluster_status
+from standfast.cluster.forecast.config_plan import build_config_plan
+from standfast.cluster.forecast.request_forecast import forecast_request
 from standfast.cluster.replicas import catch_up
 from standfast.cluster.replicas.availability import list_replica_objections
 from standfast.cluster.replicas.orders import build_assignment
 from standfast.cluster.replicas.replica_state import apply_replica_report, is_report_needed
 from standfast.cluster.replication.releases import reset_newer_protocol_fields
+from standfast.cluster.state import ConfigRequest
 from standfast.conf.policy_model import Replication, ReplicationPolicy
 from standfast.simulation.chronicle import OperatorRequestAnswered, ReplicaPromoted
 from standfast.simulation.fault import Ask, Crash
@@ -166,6 +169,17 @@ def test_configuration_change_is_paused_until_a_stalled_standby_has_caught_up(no
     )
     assert any("a configuration change is paused" in one.text for one in run.problems)
     assert all(one.running_definition == one.definition for one in run.final.services)
+
+
+def test_plan_names_the_copies_that_restart_once_a_standby_has_caught_up():
+    state = Run(3, "node2", PAUSED).state
+    request = ConfigRequest(id="plan", asked_by=1, document="", cluster=change_parameter(state.config))
+    plan = build_config_plan(state, forecast_request(state, request, {}, {}), version=2)
+    assert {"copy:s0@node1", "copy:s0@node3", "primary:s0"}.isdisjoint(plan.untouched)
+    assert [one.partition(";")[0] for one in plan.needs] == [
+        f"copy:s0@{node} is interrupted too, as soon as copy:s0@node2 has caught up"
+        for node in ("node1", "node3")
+    ]
 
 
 def find_rollout_stall(run, nodeid):

@@ -15,9 +15,12 @@ from standfast.cluster.forecast.planned_actions import (
     group_by_service,
 )
 from standfast.cluster.forecast.request_forecast import RequestForecast
+from standfast.cluster.scheduler_input import build_scheduler_context
 from standfast.cluster.state import ClusterState
 from standfast.conf.instances import get_configured_name, get_copy_node, is_copy
 from standfast.ids import ServiceName
+from standfast.services.clones.copy_set import CopySet
+from standfast.services.clones.rolling_change import is_change_pending, list_awaited_copies
 from standfast.services.dependencies import build_dependency_graph, iter_dependencies
 from standfast.services.handover import Handovers
 from standfast.services.instance_index import index_instances
@@ -41,10 +44,13 @@ def build_config_plan(state: ClusterState, forecast: RequestForecast, *, version
     services = tuple(
         replace(one, order=_describe_order(one, forecast.after, affected_services)) for one in services
     )
-    moved = {planned.service for planned in services}
+    deferred = dict(_iter_deferred_copies(forecast.after))
+    moved = {planned.service for planned in services} | deferred.keys()
     running = [r.name for r in state.services if r.state is ServiceState.STARTED]
     kept = [name for name in running if name not in moved and name not in forecast.in_transition]
-    affected = _map_interrupted_dependencies(forecast.after, services)
+    affected = _map_interrupted_dependencies(
+        forecast.after, {one.service for one in services if one.outage_ms != 0} | deferred.keys()
+    )
     return Plan(
         id=forecast.id,
         old=state.config.config_version,
@@ -53,9 +59,19 @@ def build_config_plan(state: ClusterState, forecast: RequestForecast, *, version
         untouched=tuple(name for name in kept if name not in affected),
         dependents=tuple(Dependent(name, affected[name]) for name in running if name in affected),
         refusals=(forecast.obstacle,) if forecast.obstacle else (),
-        needs=tuple(_list_manual_steps(state, forecast, renames)),
+        needs=(*_list_manual_steps(state, forecast, renames), *deferred.values()),
         decisions=tuple(plan_decisions(state, forecast.after.config)),
     )
+
+
+def _iter_deferred_copies(after: ClusterState) -> Iterator[tuple[str, str]]:
+    """Yield each copy whose restart the forecast lacks because it waits for a secondary, and a note about it."""
+    for record in after.services:
+        if record.pinned_to is not None and not record.removed and is_change_pending(record):
+            copies = CopySet(record.name, build_scheduler_context(after, after.now_ms))
+            for awaited in list_awaited_copies(record, copies)[:1]:
+                when = f"as soon as {awaited.name} has caught up; see: standfast replica status"
+                yield record.name, f"{record.name} is interrupted too, {when}"
 
 
 def _mark_renames(plans: tuple[ServicePlan, ...], renames: Renames) -> tuple[ServicePlan, ...]:
@@ -88,7 +104,7 @@ def _describe_order(plan: ServicePlan, after: ClusterState, affected: Collection
     return f"starts after {_abbreviate_names(earlier)}" if earlier else ""
 
 
-def _map_interrupted_dependencies(after: ClusterState, plans: Sequence[ServicePlan]) -> dict[str, str]:
+def _map_interrupted_dependencies(after: ClusterState, interrupted: Collection[str]) -> dict[str, str]:
     """Map each service that is not interrupted itself to an interrupted one that it depends on."""
     children: dict[str, list[str]] = {}
     for first, edges in build_dependency_graph(after.config, ()).dependents.items():
@@ -97,7 +113,6 @@ def _map_interrupted_dependencies(after: ClusterState, plans: Sequence[ServicePl
                 children.setdefault(second, []).append(first)
             elif dependency.is_local or not is_copy(first):
                 children.setdefault(first, []).append(second)
-    interrupted = {plan.service for plan in plans if plan.outage_ms != 0}
     found: dict[str, str] = {}
     pending = sorted(interrupted)
     while pending:

@@ -8,6 +8,7 @@ from standfast.operations.cluster.context import ClusterContext
 from standfast.operations.cluster.maintenance import fetch_status
 from standfast.wire.control import Status
 from standfast.wire.replica_agent import ReplicaState
+from standfast.wire.replica_stalls import describe_stall, list_lagging_secondaries, measure_progress
 from standfast.wire.replicas import CopyStatus, FailoverRisk
 
 STALL_S_MAX = 300.0  # longest wait without a change, unless a seed is running
@@ -29,6 +30,7 @@ def wait_for_standbys(
     context: ClusterContext, service: str, dependents: Sequence[str], absent: Sequence[str] = ()
 ) -> None:
     """Show each copy's progress until all but the `absent` stream, a failover is possible and the dependents run."""
+    measured, stalls = dict[str, object](), list[str]()
     context.reporter.report(
         "The cluster continues even if you interrupt this command; see: standfast replica status"
     )
@@ -47,8 +49,12 @@ def wait_for_standbys(
                     context.reporter.report(line)
                     shown.add(line)
                     changed_at = time.monotonic()
-                if copy.report and copy.report.state is ReplicaState.SEEDING and not copy.report.problem:
-                    changed_at = time.monotonic()  # the agent ends a seed that stalls
+            lagging = [copy for copy in list_lagging_secondaries(clone) if copy.node not in absent]
+            stalls = [f"{copy.node}: {stall}" for copy in lagging if (stall := describe_stall(copy.report))]
+            for copy in lagging:
+                before, measured[copy.node] = measured.get(copy.node), measure_progress(copy, status.protocol)
+                if _is_seeding(copy) or measured[copy.node] not in (None, before):
+                    changed_at = time.monotonic()
             states = {copy.report and copy.report.state for copy in clone.copies if copy.node not in absent}
             is_protected = clone.failover is not FailoverRisk.UNAVAILABLE and ReplicaState.STREAMING in states
             if (
@@ -58,10 +64,19 @@ def wait_for_standbys(
             ):
                 return
         time.sleep(0.5)
-    text = (
-        f"no progress for {STALL_S_MAX:.0f} s; the service remains configured; see: standfast replica status"
-    )
+    cause = next(iter(stalls), "see: standfast replica status")
+    text = f"no progress for {STALL_S_MAX:.0f} s; the service remains configured; {cause}"
     raise StandfastError(text, code="request-failed")
+
+
+def _is_seeding(copy: CopyStatus) -> bool:
+    """Return True during a seed that neither the agent nor the daemon considers stalled. It can be silent for long."""
+    report = copy.report
+    return (
+        report is not None
+        and report.state is ReplicaState.SEEDING
+        and not (report.problem or describe_stall(report))
+    )
 
 
 def _format_progress(copy: CopyStatus) -> str:

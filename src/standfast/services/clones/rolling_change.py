@@ -34,7 +34,7 @@ def _is_next(record: ServiceRecord, copies: CopySet, decide: Decide) -> bool:
     if (
         _find_changing_copy(copies)
         or _find_failed_copy(copies)
-        or _list_awaited_copies(record, copies)
+        or list_awaited_copies(record, copies)
         or any(map(is_restarting_for_change, copies.records))
         or _holds_removed_role(record, copies)
     ):
@@ -67,7 +67,7 @@ def explain_pending_change(record: ServiceRecord, copies: CopySet) -> str:
         )
     if stall := explain_stalled_change(record, copies):
         return f"it keeps its previous definition because {stall}"
-    if lagging := _list_awaited_copies(record, copies):
+    if lagging := list_awaited_copies(record, copies):
         return f"it applies the current definition when {lagging[0].name} has caught up; see: standfast replica status"
     changing = _find_changing_copy(copies)
     return f"it applies the current definition after {changing.name if changing else 'the other copies'}"
@@ -75,19 +75,19 @@ def explain_pending_change(record: ServiceRecord, copies: CopySet) -> str:
 
 def explain_stalled_change(record: ServiceRecord, copies: CopySet) -> str:
     """Return which stalled secondary keeps a copy from applying the current definition, why and what to do, or ""."""
-    awaited = _list_awaited_copies(record, copies) if is_change_pending(record) else ()
+    awaited = list_awaited_copies(record, copies) if is_change_pending(record) else ()
     stalled = next(filter(copies.describe_stall, awaited), None)
     return f"{stalled.name} does not catch up: {copies.describe_stall(stalled)}" if stalled else ""
 
 
-def _find_changing_copy(copies: CopySet) -> ServiceRecord | None:
-    return next((copy for copy in copies.records if copy.may_change and copy.owner is not None), None)
-
-
-def _list_awaited_copies(record: ServiceRecord, copies: CopySet) -> list[ServiceRecord]:
+def list_awaited_copies(record: ServiceRecord, copies: CopySet) -> list[ServiceRecord]:
     """Return the secondaries that have had their turn, and must catch up before this copy is interrupted."""
     changed = (copy for copy in copies.started if not is_change_pending(copy))
     return copies.list_lagging_standbys(changed) if record.change_interrupts else []
+
+
+def _find_changing_copy(copies: CopySet) -> ServiceRecord | None:
+    return next((copy for copy in copies.records if copy.may_change and copy.owner is not None), None)
 
 
 def _find_failed_copy(copies: CopySet) -> ServiceRecord | None:
