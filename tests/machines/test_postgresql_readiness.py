@@ -144,6 +144,23 @@ def test_standby_is_restarted_if_the_primary_has_raised_a_limit(template: Path) 
         assert b.query("select sum(n) from t") == "3"
 
 
+def test_standby_streams_before_and_after_the_primary_has_a_new_password(template: Path) -> None:
+    with open_copies(template) as (a, b):
+        b.follow(a)
+        b.call("stop")
+        b.parameters["password"] = "a-new-long-password"
+        b.call("start")
+        assert not b.follow(a).problem
+        a.call("stop")
+        a.parameters["password"] = b.parameters["password"]
+        a.give_order()
+        a.call("start")
+        a.promote()
+        a.query("insert into t values (1)")
+        b.await_rows("1")
+        assert "a-new-long-password" in (b.work / "pgpass").read_text()
+
+
 def test_standby_says_why_it_does_not_stream_and_the_primary_that_commits_wait(template: Path) -> None:
     with open_copies(template) as (a, b):
         b.follow(a)

@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
 
-from standfast.agents.contract import parameter
+from standfast.agents.contract import OperationError, parameter
 from standfast.agents.postgresql.access_rules import restore_managed_lines
 from standfast.agents.postgresql.config_snapshots import remove_overrides, select_loadable_settings
 from standfast.agents.postgresql.file_settings import (
@@ -22,7 +22,7 @@ from standfast.agents.postgresql.file_settings import (
 )
 from standfast.agents.postgresql.instance import Instance, read_text, update_file
 from standfast.agents.postgresql.slots import list_slot_settings
-from standfast.agents.postgresql.sql import ROLE, build_conninfo, quote_value
+from standfast.agents.postgresql.sql import ROLE, build_conninfo, quote_value, run_sql
 from standfast.wire.postgresql_names import NAME_PREFIX, derive_standby_name
 
 RESERVE_FROM = 20  # the lowest max_connections of which the agent reserves some for pg_rewind
@@ -60,9 +60,22 @@ def format_standby_names(nodes: tuple[str, ...], count: int) -> str:
 
 
 def write_password_file(instance: Instance) -> None:
-    """Store the replication password where only the database's user can read it."""
+    """Store the replication password where only the database's user can read it.
+
+    A new password reaches the standbys first, but only a promotion gives it to the role. Until then they keep the old one.
+    """
     escaped = re.sub(r"[:\\]", r"\\\g<0>", parameter(instance.env, "password"))
-    update_file(instance.work / "pgpass", f"*:*:*:{ROLE}:{escaped}\n")
+    file, text = instance.work / "pgpass", f"*:*:*:{ROLE}:{escaped}\n"
+    if read_text(file) in {"", text} or instance.order.is_primary or not _may_keep_password(instance):
+        update_file(file, text)
+
+
+def _may_keep_password(instance: Instance) -> bool:
+    """Return whether the order's source accepts the stored password, or there is no source to ask."""
+    source = instance.order.source
+    with suppress(OperationError):
+        return not source or bool(run_sql(instance, "select 1", build_conninfo(instance, source)))
+    return False
 
 
 def build_primary_conninfo(instance: Instance) -> str:
