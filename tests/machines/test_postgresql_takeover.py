@@ -28,7 +28,10 @@ ADOPT = "standfast service adopt postgresql --replicas vapp1 --yes"
 AS_POSTGRES = "runuser -u postgres --"
 SLOTS = "select string_agg(slot_name, ' ' order by slot_name) from pg_replication_slots"
 SYNCHRONOUS = "select application_name from pg_stat_replication where sync_state in ('sync', 'quorum')"
-PAUSE = "[Service]\nExecStopPost=sh -c 'touch /run/paused; until [ -e /run/continue ]; do sleep 1; done'\n"
+PAUSE = """[Service]
+TimeoutStopSec=infinity
+ExecStopPost=+sh -c 'touch /run/paused; until [ -e /run/continue ]; do sleep 1; done'
+"""
 WRITER = rf"""while sleep 1; do
     printf '%s\n' 'insert into t default values returning n \watch 0.1' |
         {BINDIR}/psql -XAtqw -vON_ERROR_STOP=1 -h vapp2 -U postgres >>/run/acknowledged
