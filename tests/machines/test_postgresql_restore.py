@@ -108,13 +108,17 @@ def test_plain_backup_is_restored_reverted_and_confirmed() -> None:
             options = f"--command 'cp -a {share}/{backup}/. %p' --restore-command 'cp {wal}/%f %p'"
             return f"standfast replica restore db {options} --target-time '{time}' --yes"
 
-        assert "does not reach the target" in site.refuse(restore("2999-01-01 00:00Z"))
+        assert "is in the future" in site.refuse(restore("2999-01-01 00:00Z"))
+        assert "does not reach the target" in site.refuse(restore("").replace("time ''", "name unknown"))
         assert "another database" in site.refuse(restore(target, "other"))
         site.interrupt(restore(target), "Stopping all copies")
+        assert "the restore is unfinished" in site.run("standfast status || :")
         assert "resume the interrupted restore" in site.run(restore(target))
         site.assert_rows("1 2")
         site.assert_archiving()
         assert "not confirmed" in site.refuse(restore(target, "other"))
+        status = site.run("standfast status", node="node2")
+        assert ("the restore is not confirmed" in status, "reseed" in status) == (True, False)
 
         site.query("insert into t values (4)")
         site.run("standfast replica revert db --yes")
@@ -128,6 +132,10 @@ def test_plain_backup_is_restored_reverted_and_confirmed() -> None:
 
         # The first backup and the archive still lead to the latest row.
         site.query("insert into t values (5)", "select pg_create_restore_point('five')")
+        for node in ("node2", "node1"):  # the target is not on the latest timeline
+            site.run(f"standfast service move db {node}")
+            site.wait_until_safe()
+        site.query("insert into t values (6)")
         site.run(restore(target).replace(f"--target-time '{target}'", "--target-name five"))
         site.assert_rows("1 2 3 5")
 

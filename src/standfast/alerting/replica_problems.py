@@ -6,8 +6,9 @@ Pure.
 from collections.abc import Collection, Iterable, Iterator
 
 from standfast.alerting.problem_builder import build_warning, shorten_service_name
-from standfast.wire.control import ServiceStatus
+from standfast.wire.control import ServiceStatus, Status
 from standfast.wire.health import Place, Problem, ProblemKind, Severity, WarningFields
+from standfast.wire.replacements import describe_journal, find_journal
 from standfast.wire.replica_agent import ConditionKind, ReplicaCondition
 from standfast.wire.replicas import ReplicaStatus
 
@@ -24,6 +25,8 @@ _STATES: dict[str, str] = {
     ConditionKind.NOT_STREAMING: "the copy on {} does not replicate",
     ConditionKind.DISK_FULL: "the copy on {} has no room for a promotion",
     ConditionKind.LAGGING: "the copy on {} does not catch up",
+    ConditionKind.REPLACEMENT_UNFINISHED: "the data on {} are being replaced",
+    ConditionKind.REPLACEMENT_UNCONFIRMED: "old data use disk space",
 }
 
 
@@ -42,6 +45,20 @@ def find_paused_changes(rows: Iterable[ServiceStatus]) -> Iterator[Problem]:
     )
     for service in sorted({row.service for row in rows if row.change_obstacle}):
         yield build_warning(service, warning, topic="change", page="services", kind=ProblemKind.REPLICATION)
+
+
+def find_replacement_problems(status: Status, replica: ReplicaStatus) -> Iterator[Problem]:
+    """Yield the problem of a restore or upgrade that is unfinished or unconfirmed. It alerts while it stops the clone."""
+    if journal := find_journal(status, replica):
+        text, remedy = describe_journal(journal, replica)
+        kind = (
+            ConditionKind.REPLACEMENT_UNCONFIRMED
+            if journal.is_finished
+            else ConditionKind.REPLACEMENT_UNFINISHED
+        )
+        is_advisory = journal.is_finished or not journal.has_stopped
+        condition = ReplicaCondition(kind=kind, text=text, remedy=remedy, is_advisory=is_advisory)
+        yield _build_problem(replica.service, journal.node, condition)
 
 
 def _build_problem(service: str, node: str, condition: ReplicaCondition) -> Problem:

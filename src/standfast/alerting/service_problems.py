@@ -15,7 +15,11 @@ from standfast.alerting.problem_builder import (
     build_warning,
     shorten_service_name,
 )
-from standfast.alerting.replica_problems import find_condition_problems, find_paused_changes
+from standfast.alerting.replica_problems import (
+    find_condition_problems,
+    find_paused_changes,
+    find_replacement_problems,
+)
 from standfast.wire.control import CloneStatus, ServiceStatus, Status
 from standfast.wire.health import (
     Cause,
@@ -285,7 +289,7 @@ def _assess_replication(status: Status, found: ServiceProblems) -> None:
         if clone is None:
             continue
         reported = list(find_condition_problems(replica, clone.copies))
-        found.problems.extend(reported)
+        found.problems.extend((*reported, *find_replacement_problems(status, replica)))
         # The primary is not among `primaries` if its node is lost.
         if replica.primary not in clone.primaries or replica.failover is not FailoverRisk.UNAVAILABLE:
             continue

@@ -12,15 +12,27 @@ from standfast.wire.node_steps import MESSAGE_BYTES_MAX, StepResult
 from standfast.wire.paths import PREFIX_VARIABLE
 from standfast.wire.replacements import DataFacts, ReplaceData
 
+STEP_S_MAX = 3600  # a step may measure or delete a whole database; longer work runs in the background
+
 _PROGRAM = (sys.executable, "-I", "-m", "standfast.agents.postgresql.replacement")
 
 
 def run_step(step: ReplaceData) -> StepResult:
     """Run one step. Raises RefusedError."""
     env = {name: os.environ[name] for name in ("PATH", PREFIX_VARIABLE) if name in os.environ}
-    done = subprocess.run(
-        _PROGRAM, input=json.encode(step), capture_output=True, check=False, cwd="/", env=env
-    )
+    try:
+        done = subprocess.run(
+            _PROGRAM,
+            input=json.encode(step),
+            capture_output=True,
+            check=False,
+            cwd="/",
+            env=env,
+            timeout=STEP_S_MAX,
+        )
+    except subprocess.TimeoutExpired:
+        text = f'the step "{step.action}" timed out after {STEP_S_MAX} s; check the disks, and repeat the command'
+        raise RefusedError(text, code="step-failed") from None
     if done.returncode:
         text = collapse_to_line(done.stderr.decode(errors="replace"), 400) or "the step was killed"
         raise RefusedError(text, code="step-failed")

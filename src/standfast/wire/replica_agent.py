@@ -94,6 +94,9 @@ class ConditionKind(StrEnum):
     DISK_FULL = "disk-full"  # of a standby, which could not begin a new timeline
     REJECTING = "rejecting"  # connections
     COMMITS_WAITING = "commits-waiting"
+    # These come from the journal of a restore, upgrade or declaration, not from an agent.
+    REPLACEMENT_UNFINISHED = "replacement-unfinished"
+    REPLACEMENT_UNCONFIRMED = "replacement-unconfirmed"
 
 
 class ReplicaCondition(Struct, frozen=True, kw_only=True, omit_defaults=True):

@@ -3,6 +3,7 @@
 import re
 import shutil
 from collections import Counter
+from collections.abc import Collection
 from pathlib import Path
 
 from standfast.agents.contract import Exit, OperationError
@@ -12,6 +13,7 @@ from standfast.agents.postgresql.instance import (
     HOLDING,
     Instance,
     LocalState,
+    list_contents,
     read_text,
     update_file,
 )
@@ -21,19 +23,21 @@ from standfast.wire.replacements import DataFacts, KeptData, ReplaceData
 
 MEASURE_S_MAX = 150.0
 
-_KEPT_STAGES = ("replaced-*", "discarded-*")
+_SERVER_DIRECTORIES = re.compile(r"base|global|pg_.*|\..*")
+_SETTINGS_SUFFIXES = frozenset({".conf", ".crl", ".crt", ".key", ".pem"})
 _SERVER_FILES = re.compile(
     r"PG_VERSION|postmaster\..*|.*\.signal|backup_.*|tablespace_map.*|current_logfiles|standfast_.*|.*\.log"
 )
 _RECOVERY_TARGET = re.compile(r"^[ \t]*recovery_target\w*\b.*\n?", re.MULTILINE | re.IGNORECASE)
 
 
-def inspect_data(instance: Instance, other: Instance) -> DataFacts:
+def inspect_data(instance: Instance, other: Instance, step: ReplaceData) -> DataFacts:
     """Describe the copy. `other` is the copy with the paths of another major version, which may be the same."""
     identity, version = instance.read_control_file().identity, instance.read_version()
-    kept = [instance.relocate(path) for path in _list_kept_stages(instance)]
-    if other.data != instance.data and not other.is_empty():
-        kept.append(other)
+    kept = [instance.relocate(path) for path in _list_kept_stages(instance, step.replaced)]
+    if other.data != instance.data:
+        kept += map(other.relocate, _list_kept_stages(other, step.replaced))
+        kept += [other] if other.read_control_file().identity in step.replaced else []
     return DataFacts(
         identity=identity,
         version=int(version) if version.isdecimal() else 0,
@@ -42,13 +46,25 @@ def inspect_data(instance: Instance, other: Instance) -> DataFacts:
         is_running=instance.find_postmaster() is not None,
         needs_recovery=any((instance.data / name).exists() for name in ("recovery.signal", "backup_label")),
         kept=tuple(KeptData(str(one.data), one.read_control_file().identity) for one in kept),
-        space_problem=describe_missing_space(instance, instance) if identity else "",
+        has_tablespaces=bool(layout.list_tablespaces(instance.data)),
+        obstacle="" if identity in ("", step.identity) else describe_obstacle(instance, instance),
         is_done=True,
     )
 
 
-def describe_missing_space(instance: Instance, target: Instance) -> str:
-    """Return why a second copy of the data, without their WAL, does not fit beside the target's; "" if it does."""
+def create_work_directory(instance: Instance) -> None:
+    """Create the agent's directory for a data directory that may be new."""
+    instance.data.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+    layout.create_work_directory(instance)
+
+
+def describe_obstacle(instance: Instance, target: Instance) -> str:
+    """Return why a second copy of the data, without their WAL, cannot be put beside the target's; "" if it can."""
+    try:
+        if target.data == instance.data:
+            layout.check_layout(instance)
+    except OperationError as error:
+        return str(error)
     sources = {instance.data: layout.locate_stage(target, STAGE)}
     sources |= {location: location for location in layout.list_tablespaces(instance.data).values()}
     needed, places = Counter[int](), dict[int, Path]()
@@ -74,16 +90,19 @@ def measure_data(instance: Instance, *directories: Path) -> int:
 
 def copy_settings(source: Instance, staged: Instance) -> None:
     """Replace the administrator's files in a staged data directory, such as settings and certificates, with the source's."""
-    for path in source.data.iterdir():
+    for path in list_contents(source.data):
         target = staged.data / path.name
-        if path.is_dir():
-            if not re.fullmatch(r"base|global|pg_.*|\..*|lost\+found", path.name) and any(
-                path.rglob("*.conf")
-            ):
-                shutil.rmtree(target, ignore_errors=True)
-                shutil.copytree(path, target, symlinks=True, dirs_exist_ok=True)
-        elif path.is_file() and not _SERVER_FILES.fullmatch(path.name):
-            target.unlink(missing_ok=True)
+        if (_SERVER_DIRECTORIES if path.is_dir() else _SERVER_FILES).fullmatch(path.name):
+            continue
+        is_directory = path.is_dir() and not path.is_symlink()
+        if is_directory and not any(one.suffix in _SETTINGS_SUFFIXES for one in path.rglob("*")):
+            continue
+        if target.is_dir() and not target.is_symlink():
+            shutil.rmtree(target)
+        target.unlink(missing_ok=True)
+        if is_directory:
+            shutil.copytree(path, target, symlinks=True)
+        elif path.is_symlink() or path.is_file():
             shutil.copy(path, target, follow_symlinks=False)
 
 
@@ -145,23 +164,41 @@ def discard_preparation(instance: Instance, other: Instance) -> None:
     staging.discard_stage(other, STAGE)
 
 
-def delete_old_data(instance: Instance, other: Instance, identity: str) -> None:
-    """Delete what replacements and reseeds have moved aside, and the data of the other major version."""
-    if instance.read_control_file().identity != identity:
+def delete_old_data(instance: Instance, other: Instance, step: ReplaceData) -> None:
+    """Delete the replaced data that were moved aside, or are in the directory of the other major version."""
+    if instance.read_control_file().identity not in (step.identity, *step.replaced):
         raise OperationError(
             Exit.GENERIC, "its copy does not have the new data yet; see: standfast replica status"
         )
     if other.data != instance.data and other.work.exists():
-        offline_server.require_stopped(other)
+        staging.finish_move(other)
         discard_preparation(instance, other)
-        staging.set_aside(other, "replaced-version")
-        for path in (*_list_kept_stages(other), layout.locate_stage(other, "previous")):
-            staging.discard_stage(other, path.name)
-        shutil.rmtree(other.work)
-    for path in _list_kept_stages(instance):
-        staging.discard_stage(instance, path.name)
+        if other.read_control_file().identity in step.replaced:
+            staging.set_aside(other, "replaced-version")
+        _delete_kept_stages(other, step.replaced)
+        if other.is_empty():
+            for name in ("previous", "rewind", "seed"):
+                staging.discard_stage(other, name)
+            if not any(other.work.glob("discarded-*")):
+                shutil.rmtree(other.work)
+    _delete_kept_stages(instance, step.replaced)
 
 
-def _list_kept_stages(instance: Instance) -> list[Path]:
+def _list_kept_stages(instance: Instance, replaced: Collection[str]) -> list[Path]:
+    """Return the stages with replaced data. A manual reseed gives the same kind of name to any other database."""
     directory = layout.locate_stage(instance, STAGE).parent
-    return sorted(path for pattern in _KEPT_STAGES for path in directory.glob(pattern))
+    discarded = map(instance.relocate, directory.glob("discarded-*"))
+    own = (one.data for one in discarded if one.read_control_file().identity in replaced)
+    return sorted((*directory.glob("replaced-*"), *own))
+
+
+def _delete_kept_stages(instance: Instance, replaced: Collection[str]) -> None:
+    for path in _list_kept_stages(instance, replaced):
+        name = path.name if path.name.startswith("replaced-") else f"replaced-{path.name}"
+        if name != path.name:  # a half-deleted stage has no identity by which to find it
+            staging.rename_stage(instance, path.name, name)
+        staging.discard_stage(instance, name)
+        if (stage := layout.locate_stage(instance, name)).exists():
+            raise OperationError(
+                Exit.GENERIC, f"some files in {stage} cannot be deleted; delete them as root"
+            )

@@ -4,12 +4,13 @@ The server runs in single-user mode, so no client, subscription, scheduled job o
 Source: postgres(1), "Single-User Mode"; the PostgreSQL documentation, "Continuous Archiving" and "Timelines".
 """
 
+import math
 import re
 import subprocess
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
-from standfast.agents.contract import Exit, OperationError
+from standfast.agents.contract import Exit, OperationError, wait_until
 from standfast.agents.postgresql import history_files
 from standfast.agents.postgresql.instance import Instance, update_file
 from standfast.agents.postgresql.observation import locate_history_file
@@ -18,6 +19,10 @@ from standfast.agents.postgresql.shell_commands import build_command_environment
 STAGE = "replacement"  # where new data are prepared
 LOG = "replacement.log"  # in the agent's directory
 TARGET_SETTINGS = tuple(f"recovery_target{kind}" for kind in ("", "_lsn", "_name", "_time", "_xid"))
+WATCH_S = 0.1
+
+Watcher = Callable[[str], None]
+"""Is called often while a program runs, with its new output. An exception kills the program."""
 
 _SETTINGS = {
     # Finished WAL is marked for the archive, and archived only if these data are put into service.
@@ -43,19 +48,31 @@ _SETTINGS = {
 _FATAL = re.compile(r"^(?:FATAL|PANIC): +(.*)", re.MULTILINE)
 
 
-def run_logged(instance: Instance, words: Sequence[str]) -> tuple[int, str]:
+def run_logged(instance: Instance, words: Sequence[str], watch: Watcher | None = None) -> tuple[int, str]:
     """Run a program for as long as it takes, and return its exit status and output. The log shows its progress."""
     variables = {**build_command_environment(instance), "LC_ALL": "C"}  # a restore_command may need them
-    with (instance.work / LOG).open("ab") as log:
-        start = log.tell()
+    with (instance.work / LOG).open("ab") as log, (instance.work / LOG).open("rb") as reader:
+        start = reader.seek(log.tell())
+
+        def has_ended() -> bool:
+            if watch:
+                watch(reader.read().decode(errors="replace"))
+            return process.poll() is not None
+
         with instance.spawn(words, log, subprocess.STDOUT, variables=variables) as process:
-            process.communicate()
-    with (instance.work / LOG).open("rb") as log:
-        log.seek(start)
-        return process.returncode, log.read().decode(errors="replace")
+            assert process.stdin
+            process.stdin.close()
+            try:
+                wait_until(has_ended, math.inf, WATCH_S)
+            finally:
+                process.kill()
+        reader.seek(start)
+        return process.returncode, reader.read().decode(errors="replace")
 
 
-def run_single_user(instance: Instance, settings: Mapping[str, str], config: Path | None = None) -> str:
+def run_single_user(
+    instance: Instance, settings: Mapping[str, str], config: Path | None = None, watch: Watcher | None = None
+) -> str:
     """Recover the data, shut them down as a primary, and return the server's log. Raises OperationError."""
     require_stopped(instance)
     (instance.data / "standby.signal").unlink(missing_ok=True)
@@ -63,7 +80,8 @@ def run_single_user(instance: Instance, settings: Mapping[str, str], config: Pat
     paths = {"config_file": config or instance.config, "data_directory": instance.data}
     options = (f"--{name}={value}" for name, value in {**paths, **_SETTINGS, **settings}.items())
     program = instance.find_program("postgres")
-    status, log = run_logged(instance, (program, "--single", "-D", str(instance.data), *options, "template1"))
+    words = (program, "--single", "-D", str(instance.data), *options, "template1")
+    status, log = run_logged(instance, words, watch)
     if status:
         cause = next(iter(_FATAL.findall(log)), f"exit status {status}")
         raise OperationError(Exit.GENERIC, f"PostgreSQL failed: {cause}; see {instance.work / LOG}")
@@ -71,7 +89,11 @@ def run_single_user(instance: Instance, settings: Mapping[str, str], config: Pat
 
 
 def recover_to_new_timeline(
-    instance: Instance, settings: Mapping[str, str], reserved: range, config: Path | None = None
+    instance: Instance,
+    settings: Mapping[str, str],
+    reserved: range,
+    config: Path | None = None,
+    watch: Watcher | None = None,
 ) -> str:
     """Run an archive recovery that ends on a timeline above `reserved`, and return the server's log.
 
@@ -81,7 +103,7 @@ def recover_to_new_timeline(
         if not locate_history_file(instance, timeline).exists():
             history_files.write_history_file(instance, timeline, history_files.PLACEHOLDER)
     update_file(instance.data / "recovery.signal", "")
-    return run_single_user(instance, settings, config)
+    return run_single_user(instance, settings, config, watch)
 
 
 def require_stopped(instance: Instance) -> None:

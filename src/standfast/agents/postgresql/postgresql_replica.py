@@ -28,6 +28,7 @@ from standfast.agents.postgresql.instance import Instance, switch_user, update_f
 from standfast.agents.postgresql.liveness import check_liveness
 from standfast.agents.servers import server_process
 from standfast.wire.replica_agent import REPORT_PREFIX, ReplicaReport, ReplicaState
+from standfast.wire.replicas import get_base_identity
 
 RECOVERY_WAIT_S = 2.0  # a longer recovery continues after the start, so that it does not delay a failover
 
@@ -74,7 +75,9 @@ def _start(instance: Instance, out: TextIO) -> None:
     _prepare_work_directory(instance)
     instance.load_state()
     if problem := standby.describe_unknown_data(instance):
-        contract.warn(out, problem)
+        # After a restore or upgrade a seed follows, which a warning would outlast. The report has the problem too.
+        if get_base_identity(instance.order.identity) == instance.order.identity:
+            contract.warn(out, problem)
     elif not _is_server_recorded(instance) and not processes.is_worker_running(instance, "rebuild"):
         _restart_as_standby(instance, out)
     with processes.switch_to_root():

@@ -32,6 +32,7 @@ from standfast.agents.contract import (
 )
 from standfast.agents.postgresql import archive, history_files, layout, processes, sql, staging, wal_spool
 from standfast.agents.postgresql.instance import (
+    HOLDING,
     Instance,
     LocalState,
     read_text,
@@ -90,7 +91,7 @@ def fill_stage(
     In the command, %p is the data directory, and %t are pgBackRest's options for the tablespaces, whose locations
     are given by OID. Raises OperationError.
     """
-    if tablespaces and "%t" not in re.findall("%.", command):
+    if tablespaces and "%t" not in re.findall("%.", command) and f"{HOLDING}/{name}" not in command:
         raise OperationError(
             Exit.GENERIC,
             "the command would overwrite the tablespaces in place; add %t to pgBackRest's options",

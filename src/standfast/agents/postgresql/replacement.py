@@ -16,16 +16,17 @@ from standfast.agents.postgresql import declared_data, processes, recovery, stan
 from standfast.agents.postgresql.instance import JSON_BYTES_MAX, Instance, read_text, switch_user, update_file
 from standfast.agents.postgresql.offline_server import LOG
 from standfast.decoding import UnreadableError, from_json
-from standfast.wire.replacements import DataAction, DataFacts, ReplaceData
+from standfast.wire.replacements import CANCELED, DataAction, DataFacts, ReplaceData
 
 WAIT_S_MAX = 10.0  # how long one step waits for the background work
 
 _WORKER = "replacement"
 _RESULT = "replacement.json"
+_INSTALLING = "putting the new data into place\n"  # in the log
 
 
 class _Result(Struct, frozen=True):
-    """The outcome of the last background work."""
+    """The outcome of the last background work. That of a cancellation keeps a waiting command from starting it again."""
 
     action: DataAction
     token: str
@@ -41,9 +42,11 @@ def _open_instance(parameters: dict[str, str]) -> Instance:
 def _perform_step(instance: Instance, other: Instance, step: ReplaceData) -> DataFacts:
     match step.action:
         case DataAction.INSPECT:
-            return declared_data.inspect_data(instance, other)
+            return declared_data.inspect_data(instance, other, step)
         case DataAction.INSPECT_UPGRADE:
-            return upgrade.add_requirements(instance, other, declared_data.inspect_data(instance, other))
+            return upgrade.add_requirements(
+                instance, other, declared_data.inspect_data(instance, other, step)
+            )
         case DataAction.CHECK_UPGRADE:
             upgrade.check_node(instance, other, step.needed_files)
         case DataAction.MIGRATE_SETTINGS:
@@ -51,9 +54,11 @@ def _perform_step(instance: Instance, other: Instance, step: ReplaceData) -> Dat
         case DataAction.CANCEL:
             processes.stop_worker(instance, _WORKER, io.StringIO())
             (instance.work / _RESULT).unlink(missing_ok=True)
+            with suppress(OSError):  # the stage may have filled the disk
+                _write_result(instance, step, DataFacts(error=CANCELED))
             declared_data.discard_preparation(instance, other)
         case DataAction.CONFIRM:
-            declared_data.delete_old_data(instance, other, step.identity)
+            declared_data.delete_old_data(instance, other, step)
         case DataAction.RECOVER | DataAction.UPGRADE | DataAction.INSTALL:
             return _await_worker(instance, step)
     return DataFacts(is_done=True)
@@ -66,9 +71,10 @@ def _await_worker(instance: Instance, step: ReplaceData) -> DataFacts:
         return not processes.is_worker_running(instance, _WORKER)
 
     if is_idle() and not _read_result(instance, step):
-        instance.work.mkdir(mode=0o700, parents=True, exist_ok=True)
+        declared_data.create_work_directory(instance)
         processes.stop_worker(instance, _WORKER, io.StringIO())  # the children of one that was killed
-        update_file(instance.work / LOG, "")
+        earlier = read_text(instance.work / LOG) + _INSTALLING if step.action is DataAction.INSTALL else ""
+        update_file(instance.work / LOG, earlier)
         (instance.work / "progress").unlink(missing_ok=True)
         processes.start_worker(instance, _WORKER, io.StringIO(), json.encode(step).decode())
     if not wait_until(is_idle, WAIT_S_MAX, 0.1):
@@ -77,7 +83,7 @@ def _await_worker(instance: Instance, step: ReplaceData) -> DataFacts:
     facts = _read_result(instance, step) or DataFacts(
         error="the background work was killed; repeat the command"
     )
-    if facts.error or step.action is DataAction.INSTALL:
+    if facts.error not in ("", CANCELED) or step.action is DataAction.INSTALL:
         (instance.work / _RESULT).unlink(missing_ok=True)
     return facts
 
@@ -93,8 +99,15 @@ def _read_progress(instance: Instance) -> str:
 def _read_result(instance: Instance, step: ReplaceData) -> DataFacts | None:
     with suppress(UnreadableError):
         result = from_json(read_text(instance.work / _RESULT), _Result, bytes_max=JSON_BYTES_MAX)
-        return result.facts if (result.action, result.token) == (step.action, step.token) else None
+        is_canceled = result.action is DataAction.CANCEL and step.action is not DataAction.INSTALL
+        if result.token == step.token and (result.action is step.action or is_canceled):
+            return result.facts
     return None
+
+
+def _write_result(instance: Instance, step: ReplaceData, facts: DataFacts) -> None:
+    result = _Result(step.action, step.token, structs.replace(facts, is_done=True))
+    update_file(instance.work / _RESULT, json.encode(result).decode())
 
 
 def _work(instance: Instance, other: Instance, step: ReplaceData) -> None:
@@ -109,8 +122,7 @@ def _work(instance: Instance, other: Instance, step: ReplaceData) -> None:
         facts = DataFacts(error=str(error))
         if step.action is not DataAction.INSTALL:
             declared_data.discard_preparation(instance, other)  # it may have filled the disk
-    result = _Result(step.action, step.token, structs.replace(facts, is_done=True))
-    update_file(instance.work / _RESULT, json.encode(result).decode())
+    _write_result(instance, step, facts)
 
 
 def main() -> int:

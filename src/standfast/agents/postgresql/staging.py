@@ -6,6 +6,7 @@ the live directory first and enters it last, so incomplete data never pass for a
 
 import os
 import shutil
+from contextlib import suppress
 from enum import StrEnum
 from pathlib import Path
 
@@ -71,10 +72,12 @@ def discard_stage(instance: Instance, name: str) -> None:
     finish_move(instance)
     stage = layout.locate_stage(instance, name)
     parts = list(layout.list_tablespaces(stage).values())
-    version = instance.relocate(stage).read_version()
-    if version and instance.read_version() not in {"", version}:  # pg_upgrade writes beside the live files
-        for directory in (one for part in parts for one in part.glob(f"PG_{version}_*")):
+    version, live = instance.relocate(stage).read_version(), layout.list_tablespaces(instance.data).values()
+    if version > instance.read_version():  # pg_upgrade writes beside the live files
+        for directory in (one for part in parts if part in live for one in part.glob(f"PG_{version}_*")):
             shutil.rmtree(directory, ignore_errors=True)
+    with suppress(OSError):
+        (stage / "pg_tblspc").chmod(0o700)  # it is read-only during a recovery
     volumes = {
         *map(Path, read_text(instance.work / _VOLUMES).splitlines()),
         *(layout.get_volume(part) for part in (*parts, find_wal_volume(stage)) if part),
@@ -108,6 +111,16 @@ def set_aside(instance: Instance, name: str) -> None:
         _move(instance, [*_plan_move(instance, _LIVE, name), steps])
 
 
+def prepare_activation(instance: Instance, name: str) -> None:
+    """Do the part of `activate` that leaves the live data alone, and that the disks can make fail."""
+    staged = instance.relocate(layout.locate_stage(instance, name))
+    parts = layout.list_tablespaces(staged.data).values()
+    locations = [volume for part in parts if (volume := layout.get_volume(part)) != part]
+    layout.check_layout(instance, locations, staged.read_version())
+    _place_wal(instance, name)
+    history_files.fill_gaps(staged)
+
+
 def activate(
     instance: Instance, name: str, old_name: str = "previous", state: LocalState | None = None
 ) -> None:
@@ -119,11 +132,7 @@ def activate(
     stage = layout.locate_stage(instance, name)
     if not stage.exists():
         return
-    staged, parts = instance.relocate(stage), layout.list_tablespaces(stage).values()
-    locations = [volume for part in parts if (volume := layout.get_volume(part)) != part]
-    layout.check_layout(instance, locations, staged.read_version())
-    _place_wal(instance, name)
-    history_files.fill_gaps(staged)
+    prepare_activation(instance, name)
     set_aside(instance, old_name)
     if instance.data.exists() and instance.data.stat().st_mode & 0o777 not in {0o700, 0o750}:
         instance.data.chmod(0o700)
@@ -165,6 +174,12 @@ def _place_wal(instance: Instance, name: str) -> None:
         return
     shutil.rmtree(layout.locate_part(volume, name), ignore_errors=True)
     part, wal = create_part(instance, volume, name), stage / "pg_wal"
+    needed = sum(path.lstat().st_size for path in wal.iterdir())
+    if (free := shutil.disk_usage(part).free) < needed:  # filling it would stop a running server
+        raise OperationError(
+            Exit.GENERIC,
+            f"{volume} has {free >> 20} MiB free, but the new WAL needs {needed >> 20} MiB; free some space",
+        )
     shutil.copytree(wal, part, symlinks=True, dirs_exist_ok=True)
     sync_volumes(instance, part)
     with layout.lock_files(instance):

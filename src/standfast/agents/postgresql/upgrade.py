@@ -15,7 +15,7 @@ from pathlib import Path
 
 from msgspec import Struct, json, structs
 
-from standfast.agents.contract import Exit, OperationError, wait_until
+from standfast.agents.contract import Exit, OperationError, parameter, wait_until
 from standfast.agents.postgresql import (
     archive,
     layout,
@@ -28,13 +28,17 @@ from standfast.agents.postgresql import (
 )
 from standfast.agents.postgresql.declared_data import (
     copy_settings,
-    describe_missing_space,
+    create_work_directory,
+    describe_obstacle,
     discard_preparation,
     mark_data,
 )
+from standfast.agents.postgresql.file_settings import AUTOMATIC
 from standfast.agents.postgresql.instance import (
     JSON_BYTES_MAX,
     Instance,
+    find_wal_volume,
+    is_mount_point,
     list_contents,
     read_text,
     update_file,
@@ -48,7 +52,8 @@ ARCHIVE_S_MAX = 300.0
 
 _BACKLOG = "WAL is waiting for the archive; see: standfast replica status"
 _CHECK_STAGE = "upgrade-check"
-_PROGRAMS = "initdb pg_basebackup pg_config pg_controldata pg_ctl pg_dumpall pg_rewind pg_upgrade psql"
+_PROGRAMS = """initdb pg_basebackup pg_config pg_controldata pg_ctl pg_dump pg_dumpall pg_resetwal pg_restore pg_rewind
+    pg_upgrade psql vacuumdb"""
 _NEEDED_FILES = """
     select extname || '.control' from pg_extension
     union select probin from pg_proc join pg_language l on l.oid = prolang where lanname = 'c' and pg_proc.oid >= 16384
@@ -87,16 +92,24 @@ def add_requirements(old: Instance, new: Instance, facts: DataFacts) -> DataFact
             conninfo = f"{sql.build_local_conninfo(old)} dbname={sql.quote_value(name)}"
             files.update(sql.run_sql(old, _NEEDED_FILES, conninfo, QUERY_S_MAX).splitlines())
     version = offline_server.read_programs_version(new)
-    return structs.replace(facts, other_version=version, needed_files=tuple(sorted(files - {""})))
+    return structs.replace(
+        facts,
+        other_version=version,
+        needed_files=tuple(sorted(files - {""})),
+        has_own_volumes=_has_own_volumes(old),
+    )
 
 
 def check_node(old: Instance, new: Instance, needed_files: Sequence[str]) -> None:
     """Raise OperationError with every reason why this node cannot run the new version. A primary also runs pg_upgrade."""
     if problems := list(filter(None, _list_problems(old, new, needed_files))):
         raise OperationError(Exit.GENERIC, "\n  ".join(("it cannot be upgraded:", *problems)))
-    if old.find_postmaster() and not old.is_standby():
-        if archive.count_backlog(old) > archive.NORMAL_BACKLOG:
-            raise OperationError(Exit.GENERIC, _BACKLOG)
+    is_primary = old.find_postmaster() and not old.is_standby()
+    # Only the primary archives its remaining WAL after the stop.
+    has_spool = not is_primary and wal_spool.list_status(wal_spool.locate_spool(old), "ready")
+    if has_spool or archive.count_backlog(old) > archive.NORMAL_BACKLOG:
+        raise OperationError(Exit.GENERIC, _BACKLOG)
+    if is_primary:
         update_file(old.work / _INITDB_OPTIONS, json.encode(_list_initdb_options(old)).decode())
         update_file(old.work / LOG, "")
         try:
@@ -113,13 +126,21 @@ def upgrade_data(old: Instance, new: Instance, step: ReplaceData) -> DataFacts:
     discard_preparation(old, new)
     offline_server.run_single_user(old, {})  # pg_upgrade refuses data that were shut down as a secondary
     try:
-        new.work.mkdir(mode=0o700, parents=True, exist_ok=True)
+        create_work_directory(new)
         staged = _create_cluster(old, new, new, STAGE)
+        # After a power loss, the stage's version tells which directories in the tablespaces to delete.
+        staging.sync_volumes(old, staged.data)
         _run_pg_upgrade(old, staged)
     finally:
         update_file(old.data / "standby.signal", "")
+    # Nothing can recover this WAL, and a second attempt would archive other files with the same names.
+    for name in filter(wal_spool.SEGMENT.fullmatch, (one.name for one in staged.data.glob("pg_wal/*"))):
+        (staged.data / f"pg_wal/archive_status/{name}.done").touch(0o600)
+    for path in staged.data.glob("*.conf"):  # those of initdb, which trust every local user
+        path.unlink()
     copy_settings(old, staged)
     _rewrite_paths(old, new, staged.data)
+    staging.prepare_activation(new, STAGE)
     mark_data(staged, step.token)
     return DataFacts(identity=staged.read_control_file().identity)
 
@@ -127,7 +148,7 @@ def upgrade_data(old: Instance, new: Instance, step: ReplaceData) -> DataFacts:
 def migrate_settings(old: Instance, new: Instance) -> None:
     """Give the new version's directories this node's settings."""
     if new.data != old.data:
-        new.work.mkdir(mode=0o700, parents=True, exist_ok=True)
+        create_work_directory(new)
     rebuild.save_local_includes(old)
     for saved in old.work.glob("local-*"):
         update_file(new.work / saved.name, read_text(saved))
@@ -149,6 +170,21 @@ def _archive_remaining_wal(old: Instance) -> None:
         raise OperationError(Exit.GENERIC, _BACKLOG)
 
 
+def _has_own_volumes(old: Instance) -> bool:
+    """Return whether the data or their WAL would move to another file system if the version in their paths changed."""
+
+    def is_bound(path: Path) -> bool:
+        versioned = [one for one in (path, *path.parents) if one.name == old.read_version()]
+        if not path.exists():
+            return False
+        base = versioned[-1].parent if versioned else path
+        return is_mount_point(path.resolve()) or path.stat().st_dev != base.stat().st_dev
+
+    wal = parameter(old.env, "wal_directory")
+    has_bound_wal = is_bound(Path(wal)) if wal else find_wal_volume(old.data) is not None
+    return has_bound_wal or is_bound(Path(parameter(old.env, "directory")))
+
+
 def _has_new_config_directory(old: Instance, new: Instance) -> bool:
     return new.config.parent != old.config.parent and not new.config.is_relative_to(new.data)
 
@@ -163,7 +199,7 @@ def _list_problems(old: Instance, new: Instance, needed_files: Sequence[str]) ->
             f"{shared}/extension" if name.endswith(".control") else libraries, name.removeprefix("$libdir/")
         )
         if not path.exists() and not Path(f"{path}.so").exists():
-            yield f"{path} is missing; install the extension for the new version"
+            yield f"{path} is missing; install the extension for the new version, or drop it"
     try:
         options = (
             "-D",
@@ -184,7 +220,7 @@ def _list_problems(old: Instance, new: Instance, needed_files: Sequence[str]) ->
             yield f"{directory} is not empty; if you do not need it, move it away"
         elif not os.access(parent, os.W_OK, effective_ids=True):
             yield f'"{old.account.pw_name}" cannot write to {parent}; run: install -d -o {old.account.pw_name} {directory}'
-    yield describe_missing_space(old, new)
+    yield describe_obstacle(old, new)
 
 
 def _list_initdb_options(old: Instance) -> list[str]:
@@ -220,6 +256,7 @@ def _create_cluster(old: Instance, new: Instance, place: Instance, name: str) ->
     _run_checked(
         old, "initdb", (new.find_program("initdb"), "--no-sync", "--auth=trust", *options, str(staged.data))
     )
+    update_file(staged.data / AUTOMATIC, read_text(old.data / AUTOMATIC))  # it may preload libraries
     return staged
 
 

@@ -1,6 +1,7 @@
 """standfast replica restore, upgrade, declare, confirm and revert: replace the data of a PostgreSQL database."""
 
 import re
+from datetime import datetime
 
 from standfast.cli.cluster.operation import OPERATION_OPTIONS, run_operation
 from standfast.cli.services.service_state import qualify_service_name
@@ -32,7 +33,14 @@ def _parse_time(text: str) -> str:
         r"\d{4}-\d\d-\d\d[ T]\d\d:\d\d(:\d\d(\.\d+)?)? ?(Z|UTC|[+-]\d\d(:?\d\d)?)", text, re.ASCII
     ):
         raise ValueError('expected a time with its offset from UTC, such as "2026-03-01 14:02:00+01"')
-    return re.sub(" ?(Z|UTC)$", "+00", f"{text[:10]} {text[11:]}")  # a starting server knows no zone names
+    # A starting server knows no zone names.
+    text = re.sub(" ?(Z|UTC)$", "+00", f"{text[:10]} {text[11:]}")
+    text = re.sub(" (?=[+-])", "", text)
+    try:
+        datetime.fromisoformat(text)
+    except ValueError:
+        raise ValueError("expected a date and a time that exist") from None
+    return text
 
 
 def _parse_lsn(text: str) -> str:
@@ -100,7 +108,7 @@ def _restore_backup(args: Invocation) -> int:
     ),
     Option(
         "--directory <directory>",
-        "The new data directory (default: the current path, with the new version in place of the old)",
+        "The new data directory (default: the current path with the new version in it, if that is on the same volumes)",
         convert=_parse_directory,
     ),
     *OPERATION_OPTIONS,

@@ -23,7 +23,7 @@ from standfast.text import (
     align_columns,
     replace_unprintable,
 )
-from standfast.wire.replacements import Replacement
+from standfast.wire.replacements import Replacement, describe_journal
 from standfast.wire.replica_agent import ReplicaReport
 from standfast.wire.replicas import ReplicaAction, ReplicaStatus
 
@@ -138,10 +138,8 @@ def format_promotions(clone: ReplicaStatus) -> str:
 def _describe_journal(clone: ReplicaStatus, journal: Replacement | None) -> str:
     if journal is None:
         return ""
-    name = replace_unprintable(clone.service.removeprefix("service:"))
-    if journal.is_finished:
-        return f"\nThe data from before the {journal.kind} are kept; to delete them, run: {PROGRAM} confirm {name}"
-    return f"\nThe {journal.kind} is unfinished; if its command has ended, repeat it, or run: {PROGRAM} revert {name}"
+    text, remedy = describe_journal(journal, clone)
+    return "\n" + replace_unprintable(f"{text[0].upper()}{text[1:]}; {remedy}")
 
 
 def _format_position(position: int) -> str:

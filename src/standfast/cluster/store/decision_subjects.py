@@ -8,6 +8,7 @@ from standfast.conf.instances import get_copy_node
 from standfast.ids import ServiceName
 from standfast.wire.attributes import NodeAttribute
 from standfast.wire.bans import list_bans, make_ban_name
+from standfast.wire.replacements import find_journal_service, make_journal_name
 
 
 def find_record_node(record: StoredRecord) -> str:
@@ -20,12 +21,14 @@ def find_record_node(record: StoredRecord) -> str:
 
 
 def find_record_service(record: StoredRecord) -> ServiceName | None:
-    """Return the service or instance that a record enables, disables, freezes or bans."""
+    """Return the service or instance that a record enables, disables, freezes or bans, or whose journal it is."""
     if record.kind in (SERVICE, FREEZE):
         return ServiceName(record.name)
     if record.kind != ATTRIBUTE:
         return None
     node, _, name = record.name.rpartition(" ")
+    if not node and (clone := find_journal_service(name)):
+        return ServiceName(clone)
     return next((ServiceName(ban.service) for ban in list_bans([NodeAttribute(node, name, "")])), None)
 
 
@@ -34,12 +37,20 @@ def rename_record(record: StoredRecord, renames: Renames) -> StoredRecord | None
     service = find_record_service(record)
     if service is None or (name := rename_instance(service, renames)) == service:
         return None
-    is_ban = record.kind == ATTRIBUTE
-    return replace(record, name=f"{find_record_node(record)} {make_ban_name(name)}" if is_ban else name)
+    if record.kind != ATTRIBUTE:
+        return replace(record, name=name)
+    make_name = make_journal_name if _is_journal(record) else make_ban_name
+    return replace(record, name=f"{find_record_node(record)} {make_name(name)}")
 
 
 def describe_service_decision(record: StoredRecord) -> str:
     """Return the decision in a record about a service, such as "disabled" or "banned from node1"."""
+    if _is_journal(record):
+        return "in an unconfirmed restore or upgrade"
     if record.kind == ATTRIBUTE:
         return f"banned from {find_record_node(record)}"
     return "frozen" if record.kind == FREEZE else record.value
+
+
+def _is_journal(record: StoredRecord) -> bool:
+    return record.kind == ATTRIBUTE and bool(find_journal_service(record.name.rpartition(" ")[2]))

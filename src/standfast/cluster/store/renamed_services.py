@@ -70,7 +70,7 @@ def unfreeze_other_names(state: ClusterState, request: ServiceRequest) -> Cluste
 
 
 def discard_old_names(state: ClusterState) -> ClusterState:
-    """Discard the bans of services that are no longer configured, and the links of renames that are complete."""
+    """Discard the bans and journals of removed services, and the links of renames that are complete."""
     if state.protocol < NODE_REMOVAL_SINCE:
         return state
     configured = {service.name for service in state.config.rm.services}

@@ -10,6 +10,7 @@ from standfast.cluster.participant_events import AttributeSubmitted, RequestSubm
 from standfast.cluster.state import ConfigRequest, HaltRequest
 from standfast.cluster.tests.constrained_cluster import EMPTY_NODES, ConstrainedCluster, load_config
 from standfast.wire.bans import Ban, build_ban_write, list_bans
+from standfast.wire.replacements import Replacement, ReplacementKind, build_journal_write
 
 
 def service(name, *addresses, settings=""):
@@ -77,6 +78,20 @@ def test_plan_tells_a_rename_from_a_replacement(address, renamed_to, needs):
     plan = build_config_plan(state, forecast_request(state, request, {}, {}), version=2)
     assert [one.renamed_to for one in plan.services if one.what == "stop"] == [renamed_to]
     assert len(plan.needs) == needs
+
+
+@pytest.mark.parametrize(("services", "names"), [(clone("new"), ["service:new"]), (service("other"), [])])
+def test_journal_of_a_restore_follows_a_rename_and_ends_with_its_clone(services, names):
+    journal = Replacement(
+        kind=ReplacementKind.RESTORE, node="a", token="", term=1, timeline=2, old_identity=""
+    )
+    cluster = ConstrainedCluster(clone("old"))
+    cluster.world.feed(
+        cluster.world.machines[1], AttributeSubmitted(build_journal_write("service:old", journal))
+    )
+    cluster.tell("settle")
+    cluster.update(services)
+    assert list(list_attributes(cluster.state)) == [build_journal_write(name, journal) for name in names]
 
 
 def test_clone_keeps_the_decisions_about_its_copies():

@@ -52,12 +52,14 @@ def iter_replacement_actions(status: Status, clone: ReplicaStatus, values: Value
         ActionField(
             name="command",
             label="Command that restores a backup into %p",
-            hint="pgbackrest --stanza=main --pg1-path=%p restore",
+            hint="pgbackrest --stanza=main --pg1-path=%p %t restore",
             is_required=True,
         ),
         ActionField(name="restore-command", label="Command that fetches WAL", hint="cp /srv/wal/%f %p"),
         ActionField(name="target-time", label="Target time", hint="2026-03-01 14:02:00+01"),
         ActionField(name="target-name", label="Target restore point"),
+        ActionField(name="target-lsn", label="Target WAL position", hint="0/3000060"),
+        ActionField(name="target-timeline", label="Timeline, if not the primary's"),
         *(
             ()
             if clone.primary

@@ -130,7 +130,10 @@ def distribute_key(access: NodeAccess, nodes: Sequence[str], key: bytes) -> None
 
 
 def await_status(
-    context: ClusterContext, describe_problem: Callable[[Status], str], timeout_s: float
+    context: ClusterContext,
+    describe_problem: Callable[[Status], str],
+    timeout_s: float,
+    code: str = "live-change",
 ) -> None:
     """Wait until the local status has no problem. Raises StandfastError with the last problem after the timeout."""
     deadline = time.monotonic() + timeout_s
@@ -142,7 +145,7 @@ def await_status(
         if not problem:
             return
         if time.monotonic() > deadline:
-            raise StandfastError(problem, code="live-change")
+            raise StandfastError(problem, code=code)
         time.sleep(POLL_S)
 
 

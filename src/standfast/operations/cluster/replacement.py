@@ -6,7 +6,6 @@ Source: docs/dev/decisions/declared-data.md.
 """
 
 import secrets
-import time
 from collections.abc import Callable, Mapping, Sequence
 
 from msgspec import Struct
@@ -18,10 +17,11 @@ from standfast.conf.edit.postgresql_edits import AGENT
 from standfast.conf.edit.resource_edits import find_definition, list_resources, set_resource
 from standfast.conf.edit.service_edits import list_services
 from standfast.conf.instances import get_configured_name
-from standfast.errors import StandfastError
+from standfast.errors import StandfastError, UnreachableError
 from standfast.ids import ServiceName
 from standfast.operations.cluster.context import ClusterContext, ClusterPlan
 from standfast.operations.cluster.coordinator import LocalCoordinator
+from standfast.operations.cluster.live_change import await_status
 from standfast.operations.cluster.replica_progress import fetch_service_status, wait_for_standbys
 from standfast.operations.configuration.change import Edit
 from standfast.operations.daemon_client import ANSWER_S_MAX, describe_unexpected_response
@@ -33,12 +33,15 @@ from standfast.wire.control import Acknowledged, Status
 from standfast.wire.operations import Operation
 from standfast.wire.reasons import ReasonCode
 from standfast.wire.replacements import (
+    CANCELED,
+    REPLACED_MAX,
     DataAction,
     DataFacts,
     ReplaceData,
     Replacement,
     ReplacementKind,
     build_journal_write,
+    describe_journal,
     find_journal,
 )
 from standfast.wire.replicas import REPLACEMENT_SINCE, ChangeReplica, ReplicaAction, ReplicaStatus
@@ -119,19 +122,16 @@ def choose_node(database: Database, name: str) -> str:
 
 def find_resumable(database: Database, kind: ReplacementKind, request: str) -> Replacement | None:
     """Return the journal of this request, or None if it is a new one. Raises StandfastError if another is pending."""
-    journal, name = database.journal, database.name
+    journal = database.journal
     if journal is None:
         return None
     if (journal.kind, journal.request) == (kind, request) and not journal.is_confirmed:
         return (
             journal if journal.is_committed(database.clone) or journal.term == database.clone.term else None
         )
-    if not journal.is_finished:
-        text = f"the {journal.kind} of {name} is unfinished; repeat that command, or run: standfast replica revert {name}"
-        raise StandfastError(text, code="request-failed")
-    if journal.paths or journal.kind is ReplacementKind.RESTORE:
-        text = f"the last {journal.kind} of {name} is not confirmed; see: standfast replica confirm {name} --dry-run"
-        raise StandfastError(text, code="request-failed")
+    is_open = journal.kind is ReplacementKind.RESTORE and not journal.is_confirmed
+    if not journal.is_finished or is_open or journal.old_paths:
+        raise StandfastError("; ".join(describe_journal(journal, database.clone)), code="request-failed")
     return None
 
 
@@ -152,6 +152,9 @@ def begin_journal(
         term=clone.term,
         timeline=max(used, default=0),
         old_identity=clone.identity,
+        replaced=tuple(filter(None, (*(earlier.replaced if earlier else ()), clone.identity)))[
+            -REPLACED_MAX:
+        ],
         was_enabled=database.is_enabled,
         had_primary=[one.node for one in clone.promotions[-1:]] == [node],
         earlier=earlier and replace(earlier, earlier=None),
@@ -177,6 +180,27 @@ def describe_reseeds(database: Database, node: str) -> list[str]:
     others = ", ".join(copy.node for copy in database.clone.copies if copy.node != node)
     later = f" ({', '.join(database.absent_nodes)}: once online)" if database.absent_nodes else ""
     return [f"seed {others}{later}, and keep the old data there until you confirm"] if others else []
+
+
+def describe_lost_slots(database: Database) -> list[str]:
+    """Return the plan line for the replication slots of other tools, which the new data do not have."""
+    reports = (copy.report for copy in database.clone.copies if copy.is_primary and copy.report)
+    slots = ", ".join(slot for report in reports for slot in report.slots)
+    return [f"give up the replication slots {slots}"] if slots else []
+
+
+def warn_of_obstacles(context: ClusterContext, facts: Mapping[str, DataFacts], primary: str) -> None:
+    """Warn of each secondary whose seed would fail."""
+    for node, one in facts.items():
+        if one.obstacle and node != primary:
+            context.reporter.warn(f"{node} cannot be seeded yet: {one.obstacle}")
+
+
+def require_unchanged(context: ClusterContext, database: Database) -> None:
+    """Raise StandfastError if another command has changed the journal since the plan, which may be old by now."""
+    if _fetch_state(context, database)[1] != database.journal:
+        text = f"another command has changed the data of {database.name}; see: standfast replica status"
+        raise StandfastError(text, code="request-failed")
 
 
 def run_step(context: ClusterContext, node: str, step: ReplaceData) -> DataFacts:
@@ -210,6 +234,7 @@ def carry_out(
 ) -> None:
     """Do what the journal shows to be missing, and wait for the secondaries. Raises StandfastError."""
     database, journal = plan.database, plan.journal
+    require_unchanged(context, database)
     try:
         if not journal.is_committed(database.clone):
             journal = _commit(context, database, journal, while_running, while_stopped)
@@ -218,7 +243,7 @@ def carry_out(
         if not journal.is_finished:
             context.reporter.report(f"Starting {database.name} on {journal.node}")
             _operate(context, database, Operation.ENABLE)
-            write_journal(context, database, replace(journal, is_finished=True))
+            _update_journal(context, database, replace(journal, is_finished=True))
     except (StandfastError, KeyboardInterrupt) as failure:
         if (
             isinstance(failure, KeyboardInterrupt)
@@ -226,7 +251,7 @@ def carry_out(
             or journal is not plan.journal
         ):
             failure.add_note(
-                f"{database.name} may be stopped; repeat the command, or run: standfast replica revert {database.name}"
+                f"{database.name} may be stopped, because {_describe_unfinished(database, journal)}"
             )
         raise
     wait_for_standbys(context, database.name, (), absent=(*database.absent_nodes, *database.standby_nodes))
@@ -260,24 +285,50 @@ def _commit(
     try:
         if while_running:
             journal = replace(journal, identity=while_running(journal))
-        if fetch_replicated_clones(context.ask, database.service)[0].term != journal.term:
+        if _fetch_state(context, database)[0].term != journal.term:
             raise StandfastError(str(ReasonCode.REPLICA_TERM_CHANGED()), code="request-failed")
-        write_journal(context, database, journal := replace(journal, has_stopped=True))
+        journal = _update_journal(context, database, replace(journal, has_stopped=True))
         _stop_copies(context, database)
         if while_stopped:
-            write_journal(context, database, journal := replace(journal, identity=while_stopped(journal)))
-        _declare(context, database, journal)
+            journal = replace(journal, identity=while_stopped(journal))
+        _declare(context, database, _update_journal(context, database, journal))
     except StandfastError as failure:
         try:
-            if journal.is_committed(fetch_replicated_clones(context.ask, database.service)[0]):
+            clone, stored = _fetch_state(context, database)
+            if journal.is_committed(clone):
                 return journal  # only the answer was lost
-            cancel_replacement(context, database, journal)
-            failure.add_note(f"the {journal.kind} was canceled")
+            if isinstance(failure, UnreachableError) and not journal.has_stopped:  # the work may go on
+                failure.add_note(_describe_unfinished(database, journal))
+            elif stored and stored.token == journal.token:
+                cancel_replacement(context, database, stored)
+                failure.add_note(f"the {journal.kind} was canceled")
         except StandfastError as error:
             failure.add_note(f"the rollback is incomplete: {error}")
-            failure.add_note(f"repeat the command, or run: standfast replica revert {database.name}")
+            failure.add_note(_describe_unfinished(database, journal))
         raise
     return journal
+
+
+def _fetch_state(context: ClusterContext, database: Database) -> tuple[ReplicaStatus, Replacement | None]:
+    status = fetch_service_status(context)
+    if clone := next((one for one in status.replicas if one.service == database.service), None):
+        return clone, find_journal(status, clone)
+    raise StandfastError(
+        f"{database.name} was removed or renamed; see: standfast replica status", code="request-failed"
+    )
+
+
+def _update_journal(context: ClusterContext, database: Database, journal: Replacement) -> Replacement:
+    """Store a journal's progress, and return the journal. Raises StandfastError if another command has ended it."""
+    stored = _fetch_state(context, database)[1]
+    if stored is None or stored.token != journal.token:
+        raise StandfastError(CANCELED, code="request-failed")
+    write_journal(context, database, journal)
+    return journal
+
+
+def _describe_unfinished(database: Database, journal: Replacement) -> str:
+    return "; ".join(describe_journal(journal, database.clone))
 
 
 def _declare(context: ClusterContext, database: Database, journal: Replacement) -> None:
@@ -294,13 +345,17 @@ def _declare(context: ClusterContext, database: Database, journal: Replacement) 
 
 
 def _install(context: ClusterContext, database: Database, journal: Replacement) -> Replacement:
-    write_journal(context, database, journal)  # once this is on disk, so is the declaration
+    _update_journal(context, database, journal)  # once this is on disk, so is the declaration
     if database.is_enabled and journal.is_committed(database.clone):  # after an interruption
         _stop_copies(context, database)
     if journal.kind is ReplacementKind.UPGRADE:
         old = database.parameters | journal.old_paths
         step = ReplaceData(action=DataAction.MIGRATE_SETTINGS, parameters=old, other_paths=journal.paths)
         run_on_nodes(context, database.nodes, step)
+        for node in database.absent_nodes if "directory" in journal.paths else ():
+            context.reporter.warn(
+                f"{node} is not online; copy its *.local.conf files to the new version by hand"
+            )
     if journal.paths:  # the plan has shown this change, and it stops nothing
         LocalCoordinator(context, lambda _: None).submit(build_path_edit(database.service, journal.paths))
     is_revert = journal.kind is ReplacementKind.REVERT
@@ -314,32 +369,30 @@ def _install(context: ClusterContext, database: Database, journal: Replacement) 
         old_token=journal.earlier.token if is_revert and journal.earlier else "",
     )
     run_step(context, journal.node, step)
-    write_journal(context, database, journal := replace(journal, is_installed=True))
-    return journal
+    return _update_journal(context, database, replace(journal, is_installed=True))
 
 
 def _discard_preparation(context: ClusterContext, database: Database, journal: Replacement) -> None:
     """End the node's work. If the node is offline, it has none, and the next replacement deletes its stage."""
     if journal.node in database.nodes and journal.kind is not ReplacementKind.REVERT:
         step = ReplaceData(
-            action=DataAction.CANCEL, parameters=database.parameters, other_paths=journal.paths
+            action=DataAction.CANCEL,
+            parameters=database.parameters,
+            other_paths=journal.paths,
+            token=journal.token,
         )
         run_step(context, journal.node, step)
 
 
 def _stop_copies(context: ClusterContext, database: Database) -> None:
-    def is_stopped(status: Status) -> bool:
+    def describe_running(status: Status) -> str:
         rows = (one for one in status.services or () if get_configured_name(one.name) == database.service)
-        return not any(one.owner for one in rows)
+        is_stopped = status.services is not None and not any(one.owner for one in rows)
+        return "" if is_stopped else str(ReasonCode.REPLICA_NOT_STOPPED(service=database.service))
 
     context.reporter.report(f"Stopping all copies of {database.name}")
     _operate(context, database, Operation.DISABLE)
-    deadline = time.monotonic() + STOP_S_MAX
-    while not is_stopped(fetch_service_status(context)):
-        if time.monotonic() > deadline:
-            text = str(ReasonCode.REPLICA_NOT_STOPPED(service=database.service))
-            raise StandfastError(text, code="request-failed")
-        time.sleep(0.2)
+    await_status(context, describe_running, STOP_S_MAX, code="request-failed")
 
 
 def _operate(context: ClusterContext, database: Database, operation: Operation) -> None:

@@ -1,5 +1,7 @@
 """Restores a replicated PostgreSQL database from a backup, or declares data that the operator has put in place."""
 
+import time
+from datetime import datetime
 from hashlib import sha256
 
 from msgspec import Struct, json
@@ -11,6 +13,7 @@ from standfast.operations.cluster import replacement
 from standfast.operations.cluster.context import ClusterContext, ClusterResult
 from standfast.operations.cluster.replacement import Database, ReplacementPlan
 from standfast.wire.replacements import (
+    TABLESPACE_STAGE,
     DataAction,
     DataFacts,
     Recovery,
@@ -19,6 +22,13 @@ from standfast.wire.replacements import (
     ReplacementKind,
 )
 from standfast.wire.replicas import get_base_identity, make_declared_identity
+
+_GOALS = {
+    "": "the command's target, or the end of the archive",
+    "time": "{}",
+    "name": 'the restore point "{}"',
+    "lsn": "the WAL position {}",
+}
 
 
 class RestoreDatabase(Struct, frozen=True, kw_only=True):
@@ -35,15 +45,26 @@ class RestoreDatabase(Struct, frozen=True, kw_only=True):
         if journal := replacement.find_resumable(database, ReplacementKind.RESTORE, request):
             return replacement.plan_resumption(database, journal)
         node, facts = self._choose_node(database), _inspect_nodes(context, database)
-        if problems := [f"{name}: {one.space_problem}" for name, one in facts.items() if one.space_problem]:
+        if problems := [f"{name}: {one.obstacle}" for name, one in facts.items() if one.obstacle]:
             raise StandfastError("\n".join(problems), code="nodes-unfit")
+        if facts[node].has_tablespaces and not self.recovery.spares_tablespaces():
+            text = (
+                "the command would overwrite the tablespaces in place; "
+                f"add %t to pgBackRest's options, or restore each into LOCATION/{TABLESPACE_STAGE}"
+            )
+            raise StandfastError(text, code="request-failed")
+        kind, target = self.recovery.target or ("", "")
+        if kind == "time" and datetime.fromisoformat(target).timestamp() > time.time():
+            raise StandfastError(
+                f"{target} is in the future; choose an earlier target", code="request-failed"
+            )
         journal = replacement.begin_journal(database, ReplacementKind.RESTORE, request, node, facts)
-        target = self.recovery.target
-        goal = f"the {target[0]} {target[1]}" if target else "the command's target, or the end of the archive"
+        goal = _GOALS[kind].format(target)
         changes = (
             f"restore a backup into a staging directory on {node}, and recover it to {goal}",
             f"stop all copies of {database.name}",
             f"make the recovered data the primary on {node}, and keep its old data until you confirm",
+            *replacement.describe_lost_slots(database),
             *replacement.describe_reseeds(database, node),
         )
         consequence = "discards every write after the target"
@@ -64,7 +85,8 @@ class RestoreDatabase(Struct, frozen=True, kw_only=True):
         replacement.carry_out(context, plan, while_running=recover)
         name = database.name
         return ClusterResult(
-            f"{name} is restored. Check the data and take a new backup, then run one of:\n"
+            f"{name} is restored, and has left timeline {plan.journal.timeline}. "
+            "Check the data and take a new backup, then run one of:\n"
             f"  standfast replica confirm {name}\n  standfast replica revert {name}"
         )
 
@@ -101,6 +123,7 @@ class DeclareData(Struct, frozen=True, kw_only=True):
         facts = _inspect_nodes(context, database)
         if problem := _describe_unusable_data(database, node, facts):
             raise StandfastError(problem, code="nodes-unfit")
+        replacement.warn_of_obstacles(context, facts, node)
         own = facts[node]
         journal = replacement.begin_journal(database, ReplacementKind.DECLARE, "", node, facts)
         if last and last.is_committed(database.clone):  # `confirm` still deletes the other version's data

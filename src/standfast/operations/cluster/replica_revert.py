@@ -36,6 +36,7 @@ class RevertReplacement(Struct, frozen=True, kw_only=True):
         """Put the old data back into service."""
         name = plan.database.name
         if plan.journal.kind is not ReplacementKind.REVERT:
+            replacement.require_unchanged(context, plan.database)
             replacement.cancel_replacement(context, plan.database, plan.journal)
             return ClusterResult(f"The {plan.journal.kind} of {name} is canceled")
         replacement.carry_out(context, plan)
@@ -45,25 +46,27 @@ class RevertReplacement(Struct, frozen=True, kw_only=True):
 
 
 class ConfirmationPlan(ClusterPlan, frozen=True, kw_only=True):
-    """The step that deletes the old data on each node."""
+    """The step that deletes the old data on each node. `remaining` are the nodes that still have some afterwards."""
 
     database: Database
     step: ReplaceData
+    nodes: tuple[str, ...]
+    remaining: tuple[str, ...]
 
 
 class ConfirmReplacement(Struct, frozen=True, kw_only=True):
-    """Delete the data that restores, upgrades, declarations and reseeds have moved aside."""
+    """Delete the data that restores, upgrades and declarations have moved aside."""
 
     service: ServiceName
 
     def plan(self, context: ClusterContext) -> ConfirmationPlan:
-        """List the old data. Raises StandfastError until every online node has the new data."""
+        """List the old data. Raises StandfastError while a secondary has yet to get the new data, and can."""
         database = replacement.open_database(context, self.service)
         journal, clone = database.journal, database.clone
         if not clone.primary or (journal and not journal.is_finished):
             text = f"{database.name} does not run with its new data yet; see: standfast replica status"
             raise StandfastError(text, code="request-failed")
-        if journal and journal.paths and database.absent_nodes:
+        if journal and journal.old_paths and database.absent_nodes:
             text = f"the old version's data must be deleted on all nodes; start {', '.join(database.absent_nodes)}"
             raise StandfastError(text, code="nodes-unfit")
         step = ReplaceData(
@@ -71,32 +74,44 @@ class ConfirmReplacement(Struct, frozen=True, kw_only=True):
             parameters=database.parameters,
             other_paths=journal.old_paths if journal else {},
             identity=clone.identity,
+            replaced=journal.replaced if journal else (),
         )
         facts = replacement.run_on_nodes(context, database.nodes, step)
-        if behind := [node for node, one in facts.items() if one.identity != clone.identity]:
-            text = f"the copy on {', '.join(behind)} is not seeded yet; see: standfast replica status"
+        behind = [node for node, one in facts.items() if one.identity != clone.identity]
+        # After a revert, a node may need the space of the old data for its seed.
+        cramped = [node for node in behind if facts[node].obstacle and facts[node].kept]
+        if seeding := [node for node in behind if node not in (*cramped, *database.standby_nodes)]:
+            text = f"the copy on {', '.join(seeding)} is not seeded yet; see: standfast replica status"
             raise StandfastError(text, code="nodes-unfit")
-        for node in database.absent_nodes:
-            context.reporter.warn(
-                f"{node} is not online, and keeps its old data until you repeat this command"
+        nodes = tuple(node for node in facts if node not in behind or node in cramped)
+        remaining = (*database.absent_nodes, *behind) if journal else ()
+        changes = [f"delete {kept.path} on {node}" for node in nodes for kept in facts[node].kept]
+        if journal and not changes and not (remaining and journal.is_confirmed):
+            changes = [f"confirm the {journal.kind} of {database.name}"]
+        summary = f"{database.name} has no old data"
+        if remaining:
+            summary = (
+                f"Old data remain on {', '.join(remaining)}; repeat this command once all copies are seeded"
             )
-        changes = [f"delete {kept.path} on {node}" for node, one in facts.items() for kept in one.kept]
         return ConfirmationPlan(
-            summary=f"{database.name} has no old data",
-            changes=tuple(changes or ([f"close the {journal.kind} of {database.name}"] if journal else ())),
+            summary=summary,
+            changes=tuple(changes),
             consequence="cannot be undone",
             database=database,
             step=replace(step, action=DataAction.CONFIRM),
+            nodes=nodes,
+            remaining=remaining,
         )
 
     def execute(self, context: ClusterContext, plan: ConfirmationPlan) -> ClusterResult:
         """Delete the old data. The journal forbids a revert before the first file is gone."""
         database = plan.database
+        replacement.require_unchanged(context, database)
         if journal := database.journal:
             replacement.write_journal(context, database, replace(journal, is_confirmed=True))
         if plan.changes:
-            replacement.run_on_nodes(context, database.nodes, plan.step)
-        if journal:
+            replacement.run_on_nodes(context, plan.nodes, plan.step)
+        if journal and not plan.remaining:
             replacement.write_journal(context, database, None)
         return ClusterResult(plan.summary)
 
@@ -114,15 +129,17 @@ def _plan_return(context: ClusterContext, database: Database, last: Replacement)
         context.reporter.warn(
             f"{node} was not the primary before the {last.kind}, so its old data may lack writes"
         )
+    replacement.warn_of_obstacles(context, facts, node)
     if "directory" in last.paths:  # the new version has used further timelines
         facts = replacement.run_on_nodes(
-            context, database.nodes, replace(step, parameters=database.parameters)
+            context, database.nodes, replace(step, parameters=database.parameters, identity=last.identity)
         )
     journal = replacement.begin_journal(database, ReplacementKind.REVERT, "", node, facts)
     changes = (
         f"stop all copies of {database.name}",
         *(f"set {name} back to {path or 'its default'}" for name, path in last.old_paths.items()),
         f"make the data from before the {last.kind} the primary on {node}, and keep its current data until you confirm",
+        *(f"{line}, unless the old data have them" for line in replacement.describe_lost_slots(database)),
         *replacement.describe_reseeds(database, node),
     )
     journal = replace(

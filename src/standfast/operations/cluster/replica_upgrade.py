@@ -21,7 +21,9 @@ class UpgradeDatabase(Struct, frozen=True, kw_only=True):
 
     service: ServiceName
     bindir: str
-    directory: str = ""  # by default, the current one with the new version in its name
+    directory: str = (
+        ""  # by default the current one, with the new version in its name if that keeps its volumes
+    )
 
     def plan(self, context: ClusterContext) -> ReplacementPlan:
         """Check all nodes, and run `pg_upgrade --check` on the primary."""
@@ -34,11 +36,18 @@ class UpgradeDatabase(Struct, frozen=True, kw_only=True):
             raise StandfastError(text, code="nodes-unfit")
         node, parameters = replacement.choose_node(database, database.clone.primary), database.parameters
         step = ReplaceData(
-            action=DataAction.INSPECT_UPGRADE, parameters=parameters, other_paths={"bindir": self.bindir}
+            action=DataAction.INSPECT_UPGRADE,
+            parameters=parameters,
+            other_paths={"bindir": self.bindir},
+            identity=database.clone.identity,
         )
         facts = replacement.run_on_nodes(context, database.nodes, step)
         old, new = _check_versions(facts, node)
-        paths = choose_paths(parameters, self, old, new)
+        bound = ", ".join(name for name, one in facts.items() if one.has_own_volumes)
+        directory = self.directory or (parameters["directory"] if bound else "")
+        paths = choose_paths(parameters, replace(self, directory=directory), old, new)
+        if "directory" in paths and bound:
+            context.reporter.warn(f"{directory} may not be on the volumes that the database has on {bound}")
         edit = replacement.build_path_edit(database.service, paths)
         change = ChangeConfig(edit=edit).validate(context, context.coordinator.read_config(for_edit=True))
         step = replace(
@@ -51,6 +60,10 @@ class UpgradeDatabase(Struct, frozen=True, kw_only=True):
             f"copy the data from PostgreSQL {old} to {new} with pg_upgrade on {node}, whose checks have passed",
             f"set {', '.join(f'{name} to {path}' for name, path in paths.items())}",
             f"start the primary on {node}, and keep its old data until you confirm",
+            *(
+                f"{line}, unless they are logical ones" if old >= 17 else line
+                for line in replacement.describe_lost_slots(database)
+            ),
             *replacement.describe_reseeds(database, node),
         )
         return ReplacementPlan(
