@@ -133,6 +133,11 @@ async def _predict_effects(visit: RequestContext, action: Action) -> PredictedEf
     texts = []
     for part in (action, *action.followed_by):
         result = await run_read_only_command(visit, part.preview, node=part.node, within_s=CHECKS_S)
+        if result.is_unanswered:
+            return PredictedEffects(
+                unknown=f"The node did not complete the checks within {CHECKS_S:.0f} s; it may be busy or down. "
+                "The command repeats them before it changes anything."
+            )
         if result.status:
             return PredictedEffects(refusal=result.error or result.errors.strip() or result.output.strip())
         texts += [result.errors.strip(), result.output.strip()]

@@ -23,6 +23,7 @@ class QueryOutput(Struct, frozen=True):
     errors: str = ""
     status: int = 0
     error: str = ""
+    is_unanswered: bool = False  # the node did not reply, or not in time
 
 
 async def run_read_only_command(
@@ -40,7 +41,7 @@ async def run_read_only_command(
             *await run(visit.cluster, arguments, visit.requester, within_s=within_s, node=node, stdin=stdin)
         )
     except RequestError as failure:
-        return QueryOutput(status=1, error=str(failure))
+        return QueryOutput(status=1, error=str(failure), is_unanswered=failure.code == "node-silent")
 
 
 async def run_json_query(

@@ -63,3 +63,11 @@ def test_restore_is_offered_on_the_service_page_and_asks_for_a_confirmation(tmp_
     assert 'name="target-time"' in visitor.get(f"{ONE}/do/restore?name=service:db")[1]
     status, text = visitor.send(f"{ONE}/do/restore", name="service:db", command="tool %p")
     assert (status, "confirmation required" in text) == (400, True)
+
+
+def test_upgrade_can_be_confirmed_when_its_checks_take_too_long_for_a_page(tmp_path):
+    visitor = Visitor(tmp_path, (make_cluster(protocol=4, replicas=(DATABASE,)),), NOW_MS)
+    visitor.commands.silent = True
+    text = visitor.get(f"{ONE}/do/upgrade?name=service:db&bindir=/opt/18/bin&preview=yes")[1]
+    assert "did not complete the checks within 50 s" in text
+    assert 'name="oath"' in text
