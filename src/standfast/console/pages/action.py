@@ -55,6 +55,7 @@ class Action(Struct, frozen=True, kw_only=True):
     target: str = ""
     oath: str = ""
     is_grave: bool = False  # disruptive or irreversible
+    has_slow_checks: bool = False  # may be confirmed although its dry run takes too long for a page
     preset: Values = {}  # the values of `fields` with which its link opens the confirmation
     is_listed: bool = True  # False: no page offers it, but its URL works
 

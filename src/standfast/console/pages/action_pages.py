@@ -133,7 +133,7 @@ async def _predict_effects(visit: RequestContext, action: Action) -> PredictedEf
     texts = []
     for part in (action, *action.followed_by):
         result = await run_read_only_command(visit, part.preview, node=part.node, within_s=CHECKS_S)
-        if result.is_unanswered:
+        if result.is_unanswered and action.has_slow_checks:
             return PredictedEffects(
                 unknown=f"The node did not complete the checks within {CHECKS_S:.0f} s; it may be busy or down. "
                 "The command repeats them before it changes anything."

@@ -42,6 +42,7 @@ def iter_replacement_actions(status: Status, clone: ReplicaStatus, values: Value
             notes=(note, _ACCESS_NOTE),
             oath=oath,
             is_grave=True,
+            has_slow_checks=verb in ("restore", "upgrade"),
         )
 
     yield build(
