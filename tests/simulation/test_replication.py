@@ -218,6 +218,24 @@ def test_rolling_restart_stops_the_primary_only_when_the_restarted_standby_can_t
     assert states[-1].service("primary:s0").owner == 2
 
 
+def test_rolling_restart_switches_over_even_if_the_former_primary_is_back_before_the_election():
+    restart = Scheduled(FAULT_MS, Ask(1, Operation.RESTART, 0, None))
+    policy = Replication(policy=ReplicationPolicy.DEGRADE)
+    world = World(Scenario(seed=1, nodes=2, two_node=True, replication=policy, schedule=(restart,)))
+
+    def delay_standby():
+        """Withhold its position from the demotion until the other copy starts again."""
+        state = world.machines[1].daemon.participant.session.state
+        if state.service("copy:s0@node1").state != "starting":
+            world.time.call_in(1, delay_standby)
+            if state.service("primary:s0").state != "started":
+                world.agents.database._servers["node2"].ready_ms = world.time.now_ms + 2
+
+    world.time.call_at(FAULT_MS, delay_standby)
+    assert run_world(world).violations == ()
+    assert [step.nodeid for step in world.chronicle if isinstance(step, ReplicaPromoted)] == [1, 2]
+
+
 def test_rolling_restart_keeps_a_synchronous_standby_until_the_primary_restarts():
     states = sample_states(3, (0, Ask(1, Operation.RESTART, 0, None)))
     before = list(takewhile(lambda state: state.service("primary:s0").state == "started", states))

@@ -170,6 +170,13 @@ def _check_request(
     return proposal
 
 
+def _has_left_for_restart(record: ServiceRecord, context: SchedulerContext) -> bool:
+    """Return True for the primary of a replicated clone that was demoted because its copy had to stop."""
+    is_replicated = get_configured_name(record.name) in context.replica_obstacles
+    is_reconfigured = record.intent is not None and record.intent.goal is Goal.RECONFIGURE
+    return is_replicated and is_reconfigured and record.because.code is ReasonCode.DEPENDENCY_DOWN
+
+
 def _choose_copy(
     start: Start,
     record: ServiceRecord,
@@ -196,5 +203,8 @@ def _choose_copy(
     if start.owner == chosen:
         return start
     scores = get_promotion_scores(service.name, placement)
-    best = max((start.owner, *usable), key=lambda nodeid: scores.get(nodeid, -1))
+    nodes = (start.owner, *usable)
+    if _has_left_for_restart(record, context):  # its copy may be back before the election has ended
+        nodes = tuple(sorted(nodes, key=lambda nodeid: nodeid == intent.origin))
+    best = max(nodes, key=lambda nodeid: scores.get(nodeid, -1))
     return start if best == start.owner else replace(start, owner=best, failures_ms=(), count_restart=False)
