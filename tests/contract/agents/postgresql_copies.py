@@ -183,7 +183,14 @@ class Copy(Bench):
         subprocess.run([*enter, *map(str, words)], check=True)
 
     def await_rows(self, rows: str) -> None:
-        self.wait_for(lambda _: self.query("select string_agg(n::text, ' ' order by n) from t") == rows)
+
+        def has_rows(_report: object) -> bool:
+            try:
+                return self.query("select string_agg(n::text, ' ' order by n) from t") == rows
+            except subprocess.CalledProcessError:  # the agent may be restarting the server
+                return False
+
+        self.wait_for(has_rows)
 
     def find_pid(self, backend_type: str) -> int:
         return int(self.query(f"select pid from pg_stat_activity where backend_type = '{backend_type}'"))
