@@ -61,6 +61,12 @@ def find_replacement_problems(status: Status, replica: ReplicaStatus) -> Iterato
         yield _build_problem(replica.service, journal.node, condition)
 
 
+def list_stopped_for_replacement(status: Status) -> list[str]:
+    """Return the clones that an unfinished restore or upgrade has disabled."""
+    journals = ((replica.service, find_journal(status, replica)) for replica in status.replicas)
+    return [name for name, journal in journals if journal and journal.has_stopped and not journal.is_finished]
+
+
 def _build_problem(service: str, node: str, condition: ReplicaCondition) -> Problem:
     state = _STATES.get(condition.kind, "the copy on {} needs attention").format(node)
     severity = Severity.HINT if condition.is_advisory else Severity.DANGER

@@ -19,6 +19,7 @@ from standfast.alerting.replica_problems import (
     find_condition_problems,
     find_paused_changes,
     find_replacement_problems,
+    list_stopped_for_replacement,
 )
 from standfast.wire.control import CloneStatus, ServiceStatus, Status
 from standfast.wire.health import (
@@ -91,7 +92,12 @@ def find_service_problems(status: Status) -> ServiceProblems:
         elif isinstance(service, CloneStatus) and not nodes and status.maintenance is None:
             _assess_missing_copies(service, rows, status, found)
     _attribute_to_dependencies(status, own, waiting, found)
-    found.problems.extend(own.values())
+    replaced = list_stopped_for_replacement(status)  # enabling such a service is not the remedy
+    found.problems.extend(
+        problem
+        for name, problem in own.items()
+        if name not in replaced or problem.kind != ProblemKind.SERVICE_DISABLED.value
+    )
     _assess_replication(status, found)
     found.problems.extend(find_paused_changes(status.services or ()))
     found.problems.extend(_find_freezes_and_remarks(status))

@@ -4,10 +4,11 @@ import pytest
 from msgspec.structs import replace
 
 from standfast.alerting.replica_problems import find_replacement_problems
-from standfast.console.pages.tests.test_action_pages import REPLICA, make_cluster
+from standfast.alerting.service_problems import find_service_problems
+from standfast.console.pages.tests.test_action_pages import DB, REPLICA, make_cluster
 from standfast.errors import StandfastError
 from standfast.operations.cluster.replacement import Database, begin_journal, find_resumable
-from standfast.wire.health import Severity
+from standfast.wire.health import Remedy, ServiceCondition, Severity
 from standfast.wire.replacements import Replacement, ReplacementKind, build_journal_write
 
 BEGUN = Replacement(
@@ -61,3 +62,13 @@ def test_old_data_on_an_absent_node_are_left_to_the_next_confirmation():
         "0",
         REPLICA.identity,
     )
+
+
+@pytest.mark.parametrize(
+    ("journal", "is_advised"), [(BEGUN, True), (replace(BEGUN, has_stopped=True), False), (FINISHED, True)]
+)
+def test_status_does_not_advise_enabling_a_database_that_a_restore_has_stopped(journal, is_advised):
+    disabled = replace(DB, state="disabled", owner=None, condition=ServiceCondition.DISABLED)
+    status = make_cluster(services=(disabled,), attributes=(build_journal_write(DB.name, journal),)).status
+    remedies = [problem.remedy for problem in find_service_problems(status).problems if problem.remedy]
+    assert (Remedy("service enable", (DB.name,)) in remedies) is is_advised
