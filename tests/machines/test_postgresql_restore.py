@@ -111,13 +111,23 @@ def test_plain_backup_is_restored_reverted_and_confirmed() -> None:
         assert "is in the future" in site.refuse(restore("2999-01-01 00:00Z"))
         assert "does not reach the target" in site.refuse(restore("").replace("time ''", "name unknown"))
         assert "another database" in site.refuse(restore(target, "other"))
-        site.interrupt(restore(target), "Stopping all copies")
-        assert "the restore is unfinished" in site.run("standfast status || :")
-        assert "resume the interrupted restore" in site.run(restore(target))
+        # The first attempt pauses in its backup command until maintenance mode is on.
+        pause = f"touch {share}/paused; until test -e {share}/go; do sleep 0.2; done; cp -a"
+        paused = restore(target).replace("cp -a", pause)
+        refusal = site.run(
+            f"(until test -e {share}/paused; do sleep 0.2; done; standfast cluster maintenance on --yes; touch {share}/go) &",
+            f"! {paused} 2>&1",
+            "wait; standfast cluster maintenance off --yes",
+        )
+        assert ("the restore is unfinished" in refusal, "canceled" in refusal) == (True, False)
+        site.interrupt(paused, "Stopping all copies")
+        status = site.run("standfast status --json || :")
+        assert ("the restore is unfinished" in status, "service enable" in status) == (True, False)
+        assert "resume the interrupted restore" in site.run(paused)
         site.assert_rows("1 2")
         site.assert_archiving()
         assert "not confirmed" in site.refuse(restore(target, "other"))
-        status = site.run("standfast status", node="node2")
+        status = site.run("standfast status --json", node="node2")
         assert ("the restore is not confirmed" in status, "reseed" in status) == (True, False)
 
         site.query("insert into t values (4)")

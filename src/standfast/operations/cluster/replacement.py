@@ -93,12 +93,7 @@ def open_database(context: ClusterContext, service: ServiceName) -> Database:
     rows = [one for one in status.services or () if get_configured_name(one.name) == clone.service]
     if status.protocol < REPLACEMENT_SINCE:
         raise StandfastError("a node runs an earlier release; upgrade all nodes first", code="upgrade-needed")
-    if status.maintenance:
-        raise StandfastError(str(ReasonCode.IN_MAINTENANCE()), code="request-failed")
-    if any(one.frozen for one in rows):
-        raise StandfastError(
-            f"{clone.service} is frozen; run: standfast service unfreeze", code="request-failed"
-        )
+    _require_managed(status, clone.service)
     holders = [node for node in status.nodes if node.online and node.name in {c.node for c in clone.copies}]
     context.access.connect(node.name for node in holders)
     return Database(
@@ -287,6 +282,7 @@ def _commit(
             journal = replace(journal, identity=while_running(journal))
         if _fetch_state(context, database)[0].term != journal.term:
             raise StandfastError(str(ReasonCode.REPLICA_TERM_CHANGED()), code="request-failed")
+        _require_managed(fetch_service_status(context), database.service)
         journal = _update_journal(context, database, replace(journal, has_stopped=True))
         _stop_copies(context, database)
         if while_stopped:
@@ -297,7 +293,9 @@ def _commit(
             clone, stored = _fetch_state(context, database)
             if journal.is_committed(clone):
                 return journal  # only the answer was lost
-            if isinstance(failure, UnreachableError) and not journal.has_stopped:  # the work may go on
+            may_go_on = isinstance(failure, UnreachableError) and not journal.has_stopped
+            # A rollback cannot enable a clone that the cluster does not manage, so the prepared data are kept.
+            if may_go_on or _describe_unmanaged(fetch_service_status(context), database.service):
                 failure.add_note(_describe_unfinished(database, journal))
             elif stored and stored.token == journal.token:
                 cancel_replacement(context, database, stored)
@@ -307,6 +305,20 @@ def _commit(
             failure.add_note(_describe_unfinished(database, journal))
         raise
     return journal
+
+
+def _describe_unmanaged(status: Status, service: str) -> str:
+    """Return why the cluster would not stop or start the clone now, or "" if it would."""
+    if status.maintenance:
+        return str(ReasonCode.IN_MAINTENANCE())
+    if any(one.frozen for one in status.services or () if get_configured_name(one.name) == service):
+        return f"{service} is frozen; run: standfast service unfreeze"
+    return ""
+
+
+def _require_managed(status: Status, service: str) -> None:
+    if reason := _describe_unmanaged(status, service):
+        raise StandfastError(reason, code="request-failed")
 
 
 def _fetch_state(context: ClusterContext, database: Database) -> tuple[ReplicaStatus, Replacement | None]:
