@@ -115,7 +115,8 @@ def test_plain_backup_is_restored_reverted_and_confirmed() -> None:
         pause = f"touch {share}/paused; until test -e {share}/go; do sleep 0.2; done; cp -a"
         paused = restore(target).replace("cp -a", pause)
         refusal = site.run(
-            f"(until test -e {share}/paused; do sleep 0.2; done; standfast cluster maintenance on --yes; touch {share}/go) &",
+            f"(until test -e {share}/paused; do sleep 0.2; done",
+            f"standfast cluster maintenance on --yes; touch {share}/go) &",
             f"! {paused} 2>&1",
             "wait; standfast cluster maintenance off --yes",
         )
