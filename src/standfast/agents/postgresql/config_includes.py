@@ -140,6 +140,8 @@ class ConfigReader:
 
     def _read(self, chain: tuple[str, ...]) -> str:
         name = chain[-1]
+        if name in chain[:-1]:
+            raise self._build_error(chain[-2], f"it includes {name}, which is already being read")
         if len(chain) > DEPTH_MAX + 1:
             raise self._build_error(name, "the includes are nested too deeply")
         try:

@@ -18,7 +18,7 @@ from standfast.wire.capacity import describe_capacity
 from standfast.wire.control import PERMANENT, UNTIL_FULL_STOP, ServiceStatus, Status
 from standfast.wire.maintenance import MAINTENANCE_NOTE
 from standfast.wire.node_maintenance import list_nodes_in_maintenance
-from standfast.wire.status_rows import collect_node_attributes, list_notable_rows
+from standfast.wire.status_rows import collect_node_attributes, list_all_rows, list_notable_rows
 from standfast.wire.storage_overview import list_storage_states
 
 PROGRAM = "standfast status"
@@ -187,9 +187,12 @@ def render_warnings_and_notes(status: Status) -> str:
         if row.frozen and (row.owner or row.last_owner) in in_maintenance
         for name in (row.name, row.unfreeze_name)
     }
+    replica_notes, replaced = _list_replica_notes(status)
+    notes += replica_notes
     notes += [
         f"{service.name}: {note}"
         for service in list_notable_rows(status)
+        if service.state != "disabled" or (service.service or service.name) not in replaced
         for note in (
             *_list_freeze_notes(service, covered),
             *_list_service_notes(service, status.time_s),
@@ -200,6 +203,19 @@ def render_warnings_and_notes(status: Status) -> str:
     notes += map(describe_ban, list_bans(status.attributes))
     blank = "\n" if status.services else ""  # clustat itself ends with one where it has no services to show
     return blank + join_printable_lines(notes) if notes else ""
+
+
+def _list_replica_notes(status: Status) -> tuple[list[str], list[str]]:
+    """Return the notes about restores, upgrades and paused changes, and the clones that such an operation has disabled."""
+    if not status.replicas:
+        return [], []
+    from standfast.alerting import replica_problems
+
+    shown = {one.name for one in list_all_rows(status)}
+    problems = list(replica_problems.find_paused_changes(status.services or ()))
+    for replica in (one for one in status.replicas if one.service in shown):
+        problems += replica_problems.find_replacement_problems(status, replica)
+    return [one.text for one in problems], replica_problems.list_stopped_for_replacement(status)
 
 
 def describe_ban(ban: Ban) -> str:

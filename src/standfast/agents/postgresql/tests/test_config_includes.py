@@ -90,7 +90,7 @@ def test_rules_are_expanded_with_their_lists(tmp_path):
 @pytest.mark.parametrize(
     ("text", "cause"),
     [
-        ("include 'main'", "nested too deeply"),
+        ("include 'main'", "main: it includes main, which is already being read"),
         ("include 'missing'", "missing: No such file"),
         ("include_dir ''", "empty name"),
         (r"include 'a\000'", "null"),

@@ -5,6 +5,7 @@ from msgspec.structs import replace
 
 from standfast.alerting.replica_problems import find_replacement_problems
 from standfast.alerting.service_problems import find_service_problems
+from standfast.cli.services.status import render_warnings_and_notes
 from standfast.console.pages.tests.test_action_pages import DB, REPLICA, make_cluster
 from standfast.errors import StandfastError
 from standfast.operations.cluster.replacement import Database, begin_journal, find_resumable
@@ -72,3 +73,5 @@ def test_status_does_not_advise_enabling_a_database_that_a_restore_has_stopped(j
     status = make_cluster(services=(disabled,), attributes=(build_journal_write(DB.name, journal),)).status
     remedies = [problem.remedy for problem in find_service_problems(status).problems if problem.remedy]
     assert (Remedy("service enable", (DB.name,)) in remedies) is is_advised
+    piped = render_warnings_and_notes(status)
+    assert ("standfast service enable" in piped, "the restore is" in piped) == (is_advised, True)
