@@ -20,6 +20,7 @@ from tests.contract.agents.postgresql_copies import (
 from tests.machines.test_postgresql_layouts import describe_layout, mount_data_and_link_wal, mount_wal
 from tests.postgresql_versions import provide_new_bindir  # noqa: F401 - a fixture
 
+from standfast.agents.postgresql.sql import AGENT_ROLE
 from standfast.errors import RefusedError
 from standfast.ricci.replacement_step import run_step
 from standfast.wire.paths import PREFIX_VARIABLE
@@ -144,6 +145,19 @@ def test_recovery_never_writes_to_a_live_tablespace(template: Path) -> None:
         primary.install(identity)
         assert primary.read_rows() == "1 2"
         assert [path.readlink() for path in copy.data.glob("pg_tblspc/*")] == [kept]
+
+
+def test_backup_from_before_the_adoption_needs_no_login_of_the_administrator(template: Path) -> None:
+    with open_primary(template) as primary:
+        copy = primary.copy
+        copy.query(f"drop role {AGENT_ROLE}")
+        primary.back_up()
+        copy.query("select pg_create_restore_point('early')")
+        (copy.config / "pg_hba.conf").write_text("local all all scram-sha-256\n")
+        primary.install(primary.recover(("name", "early")))
+        copy.reach(ReplicaState.PRIMARY)
+        login = (f"-U{AGENT_ROLE}", "-dpostgres")
+        assert run_as_postgres(*copy.build_psql("select current_user"), *login) == AGENT_ROLE
 
 
 def test_recovery_that_misses_its_target_is_refused(template: Path) -> None:

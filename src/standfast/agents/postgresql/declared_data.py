@@ -143,6 +143,8 @@ def install_data(instance: Instance, step: ReplaceData) -> DataFacts:
             "recovery_target_timeline": "current",
         }
         offline_server.recover_to_new_timeline(instance, settings, range(timeline + 1, step.timeline + 1))
+    elif control.is_shut_down and control.identity != step.identity:
+        offline_server.run_single_user(instance, {})  # data from elsewhere lack the agent's role
     history_files.fill_gaps(instance)
     if control.identity != step.identity:
         mark_data(instance, step.token)

@@ -5,9 +5,11 @@ Source: postgres(1), "Single-User Mode"; the PostgreSQL documentation, "Continuo
 """
 
 import math
+import os
 import re
 import subprocess
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 
 from standfast.agents.contract import Exit, OperationError, wait_until
@@ -15,6 +17,7 @@ from standfast.agents.postgresql import history_files
 from standfast.agents.postgresql.instance import Instance, update_file
 from standfast.agents.postgresql.observation import locate_history_file
 from standfast.agents.postgresql.shell_commands import build_command_environment
+from standfast.agents.postgresql.sql import AGENT_ROLE
 
 STAGE = "replacement"  # where new data are prepared
 LOG = "replacement.log"  # in the agent's directory
@@ -35,6 +38,7 @@ _SETTINGS = {
     "recovery_target_action": "promote",
     "hot_standby": "off",
     "synchronous_standby_names": "",
+    "default_transaction_read_only": "off",
     "fsync": "on",
     "full_page_writes": "on",
     "wal_log_hints": "on",
@@ -45,11 +49,21 @@ _SETTINGS = {
     "log_min_messages": "warning",
     "lc_messages": "C",
 }
+# Data from before the adoption lack the agent's role, and pg_hba.conf may no longer allow the login that creates it.
+_CREATE_AGENT_ROLE = (
+    f"do $$begin if to_regrole('{AGENT_ROLE}') is null then "
+    f"create role {AGENT_ROLE} login superuser replication; end if; end$$\n"
+)
 _FATAL = re.compile(r"^(?:FATAL|PANIC): +(.*)", re.MULTILINE)
 
 
-def run_logged(instance: Instance, words: Sequence[str], watch: Watcher | None = None) -> tuple[int, str]:
-    """Run a program for as long as it takes, and return its exit status and output. The log shows its progress."""
+def run_logged(
+    instance: Instance, words: Sequence[str], watch: Watcher | None = None, line: str = ""
+) -> tuple[int, str]:
+    """Run a program for as long as it takes, and return its exit status and output. The log shows its progress.
+
+    `line` is the program's input, and must fit into a pipe's buffer.
+    """
     variables = {**build_command_environment(instance), "LC_ALL": "C"}  # a restore_command may need them
     with (instance.work / LOG).open("ab") as log, (instance.work / LOG).open("rb") as reader:
         start = reader.seek(log.tell())
@@ -61,7 +75,8 @@ def run_logged(instance: Instance, words: Sequence[str], watch: Watcher | None =
 
         with instance.spawn(words, log, subprocess.STDOUT, variables=variables) as process:
             assert process.stdin
-            process.stdin.close()
+            with suppress(BrokenPipeError), process.stdin:  # the exit status reports an early end
+                os.write(process.stdin.fileno(), line.encode())
             try:
                 wait_until(has_ended, math.inf, WATCH_S)
             finally:
@@ -73,7 +88,10 @@ def run_logged(instance: Instance, words: Sequence[str], watch: Watcher | None =
 def run_single_user(
     instance: Instance, settings: Mapping[str, str], config: Path | None = None, watch: Watcher | None = None
 ) -> str:
-    """Recover the data, shut them down as a primary, and return the server's log. Raises OperationError."""
+    """Recover the data, add the agent's role, and shut them down as a primary.
+
+    Return the server's log. Raises OperationError.
+    """
     require_stopped(instance)
     (instance.data / "standby.signal").unlink(missing_ok=True)
     (instance.data / "postmaster.pid").unlink(missing_ok=True)  # a backup may have the live server's
@@ -81,7 +99,7 @@ def run_single_user(
     options = (f"--{name}={value}" for name, value in {**paths, **_SETTINGS, **settings}.items())
     program = instance.find_program("postgres")
     words = (program, "--single", "-D", str(instance.data), *options, "template1")
-    status, log = run_logged(instance, words, watch)
+    status, log = run_logged(instance, words, watch, _CREATE_AGENT_ROLE)
     if status:
         cause = next(iter(_FATAL.findall(log)), f"exit status {status}")
         raise OperationError(Exit.GENERIC, f"PostgreSQL failed: {cause}; see {instance.work / LOG}")
