@@ -6,7 +6,7 @@ from functools import cache
 
 from msgspec import Struct
 
-from standfast.cluster.replication.replica import Session
+from standfast.cluster.participant import Participant
 from standfast.decoding import collapse_to_line
 from standfast.node.control.call_policy import CALL_POLICIES, CallContext
 from standfast.node.control.caller_identity import current_caller, reserved_request_ids
@@ -40,7 +40,7 @@ class CallGate(Struct, frozen=True, kw_only=True):
     """The only way from a caller to a handler. `record` adds a line to the event log."""
 
     groups: OperatorGroups
-    get_session: Callable[[], Session]
+    get_participant: Callable[[], Participant]
     allocate_id: Callable[[], str]
     record: Callable[[LedgerLine], None]
 
@@ -90,6 +90,8 @@ class CallGate(Struct, frozen=True, kw_only=True):
         list_changes = CALL_POLICIES[type(call)].list_changes
         if list_changes is None:
             return []
+        node = self.get_participant()
+        context = CallContext(node.session, int(time.time()), node.own_work.manager_stopped)
         lines = [
             LedgerLine(
                 id="",
@@ -104,7 +106,7 @@ class CallGate(Struct, frozen=True, kw_only=True):
                 target=collapse_to_line(change.target, TEXT_CHARS_MAX),
                 request=self.allocate_id(),
             )
-            for change in list_changes(call, CallContext(self.get_session(), int(time.time())))
+            for change in list_changes(call, context)
         ]
         for line in lines:
             self.record(line)

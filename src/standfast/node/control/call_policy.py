@@ -44,6 +44,7 @@ class CallContext(Struct, frozen=True):
 
     session: Session
     now_s: int
+    is_manager_stopped: bool  # known here before the replicated state shows it
 
 
 class CallPolicy(Struct, frozen=True):
@@ -192,10 +193,10 @@ def _list_debug_change(call: daemon.SetDebug, context: CallContext) -> Iterator[
 
 
 def _list_manager_change(call: control.SwitchManager, context: CallContext) -> Iterator[Change]:
-    me, state = context.session.me, context.session.state
-    member = None if state is None else state.member(me.nodeid)
-    previous = "" if member is None else "stopped" if member.manager_stopped else "running"
-    yield Change(me.name, f"{'stop' if call.stopped else 'start'} rgmanager on {me.name}", previous)
+    if call.stopped and context.is_manager_stopped:
+        return  # a command that waits for the services repeats its call, to learn of a new obstacle
+    name, previous = context.session.me.name, "stopped" if context.is_manager_stopped else "running"
+    yield Change(name, f"{'stop' if call.stopped else 'start'} rgmanager on {name}", previous)
 
 
 def _list_rollout_changes(

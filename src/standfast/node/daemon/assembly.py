@@ -210,7 +210,7 @@ class Daemon:
         )
         gate = CallGate(
             groups=find_operator_groups(),
-            get_session=lambda: self._dispatcher.participant.session,
+            get_participant=lambda: self._dispatcher.participant,
             allocate_id=self._call_handler.requests.create_id,
             record=event_log.writer.record_local_event,
         )

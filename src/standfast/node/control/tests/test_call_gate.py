@@ -3,6 +3,7 @@
 from typing import get_args
 
 import pytest
+from msgspec.structs import replace
 
 from standfast.ledger.legacy_text import parse_requester
 from standfast.ledger.operator_calls import merge_operator_calls
@@ -68,11 +69,11 @@ class Gate:
     """A gate, with the lines that it has recorded and the answers that it has given."""
 
     def __init__(self):
-        self.lines, self.answers = [], []
+        self.lines, self.answers, self.node = [], [], starting()
         self.requests = PendingRequests(1, "life", print)
         self.gate = CallGate(
             groups=OperatorGroups(10, 20, 30),
-            get_session=lambda: starting().session,
+            get_participant=lambda: self.node,
             allocate_id=self.requests.create_id,
             record=self.lines.append,
         )
@@ -98,6 +99,19 @@ def test_change_is_recorded_before_it_is_handled(call, text):
     gate.call(call, handle=lambda _: seen.extend(gate.lines))
     assert "; ".join(line.text for line in seen) == text
     assert {line.operator for line in seen} == {OPERATOR}
+
+
+def test_repeated_stop_of_rgmanager_is_recorded_once():
+    gate = Gate()
+    for _ in range(3):
+        gate.call(control.SwitchManager(stopped=True))
+        gate.node = replace(gate.node, own_work=replace(gate.node.own_work, manager_stopped=True))
+    gate.call(control.SwitchManager(stopped=False))
+    assert [(line.text, line.previous) for line in gate.lines] == [
+        ("stop rgmanager on a", "running"),
+        ("start rgmanager on a", "stopped"),
+    ]
+    assert gate.answers == [control.Acknowledged()] * 4
 
 
 @pytest.mark.parametrize("level", [AccessLevel.READ_ONLY, AccessLevel.LOCKS, AccessLevel.SERVICES])
