@@ -154,6 +154,19 @@ def test_daemon_that_is_leaving_is_waited_for_and_another_one_started(
     assert machine.members() == ["vapp1", "vapp2"]
 
 
+def test_stop_outlasts_a_stall_of_the_daemon() -> None:
+    with short_folder() as folder, machines(folder, 1) as alone:
+        (machine,) = alone
+        add_service(alone)
+        start_all(alone)
+        eventually(lambda: owner_of(machine), what="the service's start")
+        script = machine.root / "etc/init.d/web"
+        daemon = machine.must("cat", "/run/standfast/daemon.lock").split()[0]
+        stall = f"stop) kill -STOP {daemon}; sleep 12; kill -CONT {daemon};"
+        script.write_text(script.read_text().replace("stop)", stall))
+        assert "this node is down" in machine.must(*DOWN)
+
+
 def test_machine_that_is_up_as_another_node_says_so(two: tuple[Machine, ...]) -> None:
     first, _ = two
     first.must(*UP)

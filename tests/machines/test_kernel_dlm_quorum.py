@@ -65,10 +65,6 @@ def merge_three_partitions(lab: StorageLab) -> None:
 def merge_in_stages(lab: StorageLab) -> None:
     """Each merge ends a node's corosync, so the last node has no quorum to fence the others: their watchdogs must act."""
     *others, third = lab.machines
-    lab.shell_on_all("echo STANDFAST_WATCHDOG=/dev/watchdog >>/etc/default/standfast; standfast down")
-    lab.start_cluster()
-    for node in lab.machines:
-        node.wait_until(WRITE)
     lab.set_partition(*(node.name for node in lab.machines))
     for node in lab.machines:
         node.wait_until("test $(dlm_tool status | grep -c '^node . X') = 2")
@@ -102,4 +98,10 @@ def test_three_nodes() -> None:
         abandon_query(lab.machines[0])
         merge_three_partitions(lab)
         add_missing_journal(lab)
+
+
+def test_partitions_that_merge_in_stages() -> None:
+    with boot_storage_lab(3, (256,)) as lab:
+        lab.shell_on_all("echo STANDFAST_WATCHDOG=/dev/watchdog >>/etc/default/standfast")
+        start_as_in_rhcs(lab)
         merge_in_stages(lab)

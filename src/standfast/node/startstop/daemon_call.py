@@ -20,6 +20,7 @@ from standfast.wire.control import Acknowledged, Answer, Call, Failure, GetStatu
 DAEMON_READY_S_MAX = 120.0
 POLL_S = 0.1  # polling interval for a daemon that another program started
 STATUS_S_MAX = 10.0  # response timeout for a running daemon
+LEAVING_S_MAX = 60.0  # the same while it leaves: a stall must not abandon a stop that is under way
 _CREDENTIALS = Layout("3i")  # pid, uid, gid
 MEMBERSHIP_UNIT = "cman.service"
 MANAGER_UNIT = "rgmanager.service"
@@ -97,7 +98,9 @@ def await_leaving_daemon(paths: NodePaths, steps: StepRunner) -> None:
     with daemon:
         if is_leaving(fetch_daemon_status(paths.control_socket)):
             with steps.step("daemon-leaves", f"Waiting for standfastd, process {daemon.pid}, to leave"):
-                while not daemon.has_exited(1.0) and is_leaving(fetch_daemon_status(paths.control_socket)):
+                while not daemon.has_exited(1.0) and is_leaving(
+                    fetch_daemon_status(paths.control_socket, LEAVING_S_MAX)
+                ):
                     pass
 
 
@@ -106,10 +109,10 @@ def is_leaving(status: Status | None) -> bool:
     return status is not None and status.election is not None and status.election.leaving
 
 
-def fetch_daemon_status(path: Path) -> Status | None:
+def fetch_daemon_status(path: Path, limit_s: float = STATUS_S_MAX) -> Status | None:
     """Return the daemon's status, or None if no daemon is listening. Raises UnreachableError if the daemon hangs."""
     try:
-        answer = call_daemon(path, GetStatus(local=True), limit_s=STATUS_S_MAX)
+        answer = call_daemon(path, GetStatus(local=True), limit_s=limit_s)
     except (FileNotFoundError, ConnectionError):
         return None
     if not isinstance(answer, Status):

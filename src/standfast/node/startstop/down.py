@@ -150,7 +150,9 @@ class _NodeStopSequence:
         with daemon or nullcontext(), self._steps.step("manager", "Stopping rgmanager") as step:
             while True:
                 daemon_call.start_or_stop_rgmanager(self._paths, stopped=True)
-                status = daemon_call.fetch_daemon_status(self._paths.control_socket)
+                status = daemon_call.fetch_daemon_status(
+                    self._paths.control_socket, daemon_call.LEAVING_S_MAX
+                )
                 if (
                     status is not None
                     and daemon_call.has_manager_stopped(status)
@@ -267,7 +269,7 @@ class _NodeStopSequence:
     def _await_exit(self, daemon: ProcessHandle, on_poll: Callable[[], None] = lambda: None) -> bool:
         """Wait until the leaving daemon has exited. Return False if it is not, or no longer, leaving."""
         while not daemon.has_exited(1.0):
-            status = daemon_call.fetch_daemon_status(self._paths.control_socket)
+            status = daemon_call.fetch_daemon_status(self._paths.control_socket, daemon_call.LEAVING_S_MAX)
             if status is not None and not daemon_call.is_leaving(status):
                 return False
             on_poll()
@@ -275,7 +277,7 @@ class _NodeStopSequence:
 
     def _report_remaining_services(self, step: Step) -> None:
         """Report the services that this node still owns."""
-        status = daemon_call.fetch_daemon_status(self._paths.control_socket)
+        status = daemon_call.fetch_daemon_status(self._paths.control_socket, daemon_call.LEAVING_S_MAX)
         if status is None or status.services is None:
             return
         me = next((node.name for node in status.nodes if node.local), None)
