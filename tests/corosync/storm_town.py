@@ -16,6 +16,7 @@ from tests.corosync.storm_audit import check_log, kinds_of, view_of
 from tests.corosync.waiting import WAIT_S_MAX, eventually
 from tests.daemon_calls import history_at, status_at
 
+from standfast.agents.network.departure import RESETTER_NAME
 from standfast.agents.network.neighbours import ANNOUNCER_NAME
 from standfast.errors import StandfastError
 from standfast.lab import address_ownership, channel
@@ -119,7 +120,7 @@ class Town:
         return found
 
     def processes(self, on: str) -> list[tuple[int, int, str]]:
-        """The processes of a machine: number, parent and command line; without ps and the short-lived ARP announcer."""
+        """The processes of a machine: number, parent and command line; without ps and the helpers of a virtual IP."""
         lines = (
             self.node(on)
             .run(["ps", "-ww", "-eo", "pid=,ppid=,stat=,comm:15=,args="], check=True)
@@ -129,7 +130,7 @@ class Town:
         return [
             (int(pid), int(parent), text[16:])
             for pid, parent, stat, text in fields
-            if not stat.startswith("Z") and text[:15].rstrip() not in {"ps", ANNOUNCER_NAME}
+            if not stat.startswith("Z") and text[:15].rstrip() not in {"ps", ANNOUNCER_NAME, RESETTER_NAME}
         ]
 
     def log(self) -> str:

@@ -18,6 +18,7 @@ from msgspec.structs import replace
 from standfast.agents.fence.fence_agent import parse_option_lines
 from standfast.agents.fence_lab import AGENT as FENCE_LAB
 from standfast.agents.network import arp_packets as packets
+from standfast.agents.network.tcp_resets import build_reset
 from standfast.cli.services import clustat
 from standfast.cli.services.status_summary import SummaryStyle, render_summary
 from standfast.cluster import recording
@@ -193,6 +194,9 @@ def neighbours_frames(data: bytes) -> object:
     mac = bytes(6)
     return (
         packets.find_arp_conflict(data, mac, IPv4Address("10.1.4.150")),
+        packets.is_announcement(data, IPv4Address("10.1.4.150").packed),
+        build_reset(data, IPv4Address("10.1.4.150")),
+        build_reset(data, IPv6Address("fd00:4::150")),
         packets.find_ndp_conflict(data, mac, IPv6Address("fe80::1")),
     )
 

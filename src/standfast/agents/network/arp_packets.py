@@ -94,6 +94,17 @@ def find_ndp_conflict(frame: bytes, mac: bytes, address: IPv6Address) -> str | N
     return source_mac.hex(":") if frame[at] == _ADVERTISEMENT or is_probe else None
 
 
+def is_announcement(frame: bytes, packed: bytes) -> bool:
+    """Return whether the sender of a frame claims an address, as opposed to probing or asking for it."""
+    if _read_ethertype(frame) == ETHERTYPE_ARP:
+        return frame[_ETHERNET_BYTES + 14 : _ETHERNET_BYTES + 18] == packed
+    at = _ETHERNET_BYTES + _IPV6_BYTES
+    is_icmp = (
+        _read_ethertype(frame) == ETHERTYPE_IPV6 and len(frame) > at and frame[_ETHERNET_BYTES + 6] == _ICMPV6
+    )
+    return is_icmp and frame[at] == _ADVERTISEMENT and frame[at + 8 : at + 24] == packed
+
+
 def _build_ethernet_frame(target: bytes, source: bytes, ethertype: int, body: bytes) -> bytes:
     return target + source + struct.pack("!H", ethertype) + body
 

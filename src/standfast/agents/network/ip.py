@@ -8,19 +8,21 @@ The cluster's own link addresses (ringX_addr in corosync.conf) are never added o
 import re
 import time
 from collections.abc import Mapping
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from ipaddress import ip_address
 from pathlib import Path
 from typing import TextIO
 
 from standfast.agents import contract
 from standfast.agents.network import loopback_claims
+from standfast.agents.network.departure import reset_clients
 from standfast.agents.network.interfaces import (
     Address,
     Interface,
     InterfaceAddress,
     VirtualIpConfig,
     choose_interface,
+    find_address_assignments,
     find_vip_assignments,
     parse_address,
 )
@@ -137,7 +139,8 @@ def _stop(env: Mapping[str, str], out: TextIO) -> None:
     ):  # never started by us, and without it the node would be lost
         contract.log_line(out, f"{address} is an address of the cluster's nodes, and was left alone")
         return
-    places = find_vip_assignments(interfaces(), wanted)
+    known = interfaces()
+    places = find_vip_assignments(known, wanted)
     if not places:
         _remove_address_marker(env, address)
         return
@@ -147,9 +150,12 @@ def _stop(env: Mapping[str, str], out: TextIO) -> None:
         ):
             contract.fail_precautionary_stop(f'{address} is a primary address of "{interface.name}"')
     failure: contract.OperationError | None = None
+    # A real server for direct routing keeps its own copy of the address, and its connections.
+    is_leaving = len(find_address_assignments(known, address)) == 1
     for interface, found in places:
         try:
-            remove_address(interface, address, found.prefix)
+            with reset_clients(interface, address) if is_leaving else nullcontext():
+                remove_address(interface, address, found.prefix)
             contract.report_removed_by_stop(
                 env, out, f'{address}/{found.prefix} removed from "{interface.name}"'
             )

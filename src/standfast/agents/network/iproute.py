@@ -1,6 +1,6 @@
-"""Change this node's addresses, and read its default route, with iproute2's `ip` program.
+"""Change this node's addresses, and read its default route, with the programs of iproute2.
 
-Source: ip-address(8), ip-route(8).
+Source: ip-address(8), ip-route(8), ss(8).
 """
 
 import subprocess
@@ -10,9 +10,11 @@ from pathlib import Path
 
 from standfast.agents.contract import PROGRAM_PATH, Exit, OperationError
 from standfast.agents.network.interfaces import Address, Interface, parse_routes
+from standfast.agents.programs import run_program
 from standfast.linux.distribution import suggest_install
 
 IP_RUN_S_MAX = 10  # longest run of `ip`; it answers in milliseconds unless the kernel is stuck
+SS_RUN_S_MAX = 2  # a stop does not wait longer for the reset of very many connections
 
 
 def default_route() -> tuple[Address | None, str]:
@@ -43,6 +45,14 @@ def remove_address(interface: Interface, address: Address, prefix: int) -> None:
         with suppress(OSError):
             Path("/proc/sys/net/ipv4/conf", interface.name, "promote_secondaries").write_text("1")
     _run_ip("address", "del", f"{address}/{prefix}", "dev", interface.name)
+
+
+def destroy_sockets(address: Address) -> None:
+    """Reset the TCP connections of a local address. The kernel needs CONFIG_INET_DIAG_DESTROY for that."""
+    source = str(address) if address.version == 4 else f"[{address}]"
+    run_program(
+        ("ss", "-KHtn", "state", "connected", "src", source), package="iproute2", limit_s=SS_RUN_S_MAX
+    )
 
 
 def _run_ip(*arguments: str) -> bytes:

@@ -29,12 +29,15 @@ PROBE_GAP_MS = 15  # until the probe is sent again
 REPEAT_GAPS_MS = (20, 180, 800, 1000, 1000, 1000, 1000)
 ANNOUNCER_NAME = "vip-announcer"  # the process that sends them, as ps shows it
 
+FilterSteps = tuple[tuple[int, int, int, int], ...]
+"""A socket filter. Each step has a code, the jumps if true and if false, and an operand."""
+
 _LATE_FRAMES_MAX = 2000  # read after the deadline; not a time limit, as a busy machine can stall the agent
 _SO_ATTACH_FILTER = 26
 _SOL_PACKET = 263
 _PACKET_ADD_MEMBERSHIP = 1
 _PACKET_MR_MULTICAST = 0
-_NEIGHBOUR_DISCOVERY_FILTER = (  # socket filter: code, jump if true, jump if false, operand
+_NEIGHBOUR_DISCOVERY_FILTER = (
     (0x30, 0, 0, 20),  # load the byte "next header" of IPv6
     (0x15, 0, 4, 58),  # not ICMPv6: drop
     (0x30, 0, 0, 54),  # load the ICMPv6 type
@@ -98,7 +101,7 @@ class Link:
         """Announce after each gap. Returns as soon as the address is removed, so that nothing outlasts a stop."""
         packed = self._address.packed
         with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE) as removals:
-            _attach_filter(removals, _REMOVAL_FILTER)
+            attach_filter(removals, _REMOVAL_FILTER)
             removals.bind((0, RTMGRP_IFADDR))
             for gap_ms in gaps_ms:
                 with contextlib.suppress(OSError):  # the queue of messages has overflowed
@@ -124,7 +127,7 @@ def link_of(interface: Interface, address: Address) -> Iterator[Link]:
         with socket.socket(socket.AF_PACKET, socket.SOCK_RAW, 0) as link:
             link.setblocking(False)
             if not isinstance(address, IPv4Address):
-                _attach_filter(link, _NEIGHBOUR_DISCOVERY_FILTER)
+                attach_filter(link, _NEIGHBOUR_DISCOVERY_FILTER)
             link.bind((interface.name, ethertype))
             if not isinstance(address, IPv4Address):
                 group = struct.pack(
@@ -160,7 +163,7 @@ def _receive_frames(link: socket.socket, deadline_s: float) -> Iterator[bytes]:
             yield link.recv(2048)
 
 
-def _attach_filter(link: socket.socket, steps: tuple[tuple[int, int, int, int], ...]) -> None:
+def attach_filter(link: socket.socket, steps: FilterSteps) -> None:
     """Let the kernel drop what a filter rejects, so that other traffic cannot crowd out the awaited message."""
     program = array.array("B", b"".join(struct.pack("HBBI", *step) for step in steps))
     at, _bytes = program.buffer_info()
