@@ -105,6 +105,33 @@ PROCESS = AgentDeclaration(
     },
 )
 
+HOOK = AgentDeclaration(
+    type="hook",
+    module="servers.hook",
+    shortdesc="Commands with a deadline that run after the service starts and before it stops",
+    parameters=(
+        declare_name_parameter("A name for the hook", unique=True),
+        Parameter("after_start", "Absolute path and arguments; no shell is used", reconfig=True),
+        Parameter("before_stop", "Absolute path and arguments; no shell is used", reconfig=True),
+        Parameter(
+            "deadline",
+            "Seconds after which a command is killed and the service goes on",
+            reconfig=True,
+            default="5",
+            content="integer",
+        ),
+        Parameter("user", "User to run as (default: root)", reconfig=True),
+    ),
+    actions=declare_actions(0, 0, (0, 60, 10)),
+    maxinstances=1,
+    rules={
+        "after_start": Rule(ParameterRole.START, check_command),
+        "before_stop": Rule(ParameterRole.START, check_command),
+        "deadline": Rule(ParameterRole.TUNING, expect_number(600)),
+    },
+    is_overridable=True,
+)
+
 CRON = AgentDeclaration(
     type="cron",
     module="servers.cron",
@@ -318,5 +345,5 @@ VM = AgentDeclaration(
     program=RequiredProgram("libvirt-clients", ("virsh",)),
 )
 
-PROGRAMS = (PROCESS, CRON, SYSTEMD, ROUTE, PODMAN, DOCKER, LVS, VM)
+PROGRAMS = (PROCESS, HOOK, CRON, SYSTEMD, ROUTE, PODMAN, DOCKER, LVS, VM)
 """The agents for programs, containers, virtual machines, routes and load balancers."""

@@ -5,6 +5,8 @@ from pathlib import Path
 
 from tests.contract.agents.postgresql_copies import MARKS, create_template, open_copies  # noqa: F401 - a fixture
 
+from standfast.agents.postgresql.instance import Instance, switch_user
+from standfast.agents.postgresql.stopped_wal import has_long_recovery
 from standfast.linux.process_table import read_process_stat
 from standfast.wire.replica_agent import ReplicaState
 
@@ -125,3 +127,37 @@ def test_links_of_the_database_user_give_no_access_to_files_of_root(template: Pa
 def is_running(pid: int) -> bool:
     stat = read_process_stat(pid)
     return stat is not None and stat.is_alive
+
+
+def test_switchover_compares_the_old_primary_before_its_server_starts_again(template: Path) -> None:
+    with open_copies(template) as (a, b):
+        b.follow(a)
+        a.synchronize(b)
+        for old, new in ((a, b), (b, b)):  # the second switchover finds no other copy
+            old.query("insert into t values (1)")
+            other = b if old is a else a
+            old.give_order(is_primary=True, is_switchover=True)
+            old.call("demote")
+            old.call("status")
+            (old.work / "start-deferred").touch()  # a busy machine may have used up the time
+            own = old.detach()
+            assert not (old.data / "postmaster.pid").exists()
+            theirs = other.detach()
+            assert (own.history, own.position) == (theirs.history, theirs.position)
+            new.give_order(is_primary=True)
+            new.call("promote")
+            a.follow(b)
+            assert ReplicaState.REWINDING not in a.states
+            b.synchronize(a)
+        a.await_rows("1 1")
+
+
+def test_long_crash_recovery_is_recognized_from_the_files(template: Path) -> None:
+    with open_copies(template, 1) as (a,):
+        instance, found = Instance(a.environment("postgresql-replica", **a.parameters)), []
+        a.query("checkpoint")
+        for rows in (1, 30_000):
+            a.query(f"insert into t select generate_series(1, {rows})")
+            with switch_user(instance.account):
+                found.append(has_long_recovery(instance, 2**20))
+        assert found == [False, True]

@@ -22,6 +22,7 @@ from standfast.agents.postgresql import (
     settings,
     staging,
     standby,
+    stopped_wal,
 )
 from standfast.agents.postgresql.conditions import DROPPED_MARK, add_service_conditions
 from standfast.agents.postgresql.instance import Instance, switch_user, update_file
@@ -31,6 +32,7 @@ from standfast.wire.replica_agent import REPORT_PREFIX, ReplicaReport, ReplicaSt
 from standfast.wire.replicas import get_base_identity
 
 RECOVERY_WAIT_S = 2.0  # a longer recovery continues after the start, so that it does not delay a failover
+QUICK_RECOVERY_BYTES = 16 * 2**20  # with more WAL to replay, the start does not wait for the recovery at all
 
 
 def _build_operation(action: Callable[[Instance, TextIO], None]) -> contract.Operation:
@@ -107,15 +109,18 @@ def _start_health_server(instance: Instance, out: TextIO) -> bool:
     return True
 
 
-def _restart_as_standby(instance: Instance, out: TextIO) -> None:
+def _restart_as_standby(instance: Instance, out: TextIO, *, may_defer: bool = False) -> None:
     processes.stop_server(instance, out, time_left_s(instance.env) / 2)
     instance.refresh_data_id()
     if instance.is_empty() or instance.state.is_rewound:
         return
+    if may_defer and standby.defer_start(instance):
+        return
+    wait_s = 0 if stopped_wal.has_long_recovery(instance, QUICK_RECOVERY_BYTES) else RECOVERY_WAIT_S
     processes.start_standby(instance, out)
     contract.wait_until(
         lambda: (server := instance.find_postmaster()) is None or server.status != "starting",
-        RECOVERY_WAIT_S,
+        wait_s,
         processes.POLL_S,
     )
     with processes.switch_to_root():
@@ -127,6 +132,7 @@ def _stop(instance: Instance, out: TextIO) -> None:
         processes.stop_worker(instance, worker, out)
     with suppress(OSError):
         instance.load_state()
+        (instance.work / processes.DEFERRED_MARK).unlink()
     with processes.switch_to_root():
         was_started = contract.locate_process_record(instance.env).exists()
     if was_started or instance.state.hba_file:  # a server that the cluster has never run is left alone
@@ -159,6 +165,8 @@ def _check_status(instance: Instance, _out: TextIO) -> None:
 
 def _promote(instance: Instance, out: TextIO) -> None:
     instance.load_state()
+    if standby.is_start_deferred(instance):  # the switchover has found no other copy
+        _restart_as_standby(instance, out)
     primary.promote(instance, out)
 
 
@@ -166,8 +174,8 @@ def _demote(instance: Instance, out: TextIO) -> None:
     instance.load_state()
     # Even a standby is restarted, because it may be about to complete a promotion.
     if instance.find_postmaster() or _is_server_recorded(instance):
-        _restart_as_standby(instance, out)
-    elif not instance.is_empty():
+        _restart_as_standby(instance, out, may_defer=instance.order.is_switchover)
+    elif not instance.is_empty() and not standby.is_start_deferred(instance):
         raise OperationError(Exit.NOT_RUNNING, "PostgreSQL is not running")
 
 

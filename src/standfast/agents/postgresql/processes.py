@@ -32,6 +32,9 @@ from standfast.linux.process_table import read_proc_file, read_process_stat, sca
 POLL_S = 0.01
 SEND_S_MAX = 2.0  # how long WAL senders and the archiver may continue after the shutdown checkpoint
 QUIT_S_MAX = 7.0  # an immediate shutdown kills unresponsive children after 5 s
+DEFERRED_MARK = (
+    "start-deferred"  # in the work directory, from a switchover's demotion to the next start or stop
+)
 
 
 def switch_to_root() -> AbstractContextManager[None]:
@@ -47,6 +50,7 @@ def start_standby(instance: Instance, out: TextIO) -> None:
             Exit.NOT_INSTALLED,
             f'{instance.data} has version "{version}"; replication needs PostgreSQL {VERSION_MIN} or later',
         )
+    (instance.work / DEFERRED_MARK).unlink(missing_ok=True)
     _prepare_wal(instance, out)
     start_with_fallback(instance, out, lambda: _launch_standby(instance, out))
 

@@ -3,8 +3,8 @@
 from contextlib import suppress
 from typing import TextIO
 
-from standfast.agents.contract import Exit, OperationError
-from standfast.agents.postgresql import processes, replay, restore_filter, settings, slots, sql
+from standfast.agents.contract import Exit, OperationError, wait_until
+from standfast.agents.postgresql import processes, replay, restore_filter, settings, slots, sql, stopped_wal
 from standfast.agents.postgresql.instance import Instance, Postmaster, is_recent, read_text, update_file
 from standfast.agents.postgresql.observation import (
     StandbyView,
@@ -25,6 +25,8 @@ RETRY_S = 15.0  # pause after a failed seed
 FULL_S = 30.0  # how long a rewind waits for a free connection before a seed takes its place
 UPDATE_S = 5.0  # interval for copying the primary's configuration and slots
 STUCK_S = 60.0  # how long a recovery that needs the archive, or accepts no connections, may make no progress
+DEFER_S = 3.0  # how long the server of a former primary stays down while its successor is elected
+DETACH_S_MAX = 0.5  # wait for a reload, so that the first report of an election has a final position
 
 
 def describe_unknown_data(instance: Instance) -> str:
@@ -71,6 +73,32 @@ def _report_recovery(instance: Instance, problem: str = "") -> ReplicaReport:
     return ReplicaReport(state=state, problem=problem)
 
 
+def defer_start(instance: Instance) -> bool:
+    """Leave a demoted server down until its successor is chosen. Return False if only the server knows its position."""
+    if not stopped_wal.read_final_position(instance):
+        return False
+    update_file(instance.data / "standby.signal", "")
+    (instance.work / processes.DEFERRED_MARK).touch()
+    return True
+
+
+def is_start_deferred(instance: Instance) -> bool:
+    """Return whether the server has not been started since `defer_start`."""
+    is_marked = (instance.work / processes.DEFERRED_MARK).exists() and (
+        instance.data / "standby.signal"
+    ).exists()
+    return is_marked and instance.find_postmaster() is None and instance.read_control_file().is_shut_down
+
+
+def _report_stopped_primary(instance: Instance) -> ReplicaReport | None:
+    """Return the report of a copy whose start is deferred, or None if it is time to start the server."""
+    if instance.order.source or not is_recent(instance.work / processes.DEFERRED_MARK, DEFER_S):
+        return None
+    position, timeline = stopped_wal.read_final_position(instance), instance.read_control_file().timeline
+    history = read_history(instance, timeline)[-BRANCHES_MAX:]
+    return ReplicaReport(state=ReplicaState.STANDBY, history=history, position=position) if position else None
+
+
 def _converge_stopped(instance: Instance, out: TextIO) -> ReplicaReport:
     order, state = instance.order, instance.state
     with processes.switch_to_root():
@@ -81,6 +109,8 @@ def _converge_stopped(instance: Instance, out: TextIO) -> ReplicaReport:
         if order.may_rebuild:
             return _begin_rebuild(instance, ReplicaState.SEEDING, out)
         return ReplicaReport(state=ReplicaState.EMPTY, problem=state.problem)
+    if report := _report_stopped_primary(instance):
+        return report
     processes.stop_worker(instance, "rebuild", out)
     processes.start_standby(instance, out)
     return _report_recovery(instance)
@@ -111,11 +141,22 @@ def _is_stuck(instance: Instance, place: object) -> bool:
     return not is_recent(stamp, STUCK_S)
 
 
+def _detach(instance: Instance) -> StandbyView:
+    """Stop following the present source, and return the state once the server has reloaded its settings."""
+    _set_source(instance, "")
+    views: list[StandbyView] = []
+
+    def has_reloaded() -> bool:
+        views.append(observe_standby(instance))
+        return views[-1].conninfo == settings.build_primary_conninfo(instance)
+
+    wait_until(has_reloaded, DETACH_S_MAX, processes.POLL_S)
+    return views[-1]
+
+
 def _converge_running(instance: Instance, out: TextIO) -> ReplicaReport:
     order, state = instance.order, instance.state
-    if state.source != order.source:
-        _set_source(instance, "")
-    view = observe_standby(instance)
+    view = _detach(instance) if state.source != order.source else observe_standby(instance)
     if replay.repair_replay(instance, view, out):
         return _report_recovery(instance)
     is_loaded = view.conninfo == settings.build_primary_conninfo(instance)

@@ -1,0 +1,80 @@
+"""Reads from the files of a stopped primary where its WAL ends, so that a failover need not wait for its server.
+
+Source: the PostgreSQL sources, access/xlog_internal.h and access/xlogrecord.h.
+"""
+
+import struct
+
+from msgspec import Struct
+
+from standfast.agents.contract import OperationError
+from standfast.agents.postgresql.instance import Instance
+from standfast.agents.postgresql.timelines import parse_lsn
+
+_PAGE_ADDRESS = struct.Struct("=8xQ")  # xlp_pageaddr; a recycled page has an earlier one
+_RECORD_LENGTH = struct.Struct("=I")  # xl_tot_len
+_SHORT_HEADER_BYTES, _LONG_HEADER_BYTES = 24, 40  # of a page; the first one of a segment has the long form
+_ALIGNMENT = 8
+
+
+class WalLayout(Struct, frozen=True):
+    """The sizes of a WAL segment and of its pages."""
+
+    segment_bytes: int
+    page_bytes: int
+
+
+def compute_record_end(start: int, length: int, layout: WalLayout) -> int:
+    """Return the position after a record that is shorter than a page."""
+    end = start + -(-length // _ALIGNMENT) * _ALIGNMENT
+    boundary = start - start % layout.page_bytes + layout.page_bytes
+    if end <= boundary:
+        return end
+    return end + (_SHORT_HEADER_BYTES if boundary % layout.segment_bytes else _LONG_HEADER_BYTES)
+
+
+def read_final_position(instance: Instance) -> int:
+    """Return the end of the shutdown checkpoint of a primary, or 0 if it has not shut down cleanly."""
+    control = instance.read_control_file()
+    values = _read_control_data(instance) if control.is_shut_down else None
+    if values is None:
+        return 0
+    layout = _parse_layout(values)
+    length = _read_wal_field(instance, _RECORD_LENGTH, control.checkpoint, layout)
+    return compute_record_end(control.checkpoint, length, layout) if 0 < length < layout.page_bytes else 0
+
+
+def has_long_recovery(instance: Instance, limit_bytes: int) -> bool:
+    """Return whether a primary has crashed with more than `limit_bytes` of WAL to replay."""
+    values = _read_control_data(instance) if instance.read_control_file().is_in_production else None
+    if values is None:
+        return False
+    layout, limit = (
+        _parse_layout(values),
+        parse_lsn(values["Latest checkpoint's REDO location"]) + limit_bytes,
+    )
+    page = limit - limit % layout.page_bytes
+    return _read_wal_field(instance, _PAGE_ADDRESS, page, layout) == page
+
+
+def _read_control_data(instance: Instance) -> dict[str, str] | None:
+    try:
+        return instance.read_control_data()
+    except OperationError:  # the start of the server reports the cause
+        return None
+
+
+def _parse_layout(values: dict[str, str]) -> WalLayout:
+    return WalLayout(int(values["Bytes per WAL segment"]), int(values["WAL block size"]))
+
+
+def _read_wal_field(instance: Instance, field: struct.Struct, position: int, layout: WalLayout) -> int:
+    """Return a number at a position on the timeline of the last checkpoint, or 0 if its segment does not exist."""
+    high, low = divmod(position, 2**32)
+    name = f"{instance.read_control_file().timeline:08X}{high:08X}{low // layout.segment_bytes:08X}"
+    try:
+        with (instance.data / "pg_wal" / name).open("rb") as segment:
+            segment.seek(position % layout.segment_bytes)
+            return int(field.unpack(segment.read(field.size))[0])
+    except (FileNotFoundError, struct.error):
+        return 0

@@ -1,0 +1,98 @@
+"""The hook resource: commands that run when its service has started and before it stops, such as pausing a pooler.
+
+A command that fails or misses its deadline is reported, but never fails or holds up the service.
+"""
+
+import os
+import shlex
+import signal
+import subprocess
+import tempfile
+from collections.abc import Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import IO, TextIO
+
+from standfast.agents import contract
+from standfast.agents.contract import Exit, OperationError
+from standfast.agents.servers.server_process import require_user
+from standfast.decoding import collapse_to_line
+
+DEADLINE_S = 5
+OUTPUT_BYTES_MAX = 400  # of the end of a command's output, for the log
+
+
+def _locate_marker(env: Mapping[str, str]) -> Path:
+    return contract.locate_resource_run_file(env, "hooks")
+
+
+def _start(env: Mapping[str, str], out: TextIO) -> None:
+    if not _locate_marker(env).exists():
+        contract.write_file_atomically(_locate_marker(env), b"")
+        _run_hook(env, "after_start", out)
+
+
+def _stop(env: Mapping[str, str], out: TextIO) -> None:
+    """Run the command only where the service ran: every other node stops the resource too, as a precaution."""
+    if _locate_marker(env).exists():
+        _run_hook(env, "before_stop", out)
+        _locate_marker(env).unlink()
+
+
+def _check_status(env: Mapping[str, str], _out: TextIO) -> None:
+    if not _locate_marker(env).exists():
+        raise OperationError(Exit.NOT_RUNNING, "the hook is not started")
+
+
+def _run_hook(env: Mapping[str, str], name: str, out: TextIO) -> None:
+    if not (command := contract.parameter(env, name)):
+        return
+    deadline_s = min(
+        contract.read_integer_parameter(env, "deadline") or DEADLINE_S, contract.time_left_s(env) / 2
+    )
+    try:
+        # A file, because a pipe would stay open in any process that the command leaves running.
+        with tempfile.TemporaryFile(dir=_locate_marker(env).parent) as output:
+            status = _run_command(env, shlex.split(command), output, deadline_s)
+            output.seek(max(0, output.tell() - OUTPUT_BYTES_MAX))
+            text = collapse_to_line(output.read().decode(errors="replace"), OUTPUT_BYTES_MAX)
+    except (OSError, ValueError, OperationError) as error:
+        contract.warn(out, f"{name} could not be run: {error}")
+        return
+    if status is None:
+        contract.warn(out, f"{name} was killed at its deadline of {deadline_s:g} s, and the service goes on")
+    elif status:
+        contract.warn(out, f"{name} exited with status {status}{f': {text}' if text else ''}")
+
+
+def _run_command(
+    env: Mapping[str, str], words: list[str], output: IO[bytes], deadline_s: float
+) -> int | None:
+    """Return a command's exit status, or None if it and its process group had to be killed."""
+    user = contract.parameter(env, "user")
+    account = require_user(user) if user else None
+    process = subprocess.Popen(
+        words,
+        stdin=subprocess.DEVNULL,
+        stdout=output,
+        stderr=output,
+        cwd="/",
+        env={"PATH": contract.PROGRAM_PATH, "HOME": account.pw_dir if account else "/root"},
+        user=account and account.pw_uid,
+        group=account and account.pw_gid,
+        extra_groups=account and os.getgrouplist(account.pw_name, account.pw_gid),
+        start_new_session=True,
+    )
+    try:
+        return process.wait(deadline_s)
+    except subprocess.TimeoutExpired:
+        with suppress(ProcessLookupError):
+            os.killpg(process.pid, signal.SIGKILL)
+        return None
+
+
+main = contract.build_agent_entry_point("hook", _start, _stop, _check_status)
+
+
+if __name__ == "__main__":
+    contract.run(main)
