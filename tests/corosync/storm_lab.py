@@ -118,7 +118,7 @@ def storm_town(
         )
         with (
             Lab.up(wanted) as lab,
-            _switched(folder / "switch.sock", lab, switch),
+            serve_switch(folder / "switch.sock", lab, switch),
             report_lab_logs(wanted.directory),
         ):
             town = Town(lab, names, address)
@@ -139,7 +139,7 @@ def _install(path: Path, text: str) -> None:
 
 
 @contextmanager
-def _switched(path: Path, lab: Lab, switch: Switch | None) -> Iterator[None]:
+def serve_switch(path: Path, lab: Lab, switch: Switch | None) -> Iterator[None]:
     """Let a power switch of the test's own stand before the lab's, for the length of the block."""
     if switch is None:
         yield

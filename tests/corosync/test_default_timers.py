@@ -8,7 +8,7 @@ from tests.releases import CURRENT
 pytestmark = pytest.mark.lab
 
 KEYS = ("token", "consensus", "hold")
-GENERAL, TWO_NODES, THREE_NODES = (3000, 3600, 561), (3000, 1800, 180), (3650, 4380, 685)
+GENERAL, TWO_NODES, THREE_NODES = (3000, 3600, 561), (3000, 1800, 180), (2800, 3360, 180)
 THIRD = '<clusternode name="10.1.4.9" nodeid="3"/>'
 
 

@@ -13,6 +13,7 @@ STRUCTURE_SEEDS = 25
 STRUCTURE_TESTS = 3
 DEVICE_SEEDS = 20
 DEVICE_TESTS = 2
+PROBE_SEEDS = 10
 GUEST_SEEDS = 12
 GUEST_TESTS = 2
 NOTES_SEEDS = 20
@@ -39,6 +40,16 @@ def test_no_seed_breaks_a_rule(first: int) -> None:
     results = [run_seed(seed) for seed in range(first, first + SEEDS)]
 
     assert {r.seed: r.violations for r in results if r.violations} == {}
+
+
+def test_no_seed_with_the_power_probe_breaks_a_rule() -> None:
+    results = [run_seed(seed, ScenarioFamily.PROBE) for seed in range(1, 1 + PROBE_SEEDS)]
+
+    assert {r.seed: r.violations for r in results if r.violations} == {}
+    requests, found = (
+        sum(r.counts.get(f"power probe: {k}", 0) for r in results) for k in ("requests", "found off")
+    )
+    assert requests > found > 0
 
 
 @pytest.mark.parametrize("first", range(1, DEVICE_SEEDS * DEVICE_TESTS, DEVICE_SEEDS))

@@ -33,6 +33,7 @@ KINDS = {
     "commands": "run the administration commands, and compare their plans with what happens",
     "disks": "use fence disks and a quorum disk, and make them fail or hang",
     "postgresql": "use replicated PostgreSQL and a client that writes numbered rows",
+    "probe": "turn the power probe on, and cut the power more often",
 }
 OCF_KINDS = ("clones", "commands")
 

@@ -22,7 +22,7 @@ from tests.torture.commands.model import CommandWorkload
 from tests.torture.commands.trial import CommandTrial
 from tests.torture.judge import Violation
 from tests.torture.nodes import boot_nodes
-from tests.torture.operations import NODE_FAULTS, WEIGHTS, apply_operation, slow_down_servers
+from tests.torture.operations import NODE_FAULTS, WEIGHTS, apply_operation, cut_power, slow_down_servers
 from tests.torture.postgresql import operations as database_operations
 from tests.torture.postgresql import trial as database_trial
 from tests.torture.postgresql.trial import DatabaseTrial, create_database
@@ -156,6 +156,9 @@ def _run_round(trial: Trial, seed: int, number: int) -> None:
     if trial.workload.variant.disks:
         weights |= disk_faults.WEIGHTS
         disk_faults.begin_round(trial, Random(f"{seed}/{number}/disks"))
+    if trial.workload.variant.power_probe:
+        weights[cut_power] = 12
+        trial.nodes.run_command(trial.names[0], "standfast", "fence", "check")  # proves the device
     for step in range(steps):
         apply_operation(trial, Random(f"{seed}/{number}/{step}"), weights)
     if trial.workload.variant.disks:

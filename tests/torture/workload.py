@@ -35,6 +35,7 @@ class Variant(NamedTuple):
     commands: bool = False
     replication: str = ""  # the initial policy of a PostgreSQL cluster
     fence_action: str = "reboot"
+    power_probe: bool = False
 
     @classmethod
     def from_seed(cls, seed: int, kind: str = "") -> "Variant":
@@ -47,6 +48,8 @@ class Variant(NamedTuple):
             return cls(nodes, bool(seed & 2), False, clones=True)
         if kind == "commands":
             return cls(nodes, False, False, clones=True, commands=True)
+        if kind == "probe":
+            return cls(nodes, False, False, fence_action="off" if seed & 2 else "reboot", power_probe=True)
         if kind == "disks":
             return cls(nodes, False, False, fence_disks=3 if seed & 2 else 1, quorum_disk=not seed & 4)
         return cls(nodes, bool(seed & 2), bool(seed & 4), fence_action="off" if seed & 4 else "reboot")
@@ -65,6 +68,8 @@ class Variant(NamedTuple):
             return f"{len(self.nodes)} nodes, policy {self.replication}, fence action {self.fence_action}"
         if self.disks:
             return f"{len(self.nodes)} nodes, fence disks: {self.fence_disks}, quorum disks: {self.quorum_disk:d}"
+        if self.power_probe:
+            return f"{len(self.nodes)} nodes, power probe, fence action {self.fence_action}"
         init = "systemd and cgroup v2" if self.systemd else "no systemd or cgroups"
         return f"{len(self.nodes)} nodes, {init}, {'storage' if self.storage_fencing else 'power'} fencing"
 
@@ -158,10 +163,11 @@ class Workload:
         if self.variant.quorum_disk:
             cman = '<quorumd enabled="1" label="torture"/>'
         polling = ' status_poll_interval="2"' if self.variant.clones else ""
+        probe = ' power_probe="1"' if self.variant.power_probe else ""
         path = self.directory / f"{version}.conf"
         path.write_text(f"""<cluster name="torture" config_version="{version}">
 <clusternodes>{nodes}</clusternodes>
-{cman}<totem token="{self.TOKEN_MS}"/><fence_daemon post_join_delay="{self.POST_JOIN_DELAY_S}"/>
+{cman}<totem token="{self.TOKEN_MS}"/><fence_daemon post_join_delay="{self.POST_JOIN_DELAY_S}"{probe}/>
 <fencedevices><fencedevice name="fence" {self._render_fence_attributes(power)}/></fencedevices>
 <rm{polling}>{self.render_marker(version)}
 {self.render_services(services)}</rm></cluster>
@@ -174,7 +180,8 @@ class Workload:
             return f'agent="fence_disk" devices="{paths}" uuids="{uuids}" watchdog_timeout="{WATCHDOG_S}"'
         if self.variant.storage_fencing:
             return f'agent="{self.directory}/fence_storage"'
-        return f'agent="{self.directory}/fence_power" ipaddr="{power}"'
+        agent = "probed/fence_lab" if self.variant.power_probe else "fence_power"
+        return f'agent="{self.directory}/{agent}" ipaddr="{power}"'
 
 
 def _render_element(element: ResourceElement) -> str:

@@ -155,6 +155,7 @@ def _build_fence_daemon(daemon: Element, *, can_start_alone: bool) -> model.Fenc
         skip_undefined=is_flag_set(daemon, "skip_undefined"),
         override_path=_read_attribute_or_default(daemon, "override_path", default.override_path),
         override_time_s=read_number_or_default(daemon, "override_time", default.override_time_s),
+        power_probe=is_flag_set(daemon, "power_probe"),
     )
 
 

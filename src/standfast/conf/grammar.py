@@ -240,6 +240,7 @@ SHAPES = {
             "post_fail_delay": INTEGER,
             "clean_start": FLAG,
             "skip_undefined": FLAG,
+            "power_probe": FLAG,
             "override_path": TEXT,
             "override_time": COUNT,
         },

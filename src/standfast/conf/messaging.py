@@ -36,6 +36,7 @@ class Totem(Struct, frozen=True, kw_only=True):
     """<totem>, but for the token (`Cluster.token_ms`) and the key.
 
     `consensus_ms` is None where corosync's own 1.2 x token holds; `settings` are further numbers, only those given.
+    `is_tunable`: three or more nodes, and no timer in the file; corosync then gets those of `timers.tune_timers`.
     """
 
     token_coefficient_ms: int = 0
@@ -47,6 +48,7 @@ class Totem(Struct, frozen=True, kw_only=True):
     hash: str = "sha256"
     settings: tuple[tuple[str, int], ...] = ()
     links: tuple[LinkSettings, ...] = ()  # by number
+    is_tunable: bool = False
 
 
 class Algorithm(StrEnum):

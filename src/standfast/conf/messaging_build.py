@@ -19,12 +19,12 @@ TOKEN_MS_DEFAULT = 3_000  # with what follows, corosync's own since 3.1
 TOKEN_COEFFICIENT_MS_DEFAULT = 650  # for each node beyond the second
 LEGACY_TOKEN_MS = 10_000  # cman's, which the other timers of a file were chosen for
 IDLE_TURNS = 10  # token rotations after a message before the token is held; docs/dev/decisions/idle-token.md
-# The defaults for two nodes; docs/dev/decisions/two-node-timers.md.
-PAIR_HOLD_MS = 180
+# The defaults for two nodes; docs/dev/decisions/default-timers.md.
 PAIR_ONE_LINK_CONSENSUS_MS = 1_800
 PAIR_ONE_LINK_PING_TIMEOUT_MS = 6_000  # the only link is not given up before its node
 PAIR_LINKS_CONSENSUS_MS = 2_100
-PAIR_LINKS_PING_INTERVAL_MS = 150  # links that were given up come back quickly
+HOLD_MS = 180
+QUICK_PING_INTERVAL_MS = 150  # links that were given up come back quickly
 _FITTED = (
     "token_coefficient",
     "join",
@@ -223,26 +223,30 @@ def read_totem(root: Element) -> messaging.Totem:
     """Return <totem> with its defaults. Two nodes may have any consensus longer than join: corosync.conf(5)."""
     totem, nodes = read_base_totem_settings(root), list_node_elements(root)
     if len(nodes) != 2:
-        return totem
+        return replace(totem, is_tunable=len(nodes) > 2 and _has_default_timers(root, totem))
     consensus_ms = read_number_attribute(root.get_section("totem"), "consensus")
     if consensus_ms is not None and consensus_ms > totem.join_ms:
         return replace(totem, consensus_ms=consensus_ms)
+    if not _has_default_timers(root, totem):
+        return totem
+    return _apply_two_node_defaults(totem, 1 + len(nodes[0].elements("altname")))
+
+
+def _has_default_timers(root: Element, totem: messaging.Totem) -> bool:
     sets_pings = any(link.ping_interval_ms or link.ping_timeout_ms or link.pong_count for link in totem.links)
     # its timeout depends on the others
     has_heartbeat = dict(totem.settings).get("heartbeat_failures_allowed")
-    if sets_pings or has_heartbeat or not is_token_unconfigured(root):
-        return totem
-    return _apply_two_node_defaults(totem, 1 + len(nodes[0].elements("altname")))
+    return not sets_pings and not has_heartbeat and is_token_unconfigured(root)
 
 
 def _apply_two_node_defaults(totem: messaging.Totem, link_count: int) -> messaging.Totem:
     given = {link.number: link for link in totem.links}
     links = [given.get(number, messaging.LinkSettings(number=number)) for number in range(link_count)]
-    totem = replace(totem, settings=(("hold", PAIR_HOLD_MS), *totem.settings))
+    totem = replace(totem, settings=(("hold", HOLD_MS), *totem.settings))
     if link_count == 1:
         only = replace(links[0], ping_timeout_ms=PAIR_ONE_LINK_PING_TIMEOUT_MS)
         return replace(totem, consensus_ms=PAIR_ONE_LINK_CONSENSUS_MS, links=(only,))
-    quick = tuple(replace(link, ping_interval_ms=PAIR_LINKS_PING_INTERVAL_MS) for link in links)
+    quick = tuple(replace(link, ping_interval_ms=QUICK_PING_INTERVAL_MS) for link in links)
     return replace(totem, consensus_ms=PAIR_LINKS_CONSENSUS_MS, links=quick)
 
 

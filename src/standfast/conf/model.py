@@ -66,6 +66,7 @@ class FenceDaemon(Struct, frozen=True, kw_only=True, gc=False):
     skip_undefined: bool = False
     override_path: str = ""  # "": the usual one
     override_time_s: int = 3
+    power_probe: bool = False
 
 
 class DomainMember(Struct, frozen=True, kw_only=True, gc=False):

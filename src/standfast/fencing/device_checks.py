@@ -4,11 +4,13 @@ The results do not exclude devices: one that failed its check is still tried.
 """
 
 from collections.abc import Collection
+from hashlib import blake2b
 
-from msgspec import Struct
+from msgspec import Struct, json
 from msgspec.structs import replace
 
 from standfast.conf.model import Cluster, ClusterNode, FenceStep
+from standfast.conf.redact import redact_arguments
 from standfast.ids import NodeId
 from standfast.wire.fencing import FencePath, Proof
 
@@ -72,6 +74,12 @@ def _group_steps_by_device(config: Cluster) -> dict[tuple[NodeId, str], list[Fen
             for step in method.steps:
                 steps.setdefault((node.nodeid, step.device), []).append(step)
     return steps
+
+
+def compute_step_digest(step: FenceStep) -> str:
+    """Return a digest of a device's settings for one node. It leaves out secrets, since any user may read it."""
+    settings = (step.agent, sorted(redact_arguments(step.arguments, "device")))
+    return blake2b(json.encode(settings), digest_size=8).hexdigest()
 
 
 def replace_check_report(reports: tuple[CheckReport, ...], report: CheckReport) -> tuple[CheckReport, ...]:

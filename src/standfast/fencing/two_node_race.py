@@ -80,6 +80,9 @@ class RaceDecision(Struct, frozen=True):
     lead_ms_min: int = 0
 
 
+PEER_IS_OFF = RaceDecision(RaceAction.FENCE, "finds its peer powered off")
+
+
 def decide_fence_race(
     seen: Connectivity, *, preferred: bool, was_heard: bool, tries: int = 0, has_delay: bool = False
 ) -> RaceDecision:
@@ -90,7 +93,7 @@ def decide_fence_race(
     configured `delay`, which then determines the node that waits.
     """
     if seen.other_is_off:
-        return RaceDecision(RaceAction.FENCE, "finds its peer powered off")
+        return PEER_IS_OFF
     if not seen.has_link:
         return RaceDecision(RaceAction.STAND_BACK, "has no link to the network of its services")
     if seen.router is RouterStatus.LOST and not seen.other_answers:

@@ -22,7 +22,7 @@ from standfast.lab.demo_postgresql import run_postgresql_demo
 from standfast.lab.emulated.diskless_demo import run_diskless_demo
 from standfast.lab.emulated.storage_demo import run_storage_demo
 from standfast.lab.isolation import reexec_as_namespace_root
-from standfast.lab.layout import SERVICE, TOKEN_MS, add_example_service
+from standfast.lab.layout import SERVICE, add_example_service
 from standfast.lab.postgresql import require_host_support
 from standfast.lab.prober_control import ProberSession
 from standfast.lab.saved_logs import save_logs_on_failure
@@ -116,6 +116,9 @@ class DemoSteps:
         with ProberSession(self._lab) as probing:
             self._show_service_operations(probing)
             self._power_on(self._kill_owner(probing))
+            if self._corosync:
+                self._enable_power_probe()
+                self._power_on(self._kill_owner(probing, "Failover with the power probe"))
             self._cut_link(probing)
 
     def _create_cluster_conf(self) -> None:
@@ -134,12 +137,6 @@ class DemoSteps:
             "Copying cluster.conf to vapp2. The running cluster will distribute later changes itself."
         )
         text = Path(path).read_text()
-        if self._corosync:
-            text = text.replace("</cluster>", f'  <totem token="{TOKEN_MS}"/>\n</cluster>')
-            Path(path).write_text(text)
-            self._narrator.print_note(
-                f'Adding <totem token="{TOKEN_MS}"/> to detect a node failure in 2.2 s instead of 4.8 s.'
-            )
         target = self._lab.place.cluster_conf(vapp2.name)
         target.write_text(text)
         target.chmod(0o640)
@@ -207,11 +204,20 @@ class DemoSteps:
                 probe = probing.wait_for_failure(since_ms=since_ms, within_s=WAIT_S)
                 self._narrator.print_note(f"A client's HTTP request fails, as expected: {probe.failure}")
 
-    def _kill_owner(self, probing: ProberSession) -> str:
+    def _enable_power_probe(self) -> None:
+        self._narrator.print_heading("Turn on the power probe")
+        self._narrator.print_note(
+            "That failover waited for corosync's timers, which cannot tell a crash from a stall. The fence device can."
+        )
+        vapp1 = self._nodes["vapp1"]
+        self._narrator.run(vapp1, "standfast", "config", "set", "power_probe=1")
+        self._narrator.run(vapp1, "standfast", "fence", "check")
+
+    def _kill_owner(self, probing: ProberSession, title: str = "Failover") -> str:
         victim = self._find_service_owner()
         assert victim is not None
         survivor = self._get_peer(victim)
-        self._narrator.print_heading(f"Failover: crash {victim}, which is running the service")
+        self._narrator.print_heading(f"{title}: crash {victim}, which is running the service")
         probing.wait_for_success(victim, since_ms=time.monotonic() * 1000, within_s=WAIT_S)
         after_ms, since_ms = time.time() * 1000, time.monotonic() * 1000
         self._lab.kill(victim)
@@ -229,6 +235,9 @@ class DemoSteps:
         self._narrator.print_timeline(moments.rows(victim, survivor))
         gap_ms = moments.first_answer_ms - moments.fenced_ms
         self._narrator.print_note(f"The service responded {gap_ms:.0f} ms after fencing completed.")
+        if self._corosync:
+            outage_s = (moments.first_answer_ms - moments.last_answer_ms) / 1000
+            self._narrator.print_note(f"The client saw an outage of {outage_s:.1f} s.")
         self._narrator.run(self._nodes[survivor], "clustat")
         return victim
 

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from standfast.ledger.line_fields import get_fence_failure, get_fencing_node, get_observation
 from standfast.ledger.sentences import describe_event
-from standfast.wire.ledger import DAEMON_STARTED, LedgerLine
+from standfast.wire.ledger import DAEMON_STARTED, FOUND_OFF, PROBED, LedgerLine
 
 BEFORE_MS = 60_000  # observations up to this long before the loss belong to it
 AFTER_MS = 2_000  # events this close to the loss are simultaneous with it
@@ -24,6 +24,8 @@ _OBSERVATION_EVENTS = frozenset(
         "corosync.gone",
         "daemon.woke",
         "daemon.ended",
+        PROBED,
+        FOUND_OFF,
     }
 )
 
@@ -105,7 +107,11 @@ def find_last_fencing(
     heard = _list_observations(near, node)
     attempts = _list_attempts(of_it)
     end_ms = None if end is None else end.at_ms
-    phases = (_build_detection_phase(loss, heard), *_list_phases(loss, attempts, end_ms, now_ms))
+    is_probed = any(_matches_event(line, FOUND_OFF, node) for line in near)
+    phases = (
+        _build_detection_phase(loss, near, is_probed=is_probed),
+        *_list_phases(loss, attempts, end_ms, now_ms),
+    )
     return FencingTimeline(
         node=node,
         lost_ms=loss.at_ms,
@@ -162,16 +168,16 @@ def _list_observations(lines: Sequence[LedgerLine], first: str) -> tuple[NodeObs
     return tuple(found)
 
 
-def _build_detection_phase(loss: LedgerLine, heard: Sequence[NodeObservation]) -> FencingPhase:
-    """Return the phase until the other nodes declared the node lost."""
+def _build_detection_phase(loss: LedgerLine, near: Sequence[LedgerLine], *, is_probed: bool) -> FencingPhase:
+    """Return the phase until the other nodes declared the node lost. A stall that passed is no part of it."""
+    heard = _list_observations([line for line in near if line.event != PROBED], loss.subject)
     trouble_ms = loss.at_ms - min((said.at_ms for said in heard), default=loss.at_ms)
     if trouble_ms > loss.silent_ms + AFTER_MS:
         return FencingPhase(
             trouble_ms, "from the first sign of trouble until the other nodes declared it lost"
         )
-    return FencingPhase(
-        loss.silent_ms, "until the failure was detected (corosync's token and consensus timeouts)"
-    )
+    how = "the power probe found it off" if is_probed else "corosync's token and consensus timeouts"
+    return FencingPhase(loss.silent_ms, f"until the failure was detected ({how})")
 
 
 def _describe_observation(line: LedgerLine) -> str:

@@ -39,6 +39,8 @@ _EVENT_TEMPLATES = {
     "quorum.awaited": "{subject} has no quorum yet: {text}",
     "quorum.lost": "{subject} lost quorum and stopped its services: {text}",
     "quorum.regained": "{subject} regained quorum",
+    "power.probed": "{text}",
+    "power.found-off": "{text}",
     "links.lost": "{subject} lost a link: {text}",
     "link.down": "{subject}: {text}",
     "health.degraded": "{subject}: {text}",

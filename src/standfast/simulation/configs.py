@@ -71,7 +71,9 @@ def build_initial_config(scenario: Scenario, version: int) -> model.Cluster:
         nodes=nodes,
         two_node=scenario.two_node,
         fence_daemon=model.FenceDaemon(
-            post_join_delay_s=scenario.post_join_delay_s, post_fail_delay_s=scenario.post_fail_delay_s
+            post_join_delay_s=scenario.post_join_delay_s,
+            post_fail_delay_s=scenario.post_fail_delay_s,
+            power_probe=scenario.power_probe,
         ),
         messaging=Messaging(
             device=QuorumDevice(host="arbiter")

@@ -67,6 +67,23 @@ class SimulatedFenceDevices:
             self._rng.randint(0, SLOW_MS) if trouble is DeviceFault.SLOW else 0
         )
 
+    def is_proven(self, name: str, by: NodeId) -> bool:
+        """Whether a check and a drill from node `by` would have shown that a device switches the right machine's power.
+
+        A device that merely fails, hangs or is slow may have developed its fault since.
+        """
+        device = self._devices[name]
+        is_wrong = device.trouble in (*HOPELESS, DeviceFault.SWAPPED)
+        return not is_wrong and not device.storage and device.reached_by in (None, by)
+
+    def reports_off(self, name: str, nodeid: NodeId) -> bool:
+        """Whether a proven device reports a node as off. Only a BMC knows of a power loss that it has not caused."""
+        device = self._devices[name]
+        is_off = (name, nodeid) in self._off or (
+            device.board_of == nodeid and not self._machines[nodeid].powered
+        )
+        return is_off and device.trouble not in (DeviceFault.FAILS, DeviceFault.HANGS)
+
     def execute_request(self, question: DeviceCommand, by: NodeId, victim: NodeId) -> DeviceResponse:
         """Execute a device request and return the response, subject to the device's fault."""
         device = self._devices[question.task.device.device]

@@ -40,7 +40,10 @@ from standfast.simulation.rules.verdict import RuleOutcome, format_verdict
 from standfast.simulation.scenario import Scenario, Scheduled, draw_scenario
 from standfast.simulation.scenarios import variants
 from standfast.simulation.scenarios.clones import draw_clone_scenario
-from standfast.simulation.scenarios.faulty_fence_devices import draw_with_faulty_fence_devices
+from standfast.simulation.scenarios.faulty_fence_devices import (
+    draw_with_faulty_fence_devices,
+    draw_with_power_probe,
+)
 from standfast.simulation.scenarios.maintenance import draw_maintenance_scenario
 from standfast.simulation.scenarios.operations import add_operations, draw_operations_scenario
 from standfast.simulation.scenarios.quorum_disk import draw_quorum_disk_scenario
@@ -69,6 +72,7 @@ class ScenarioFamily(StrEnum):
 
     ANY = "any"  # all faults, with one socket for each machine
     DEVICES = "devices"  # faulty fence devices
+    PROBE = "probe"  # the power probe, with faulty devices
     WATCHDOG = "watchdog"  # fence_disk and watchdog leases, with disk faults
     GUESTS = "guests"  # all faults, with virtual machines that migrate in place of services
     ARBITER = "arbiter"  # all faults, with a quorum device that does not run
@@ -108,6 +112,8 @@ def draw_family_scenario(seed: int, kind: ScenarioFamily) -> Scenario:
             return draw_scenario(seed)
         case ScenarioFamily.DEVICES:
             return draw_with_faulty_fence_devices(seed)
+        case ScenarioFamily.PROBE:
+            return draw_with_power_probe(seed)
         case ScenarioFamily.WATCHDOG:
             return draw_self_fencing_scenario(seed)
         case ScenarioFamily.GUESTS:

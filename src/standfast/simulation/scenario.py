@@ -45,6 +45,7 @@ class Scenario(Struct, frozen=True, kw_only=True):
     silent_votes: int = 0  # of a quorum device that does not run, or of `quorum_disk`
     quorum_disk: QuorumDisk | None = None
     devices: tuple[Device, ...] = ()  # for fencing; empty: a socket of its own for each machine
+    power_probe: bool = False  # with `devices`
     wires: NetworkTopology | None = None  # client network of a two-node cluster; None: not simulated
     maintenance: bool = False  # operators use maintenance mode
     locks: bool = False  # applications take locks

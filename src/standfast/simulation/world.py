@@ -57,6 +57,7 @@ from standfast.simulation.machine import Daemon, Machine, make_foreign_machine
 from standfast.simulation.operators import Operators
 from standfast.simulation.plans import Plans
 from standfast.simulation.policy_observer import PolicyObserver
+from standfast.simulation.power_probes import PowerProbes
 from standfast.simulation.quorum_disk import SimulatedQuorumDisk
 from standfast.simulation.replicated_data import ReplicatedDatabase
 from standfast.simulation.scenario import Scenario
@@ -142,6 +143,9 @@ class World:
             switch=self.set_power,
         )
         self.devices = DeviceAgents(*told, sockets=self.sockets, feed=self.deliver_event)
+        self.probes = PowerProbes(
+            *told, machines=self.machines, links=self.links, network=self.network, sockets=self.sockets
+        )
         self.disks = Disks(self.time, self.chronicle, seed=scenario.seed, feed=self.deliver_event)
         copy = file(scenario.copy_version)
         self.boot_server = BootServer(self.time, self.chronicle, copy, scenario.copy_late_ms)
@@ -319,6 +323,8 @@ class World:
         self._record_machine_change(machine, step, f"daemon {me.incarnation} starts")
         daemon.services.loop.run_ready()
         self.races.monitor_connectivity(machine, machine.daemon)
+        if self.scenario.power_probe:
+            self.probes.watch(machine, daemon)
         self.aims.fire_on_event(Moment.DAEMON_UP, machine.nodeid, machine.nodeid)
 
     def make_services(self, machine: Machine, daemon: Daemon) -> DaemonServices:

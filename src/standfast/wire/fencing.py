@@ -35,7 +35,7 @@ class AgentRun(Struct, frozen=True, kw_only=True):
 class Proof(StrEnum):
     """The result of a fence device check."""
 
-    PROVEN = "proven"  # it responds, reports the power state, and its plug is named after the node
+    PROVEN = "proven"  # it reports the power state, and its plug has the node's name or has passed a drill
     UNPROVEN = "unproven"  # no defect was found, but a check cannot show that it fences this node
     FAILED = "failed"
 
@@ -145,6 +145,7 @@ class FenceRecord(Struct, frozen=True, kw_only=True):
     told: str = ""  # its last message to the cluster
     power_on_pending: bool = False  # it is to be powered on, and this node has seen no result yet
     reason_code: str = ""  # the name of a ReasonCode; "" from an earlier release
+    proven: tuple[str, ...] = ()  # of a drill: digests of the device settings that powered the node off
 
 
 class PathReport(Struct, frozen=True, kw_only=True):
@@ -156,6 +157,14 @@ class PathReport(Struct, frozen=True, kw_only=True):
     path: FencePath
     cut_s: int = 0
     shares_power: bool = False  # the only fence device loses power together with the node
+
+
+class ProbeReport(Struct, frozen=True, kw_only=True):
+    """Whether a node qualifies for the power probe. If not, `obstacle` says why, and `remedy` may name a command."""
+
+    node: str
+    obstacle: str = ""
+    remedy: str = ""
 
 
 class FenceReport(Struct, frozen=True, tag="fencing", kw_only=True):
@@ -171,6 +180,9 @@ class FenceReport(Struct, frozen=True, tag="fencing", kw_only=True):
     paths: tuple[PathReport, ...] = ()
     missing: tuple[str, ...] = ()  # nodes that have not reported a check
     alarms: tuple[str, ...] = ()  # sentences about devices that would fail
+    probes: tuple[
+        ProbeReport, ...
+    ] = ()  # of the nodes that another member could probe, even if the probe is off
 
 
 class Fenced(Struct, frozen=True, tag="fenced", kw_only=True):

@@ -19,12 +19,14 @@ from standfast.cli.config.installed_agents import (
     resolve_agent_name,
 )
 from standfast.command_line.declaration import Argument, Command, Invocation, Option, UsageError
+from standfast.conf.build import build_cluster
 from standfast.conf.document import Document
 from standfast.conf.edit import fence_edits
 from standfast.conf.edit.element_paths import get_display_name
 from standfast.conf.edit.fence_edits import FenceDeviceSpec
 from standfast.conf.edit.named_edits import list_nodes
 from standfast.conf.fencing.fence_agent_quirks import is_fabric_fencing
+from standfast.conf.fencing.probe_methods import list_probe_methods
 from standfast.conf.redact import redact_document
 from standfast.conf.values import read_integer
 from standfast.errors import ConfError
@@ -76,7 +78,29 @@ Command(PROGRAM)
 )
 def _add_device(args: Invocation, *_: object) -> int:
     spec = resolve_fence_agent(args, _parse_device(args), args.agent)
-    return run_edit(args, lambda conf: fence_edits.add_fence_device(conf, spec))
+    edited: list[Document] = []
+
+    def add(conf: Document) -> Document:
+        edited.append(fence_edits.add_fence_device(conf, spec))
+        return edited[-1]
+
+    status = run_edit(args, add)
+    is_active = status == 0 and not args.dry_run and args.conf_file is None
+    if is_active and not args.json and _could_use_power_probe(edited[-1], spec.name):
+        args.print_line(
+            "This device can also speed up the failover after a power loss. After a drill, turn that on with: "
+            "standfast config set power_probe=1"
+        )
+    return status
+
+
+def _could_use_power_probe(conf: Document, device: str) -> bool:
+    """Return True if the power probe is off, although it could ask this device."""
+    cluster = build_cluster(conf.root)
+    if cluster.fence_daemon.power_probe or len(cluster.nodes) == 1:
+        return False
+    methods = (method for node in cluster.nodes for method in list_probe_methods(node))
+    return any(step.device == device for method in methods for step in method.steps)
 
 
 @Command(f"{PROGRAM} set", _DEVICE, SETTINGS, *_OPTIONS)

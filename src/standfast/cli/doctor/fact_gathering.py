@@ -54,6 +54,7 @@ from standfast.this_machine.site_environment import locate_site_environment
 from standfast.this_machine.watchdog_module import MODULE_VARIABLE, find_transient_module
 from standfast.wire.control import GetStatus, Status
 from standfast.wire.daemon import DaemonReport, GetDaemon
+from standfast.wire.fencing import FenceReport, GetFencing
 from standfast.wire.paths import PREFIX_VARIABLE, VERSION_SUFFIX, list_config_versions, paths_under
 
 UNIT = "standfastd.service"
@@ -87,6 +88,7 @@ def gather_facts(ask: DaemonRequestSender, environ: Mapping[str, str]) -> node_c
         agents_environment=tuple(check_agents_environment(locate_site_environment(prefix))),
         status=status,
         report=report,
+        fencing=_fetch_fence_report(ask) if report is not None and report.engine == "corosync" else None,
         daemon_refusal=daemon_refusal,
         watchdog_devices=tuple(sorted(str(device) for device in Path("/dev").glob("watchdog*"))),
         listeners=() if cluster is None else tuple(find_listeners(_list_corosync_ports(cluster))),
@@ -308,6 +310,14 @@ def _fetch_daemon_status(
     except UnreachableError as failure:
         return None, None, (failure.problem, failure.remedy)
     return status, report if isinstance(report, DaemonReport) else None, ("", "")
+
+
+def _fetch_fence_report(ask: DaemonRequestSender) -> FenceReport | None:
+    try:
+        answer = ask(GetFencing(), timeout_s=ANSWER_S_MAX)
+    except UnreachableError:
+        return None
+    return answer if isinstance(answer, FenceReport) else None
 
 
 def _operator_group_exists() -> bool:

@@ -12,6 +12,7 @@ from standfast.alerting.status_problems import assess_status
 from standfast.cli.doctor.boot_server import BootServerStatus, check_boot_server
 from standfast.cli.doctor.findings import Finding, Grade
 from standfast.cli.doctor.machine_checks import MachineFacts, check_machine_facts
+from standfast.cli.doctor.power_probe import assess_power_probe
 from standfast.cli.doctor.sbd_checks import check_sbd, is_same_watchdog, report_disabled_sbd
 from standfast.cli.doctor.settings_checks import check_settings_file
 from standfast.cli.doctor.shutdown_delay import explain_short_delay
@@ -29,6 +30,7 @@ from standfast.linux.distribution import suggest_install
 from standfast.this_machine.watchdog_module import MODULE_VARIABLE
 from standfast.wire.control import Status
 from standfast.wire.daemon import DaemonReport
+from standfast.wire.fencing import FenceReport
 from standfast.wire.health import Check, ProblemKind, Severity
 from standfast.wire.legacy_warnings import decode_warning
 from standfast.wire.storage import find_warning_item
@@ -77,6 +79,7 @@ class NodeFacts(Struct, frozen=True, kw_only=True):
     agents_environment: tuple[Finding, ...] = ()
     status: Status | None
     report: DaemonReport | None
+    fencing: FenceReport | None = None  # only on corosync
     daemon_refusal: tuple[str, str] = ("", "")  # why the daemon does not answer, and the remedy
     watchdog_devices: tuple[str, ...] = ()
     listeners: tuple[PortListener, ...] = ()
@@ -483,6 +486,12 @@ def check_fencing_configured(facts: NodeFacts) -> Iterator[Finding]:
         yield Finding(Grade.OK, "fencing", what)
 
 
+def check_power_probe(facts: NodeFacts) -> Iterator[Finding]:
+    """Check which nodes the power probe covers, or would cover."""
+    if facts.cluster is not None and facts.fencing is not None:
+        yield from assess_power_probe(facts.fencing.probes, is_on=facts.cluster.fence_daemon.power_probe)
+
+
 def check_clock(facts: NodeFacts) -> Iterator[Finding]:
     """Check that the system clock is synchronized."""
     match facts.clock_synced:
@@ -551,6 +560,7 @@ CHECKS: tuple[Callable[[NodeFacts], Iterator[Finding]], ...] = (
     check_daemon,
     check_daemon_version_current,
     check_fencing_configured,
+    check_power_probe,
     check_agents,
     check_watchdog,
     check_watchdog_module,

@@ -8,6 +8,7 @@ from standfast.cluster.explanation.status_warnings import (
 )
 from standfast.cluster.explanation.victim_text import describe_victim
 from standfast.cluster.participant import Participant
+from standfast.cluster.power_probe import build_probe_reports
 from standfast.cluster.replication.replica import get_coordinator, has_epoch_begun
 from standfast.cluster.state import ClusterState, MemberStatus
 from standfast.conf.fencing.fence_option_names import GIVES_BACK
@@ -83,6 +84,7 @@ def build_fence_report(node: Participant, history: tuple[FenceRecord, ...], time
         paths=_build_device_check_reports(state, reports, history),
         missing=tuple(state.name_of(n) for n in members if n not in checked),
         alarms=tuple(one.text for one in list_device_problems(state, reports, time_s)),
+        probes=build_probe_reports(state, members),
     )
 
 

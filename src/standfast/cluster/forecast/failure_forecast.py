@@ -13,6 +13,7 @@ from standfast.cluster.forecast import storage_forecast
 from standfast.cluster.forecast.dry_run import DryRunCluster
 from standfast.cluster.forecast.fence_forecast import FencingForecast, forecast_fencing
 from standfast.cluster.forecast.redundancy import find_nodes_with_warning, has_device_votes, would_keep_quorum
+from standfast.cluster.power_probe import plan_member_probe
 from standfast.cluster.scheduler_input import build_scheduler_context
 from standfast.cluster.state import ClusterState, MemberStatus
 from standfast.conf.fencing.fence_option_names import normalize_option_name
@@ -21,6 +22,7 @@ from standfast.conf.instances import get_configured_name, is_primary
 from standfast.conf.messaging import QuorumDisk
 from standfast.conf.policy_model import Role
 from standfast.fencing.device_checks import has_only_bmc_fencing
+from standfast.fencing.power_probe import compute_suspicion_ms
 from standfast.fencing.two_node_race import compute_head_start_ms
 from standfast.ids import NodeId, ServiceName
 from standfast.membership.disk_election import rank_partition
@@ -105,7 +107,9 @@ def _list_online_members(state: ClusterState) -> tuple[NodeId, ...]:
     )
 
 
-def _forecast_node_loss(first: DryRunCluster, lost: NodeId, missed_ms: int) -> FailureForecast:
+def _forecast_node_loss(
+    first: DryRunCluster, lost: NodeId, missed_ms: int, *, is_link_failure: bool = False
+) -> FailureForecast:
     """Forecast what happens when a node dies or becomes unreachable."""
     state = first.state
     name = state.name_of(lost)
@@ -156,13 +160,23 @@ def _forecast_node_loss(first: DryRunCluster, lost: NodeId, missed_ms: int) -> F
         for nodeid in sorted(find_nodes_with_warning(state, Check.PROGRAMS))
         if state.name_of(nodeid) in targets
     ]
-    text = "; ".join(filter(None, (*notes, _describe_fencing_risk(state, lost, fence_forecast))))
+    probe = _describe_power_probe(state, lost, left, missed_ms) if outcomes and not is_link_failure else ""
+    text = "; ".join(filter(None, (*notes, probe, _describe_fencing_risk(state, lost, fence_forecast))))
     delay_s, pause_ms = state.config.fence_daemon.post_fail_delay_s, None
     if paused and delay_s is not None and fence_forecast.ms is not None:
         pause_ms = missed_ms + 1000 * delay_s + fence_forecast.ms
     return FailureForecast(
         kind=FailureKind.NODE, subject=name, fates=outcomes, text=text, paused=paused, pause_ms=pause_ms
     )
+
+
+def _describe_power_probe(state: ClusterState, lost: NodeId, left: Collection[NodeId], missed_ms: int) -> str:
+    """Say how much sooner the services return if the power probe finds the node off; "" if it would gain nothing."""
+    plan = plan_member_probe(state, lost, left)
+    gain_ms = missed_ms - compute_suspicion_ms(state.config) - plan.response_ms if plan.steps else 0
+    if gain_ms <= 0 or state.config.messaging.disk is not None:
+        return ""
+    return f"if {state.name_of(lost)} is powered off, the power probe saves about {gain_ms / 1000:.1f} s"
 
 
 def _describe_fencing_risk(state: ClusterState, lost: NodeId, fence_forecast: FencingForecast) -> str:
@@ -325,7 +339,7 @@ def _forecast_link_failure(
         yield FailureForecast(kind=FailureKind.LINK, subject=subject, text=text)
         return
     loser = min(members, key=lambda nodeid: spared[nodeid] or 0)
-    outcome = _forecast_node_loss(first, loser, missed_ms)
+    outcome = _forecast_node_loss(first, loser, missed_ms, is_link_failure=True)
     text = f"each would fence the other, and {state.name_of(loser)} loses"
     yield replace(
         outcome, kind=FailureKind.LINK, subject=subject, text=". ".join(filter(None, (text, outcome.text)))
@@ -346,7 +360,7 @@ def _forecast_disk_election(
         if has_device_votes(state, frozenset({member.nodeid}))
     }
     loser, winner = sorted(members, key=lambda nodeid: rank_partition(disk, frozenset({nodeid}), claims))
-    outcome = _forecast_node_loss(first, loser, missed_ms)
+    outcome = _forecast_node_loss(first, loser, missed_ms, is_link_failure=True)
     texts = (f"{state.name_of(winner)} keeps the quorum disk's votes" if claims else "", outcome.text)
     subject = ",".join(map(state.name_of, members))
     return replace(outcome, kind=FailureKind.LINK, subject=subject, text=". ".join(filter(None, texts)))

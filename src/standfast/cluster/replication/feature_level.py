@@ -17,6 +17,7 @@ from standfast.cluster.replication.releases import (
     LOCKS_SINCE,
     MAINTENANCE_SINCE,
     MANAGER_SINCE,
+    POWER_PROBE_SINCE,
     STORAGE_SINCE,
     STORE_SINCE,
 )
@@ -126,6 +127,8 @@ def _list_running_features(state: ClusterState) -> Iterator[Requirement]:
 def _list_config_features(config: Cluster) -> Iterator[Requirement]:
     if uses_self_fencing(config):
         yield Requirement(STORAGE_SINCE, "cluster.conf uses fence_disk or a watchdog lease")
+    if config.fence_daemon.power_probe:
+        yield Requirement(POWER_PROBE_SINCE, "cluster.conf sets power_probe")
     if config.iscsi_imports:
         yield Requirement(STORAGE_SINCE, "cluster.conf imports iSCSI disks")
     if config.storage:

@@ -50,9 +50,11 @@ DEFINITION_SINCE = 4  # a copy's definition includes the settings of its clone
 DEVICE_CHANGES_SINCE = 4  # the state records which configuration last changed each fence device
 EVENT_FIELDS_SINCE = 4  # the log has all values of an event log line as fields
 NODE_REMOVAL_SINCE = 4  # a removed node takes its records with it, and a renamed service keeps its decisions
+POWER_PROBE_SINCE = 4  # a node asks the fence device about a silent member
 REPLICA_CONDITIONS_SINCE = 4  # replicas report conditions, and an election prefers the least replay
 STORED_RECORDS_SINCE = 4  # blocks, paused changes and passed-over nodes survive a restart of all daemons
 SUSPENSION_SINCE = 4  # a freeze and maintenance mode end with a probe of all roles
+TUNED_TIMERS_SINCE = 4  # shorter default timers for three and more nodes
 UNIT_PLACEMENT_SINCE = 4  # services that must run together are placed as one unit
 
 FIELDS_SINCE: dict[str, int] = {
@@ -154,6 +156,8 @@ FIELDS_SINCE: dict[str, int] = {
     "ReplicaReport.slots": 4,
     "ReplicaReport.missing_slots": 4,
     "FenceDomain.device_changes": 4,
+    "FenceDaemon.power_probe": 4,
+    "Totem.is_tunable": 4,
     "Request.requester": 4,
     "ServiceRecord.agent_failure": 4,
     "FailCount.agent_failure": 4,

@@ -13,6 +13,7 @@ from msgspec import Struct
 
 from standfast.conf.corosync.corosync_conf import get_settings_digest
 from standfast.conf.corosync.node_addresses import Addresses
+from standfast.conf.corosync.timers import tune_timers
 from standfast.conf.model import Cluster
 
 Value = str | int | None  # None: the key is not there
@@ -29,6 +30,7 @@ def build_expected_cmap(cluster: Cluster, addresses: Addresses) -> dict[str, Val
 
     Settings that corosync does not report verbatim (links, logging) are covered by the digest key instead.
     """
+    cluster = tune_timers(cluster)
     totem = cluster.messaging.totem
     timers = (
         ("join", totem.join_ms),

@@ -12,7 +12,12 @@ from ipaddress import ip_address
 from standfast.conf.corosync.node_addresses import Addresses, check_addresses
 from standfast.conf.corosync.ports import list_link_ports
 from standfast.conf.corosync.quorum import compute_expected_votes
-from standfast.conf.corosync.timers import compute_effective_token_ms, compute_ping_timers
+from standfast.conf.corosync.timers import (
+    compute_effective_token_ms,
+    compute_ping_timers,
+    list_link_settings,
+    tune_timers,
+)
 from standfast.conf.findings import render_finding
 from standfast.conf.messaging import LOGFILE_DEFAULT, LinkSettings, Log, QuorumDevice, QuorumDisk
 from standfast.conf.model import Cluster
@@ -85,7 +90,8 @@ def _render_settings(**values: str | int | None) -> Iterator[str]:
             yield f"{name}: {value}"
 
 
-def _render_totem(cluster: Cluster, keyfile: str) -> Iterator[str]:
+def _render_totem(untuned: Cluster, keyfile: str) -> Iterator[str]:
+    cluster = tune_timers(untuned)
     totem = cluster.messaging.totem
     yield from _render_settings(
         version=2,
@@ -94,6 +100,8 @@ def _render_totem(cluster: Cluster, keyfile: str) -> Iterator[str]:
         link_mode=totem.link_mode,
         token=cluster.token_ms,
         token_coefficient=totem.token_coefficient_ms,
+        # corosync only stores this key. It is in this section so that a reload can remove it.
+        standfast_token=None if cluster.token_ms == untuned.token_ms else compute_effective_token_ms(untuned),
         join=totem.join_ms,
         fail_recv_const=totem.fail_recv_const,
         consensus=totem.consensus_ms,
@@ -102,9 +110,7 @@ def _render_totem(cluster: Cluster, keyfile: str) -> Iterator[str]:
     )
     yield from _render_settings(**dict(totem.settings))
     yield from _render_settings(crypto_cipher=totem.cipher, crypto_hash=totem.hash, keyfile=keyfile)
-    settings = {link.number: link for link in totem.links}
-    ports = list_link_ports(cluster)
-    links = [settings.get(number) or LinkSettings(number=number) for number in range(len(ports))]
+    links, ports = list_link_settings(cluster), list_link_ports(cluster)
     for link, port, priority in zip(links, ports, _compute_link_priorities(links), strict=True):
         timers = compute_ping_timers(compute_effective_token_ms(cluster), link)
         pairs = _render_settings(

@@ -1,7 +1,8 @@
 """corosync's timers as each release derives them from a cluster.conf.
 
 The first release uses a token of 10 s and corosync's number of idle token rotations. The second has no two-node timers,
-and ignores a consensus below 1.2 x token. All members of a cluster must use the same values.
+and ignores a consensus below 1.2 x token. The third does not tune the timers of three and more nodes.
+All members of a cluster must use the same values.
 """
 
 from msgspec.structs import replace

@@ -10,6 +10,7 @@ from msgspec import Struct, structs
 
 from standfast.conf.corosync.ports import list_link_ports
 from standfast.conf.corosync.quorum import compute_expected_votes, compute_quorum
+from standfast.conf.corosync.timers import tune_timers
 from standfast.conf.dlm_model import list_incompatible_changes
 from standfast.conf.host_names import list_link_names
 from standfast.conf.messaging import QuorumDevice, Totem
@@ -97,6 +98,7 @@ def is_quorum_disk_switch(old: Cluster, new: Cluster) -> bool:
 
 
 def _find_changes(old: Cluster, new: Cluster) -> Iterator[Change]:
+    old, new = tune_timers(old), tune_timers(new)
     if old.name != new.name:
         yield _make_full_stop_change(f"the cluster's name {old.name} becomes {new.name}")
     yield from _find_crypto_changes(old, new)

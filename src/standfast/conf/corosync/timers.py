@@ -1,20 +1,27 @@
-"""Derives the knet ping interval and ping timeout from the token timeout.
+"""Computes the timers that corosync gets, and how soon they detect a failure.
 
-Both values are always written. Otherwise corosync would combine one derived value with one configured value, so that
-no pong arrives in time; and on a reload it would derive both from the previous token timeout.
+The knet ping interval and ping timeout are always written. Otherwise corosync would combine one derived value with
+one configured value, so that no pong arrives in time; and on a reload it would derive both from the previous token.
 
 Source: corosync.conf(5), knet_ping_timeout; exec/totemconfig.c and exec/cfg.c of corosync 3.1.7 to 3.1.10.
 """
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from standfast.conf.corosync.ports import list_link_ports
 from standfast.conf.messaging import LinkSettings
+from standfast.conf.messaging_build import HOLD_MS, QUICK_PING_INTERVAL_MS
 from standfast.conf.model import Cluster
 
 PONGS = 2  # of corosync: so many answers make a link usable
 KNET_TICK_MS = 200  # knet sends pings at multiples of this
 RETRANSMITS = 4.2  # of corosync: the token is sent again after this part of its time
+# The defaults for three and more nodes; docs/dev/decisions/default-timers.md.
+TUNED_ONE_LINK_TOKEN_MS = 2_300
+TUNED_LINKS_TOKEN_MS = 2_450
+TUNED_COEFFICIENT_MS = 500
+ONE_LINK_TIMEOUT_TOKENS = 2.5  # the only link is not given up before its node
 
 
 class PingTimers(Struct, frozen=True, kw_only=True):
@@ -29,6 +36,58 @@ def compute_effective_token_ms(cluster: Cluster) -> int:
     return cluster.token_ms + cluster.messaging.totem.token_coefficient_ms * max(0, len(cluster.nodes) - 2)
 
 
+def tune_timers(cluster: Cluster) -> Cluster:
+    """Return the configuration with the timers that corosync gets. Tuning it again changes nothing.
+
+    The untuned timers are never shorter and are the same in every release, so all waits of the daemon derive from them.
+    """
+    totem, links = cluster.messaging.totem, list_link_settings(cluster)
+    is_tunable = totem.is_tunable and cluster.messaging.disk is None  # its lease outlasts the timers anyway
+    if not is_tunable and not cluster.fence_daemon.power_probe:
+        return cluster
+    links = tuple(map(_ping_quickly, links))
+    if is_tunable:
+        token_ms = TUNED_ONE_LINK_TOKEN_MS if len(links) == 1 else TUNED_LINKS_TOKEN_MS
+        settings = (("hold", HOLD_MS), *totem.settings)
+        totem = replace(totem, token_coefficient_ms=TUNED_COEFFICIENT_MS, settings=settings, is_tunable=False)
+        cluster = replace(cluster, token_ms=token_ms, messaging=replace(cluster.messaging, totem=totem))
+        if len(links) == 1:
+            timeout_ms = int(ONE_LINK_TIMEOUT_TOKENS * compute_effective_token_ms(cluster))
+            links = (replace(links[0], ping_timeout_ms=timeout_ms),)
+    elif (
+        compute_ping_timers(compute_effective_token_ms(cluster), LinkSettings(number=0)).interval_ms
+        <= KNET_TICK_MS
+    ):
+        return cluster  # the derived interval is short enough
+    return replace(cluster, messaging=replace(cluster.messaging, totem=replace(totem, links=links)))
+
+
+def _ping_quickly(link: LinkSettings) -> LinkSettings:
+    if link.ping_interval_ms is not None or 0 < (link.ping_timeout_ms or 0) <= 2 * KNET_TICK_MS:
+        return link
+    return replace(link, ping_interval_ms=QUICK_PING_INTERVAL_MS)
+
+
+def forbid_tuning(cluster: Cluster) -> Cluster:
+    """Return the configuration with the timers that the third release gives corosync."""
+    totem = cluster.messaging.totem
+    if not totem.is_tunable:
+        return cluster
+    return replace(cluster, messaging=replace(cluster.messaging, totem=replace(totem, is_tunable=False)))
+
+
+def list_link_settings(cluster: Cluster) -> tuple[LinkSettings, ...]:
+    """Return the settings of every link, including those that have no <interface>."""
+    given = {link.number: link for link in cluster.messaging.totem.links}
+    return tuple(given.get(n, LinkSettings(number=n)) for n in range(len(list_link_ports(cluster))))
+
+
+def compute_ping_period_ms(cluster: Cluster, link: LinkSettings) -> int:
+    """Return the time between two pings on a link of a tuned configuration."""
+    interval_ms = compute_ping_timers(compute_effective_token_ms(cluster), link).interval_ms
+    return -(-interval_ms // KNET_TICK_MS) * KNET_TICK_MS
+
+
 class DetectionDelay(Struct, frozen=True):
     """The time from a node's failure to its detection: at least `ms`, and up to `unsure_ms` more."""
 
@@ -41,6 +100,7 @@ def compute_detection_delay(cluster: Cluster) -> DetectionDelay:
 
     Source: corosync.conf(5), token, consensus, hold.
     """
+    cluster = tune_timers(cluster)
     token_ms = compute_effective_token_ms(cluster)
     totem = cluster.messaging.totem
     consensus_ms = totem.consensus_ms or token_ms * 12 // 10
@@ -64,14 +124,12 @@ def compute_stall_tolerance_ms(cluster: Cluster) -> int:
 
     A link that was given up during the stall carries no data until enough pings have been answered.
     """
-    totem = cluster.messaging.totem
-    limit_ms = compute_detection_delay(cluster).ms - totem.join_ms
-    given = {link.number: link for link in totem.links}
+    cluster = tune_timers(cluster)
+    limit_ms = compute_detection_delay(cluster).ms - cluster.messaging.totem.join_ms
     best_ms = 0
-    for number in range(len(list_link_ports(cluster))):
-        link = given.get(number, LinkSettings(number=number))
+    for link in list_link_settings(cluster):
         pings = compute_ping_timers(compute_effective_token_ms(cluster), link)
-        interval_ms = -(-pings.interval_ms // KNET_TICK_MS) * KNET_TICK_MS
+        interval_ms = compute_ping_period_ms(cluster, link)
         stays_up_ms = min(limit_ms, pings.timeout_ms - interval_ms)
         best_ms = max(best_ms, stays_up_ms, limit_ms - (link.pong_count or PONGS) * interval_ms)
     return best_ms

@@ -31,13 +31,18 @@ class FenceEffect(Struct, frozen=True, kw_only=True):
     has_checked_cycle: bool = (
         True  # False if method="cycle" succeeds although the device refuses, or is missing
     )
+    # Its status "off" cannot stand for suspended, migrated, or an answer that the agent does not know.
+    is_off_final: bool = False
 
 
 _POWER = FenceEffect()
 _FABRIC = FenceEffect(needs_unfencing=True, may_power_on=False)
 _UNCHECKED_CYCLE = FenceEffect(has_checked_cycle=False)
+_FINAL_OFF_AGENTS = """apc bladecenter cyberpower_ssh drac drac5 eaton_snmp hpblade idrac ilo ilo2 ilo3 ilo4 ilo5 imm
+ipmilan ipmilanplus lab lindypdu redfish rsa rsb wti"""
 
 _EFFECTS = {
+    **{f"fence_{name}": FenceEffect(is_off_final=True) for name in _FINAL_OFF_AGENTS.split()},
     **dict.fromkeys(
         ("fence_brocade", "fence_cisco_mds", "fence_compute", "fence_ifmib", "fence_sanbox2"), _FABRIC
     ),

@@ -10,7 +10,7 @@ from hashlib import blake2b
 
 from msgspec import Struct, json
 
-from standfast.conf.corosync.timers import compute_detection_delay
+from standfast.conf.corosync.timers import compute_detection_delay, forbid_tuning
 from standfast.conf.document import Element
 from standfast.conf.fencing.fence_agent_quirks import WATCHDOG
 from standfast.conf.findings import Finding, error, warning
@@ -175,7 +175,7 @@ def _build_plan(cluster: Cluster, step: FenceStep) -> SelfFencingPlan:
         return SelfFencingPlan(disks=disks, watchdog_ms=watchdog_ms)
     # The survivors' lease must outlast a membership change, which includes the quorum device's decision. corosync-qdevice
     # gives up its vote after two heartbeats of 0.8 timeouts, at least 1 s each. Source: qdevice-net-echo-request-timer.c.
-    device, detection = cluster.messaging.device, compute_detection_delay(cluster)
+    device, detection = cluster.messaging.device, compute_detection_delay(forbid_tuning(cluster))
     witness_ms = 0 if device is None else max(1250, device.timeout_ms or _WITNESS_TIMEOUT_MS)
     decision_ms, lag_ms = 3 * witness_ms, witness_ms * 16 // 10
     if (disk := cluster.messaging.disk) is not None:

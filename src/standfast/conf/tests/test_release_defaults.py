@@ -8,7 +8,7 @@ from standfast.conf.corosync.release_defaults import (
     convert_to_second_release_defaults,
 )
 from standfast.conf.corosync.reload import describe_reloadable_changes
-from standfast.conf.corosync.timers import compute_effective_token_ms
+from standfast.conf.corosync.timers import compute_effective_token_ms, forbid_tuning
 from standfast.conf.document import Element
 from standfast.conf.load import load
 from standfast.conf.model import Cluster
@@ -64,7 +64,7 @@ def test_file_is_read_again_wherever_the_first_release_has_read_it_otherwise(tot
     cluster, root = read(totem)
     old = apply_first_release_defaults(cluster, root)
     assert old != cluster
-    assert convert_to_second_release_defaults(old, root) == cluster
+    assert convert_to_second_release_defaults(old, root) == forbid_tuning(cluster)
 
 
 @pytest.mark.parametrize("name", ["seqno_unchanged_const", "miss_count_const"])

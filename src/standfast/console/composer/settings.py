@@ -85,8 +85,14 @@ SECTIONS = (
         about="Failure detection timeouts and network settings",
         effect=ActivationTime.NOW,
         settings={
-            "token": ("Time until an unresponsive node is declared lost, in ms", "3000"),
-            "token_coefficient": ("Time added to token for each node beyond the second, in ms", "650"),
+            "token": (
+                "Time until an unresponsive node is declared lost, in ms",
+                "3000 with two nodes, about 2300 with more",
+            ),
+            "token_coefficient": (
+                "Time added to token for each node beyond the second, in ms",
+                "500, or 0 if a timer is set",
+            ),
             "consensus": ("Timeout for agreeing on a new membership, in ms", ""),
             "join": ("Time to wait for join messages, in ms", ""),
             "rrp_mode": (
@@ -113,6 +119,10 @@ SECTIONS = (
                 "6, or 45 with two_node",
             ),
             "post_fail_delay": ("Seconds to wait for a lost node to rejoin; -1: forever", "0"),
+            "power_probe": (
+                "Ask the fence device about a silent node, and fence it at once if it is off",
+                "0",
+            ),
             "clean_start": ("At cluster startup, assume that missing nodes are down", "0"),
             "skip_undefined": ("At cluster startup, skip nodes without a fence method", "0"),
             "override_path": ("Path for manually acknowledging a failed fencing", ""),

@@ -5,6 +5,7 @@ Every call here can block while corosync hangs. Source: cmap_overview(3), corosy
 
 import ctypes
 from collections.abc import Iterable
+from contextlib import closing
 from ctypes import byref, c_int, c_size_t, c_uint64
 from typing import Any
 
@@ -14,24 +15,26 @@ from standfast.ids import NodeId
 TOKEN_MS = 10_000  # fallback if cmap has no value
 
 _TOKEN_KEY = "runtime.config.totem.token"
-_SETTINGS, _STATISTICS = 0, 1  # cmap_map_t
+_UNTUNED_TOKEN_KEY = "totem.standfast_token"  # conf/corosync/timers.py, tune_timers
+SETTINGS, STATISTICS = 0, 1  # cmap_map_t
 _STRING_MAX = 4096  # longest value of the map that is read
 
 
 def read_cmap(*keys: str) -> dict[str, str | int]:
     """Return the values of these keys of corosync's map, without those that it lacks. Can block; raises CorosyncError."""
-    return _read_cmap_keys(_SETTINGS, keys)
+    return _read_cmap_keys(SETTINGS, keys)
 
 
 def read_token_ms() -> int:
-    """Return the effective token timeout. Can block; raises CorosyncError."""
-    return int(read_cmap(_TOKEN_KEY).get(_TOKEN_KEY, TOKEN_MS))
+    """Return the token timeout from which the daemon derives its own timeouts. Can block; raises CorosyncError."""
+    found = read_cmap(_TOKEN_KEY, _UNTUNED_TOKEN_KEY)
+    return int(found.get(_UNTUNED_TOKEN_KEY) or found.get(_TOKEN_KEY, TOKEN_MS))
 
 
 def list_reachable_nodes(nodeids: Iterable[NodeId], links: int) -> frozenset[NodeId]:
     """Return the nodes that are connected on at least one link. Can block; raises CorosyncError."""
     keys = {f"stats.knet.node{nodeid}.link{n}.connected": nodeid for nodeid in nodeids for n in range(links)}
-    return frozenset(keys[key] for key, connected in _read_cmap_keys(_STATISTICS, keys).items() if connected)
+    return frozenset(keys[key] for key, connected in _read_cmap_keys(STATISTICS, keys).items() if connected)
 
 
 def read_link_statistics(nodeids: Iterable[NodeId], links: int) -> dict[tuple[NodeId, int], tuple[int, ...]]:
@@ -45,25 +48,40 @@ def read_link_statistics(nodeids: Iterable[NodeId], links: int) -> dict[tuple[No
         for nodeid in nodeids
         for n in range(links)
     }
-    found = _read_cmap_keys(_STATISTICS, (key for own in keys.values() for key in own))
+    found = _read_cmap_keys(STATISTICS, (key for own in keys.values() for key in own))
     return {
         link: tuple(int(found[key]) for key in own) for link, own in keys.items() if found.keys() >= set(own)
     }
 
 
+class CmapConnection:
+    """A connection to one of corosync's maps. Every method can block, and raises CorosyncError."""
+
+    def __init__(self, which: int) -> None:
+        """`which` is SETTINGS or STATISTICS."""
+        self._library, self._handle = load_library("libcmap.so.4"), c_uint64()
+        number = self._library.cmap_initialize_map(byref(self._handle), c_int(which))
+        check_return_code("cmap_initialize_map", number)
+
+    def read(self, keys: Iterable[str]) -> dict[str, str | int]:
+        """Return the values of these keys, without those that the map lacks."""
+        values = ((key, _read_cmap_key(self._library, self._handle, key)) for key in keys)
+        return {key: value for key, value in values if value is not None}
+
+    def write(self, key: str, value: str | bytes) -> None:
+        """Store a string, or a single byte as an unsigned number."""
+        data, kind = (value.encode(), _STRING) if isinstance(value, str) else (value, _UINT8)
+        number = self._library.cmap_set(self._handle, key.encode(), data, c_size_t(len(data)), c_int(kind))
+        check_return_code("cmap_set", number)
+
+    def close(self) -> None:
+        """Disconnect from corosync."""
+        self._library.cmap_finalize(self._handle)
+
+
 def _read_cmap_keys(which: int, keys: Iterable[str]) -> dict[str, str | int]:
-    library = load_library("libcmap.so.4")
-    handle = c_uint64()
-    check_return_code("cmap_initialize_map", library.cmap_initialize_map(byref(handle), c_int(which)))
-    try:
-        found: dict[str, str | int] = {}
-        for key in keys:
-            value = _read_cmap_key(library, handle, key)
-            if value is not None:
-                found[key] = value
-        return found
-    finally:
-        library.cmap_finalize(handle)
+    with closing(CmapConnection(which)) as connection:
+        return connection.read(keys)
 
 
 def list_joined_nodes(nodeids: Iterable[int]) -> frozenset[int]:
@@ -103,7 +121,7 @@ _INTEGERS: dict[int, Any] = {
 }
 _UINT8 = 2
 _STRING = 11
-_CANCEL_WAIT = b"quorum.cancel_wait_for_all"
+_CANCEL_WAIT = "quorum.cancel_wait_for_all"
 _REGARDLESS = 1  # corosync_cfg_shutdown_flags_t: no program can object
 
 
@@ -124,21 +142,13 @@ def cancel_wait_for_all() -> None:
 
     Source: votequorum(5), wait_for_all; cmap_keys(7), quorum.cancel_wait_for_all.
     """
-    _write_cmap_key(_CANCEL_WAIT, b"\1", _UINT8)
+    write_cmap(_CANCEL_WAIT, b"\1")
 
 
-def write_cmap(key: str, text: str) -> None:
-    """Store a string in corosync's map. Can block; raises CorosyncError."""
-    _write_cmap_key(key.encode(), text.encode(), _STRING)
-
-
-def _write_cmap_key(key: bytes, value: bytes, kind: int) -> None:
-    library, handle = load_library("libcmap.so.4"), c_uint64()
-    check_return_code("cmap_initialize_map", library.cmap_initialize_map(byref(handle), c_int(_SETTINGS)))
-    try:
-        check_return_code("cmap_set", library.cmap_set(handle, key, value, c_size_t(len(value)), c_int(kind)))
-    finally:
-        library.cmap_finalize(handle)
+def write_cmap(key: str, value: str | bytes) -> None:
+    """Store a string or a single byte in corosync's map. Can block; raises CorosyncError."""
+    with closing(CmapConnection(SETTINGS)) as connection:
+        connection.write(key, value)
 
 
 def reload_configuration() -> None:

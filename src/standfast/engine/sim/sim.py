@@ -151,6 +151,11 @@ class SimNetwork:
         self._kill_daemon(nodeid)
         self._schedule_detection(self._draw_detection_delay_ms(), lambda: self._detect_host_down(nodeid))
 
+    def expel(self, nodeid: NodeId) -> None:
+        """Let the others notice a machine's failure now, as the power probe does."""
+        if nodeid in self._dark:
+            self._schedule_detection(0, lambda: self._detect_host_down(nodeid))
+
     def process_down(self, nodeid: NodeId) -> None:
         """Kill a daemon; the others soon see PROCESS_DOWN."""
         if nodeid in self._endpoints:

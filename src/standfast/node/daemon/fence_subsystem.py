@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable
 
 from standfast.cluster.state import ClusterState
 from standfast.conf.model import ClusterNode
-from standfast.fencing.two_node_race import RaceDecision
+from standfast.fencing.two_node_race import PEER_IS_OFF, RaceDecision
 from standfast.ids import NodeId
 from standfast.node.agents.executor import AgentExecutor
 from standfast.node.agents.installed_fence_agents import FenceAgentCatalog, build_agent_search_path
@@ -18,6 +18,7 @@ from standfast.node.fencing.device_checks import FenceDeviceChecker
 from standfast.node.fencing.devices import FenceDeviceController, FenceOperationResult
 from standfast.node.fencing.fencelog import FenceLog
 from standfast.node.fencing.power_on import PowerOnRecovery
+from standfast.node.fencing.power_probe import PowerProbe
 from standfast.node.fencing.race import FenceRaceArbiter, veto_fencing_on_key_mismatch
 from standfast.node.fencing.startup_grace import wait_for_booting_node
 from standfast.node.files.addressbook import NodeAddressCache
@@ -56,7 +57,15 @@ class FenceSubsystem:
             tasks=tasks,
         )
         self._device_checker = FenceDeviceChecker(
-            me=me.nodeid, devices=self._devices, get_active_state=self._get_active_state, dispatch=dispatch
+            me=me.nodeid,
+            devices=self._devices,
+            get_active_state=self._get_active_state,
+            dispatch=dispatch,
+            is_drilled=self._log.is_drilled,
+        )
+        self._has_corosync = runtime.setup.engine == "corosync"
+        self._probe = PowerProbe(
+            me.nodeid, self._devices, history, lambda: (self._get_active_state(), participant().session.view)
         )
         self._race = FenceRaceArbiter(
             me.nodeid,
@@ -80,10 +89,12 @@ class FenceSubsystem:
         )
 
     async def run(self) -> None:
-        """Check the fence devices and the router periodically until cancelled."""
-        async with asyncio.TaskGroup() as both:
-            both.create_task(self._device_checker.run())
-            both.create_task(self._race.run())
+        """Check the fence devices and the router, and run the power probe, until cancelled."""
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(self._device_checker.run())
+            tasks.create_task(self._race.run())
+            if self._has_corosync:
+                tasks.create_task(self._probe.run())
 
     async def unfence(self, node: ClusterNode, cancel: asyncio.Future[None]) -> FenceOperationResult:
         """Restore this node's access to its storage, unless a stale GFS2 mount or volume could then write to it."""
@@ -101,12 +112,15 @@ class FenceSubsystem:
         self.handler.handle_state_change()
         self._device_checker.handle_state_change(state)
         self._race.handle_state_change(state)
+        self._probe.handle_state_change()
 
     async def _decide_fence_race(
         self, victim: ClusterNode, number: int, cancel: asyncio.Future[None]
     ) -> RaceDecision | None:
         """Decide whether one of two nodes may fence the other."""
         state, where = self._get_participant().session.state, str(self._paths.cluster_conf)
+        if self._probe.take_evidence(victim.nodeid):
+            return PEER_IS_OFF
         mismatch = (
             None if self._paths.prefix else await veto_fencing_on_key_mismatch(state, victim.nodeid, where)
         )

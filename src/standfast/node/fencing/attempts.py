@@ -8,7 +8,7 @@ from standfast.cluster.participant_events import Event, FenceAttemptEnded
 from standfast.cluster.state import ClusterState, MemberStatus
 from standfast.conf.model import ClusterNode
 from standfast.fencing.domain import AttemptId
-from standfast.fencing.two_node_race import RaceAction, RaceDecision
+from standfast.fencing.two_node_race import PEER_IS_OFF, RaceAction, RaceDecision
 from standfast.fencing.watchdog_wait import add_watchdog_arguments
 from standfast.ids import NodeId
 from standfast.node.fencing.devices import FenceDeviceController, FenceOperationResult, LoggedDeviceResults
@@ -122,7 +122,7 @@ class FenceAttemptRunner:
             return FenceOperationResult(
                 ok=False, text=f"{others[0]} {verdict.because}, and does not fence {victim.name}"
             )
-        if listening is None:
+        if listening is None or verdict is PEER_IS_OFF:  # a node that is off cannot rejoin
             return await self._devices.fence(victim, others, cancel, off=off, logged=logged)
         is_second = verdict is not None and verdict.stance is RaceAction.FENCE_SECOND
         listening.grant_head_start(

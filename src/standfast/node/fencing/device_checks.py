@@ -45,12 +45,14 @@ class FenceDeviceChecker:
         devices: FenceDeviceController,
         get_active_state: GetStateIfActive,
         dispatch: Callable[[Event], None],
+        is_drilled: Callable[[NodeId, FenceStep], bool],
     ) -> None:
         """`get_active_state` returns the state while this node is online in a quorate cluster, else None."""
         self._me = me
         self._devices = devices
         self._get_active_state = get_active_state
         self._report = dispatch
+        self._is_drilled = is_drilled
         self._check_requested = asyncio.Event()
         self._state_changed = asyncio.Event()
         self._seen = 0
@@ -199,6 +201,7 @@ class FenceDeviceChecker:
                 others,
                 self._cancel,
                 may_be_off=lambda _: self._wait_until_offline(node.nodeid),
+                is_drilled=self._is_drilled(node.nodeid, step),
             )
             took_ms = int((time.monotonic() - begun_at) * 1000)
             if found[0] is not Proof.FAILED:
@@ -257,11 +260,13 @@ async def query_device(
     cancel: asyncio.Future[None],
     *,
     may_be_off: Callable[[AgentMetadata], Awaitable[bool]],
+    is_drilled: bool = False,
 ) -> tuple[Proof, str]:
     """Query a device for a node's power state and plug name. `others` names the other nodes.
 
     An agent without metadata is not run, because it might fence regardless of the requested action.
     `may_be_off` is awaited if the device reports the node as off.
+    `is_drilled` means that it has powered this node off in a drill.
     """
     task = DeviceTask(step=0, device=step, action="")
     metadata = await devices.catalog.get_metadata(devices.catalog.resolve_agent(task.device), cancel)
@@ -286,6 +291,20 @@ async def query_device(
                 f"{what}; restart {node.name}, or run on it: standfast fence unfence",
             )
         return Proof.FAILED, f"{what}; switch this power supply on, or correct the plug in cluster.conf"
+    proof, text = await _identify_node(devices, task, metadata, node, others, cancel=cancel)
+    return (Proof.PROVEN, "") if proof is Proof.UNPROVEN and is_drilled and has_status else (proof, text)
+
+
+async def _identify_node(
+    devices: FenceDeviceController,
+    task: DeviceTask,
+    metadata: AgentMetadata,
+    node: ClusterNode,
+    others: tuple[str, ...],
+    *,
+    cancel: asyncio.Future[None],
+) -> tuple[Proof, str]:
+    """Ask a device whether the configured plug has the node's name."""
     plugs = get_configured_plugs(task.device.arguments)
     if not plugs or "list" not in metadata.actions:
         return Proof.UNPROVEN, "it answers, but cannot report which node it controls"

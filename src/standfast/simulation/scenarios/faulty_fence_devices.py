@@ -28,6 +28,7 @@ _OF_SWITCHES = (
     DeviceFault.SWAPPED,
 )
 _OF_STORAGE = (DeviceFault.NONE, DeviceFault.NONE, DeviceFault.FAILS, DeviceFault.SLOW, DeviceFault.CLAIMS)
+PROBED_FAULTS = 8
 HOPELESS_SHARE = 0.04
 STORAGE_SHARE = 0.15  # of the clusters that use storage fencing
 
@@ -52,6 +53,47 @@ def draw_with_faulty_fence_devices(seed: int) -> Scenario:
         scene="faulty devices",
         schedule=tuple(schedule),
         faults_end_ms=at_ms + rng.choice((30_000, 90_000)) + QUIET_MS,
+    )
+
+
+def draw_with_power_probe(seed: int) -> Scenario:
+    """Generate the scenario with the power probe: power losses, power that returns, short stalls and cuts."""
+    rng = Random(f"{seed} probe")
+    ids = [NodeId(n) for n in range(1, rng.choice((2, 2, 3, 3, 4)) + 1)]
+    at_ms, schedule = 2 * SETTLED_MS, []
+    for _ in range(PROBED_FAULTS):
+        node, ms = rng.choice(ids), rng.choice((200, 400, 600, 900, 5_000))
+        schedule.append(
+            Scheduled(
+                at_ms,
+                rng.choice(
+                    (
+                        faults.Crash(node, ms),
+                        faults.Crash(node, 5_000),
+                        faults.Freeze(node, ms),
+                        faults.Cut((node,), ms),
+                    )
+                ),
+            )
+        )
+        at_ms += rng.choice((100, 400, 6_000, 15_000, 15_000))
+    boards = tuple(
+        Device(name=f"board{n}", board_of=n, trouble=rng.choice((*_OF_BOARDS, *[DeviceFault.NONE] * 8)))
+        for n in ids
+    )
+    return Scenario(
+        seed=seed,
+        nodes=len(ids),
+        services=rng.randint(1, 3),
+        two_node=len(ids) == 2,
+        devices=(
+            *boards,
+            Device(name="switch1", trouble=rng.choice((DeviceFault.NONE, DeviceFault.RETURNS))),
+        ),
+        power_probe=True,
+        scene="power probe",
+        schedule=tuple(schedule),
+        faults_end_ms=at_ms + 30_000 + QUIET_MS,
     )
 
 

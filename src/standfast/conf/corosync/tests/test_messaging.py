@@ -15,7 +15,7 @@ from standfast.conf.messaging import (
 
 
 def test_file_that_asks_for_nothing_gets_the_defaults() -> None:
-    totem = Totem(token_coefficient_ms=650, settings=(("seqno_unchanged_const", 10),))
+    totem = Totem(token_coefficient_ms=650, settings=(("seqno_unchanged_const", 10),), is_tunable=True)
     assert messaging(cluster()) == Messaging(totem=totem)
 
 

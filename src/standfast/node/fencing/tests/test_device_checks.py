@@ -80,7 +80,11 @@ def check(folder: Path, state: ClusterState, meanwhile: Meanwhile = nothing_else
                 )
                 states = [state]
                 assurance = FenceDeviceChecker(
-                    me=ME, devices=devices, get_active_state=lambda: states[-1], dispatch=tell
+                    me=ME,
+                    devices=devices,
+                    get_active_state=lambda: states[-1],
+                    dispatch=tell,
+                    is_drilled=lambda *_: False,
                 )
 
                 def become(later: ClusterState) -> None:

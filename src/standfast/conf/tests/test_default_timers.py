@@ -1,4 +1,4 @@
-"""The timers of two-node clusters: defaults, explicit values, earlier releases and the quorum device."""
+"""corosync's timers: defaults, explicit values, earlier releases and the quorum device."""
 
 import pytest
 
@@ -8,7 +8,13 @@ from standfast.conf.corosync.release_defaults import (
     apply_second_release_defaults,
     convert_to_second_release_defaults,
 )
-from standfast.conf.corosync.timers import compute_detection_delay, compute_stall_tolerance_ms
+from standfast.conf.corosync.timers import (
+    compute_detection_delay,
+    compute_effective_token_ms,
+    compute_stall_tolerance_ms,
+    forbid_tuning,
+    tune_timers,
+)
 from standfast.conf.load import load
 
 
@@ -43,10 +49,23 @@ def test_defaults_detect_a_failure_sooner_and_tolerate_the_same_stalls(links, ex
     )
 
 
+@pytest.mark.parametrize("links", [1, 2])
+@pytest.mark.parametrize("nodes", range(3, 17))
+def test_larger_clusters_detect_a_failure_sooner_and_tolerate_the_same_stalls(nodes, links):
+    new = read(nodes=nodes, links=links).cluster
+    old = forbid_tuning(new)
+
+    assert detection_ms(new) < 0.81 * detection_ms(old)
+    assert compute_stall_tolerance_ms(new) > compute_stall_tolerance_ms(old)
+    assert compute_effective_token_ms(new) == compute_effective_token_ms(old)  # for the daemon's own waits
+    assert tune_timers(tune_timers(new)) == tune_timers(new)
+
+
 @pytest.mark.parametrize(
     ("settings", "nodes"),
     [
-        ("", 3),
+        ('<totem token="3000" token_coefficient="650"/>', 3),
+        ('<totem><interface knet_ping_interval="400"/></totem>', 3),
         ('<totem token="3000"/>', 2),
         ('<totem hold="300"/>', 2),
         ('<totem heartbeat_failures_allowed="3"/>', 2),
@@ -54,8 +73,9 @@ def test_defaults_detect_a_failure_sooner_and_tolerate_the_same_stalls(links, ex
         ('<quorumd label="q"/>', 2),
     ],
 )
-def test_explicit_timers_and_larger_clusters_keep_their_values(settings, nodes):
+def test_explicit_timers_keep_their_values(settings, nodes):
     loaded = read(settings, nodes)
+    assert tune_timers(loaded.cluster) == loaded.cluster
     assert loaded.cluster.messaging.totem.consensus_ms is None
     assert apply_second_release_defaults(loaded.cluster, loaded.document.root) == loaded.cluster
 

@@ -1,0 +1,133 @@
+"""Power losses and stalls of real nodes with the power probe, whose device is slow, hangs or fails at times.
+
+As root: python -m tests.corosync.probe_campaign NODES ROUNDS [SEED]. A round is one stall and one power loss.
+"""
+
+import sys
+import time
+from collections import Counter, defaultdict
+from collections.abc import Iterator
+from contextlib import contextmanager
+from random import Random
+from statistics import median
+
+from tests.corosync.storm_lab import storm_town
+from tests.corosync.storm_town import now_ms
+from tests.corosync.waiting import eventually
+
+from standfast.fencing.power_probe import REQUEST_PAUSE_MS
+
+SLOW_S, HANG_S = 0.3, 8.0
+BEHAVIOURS = ("normal", "normal", "normal", "slow", "slow", "hangs", "fails", "power returns")
+STALLS_S = {2: (0.7, 3.5), 3: (0.7, 4.5)}  # the tolerance, less a second for a busy machine
+LOSS = "Failed to receive the leave message"  # corosync's words for a member that it has given up
+
+
+class Device:
+    """Stands before the lab's power switch. `behaviour` applies to the next status request only."""
+
+    def __init__(self):
+        self.behaviour = "normal"
+        self.requests = []  # time, action and node
+
+    def answer(self, action, node, switch):
+        self.requests.append((now_ms(), action, node))
+        if action != "status":
+            return switch(action, node)
+        behaviour, self.behaviour = self.behaviour, "normal"
+        if behaviour == "fails":
+            return "error the session limit is reached"
+        answer = switch(action, node)
+        if behaviour == "power returns" and answer == "ok off":
+            switch("on", node)
+        time.sleep({"slow": SLOW_S, "hangs": HANG_S}.get(behaviour, 0))  # the device's response time
+        return answer
+
+
+class ProbedTown:
+    """A cluster with the default timers and the power probe."""
+
+    def __init__(self, town, device):
+        self.town, self.device = town, device
+        self._probed_ms = defaultdict(float)
+
+    def run(self, node, *words):
+        return self.town.node(node).run(("standfast", *words), timeout_s=90).stdout
+
+    def list_events(self, node, event):
+        return [line for line in self.town.history(node) if line.event == event]
+
+    def await_pause(self, node):
+        """Wait until the node may be probed again."""
+        self.town.passes(self._probed_ms[node] + REQUEST_PAUSE_MS - now_ms())
+
+    def stall(self, node, seconds, behaviour="normal"):
+        """Freeze a node, which must stay a member. Return how often its device was asked."""
+        town = self.town.begin()
+        self.await_pause(node)
+        self.device.behaviour, began_ms = behaviour, now_ms()
+        town.lab.freeze(node)
+        town.passes(1000 * seconds)
+        town.lab.thaw(node)
+        self._probed_ms[node] = began_ms + 1000
+        town.shell(node, "clusvcadm -u")  # returns when a message has gone round the ring
+        requests = [(action, name) for at_ms, action, name in self.device.requests if at_ms > began_ms]
+        assert LOSS not in town.log(), f"a stall of {seconds:.1f} s cost {node} its membership"
+        assert {action for action, _ in requests} <= {"status", "list"}, requests
+        return requests.count(("status", node))
+
+    def cut_power(self, node, behaviour="normal"):
+        """Cut a node's power, and bring it back. Return whether the probe detected it, and the time until it was fenced."""
+        town, watcher = self.town.begin(), min(self.town.others(node))
+        self.await_pause(node)
+        self.device.behaviour, began_ms = behaviour, time.time() * 1000
+        town.lab.kill(node)
+
+        def find(event):
+            return [one for one in self.list_events(watcher, event) if one.at_ms >= began_ms]
+
+        (done,) = eventually(lambda: find("fence.done"), what=f"the fencing of {node}")
+        self._probed_ms[node] = now_ms()
+        assert {line.subject for line in (done, *find("member.lost"))} == {node}, "a live node was expelled"
+        assert "quorum.lost" not in town.log(), "a survivor lost its quorum"
+        is_probed = bool(find("power.found-off"))
+        if node not in town.powered():
+            town.lab.power_on(node)
+        eventually(lambda: all(map(town.takes_part, town.names)), what=f"the return of {node}")
+        town.owner(on=watcher)
+        return is_probed, (done.at_ms - began_ms) / 1000
+
+
+@contextmanager
+def probed_town(nodes: int) -> Iterator[ProbedTown]:
+    device = Device()
+    with storm_town(nodes, fence='action="off"', totem="", switch=device.answer) as town:
+        probed = ProbedTown(town, device)
+        town.shell("vapp1", "standfast config set power_probe=1", "standfast fence check")
+        yield probed
+        town.check_address()
+
+
+def main(nodes: int, rounds: int, seed: int = 1) -> None:
+    rng, counts, times_s = Random(seed), Counter(), defaultdict(list)
+    with probed_town(nodes) as probed:
+        names = probed.town.names
+        for number in range(1, rounds + 1):
+            stalled, victim = rng.sample(names, 2)
+            counts["requests in stalls"] += probed.stall(
+                stalled, rng.uniform(*STALLS_S[nodes]), rng.choice(("normal", "slow", "fails"))
+            )
+            behaviour = rng.choice(BEHAVIOURS)
+            is_probed, took_s = probed.cut_power(victim, behaviour)
+            counts["found off"] += is_probed
+            times_s[behaviour].append(took_s)
+            probed.town.check_address()
+            print(
+                f"round {number} of {rounds}: {behaviour}, fenced after {took_s:.1f} s; {dict(counts)}",
+                flush=True,
+            )
+    print(", ".join(f"{name}: {median(own):.1f} s ({len(own)})" for name, own in sorted(times_s.items())))
+
+
+if __name__ == "__main__":
+    main(*map(int, sys.argv[1:]))

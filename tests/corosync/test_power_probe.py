@@ -1,0 +1,36 @@
+"""The power probe on real corosync. This also pins the undocumented effect of runtime.force_gather."""
+
+import pytest
+from tests.corosync.probe_campaign import probed_town
+from tests.corosync.storm_lab import need_corosync
+from tests.corosync.waiting import eventually
+
+pytestmark = pytest.mark.lab
+
+
+def read_statistic(town, node, key):
+    return int(town.shell(node, f"corosync-cmapctl -m stats -g stats.srp.{key}").split()[-1])
+
+
+@pytest.mark.parametrize("nodes", [2, 3])
+def test_node_that_is_off_is_expelled_by_the_probe_and_a_stalled_one_stays(nodes):
+    need_corosync()
+    with probed_town(nodes) as probed:
+        town = probed.town
+        assert f"used for {', '.join(town.names)}" in probed.run("vapp2", "doctor")
+        assert "the power probe saves about" in probed.run("vapp2", "forecast", town.owner())
+
+        assert probed.stall("vapp2", 1.5) == 1
+        (asked,) = eventually(lambda: probed.list_events("vapp1", "power.probed"))
+        assert 'but device "power" reports it as on' in asked.text
+
+        assert probed.cut_power("vapp1")[0]
+        # corosync counts a token timeout in the GATHER state, which it has no timer for, only after a forced one.
+        assert read_statistic(town, "vapp2", "gather_token_lost") == 1
+        story = probed.run("vapp2", "why", "vapp1")
+        assert 'device "power" reports it as off' in story
+        assert "(the power probe found it off)" in story
+
+        probed.run("vapp1", "fence", "check")  # the check that follows a join must not get the failure
+        assert not probed.cut_power("vapp2", "fails")[0]  # the timers apply
+        assert "(corosync's token and consensus timeouts)" in probed.run("vapp1", "why", "vapp2")
