@@ -1,7 +1,7 @@
 """Compare Pacemaker and Standfast on the same machines, with the same agents and default timers.
 
 Requires root. Downloads Debian's packages and installs them only on the lab machines.
-`STANDFAST_BENCH_PARTS=two,three,rest,planning,constraints` selects parts; the first two need an idle machine.
+`STANDFAST_BENCH_PARTS=crash2,crash3,stall2,stall3,three,rest,planning,constraints` selects parts.
 """
 
 import math
@@ -14,6 +14,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from statistics import median
 
+from bench.machines.idleness import require_idle_machine
 from bench.machines.usage import processes, usage
 from bench.managers.constrained import Scene
 from bench.managers.manager import INTERVAL_S, Command, Manager, Site, must, settle, site_of, start
@@ -22,12 +23,14 @@ from bench.managers.pacemaker import Pacemaker, download
 from bench.stalls import measure_longest_stall_s
 from tests.corosync.waiting import WAIT_S_MAX, eventually
 
+from standfast.fencing.power_probe import REQUEST_PAUSE_MS
 from standfast.lab.prober_control import ProberSession
 
 RUNS = 5  # of what is quick
 KILLS = 3  # of the web server
-CRASHES = 9  # of a node
-FIRST_STALL_S = 4.0
+CRASHES = 5  # of a node
+SLOW_DEVICE_S = 0.3
+FIRST_STALL_S = {2: 4.3, 3: 5.5}  # by number of nodes
 IDLE = 50  # services while nothing happens
 IDLE_S = 30
 LOADED = 100  # services in one change
@@ -74,23 +77,42 @@ def all_run_s(site: Site, command: Command, names: list[str]) -> tuple[float, fl
     return returned_s, max(mark.stat().st_mtime for mark in eventually(marks)) - began_s
 
 
-def two_nodes(manager: Manager, site: Site) -> Figures:
-    """The node with the service loses its power, again and again."""
+def crashes(manager: Manager, site: Site) -> Figures:
+    """The node with the service loses its power, again and again. Without a power probe, a figure stands for both."""
     start(manager, site, *site.names)
-    times_s = []
+    what = f"{len(site.names)} nodes: from a power loss to the first response"
+    yield f"{what}, s", (plain_s := _measure_crashes_s(manager, site))
+    has_probe = manager.enable_power_probe(site)
+    yield f"{what}, with the probe, s", _measure_crashes_s(manager, site) if has_probe else plain_s
+    if len(site.names) == 2:
+        site.device_s = SLOW_DEVICE_S
+        yield f"the same, if a device request takes {SLOW_DEVICE_S} s, s", _measure_crashes_s(manager, site)
+
+
+def _measure_crashes_s(manager: Manager, site: Site) -> float:
+    times_s, probed_s = [], time.monotonic()
     for number in range(CRASHES):
         with ProberSession(site.lab, every_ms=10) as probing:
             victim = owner(probing)
-            time.sleep(2 + number / CRASHES)  # an idle cluster, at different points of the token's rotation
+            # An idle cluster, at different points of the token's rotation.
+            time.sleep(max(2, probed_s + REQUEST_PAUSE_MS / 1000 - time.monotonic()) + number / CRASHES)
             times_s.append(away_s(probing, lambda victim=victim: site.lab.kill(victim)))  # type: ignore[misc]
+        probed_s = time.monotonic()
+        _print_progress(f"{manager.name}: power loss {number + 1} of {CRASHES}: {times_s[-1]:.2f} s")
         site.lab.power_on(victim)
         start(manager, site, victim)
-    yield "two nodes: from a crash to the first response, s", median(times_s)
+    return median(times_s)
+
+
+def stalls(manager: Manager, site: Site) -> Figures:
+    """The node with the service is frozen for longer and longer, with the power probe on."""
+    start(manager, site, *site.names)
+    manager.enable_power_probe(site)
     with ProberSession(site.lab, every_ms=10) as probing:
         victim = owner(probing)
     yield (
-        "two nodes: longest stall without a loss of membership, s",
-        measure_longest_stall_s(site.lab, victim, FIRST_STALL_S),
+        f"{len(site.names)} nodes: longest stall without a loss of membership, s",
+        measure_longest_stall_s(site.lab, victim, FIRST_STALL_S[len(site.names)]),
     )
 
 
@@ -194,7 +216,10 @@ def _measure_cpu_s(site: Site, command: Command) -> tuple[float, str]:
 
 
 PARTS = {
-    "two": (two_nodes, 2),
+    "crash2": (crashes, 2),
+    "crash3": (crashes, 3),
+    "stall2": (stalls, 2),
+    "stall3": (stalls, 3),
     "three": (three_nodes, 3),
     "rest": (at_rest, 3),
     "planning": (planning, 1),
@@ -214,15 +239,23 @@ def main() -> int:
         folder = Path(name)
         folder.chmod(0o755)
         download(folder / "packages")
-        print(f"{'':64}{Pacemaker.name:>10}{Standfast.name:>10}", flush=True)
-        for measure, nodes in map(PARTS.__getitem__, parts):
-            columns = []
+        print(f"{'':72}{Pacemaker.name:>10}{Standfast.name:>10}{'Ratio':>10}", flush=True)
+        for number, part in enumerate(parts, 1):
+            (measure, nodes), columns = PARTS[part], []
             for manager in (Pacemaker(folder / "packages"), Standfast()):
+                _print_progress(f"{manager.name}: part {number} of {len(parts)}, {part}")
                 with site_of(manager, nodes, folder) as site:
                     columns.append(dict(measure(manager, site)))
-            for what in columns[0]:
-                print(f"{what:64}{''.join(_cell(column[what]) for column in columns)}", flush=True)
+                require_idle_machine()
+            for what, theirs in columns[0].items():
+                ours = columns[1][what]
+                ratio = f"{ours / theirs:10.2f}" if 0 < theirs < math.inf else ""
+                print(f"{what:72}{_cell(theirs)}{_cell(ours)}{ratio}", flush=True)
     return 0
+
+
+def _print_progress(text: str) -> None:
+    print(f"  {text}", file=sys.stderr, flush=True)
 
 
 def _cell(figure: float) -> str:

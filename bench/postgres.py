@@ -1,6 +1,7 @@
 """Compare the write outages and the memory of replicated PostgreSQL under Patroni and Standfast. Requires root.
 
-`STANDFAST_BENCH_PARTS=switchover,kill,node,memory` selects parts, and `STANDFAST_BENCH_RUNS` the runs of each fault.
+`STANDFAST_BENCH_PARTS=switchover,dirty,kill,node,probe,memory` selects parts.
+`STANDFAST_BENCH_RUNS` sets the runs of each fault.
 """
 
 import itertools
@@ -15,6 +16,7 @@ from functools import partial
 from pathlib import Path
 from statistics import median
 
+from bench.machines.idleness import require_idle_machine
 from bench.machines.usage import processes, usage
 from bench.managers.databases import NODES, PATRONI_VERSION, WAIT_S, PatroniDatabase, StandfastDatabase
 from bench.managers.manager import must
@@ -27,7 +29,15 @@ from standfast.lab.row_writer import RowWriter, build_psql_command
 RUNS = 3
 LOOP_WAIT_S = 10  # Patroni's default; the faults are spread evenly over its loop
 STEADY_ROWS = 50  # acknowledged before and after each fault
-TARGETS = {"switchover": 0.6, "kill": 0.2, "node": 0.4}  # of Patroni's outage
+FAULTS = {
+    "switchover": "switchover",
+    "dirty": "switchover with 200 MB of dirty pages",
+    "kill": "PostgreSQL is killed",
+    "node": "power loss",
+    "probe": "power loss, with the power probe",
+}
+# About 200 MB. It needs larger buffers than the default, and a WAL size that causes no checkpoint.
+BALLAST = "drop table if exists ballast; create table ballast as select repeat('x', 1000) from generate_series(1, 180000)"
 VIRTUAL_IP = "virtual IP"
 
 Database = PatroniDatabase | StandfastDatabase
@@ -53,10 +63,13 @@ class Comparison:
         assert found[-1] is not None
         return found[-1]
 
-    def measure_switchover(self, phase_s: float) -> dict[str, float]:
+    def measure_switchover(self, phase_s: float, *, is_dirty: bool = False) -> dict[str, float]:
         """Request a switchover to a synchronous standby, in one system after the other."""
         outages: dict[str, float] = {}
         for system in self.systems:
+            if is_dirty:
+                primary = build_psql_command(self.wait_for_roles(system)[0], f"port={system.port}")
+                must(self.lab.core, (*primary, "-c", "checkpoint", "-c", BALLAST))
             outages |= self._measure(
                 [system], partial(system.switch_over, *self.wait_for_roles(system)), phase_s
             )
@@ -71,8 +84,9 @@ class Comparison:
             outages |= self._measure([system], partial(must, node, ("sh", "-c", script)), phase_s)
         return outages
 
-    def measure_node(self, phase_s: float) -> dict[str, float]:
+    def measure_node(self, phase_s: float, *, has_probe: bool = False) -> dict[str, float]:
         """Cut the power of the node that has both primaries."""
+        self.standfast.set_power_probe(is_on=has_probe)
         victim, ours = (self.wait_for_roles(system)[0] for system in self.systems)
         if ours != victim:
             self.standfast.switch_over(ours, victim)
@@ -137,45 +151,44 @@ class Comparison:
         }
 
 
-def report_fault(comparison: Comparison, fault: str, runs: int) -> None:
-    """Print each run of a fault, then the medians and their ratios."""
-    measure = {
+def report_fault(comparison: Comparison, fault: str, runs: int) -> str:
+    """Print each run of a fault, and return the medians and their ratios."""
+    measures: dict[str, Callable[[float], dict[str, float]]] = {
         "switchover": comparison.measure_switchover,
+        "dirty": partial(comparison.measure_switchover, is_dirty=True),
         "kill": comparison.measure_kill,
         "node": comparison.measure_node,
-    }[fault]
+        "probe": partial(comparison.measure_node, has_probe=True),
+    }
     results = []
     for run in range(runs):
-        results.append(measure(LOOP_WAIT_S * (run + 0.5) / runs))
+        results.append(measures[fault](LOOP_WAIT_S * (run + 0.5) / runs))
         outages = ", ".join(f"{name} {outage_s:.2f} s" for name, outage_s in results[-1].items())
         print(f"  {fault} {run + 1} of {runs}: {outages}; load {os.getloadavg()[0]:.1f}", flush=True)
     theirs, ours, virtual = (
         median(one[name] for one in results)
         for name in (PatroniDatabase.name, StandfastDatabase.name, VIRTUAL_IP)
     )
-    print(
-        f"{fault}: Patroni {theirs:.2f} s, Standfast {ours:.2f} s, ratio {ours / theirs:.2f} (target {TARGETS[fault]}); "
-        f"through the virtual IP {virtual:.2f} s, ratio {virtual / theirs:.2f}",
-        flush=True,
+    return (
+        f"{FAULTS[fault]}: Patroni {theirs:.2f} s, Standfast {ours:.2f} s, ratio {ours / theirs:.2f}; "
+        f"through the virtual IP {virtual:.2f} s, ratio {virtual / theirs:.2f}"
     )
 
 
-def report_memory(comparison: Comparison) -> None:
-    """Print the memory of both systems, without PostgreSQL."""
+def report_memory(comparison: Comparison) -> str:
+    """Print the memory of each part, without PostgreSQL, and return the totals."""
     totals = []
     for system in comparison.systems:
         parts = comparison.measure_memory(system)
         totals.append(sum(parts.values()))
         print(f"  {system.name}: {', '.join(f'{part} {size:.0f} MB' for part, size in parts.items())}")
     theirs, ours = totals
-    print(
-        f"memory: Patroni {theirs:.0f} MB, Standfast {ours:.0f} MB, ratio {ours / theirs:.2f} (target below 1)"
-    )
+    return f"memory: Patroni {theirs:.0f} MB, Standfast {ours:.0f} MB, ratio {ours / theirs:.2f}"
 
 
 def main() -> int:
     """Measure both systems and print the results."""
-    known = (*TARGETS, "memory")
+    known = (*FAULTS, "memory")
     parts = os.environ.get("STANDFAST_BENCH_PARTS", ",".join(known)).split(",")
     runs = os.environ.get("STANDFAST_BENCH_RUNS", str(RUNS))
     if not set(known) >= set(parts):
@@ -201,11 +214,12 @@ def main() -> int:
                 system.create()
             for system in comparison.systems:
                 comparison.wait_for_roles(system)
-            for part in parts:
-                if part == "memory":
-                    report_memory(comparison)
-                else:
-                    report_fault(comparison, part, int(runs))
+            results = [
+                report_memory(comparison) if part == "memory" else report_fault(comparison, part, int(runs))
+                for part in parts
+            ]
+    require_idle_machine()
+    print(*results, sep="\n")
     return 0
 
 

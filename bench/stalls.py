@@ -38,6 +38,7 @@ def measure_longest_stall_s(lab: Lab, node: str, first_s: float) -> float:
             time.sleep(PAUSE_S)
         if _count_losses(lab) > losses:
             return survived_s
+        print(f"  {node} has survived a stall of {stall_s:.1f} s", file=sys.stderr, flush=True)
         survived_s, stall_s = stall_s, stall_s + STEP_S
 
 

@@ -25,6 +25,7 @@ NODES = ("vapp1", "vapp2", "vapp3")
 PATRONI_VERSION = "4.1.5"
 PATRONI_API_PORT = 8009
 WAIT_S = 300.0
+SHARED_BUFFERS = "256MB"  # room for the dirty pages of one part
 
 
 class StandfastDatabase:
@@ -40,6 +41,9 @@ class StandfastDatabase:
     def create(self) -> None:
         """Start all nodes and replicate the first one's server."""
         postgresql.create_servers(self._lab)
+        version = postgresql.find_version()
+        settings = f"pg_conftool {version} main set shared_buffers {SHARED_BUFFERS}"
+        must(self._lab.node(NODES[0]), ("sh", "-ec", f"{settings}; pg_ctlcluster {version} main restart"))
         for node in NODES:
             path = self._lab.place.cluster_conf(node)
             text, count = re.subn(
@@ -57,6 +61,12 @@ class StandfastDatabase:
     def start(self, node: str) -> None:
         """Start the daemons of a node."""
         self._lab.operate_daemon(node, DaemonAction.START)
+
+    def set_power_probe(self, *, is_on: bool) -> None:
+        """Turn the power probe on or off, and prove the fence device."""
+        node = self._lab.node(NODES[0])
+        must(node, ("standfast", "config", "set", f"power_probe={is_on:d}"))
+        must(node, ("standfast", "fence", "check"))
 
     def find_roles(self) -> tuple[str, str] | None:
         """Return the primary and a synchronous standby, or None unless all copies are healthy."""
@@ -163,7 +173,10 @@ class PatroniDatabase:
                     "superuser": {"username": "postgres"},
                     "replication": {"username": "replicator"},
                 },
-                "parameters": {"unix_socket_directories": "/var/lib/postgresql"},
+                "parameters": {
+                    "unix_socket_directories": "/var/lib/postgresql",
+                    "shared_buffers": SHARED_BUFFERS,
+                },
                 "pg_hba": ["local all all peer", "host all,replication all samenet trust"],
             },
         }

@@ -6,14 +6,15 @@ disks, so installing packages leaves the host unchanged.
 
 import sys
 import tempfile
-from collections.abc import Iterator, Sequence
+import time
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Protocol
 
 from bench.managers.constrained import Scene
 from msgspec.structs import replace
-from tests.corosync.storm_lab import configuration
+from tests.corosync.storm_lab import configuration, serve_switch
 from tests.corosync.waiting import eventually
 
 from standfast.lab import starting
@@ -72,6 +73,12 @@ class Site:
         self.names = names
         self.first = lab.node(names[0])
         self.marks = folder / "marks"  # a file NAME@NODE for each idle service that runs
+        self.device_s = 0.0  # how long the fence device takes for each request
+
+    def answer_slowly(self, action: str, node: str, switch: Callable[[str, str], str]) -> str:
+        """Pass a request on to the lab's power switch."""
+        time.sleep(self.device_s)
+        return switch(action, node)
 
 
 class Manager(Protocol):
@@ -84,6 +91,9 @@ class Manager(Protocol):
 
     def install(self, site: Site, node: Node) -> None:
         """Put it on a machine, configured with fencing and the web service: an address, and the server's script."""
+
+    def enable_power_probe(self, site: Site) -> bool:
+        """Turn the power probe on, and return False if it has none."""
 
     def is_own(self, command_line: str) -> bool:
         """Whether a process is one of its daemons."""
@@ -124,7 +134,7 @@ def cluster_conf(site_folder: Path, names: Sequence[str], more: str = "", totem:
     """Return Standfast's configuration; corosync.conf is generated from it for both managers."""
     checked = f'<action name="status" interval="{INTERVAL_S}s"/>'
     web = f'<ip address="10.1.4.150"/><script name="web" file="{WEB_SCRIPT}">{checked}</script>'
-    power = str(site_folder / "lab/power.sock")
+    power = str(site_folder / "switch.sock")
     return configuration(names, power, fence='action="off"', totem=totem, service=web, more=more)
 
 
@@ -153,7 +163,8 @@ def site_of(manager: Manager, nodes: int, shared: Path) -> Iterator[Site]:
             for node in map(lab.node, names):
                 must(node, ["sh", "-ec", furnish])
                 manager.install(site, node)
-            yield site
+            with serve_switch(folder / "switch.sock", lab, site.answer_slowly):
+                yield site
 
 
 def start(manager: Manager, site: Site, *names: str) -> None:

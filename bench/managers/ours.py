@@ -5,7 +5,7 @@ from collections.abc import Iterator, Sequence
 from datetime import datetime
 
 from bench.managers.constrained import NODES, SITES, Scene
-from bench.managers.manager import Command, Site, cluster_conf
+from bench.managers.manager import Command, Site, cluster_conf, must
 from tests.corosync.storm_lab import configuration
 
 from standfast.lab.cluster import Node
@@ -26,6 +26,12 @@ class Standfast:
 
     def install(self, site: Site, node: Node) -> None:
         """Nothing is missing: each machine has the host's checkout, and the cluster.conf."""
+
+    def enable_power_probe(self, site: Site) -> bool:
+        """The check proves the lab's switch."""
+        must(site.first, ("standfast", "config", "set", "power_probe=1"))
+        must(site.first, ("standfast", "fence", "check"))
+        return True
 
     def is_own(self, command_line: str) -> bool:
         """The daemon, and the server of its agents."""

@@ -93,6 +93,10 @@ class Pacemaker:
             ],
         )
 
+    def enable_power_probe(self, site: Site) -> bool:  # noqa: ARG002 - as all managers
+        """It has none."""
+        return False
+
     def is_own(self, command_line: str) -> bool:
         """pacemakerd, and the six that it starts."""
         return Path(command_line.split(maxsplit=1)[0]).name.startswith("pacemaker")
@@ -221,7 +225,7 @@ def _nodes(names: Sequence[str]) -> str:
 
 
 def _resources(site: Site, idle: Sequence[str]) -> str:
-    power = _attributes("power", ip=str(site.lab.place.power_socket), pcmk_host_list=" ".join(site.names))
+    power = _attributes("power", ip=str(site.folder / "switch.sock"), pcmk_host_list=" ".join(site.names))
     address = _attributes("address", ip="10.1.4.150", cidr_netmask="24", nic="eth0")
     return (
         f'{_POWER.format(power)}<group id="service">'
