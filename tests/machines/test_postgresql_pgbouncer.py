@@ -46,12 +46,12 @@ def test_switchovers_cause_no_client_error_and_a_long_transaction_does_not_hold_
     need_corosync()
     with short_folder() as directory:
         options = LabOptions(
-            directory=directory / "lab", nodes=len(NODES), start_daemons=False, corosync=True, postgresql=True
+            directory=directory, nodes=len(NODES), start_daemons=False, corosync=True, postgresql=True
         )
         with (
             Lab.up(options) as lab,
             report_lab_logs(options.directory),
-            run_pgbouncer(lab, directory / "lab"),
+            run_pgbouncer(lab, directory),
         ):
             database = StandfastDatabase(lab)
             database.create()
