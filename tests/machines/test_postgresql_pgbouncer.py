@@ -45,6 +45,7 @@ def run_pgbouncer(lab, directory):
 def test_switchovers_cause_no_client_error_and_a_long_transaction_does_not_hold_one_up():
     need_corosync()
     with short_folder() as directory:
+        directory.parent.chmod(0o755)
         options = LabOptions(
             directory=directory, nodes=len(NODES), start_daemons=False, corosync=True, postgresql=True
         )
