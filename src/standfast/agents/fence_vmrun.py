@@ -11,6 +11,7 @@ from functools import partial
 from standfast.agents.fence import fence_agent
 from standfast.agents.fence.fence_login import ADDRESS, PASSWORD, PASSWORD_SCRIPT, USERNAME, resolve_password
 from standfast.agents.fence.fence_power import POWER_ACTIONS, Power, perform_power_action
+from standfast.linux.programs import run_program
 
 OUTPUT_CHARS_MAX = 300  # limit on quoted vmrun output
 LOCAL = frozenset({"ws", "player", "fusion"})  # local products, which need no login
@@ -101,15 +102,7 @@ class Vmrun:
         kind = {"server2": "server"}.get(self._kind, self._kind)
         command = [self._program, "-T", kind, *self._login, *words]
         try:
-            told = subprocess.run(
-                command,
-                stdin=subprocess.DEVNULL,
-                capture_output=True,
-                text=True,
-                errors="replace",
-                timeout=self._answer_s_max,
-                check=False,
-            )
+            told = run_program(command, timeout_s=self._answer_s_max)
         except subprocess.TimeoutExpired:
             raise fence_agent.FenceError(
                 f"vmrun {words[0]} did not answer within {self._answer_s_max:.0f} s"

@@ -1,22 +1,16 @@
-"""Runs an external program to completion and summarizes a failure in one sentence."""
+"""Runs an agent's programs, and turns a failure into an OperationError with one sentence."""
 
 import os
-import selectors
 import subprocess
-import time
 from collections.abc import Mapping, Sequence
 
 from standfast.agents.contract import PROGRAM_PATH, Exit, OperationError
+from standfast.linux import programs
 from standfast.linux.distribution import suggest_install
 
 RUN_S_MAX = 30.0  # default timeout, for programs that only query or configure the kernel
-REPORT_BYTES_MAX = 64 * 1024 * 1024  # limit on a program's output
+REPORT_BYTES_MAX = programs.OUTPUT_BYTES_MAX
 _WORDS_MAX = 400  # length of the output tail that an error message quotes
-_PIECE_BYTES = 64 * 1024
-
-
-class _OutputLimitError(Exception):
-    """A program's output has exceeded the size limit."""
 
 
 def run_program(
@@ -36,21 +30,8 @@ def run_program(
     """
     shown = shown or " ".join(words)
     try:
-        process = subprocess.Popen(
-            words,
-            stdin=subprocess.PIPE,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.PIPE,
-            env={"PATH": os.environ.get("PATH") or PROGRAM_PATH, "LC_ALL": "C.UTF-8", **(environment or {})},
-        )
-        try:
-            output, errors = _communicate_bounded(process, limit_s)
-        except (subprocess.TimeoutExpired, _OutputLimitError):
-            process.kill()
-            if not leave_behind:
-                process.wait()
-            raise
-        return subprocess.CompletedProcess(words, process.returncode, output, errors)
+        env = {"PATH": os.environ.get("PATH") or PROGRAM_PATH, **(environment or {})}
+        return programs.run_program(words, timeout_s=limit_s, env=env, may_hang=leave_behind)
     except FileNotFoundError:
         remedy = suggest_install(package, "install it with: ") if package else "install it on every node"
         raise OperationError(
@@ -60,40 +41,11 @@ def run_program(
         raise OperationError(
             Exit.GENERIC, f'"{shown}" timed out after {limit_s:g} s; see the kernel log: dmesg'
         ) from None
-    except _OutputLimitError:
+    except programs.OutputLimitError:
         text = f'"{shown}" printed more than {REPORT_BYTES_MAX // 2**20} MiB and was killed; try it manually'
         raise OperationError(Exit.GENERIC, text) from None
     except OSError as error:
         raise OperationError(Exit.GENERIC, f'cannot run "{shown}": {error.strerror}') from None
-
-
-def _communicate_bounded(process: subprocess.Popen[bytes], limit_s: float) -> tuple[str, str]:
-    """Like Popen.communicate, but with bounded output. Raises TimeoutExpired, _OutputLimitError."""
-    assert process.stdin
-    assert process.stdout
-    assert process.stderr
-    give_up = time.monotonic() + limit_s
-    process.stdin.close()
-    output, errors = bytearray(), bytearray()
-    with selectors.PollSelector() as selector, process.stdout, process.stderr:
-        selector.register(process.stdout, selectors.EVENT_READ, output)
-        selector.register(process.stderr, selectors.EVENT_READ, errors)
-        while selector.get_map():
-            if (left_s := give_up - time.monotonic()) <= 0:
-                raise subprocess.TimeoutExpired(process.args, limit_s)
-            for key, _ in selector.select(left_s):
-                if data := os.read(key.fd, _PIECE_BYTES):
-                    key.data.extend(data)
-                else:
-                    selector.unregister(key.fileobj)
-            if len(output) + len(errors) > REPORT_BYTES_MAX:
-                raise _OutputLimitError
-    process.wait(max(0.0, give_up - time.monotonic()))
-    return _decode_output(output), _decode_output(errors)
-
-
-def _decode_output(data: bytearray) -> str:
-    return data.decode(errors="replace").replace("\r\n", "\n").replace("\r", "\n")
 
 
 def run_checked(

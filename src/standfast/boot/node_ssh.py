@@ -14,6 +14,7 @@ from msgspec import Struct
 from standfast.boot.site.paths import BootPaths
 from standfast.boot.site.settings import BootNode, Site
 from standfast.boot.stages import JOINED, read_boots
+from standfast.linux.programs import run_binary_program
 
 CONNECT_S_MAX = 15  # a busy node may need several seconds for the handshake
 ANSWER_S_MAX = 30.0  # for whether a node is in a quorate cluster
@@ -40,9 +41,7 @@ def run_on_node(
 ) -> SshResult:
     """Run a command on a node as root. The remote shell interprets the arguments, so quote them."""
     try:
-        result = subprocess.run(
-            ssh_command(paths, node, words), input=given, capture_output=True, check=False, timeout=limit_s
-        )
+        result = run_binary_program(ssh_command(paths, node, words), stdin=given, timeout_s=limit_s)
     except subprocess.TimeoutExpired:
         return SshResult(UNREACHED, "", f"no response within {limit_s:.0f} s")
     except FileNotFoundError:

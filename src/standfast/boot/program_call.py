@@ -8,7 +8,7 @@ from pathlib import Path
 from msgspec import Struct
 
 from standfast.errors import StandfastError
-from standfast.node.corosync.corosync_process import SBIN
+from standfast.linux.programs import FULL_PATH, run_binary_program
 
 CALL_S_MAX = 60.0
 
@@ -40,16 +40,15 @@ def call(
 
     Raises StandfastError where it is missing, or does not end in time.
     """
-    path = f"{os.environ.get('PATH', os.defpath)}:{SBIN}"
+    path = f"{os.environ.get('PATH', os.defpath)}:{FULL_PATH}"
     try:
-        done = subprocess.run(
+        done = run_binary_program(
             words,
-            input=given,
-            capture_output=True,
-            check=False,
-            timeout=limit_s,
+            stdin=given,
+            timeout_s=limit_s,
             cwd=directory,
             env={**os.environ, "PATH": path, "LC_ALL": "C.UTF-8", **(environment or {})},
+            bytes_max=None,
         )
     except FileNotFoundError as failure:
         text = f"{words[0]} is missing; run: apt-get install --no-install-recommends {package}"

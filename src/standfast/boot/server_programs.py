@@ -20,10 +20,10 @@ from standfast.boot.site.settings import JOURNAL_PORT, RootMode, Site
 from standfast.errors import StandfastError
 from standfast.linux.kernel_calls import open_pidfd, signal_pidfd, wait_for_process_exit
 from standfast.linux.process_table import read_start_time
-from standfast.node.corosync.corosync_process import SBIN
+from standfast.linux.programs import FULL_PATH
+from standfast.linux.systemd import RUNTIME_UNIT_DIR
 from standfast.node.files.files import read_file, replace_file
 from standfast.node.startstop.launcher import read_log_tail
-from standfast.node.startstop.systemctl import RUNTIME_UNIT_DIR
 
 UNITS = Path("/etc/systemd/system")
 END_S_MAX = 10.0
@@ -96,7 +96,7 @@ def check_installed(programs: tuple[ServerProgram, ...]) -> None:
     missing = " ".join(
         program.package
         for program in programs
-        if program.package and shutil.which(program.command[0], path=SBIN) is None
+        if program.package and shutil.which(program.command[0], path=FULL_PATH) is None
     )
     if missing:
         text = f"required server programs are missing; run: apt-get install --no-install-recommends {missing}"
@@ -153,7 +153,7 @@ def reload_nfs_exports(site: Site) -> Iterator[str]:
     """Reload the NFS exports (exportfs(8)), and yield problems that would prevent nodes from mounting their
     root.
     """
-    if shutil.which("exportfs", path=SBIN) is not None:
+    if shutil.which("exportfs", path=FULL_PATH) is not None:
         ended = call(("exportfs", "-ra"), "nfs-kernel-server")
         if ended.exit_code != 0:
             yield f"the NFS server rejects its exports: {' '.join(ended.error.split())}"
@@ -177,7 +177,7 @@ def _check_port_free(program: ServerProgram) -> None:
 
 def _start_or_restart_unit(_: BootPaths, program: ServerProgram, is_current: bool) -> bool:
     unit = f"{program.unit}.service"
-    is_active = subprocess.run(("systemctl", "is-active", "--quiet", unit), check=False).returncode == 0
+    is_active = call(("systemctl", "is-active", "--quiet", unit), "systemd").exit_code == 0
     if is_active and is_current:
         return False
     if not is_active:
@@ -223,7 +223,7 @@ def _start_detached(paths: BootPaths, program: ServerProgram, is_current: bool) 
             stdout=output,
             stderr=output,
             cwd="/",
-            env={**os.environ, "PATH": f"{os.environ.get('PATH', '')}:{SBIN}"},
+            env={**os.environ, "PATH": f"{os.environ.get('PATH', '')}:{FULL_PATH}"},
             start_new_session=True,
         )
     replace_file(file, f"{process.pid} {read_start_time(process.pid)}\n".encode(), mode=0o644)
@@ -276,4 +276,4 @@ def _is_running(file: Path) -> bool:
 def _resolve_command(program: ServerProgram) -> tuple[str, ...]:
     """Return the command with its program's whole path."""
     first = program.command[0]
-    return (shutil.which(first, path=SBIN) or first, *program.command[1:])
+    return (shutil.which(first, path=FULL_PATH) or first, *program.command[1:])

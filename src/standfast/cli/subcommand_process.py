@@ -1,32 +1,17 @@
-"""Runs external tools, and subcommands such as standfast up, whose daemon code commands must not import."""
+"""Runs subcommands such as standfast up, whose daemon code commands must not import."""
 
 import json
 import subprocess
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 
 from standfast.command_line.table import get_module_name
-
-
-def run_tool(
-    command: Sequence[str], timeout_s: float | None, env: Mapping[str, str] | None = None
-) -> subprocess.CompletedProcess[str]:
-    """Run a program without input and capture its output as text. Raises OSError and TimeoutExpired."""
-    return subprocess.run(
-        command,
-        capture_output=True,
-        check=False,
-        encoding="utf-8",
-        env=env,
-        errors="replace",
-        stdin=subprocess.DEVNULL,
-        timeout=timeout_s,
-    )
+from standfast.linux.programs import run_program
 
 
 def run_subcommand_process(word: str, arguments: Sequence[str]) -> str:
     """Run a subcommand to completion. Return "" on success, otherwise the error message."""
-    result = run_tool([*_build_command(word), *arguments], timeout_s=None)
+    result = run_program([*_build_command(word), *arguments], timeout_s=None)
     if result.returncode == 0:
         return ""
     return (

@@ -7,7 +7,6 @@ Source: user_namespaces(7), subuid(5), unshare(1) of util-linux 2.38.
 import os
 import pwd
 import shutil
-import subprocess
 import sys
 from pathlib import Path
 from typing import NoReturn
@@ -16,6 +15,7 @@ from standfast.errors import StandfastError
 from standfast.lab import netlink, network
 from standfast.lab.layout import build_client_layout
 from standfast.linux import kernel_calls
+from standfast.linux.programs import run_program
 
 _LAB = kernel_calls.NEW_MOUNTS | kernel_calls.NEW_NETWORK | kernel_calls.NEW_IPC | kernel_calls.NEW_PIDS
 MACHINE = _LAB | kernel_calls.NEW_HOSTNAME
@@ -98,7 +98,7 @@ def reexec_as_namespace_root() -> NoReturn:
     """Re-execute this program as root of a new user namespace. Raises StandfastError."""
     if shutil.which("newuidmap") is None:
         raise _build_subuid_error("newuidmap is missing", "apt-get install uidmap")
-    tried = subprocess.run((*_UNSHARE, "true"), capture_output=True, text=True, check=False)
+    tried = run_program((*_UNSHARE, "true"), timeout_s=None)
     if tried.returncode != 0:
         ids = "500000-565535"
         raise _build_subuid_error(

@@ -14,6 +14,7 @@ from pathlib import Path
 from standfast.errors import StandfastError
 from standfast.lab import netlink
 from standfast.lab.layout import ISOLATED_NETWORK, MachineLayout, derive_mac_address
+from standfast.linux.programs import run_program
 
 INTERFACE = "eth0"  # a machine's interface
 IP_RUN_S_MAX = 20  # timeout for ip(8)
@@ -34,13 +35,8 @@ def run_ip(lines: Iterable[str]) -> None:
     """Run a batch of ip(8) commands in this network namespace. Raises StandfastError."""
     text = "".join(f"{line}\n" for line in lines)
     try:
-        ended = subprocess.run(
-            [find_ip_executable(), "-batch", "-"],
-            input=text,
-            capture_output=True,
-            text=True,
-            timeout=IP_RUN_S_MAX,
-            check=False,
+        ended = run_program(
+            [find_ip_executable(), "-batch", "-"], stdin=text.encode(), timeout_s=IP_RUN_S_MAX
         )
     except subprocess.TimeoutExpired:
         raise StandfastError(f"ip: timed out after {IP_RUN_S_MAX} s", code="lab-network") from None

@@ -133,15 +133,14 @@ def _launch_supervisor(place: LabPaths, lock: int, progress: Callable[[str], Non
             place.log("supervisor").open("a+b") as log,
         ):
             try:
-                subprocess.run(
+                subprocess.Popen(
                     (*command, str(progress_out), str(owner_in), str(lock)),
                     stdin=subprocess.DEVNULL,
                     stdout=log,
                     stderr=log,
                     pass_fds=(progress_out, owner_in, lock),
                     cwd="/",
-                    check=False,
-                )
+                ).wait()
             finally:
                 os.close(progress_out)
                 os.close(owner_in)

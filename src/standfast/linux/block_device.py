@@ -20,6 +20,7 @@ from msgspec import Struct
 
 from standfast.decoding import UnreadableError, from_json
 from standfast.errors import StandfastError
+from standfast.linux.programs import run_program
 
 SBD, QUORUM_DISK, UNKNOWN_DATA = "sbd", "qdisk", "unknown"
 """Signature kinds in addition to libblkid's, such as ext4, gfs2, LVM2_member and gpt."""
@@ -249,7 +250,8 @@ def _run_wipefs(path: str) -> list[Signature]:
     program = shutil.which("wipefs") or "/sbin/wipefs"
     command = (program, "--no-act", "--json", "--output", "TYPE,LABEL,UUID", "--", path)
     try:
-        result = subprocess.run(command, capture_output=True, text=True, errors="replace", check=True)
+        result = run_program(command, timeout_s=None)
+        result.check_returncode()
     except (OSError, subprocess.CalledProcessError) as error:
         reason = error.strerror if isinstance(error, OSError) else error.stderr.strip()
         raise DiskError(

@@ -3,7 +3,6 @@
 import os
 import re
 import shutil
-import subprocess
 from contextlib import suppress
 from pathlib import Path
 
@@ -11,10 +10,10 @@ from msgspec import Struct
 
 from standfast.linux.distribution import read_distribution, suggest_install
 from standfast.linux.process_table import read_proc_file, read_process_stat
+from standfast.linux.programs import FULL_PATH, query_program
 from standfast.wire.health import WarningFields
 
 DLM_CONTROLD, LVMLOCKD = "dlm_controld", "lvmlockd"
-SYSTEM_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 MANAGED_VARIABLE = "STANDFAST_LOCK_DAEMON"  # in the environment of the daemons that Standfast has started
 QUERY_S_MAX = 20.0
 _PID_FILES = {DLM_CONTROLD: "/run/dlm_controld/dlm_controld.pid", LVMLOCKD: "/run/lvmlockd.pid"}
@@ -82,7 +81,7 @@ def list_missing_requirements(
     missing = [
         WarningFields(f"{program} is not installed", suggest_install(package, "install it: "))
         for program, package in programs.items()
-        if shutil.which(program, path=SYSTEM_PATH) is None
+        if shutil.which(program, path=FULL_PATH) is None
     ]
     modules = {"dlm": True, "gfs2": gfs2, "sctp": sctp}
     return missing + list_missing_modules(*(name for name, is_needed in modules.items() if is_needed))
@@ -107,14 +106,4 @@ def _suggest_module_source(module: str) -> str:
 
 
 def _run_query(*words: str) -> str | None:
-    try:
-        return subprocess.run(
-            words,
-            env={"PATH": SYSTEM_PATH},
-            capture_output=True,
-            errors="replace",
-            timeout=QUERY_S_MAX,
-            check=True,
-        ).stdout
-    except (OSError, subprocess.SubprocessError):
-        return None
+    return query_program(words, timeout_s=QUERY_S_MAX, env={"PATH": FULL_PATH})

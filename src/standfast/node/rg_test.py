@@ -17,6 +17,7 @@ from standfast.conf.model import Cluster, EventScript, FailoverDomain
 from standfast.conf.parse import BYTES_MAX
 from standfast.errors import UnreachableError
 from standfast.linux.command_wrapper import run_cli_main
+from standfast.linux.programs import FULL_PATH
 from standfast.node.agents.installed_agents import (
     InstalledAgents,
     add_ocf_agents,
@@ -39,7 +40,6 @@ from standfast.wire.paths import PREFIX_VARIABLE, Paths, paths_under
 
 PROGRAM = "rg_test"
 FAILED = 255
-PATH_DEFAULT = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 
 _MESSAGES = {
@@ -185,7 +185,7 @@ def _run_subcommand(
                 AgentContext(
                     agents=agents,
                     prefix=environ.get(PREFIX_VARIABLE, ""),
-                    path=environ.get("PATH") or PATH_DEFAULT,
+                    path=environ.get("PATH") or FULL_PATH,
                     nodename=find_node_name(environ),
                 ),
                 out,

@@ -9,9 +9,10 @@ from pathlib import Path
 from standfast.engine.corosync.corosync_library import CorosyncError
 from standfast.engine.corosync.corosync_settings import reload_configuration
 from standfast.errors import RefusedError
+from standfast.linux.programs import FULL_PATH
 from standfast.node.corosync.active_key import record_and_check_active_key
 from standfast.node.corosync.corosync_conf import is_generated_conf
-from standfast.node.corosync.corosync_process import CONF, SBIN, read_cluster
+from standfast.node.corosync.corosync_process import CONF, read_cluster
 from standfast.node.corosync.running_corosync import find_corosync_process
 from standfast.node.files.files import read_file, replace_file_durably
 from standfast.node.files.node_paths import NodePaths
@@ -66,7 +67,7 @@ def activate_key(paths: NodePaths, digest: str) -> bool:
 
 def check_quorum_server(paths: NodePaths, step: CheckQuorumServer) -> None:
     """Refuse unless this node has corosync-qdevice and can connect to the server."""
-    if shutil.which("corosync-qdevice", path=SBIN) is None:
+    if shutil.which("corosync-qdevice", path=FULL_PATH) is None:
         raise RefusedError(
             "corosync-qdevice is missing; install that package on every node", code="step-failed"
         )

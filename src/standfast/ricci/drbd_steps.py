@@ -20,6 +20,7 @@ from standfast.decoding import collapse_to_line
 from standfast.errors import RefusedError
 from standfast.linux.block_device import DirectDisk, find_stable_path, require_suitable_disk
 from standfast.linux.distribution import suggest_install
+from standfast.linux.programs import run_program
 from standfast.node.files.files import remove_file, replace_file_durably
 from standfast.resources.agent_call import AGENT_PATH
 from standfast.resources.drbd_config import HANDLER_SUBCOMMAND, DrbdConfig, parse_config
@@ -228,15 +229,12 @@ def _find_program(name: str) -> str:
 def _run(program: str, *arguments: str) -> str:
     shown = " ".join((program, *arguments))
     try:
-        result = subprocess.run(
+        # The program inherits the lock.
+        result = run_program(
             (_find_program(program), *arguments),
-            stdin=subprocess.DEVNULL,
-            capture_output=True,
-            check=False,
-            close_fds=False,  # the program inherits the lock
-            errors="replace",
-            timeout=RUN_S_MAX,
+            timeout_s=RUN_S_MAX,
             env={"PATH": AGENT_PATH},
+            keeps_descriptors=True,
         )
     except subprocess.TimeoutExpired:
         raise _refuse(f'"{shown}" timed out after {RUN_S_MAX} s; see: dmesg') from None

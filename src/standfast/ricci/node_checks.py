@@ -15,6 +15,7 @@ from standfast.conf.load import load_cluster
 from standfast.conf.own_node import find_own_node, require_own_node
 from standfast.errors import RefusedError, StandfastError
 from standfast.ids import BootId
+from standfast.linux.systemd import DAEMON_UNIT
 from standfast.node.corosync import corosync_conf, corosync_process
 from standfast.node.corosync.running_corosync import find_corosync_process, read_corosync_identity
 from standfast.node.files.boot_and_epoch import read_boot_id
@@ -22,7 +23,6 @@ from standfast.node.files.node_paths import NodePaths
 from standfast.node.files.store_files import read_store
 from standfast.node.services.trees import TreeStore
 from standfast.node.startstop.daemon_call import fetch_daemon_status, find_lock_holder
-from standfast.node.startstop.systemctl import DAEMON_UNIT
 from standfast.release import release
 from standfast.ricci.node_files import find_unit_manager, read_conf_and_key
 from standfast.this_machine.node_settings import DEFAULTS, NAME_VARIABLE

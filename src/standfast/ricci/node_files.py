@@ -12,13 +12,13 @@ from standfast.conf.load import load, load_cluster
 from standfast.conf.model import Cluster
 from standfast.conf.parse import parse_or_report
 from standfast.errors import RefusedError
+from standfast.linux.systemd import DAEMON_UNIT, Systemd, find_systemd
 from standfast.node.corosync.corosync_process import KEY_BYTES_MOST
 from standfast.node.files.cluster_conf import write_config
 from standfast.node.files.files import read_file, remove_file, replace_file_durably, sync_directory
 from standfast.node.files.lock import LINE_BYTES, take_lock
 from standfast.node.files.node_paths import NodePaths
 from standfast.node.files.store_files import export_permanent_decisions, merge_into_disk_store
-from standfast.node.startstop.systemctl import DAEMON_UNIT, Systemd, find_systemd
 from standfast.ricci.key_file import check_key_length, find_key_path, looks_like_key
 from standfast.wire import node_steps
 from standfast.wire.node_steps import FILES_BYTES_MAX, NodeFiles, SiteFile, compute_key_digest, is_site_path

@@ -14,7 +14,8 @@ from standfast.conf.parse import parse_or_report
 from standfast.conf.write import render_xml_node
 from standfast.decoding import collapse_to_line
 from standfast.errors import RefusedError
-from standfast.node.corosync.corosync_process import CONF, SBIN
+from standfast.linux.programs import FULL_PATH, run_program
+from standfast.node.corosync.corosync_process import CONF
 from standfast.node.files.files import read_file
 from standfast.wire.attributes import CLUSTER, AttributeKind, NodeAttribute
 from standfast.wire.takeover_steps import PacemakerFacts, PlannedOperation
@@ -126,18 +127,9 @@ def _parse_output(xml: str) -> Element:
 
 def _run_tool(*command: str, cib_file: Path | None = None, wait_s: int = 0, may_fail: bool = False) -> str:
     """Return a command's output, or "" if it fails with `may_fail`. Raises RefusedError, OSError."""
-    environ = {"PATH": SBIN, "LC_ALL": "C.UTF-8"} | ({"CIB_file": str(cib_file)} if cib_file else {})
+    environ = {"PATH": FULL_PATH} | ({"CIB_file": str(cib_file)} if cib_file else {})
     try:
-        result = subprocess.run(
-            command,
-            stdin=subprocess.DEVNULL,
-            capture_output=True,
-            check=False,
-            encoding="utf-8",
-            errors="replace",
-            env=environ,
-            timeout=TOOL_S_MAX + wait_s,
-        )
+        result = run_program(command, env=environ, timeout_s=TOOL_S_MAX + wait_s)
     except subprocess.TimeoutExpired:
         reason = "it timed out"
     else:

@@ -14,7 +14,8 @@ from msgspec import json
 from standfast.command_line.declaration import JSON, Command, Invocation, Option
 from standfast.command_line.dispatch import run_program
 from standfast.errors import RefusedError
-from standfast.node.startstop.systemctl import RUNTIME_UNIT_DIR
+from standfast.linux import programs
+from standfast.linux.systemd import RUNTIME_UNIT_DIR
 from standfast.ricci.consoles import Console, TrustedConsoles
 from standfast.ricci.identity import load_or_create_identity
 from standfast.ricci.local_node import LocalNodeReader
@@ -142,14 +143,7 @@ def enable_local_agent(environ: Mapping[str, str]) -> str:
     if environ.get(PREFIX_VARIABLE) or not RUNTIME_UNIT_DIR.exists():
         return by_hand
     try:
-        done = subprocess.run(
-            ["systemctl", "enable", "--now", AGENT],
-            stdin=subprocess.DEVNULL,
-            capture_output=True,
-            check=False,
-            text=True,
-            timeout=SYSTEMCTL_S,
-        )
+        done = programs.run_program(["systemctl", "enable", "--now", AGENT], timeout_s=SYSTEMCTL_S)
         because = (done.stderr.strip() or "it failed") if done.returncode else ""
     except (OSError, subprocess.TimeoutExpired) as failure:
         because = str(failure)

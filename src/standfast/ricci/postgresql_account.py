@@ -10,6 +10,7 @@ from pathlib import Path
 
 from standfast.decoding import collapse_to_line
 from standfast.errors import RefusedError
+from standfast.linux.programs import run_program
 
 RUN_S_MAX = 150
 FILE_BYTES_MAX = 65536
@@ -51,19 +52,18 @@ class ServerAccount:
     def _execute(self, words: tuple[str | Path, ...], text: str) -> subprocess.CompletedProcess[str]:
         entry = self._entry
         try:
-            return subprocess.run(
+            return run_program(
                 words,
-                input=text,
-                capture_output=True,
-                check=False,
-                errors="replace",
-                timeout=RUN_S_MAX,
+                stdin=text.encode(errors="replace"),
+                timeout_s=RUN_S_MAX,
                 cwd="/",
-                env={"PATH": os.defpath, "HOME": entry.pw_dir, "PGOPTIONS": "-c search_path=pg_catalog"},
-                user=entry.pw_uid,
-                group=entry.pw_gid,
-                extra_groups=os.getgrouplist(entry.pw_name, entry.pw_gid),
-                start_new_session=True,
+                env={
+                    "PATH": os.defpath,
+                    "LC_ALL": "C",
+                    "HOME": entry.pw_dir,
+                    "PGOPTIONS": "-c search_path=pg_catalog",
+                },
+                account=entry,
             )
         except subprocess.TimeoutExpired:
             raise build_refusal(f"{words[0]} timed out after {RUN_S_MAX} s") from None

@@ -15,8 +15,8 @@ from msgspec.structs import replace
 
 from standfast.decoding import UnreadableError
 from standfast.errors import RefusedError
+from standfast.linux.systemd import find_systemd
 from standfast.node.files.files import read_typed_json, replace_file_durably
-from standfast.node.startstop.systemctl import find_systemd
 from standfast.ricci import postgresql_replication, postgresql_units
 from standfast.ricci.postgresql_account import RUN_S_MAX, ServerAccount, build_refusal
 from standfast.ricci.postgresql_patroni import Patroni

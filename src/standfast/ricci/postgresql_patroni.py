@@ -13,7 +13,7 @@ from pathlib import Path
 from standfast.decoding import UnreadableError
 from standfast.linux.kernel_calls import open_pidfd, signal_pidfd, wait_for_process_exit
 from standfast.linux.process_table import list_other_pids, read_proc_file
-from standfast.node.startstop.systemctl import find_systemd
+from standfast.linux.systemd import find_systemd
 from standfast.ricci import postgresql_units
 from standfast.ricci.postgresql_account import RUN_S_MAX, ServerAccount, build_refusal
 from standfast.ricci.postgresql_patroni_config import (

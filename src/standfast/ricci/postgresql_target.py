@@ -10,7 +10,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from standfast.node.startstop.systemctl import find_systemd
+from standfast.linux.systemd import find_systemd
 from standfast.ricci.postgresql_account import ServerAccount, build_refusal
 from standfast.ricci.postgresql_patroni import Patroni
 from standfast.ricci.postgresql_replication import describe_unfit_standby, inspect_setup

@@ -11,8 +11,8 @@ from subprocess import SubprocessError
 
 from standfast.errors import EngineError
 from standfast.linux.process_table import read_proc_file
+from standfast.linux.systemd import Systemd, find_systemd
 from standfast.node.files.files import replace_file_durably
-from standfast.node.startstop.systemctl import Systemd, find_systemd
 from standfast.wire.postgresql_steps import PostgresqlServer
 
 _UNIT_DIRECTORY = Path("/etc/systemd/system")

@@ -8,6 +8,7 @@ from msgspec import json
 
 from standfast.decoding import collapse_to_line, from_json
 from standfast.errors import RefusedError
+from standfast.linux.programs import run_binary_program
 from standfast.wire.node_steps import MESSAGE_BYTES_MAX, StepResult
 from standfast.wire.paths import PREFIX_VARIABLE
 from standfast.wire.replacements import DataFacts, ReplaceData
@@ -21,15 +22,7 @@ def run_step(step: ReplaceData) -> StepResult:
     """Run one step. Raises RefusedError."""
     env = {name: os.environ[name] for name in ("PATH", PREFIX_VARIABLE) if name in os.environ}
     try:
-        done = subprocess.run(
-            _PROGRAM,
-            input=json.encode(step),
-            capture_output=True,
-            check=False,
-            cwd="/",
-            env=env,
-            timeout=STEP_S_MAX,
-        )
+        done = run_binary_program(_PROGRAM, stdin=json.encode(step), cwd="/", env=env, timeout_s=STEP_S_MAX)
     except subprocess.TimeoutExpired:
         text = f'the step "{step.action}" timed out after {STEP_S_MAX} s; check the disks, and repeat the command'
         raise RefusedError(text, code="step-failed") from None

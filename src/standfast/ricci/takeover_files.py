@@ -7,9 +7,9 @@ import sys
 from collections.abc import Callable, Iterable
 from pathlib import Path
 
+from standfast.linux.systemd import RUNTIME_UNIT_DIR, Systemd
 from standfast.node.daemon.systemd_ordering import TEXT as STANDFAST_ORDERING
 from standfast.node.files.files import read_file, remove_file, replace_file, replace_file_durably
-from standfast.node.startstop.systemctl import RUNTIME_UNIT_DIR, Systemd
 from standfast.resources.drbd_config import HANDLER_SUBCOMMAND
 
 PACEMAKER_AGENT_STATE = Path("/run/resource-agents")  # HA_RSCTMP

@@ -6,7 +6,6 @@ Every stage can be repeated, and checks for itself that the other cluster manage
 import fcntl
 import os
 import shutil
-import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator
@@ -31,12 +30,13 @@ from standfast.cluster.store.durable_store import (
 from standfast.conf.load import load_cluster
 from standfast.decoding import collapse_to_line
 from standfast.errors import RefusedError
+from standfast.linux.programs import run_program
+from standfast.linux.systemd import COROSYNC_UNIT, DAEMON_UNIT, DEVICE_UNIT, Systemd
 from standfast.node.corosync.corosync_conf import is_generated_conf
 from standfast.node.corosync.corosync_process import CONF
 from standfast.node.files import files
 from standfast.node.files.boot_and_epoch import read_boot_id
 from standfast.node.files.node_paths import NodePaths, create_node_directories
-from standfast.node.startstop.systemctl import COROSYNC_UNIT, DAEMON_UNIT, DEVICE_UNIT, Systemd
 from standfast.operations.takeover.environment_files import read_environment
 from standfast.pacemaker import sysconfig
 from standfast.ricci import node_checks, node_files, pacemaker_tools, takeover_files
@@ -324,7 +324,7 @@ def _require(condition: object, reason: str) -> None:
 
 def _run_standfast(*arguments: str) -> None:
     command = (str(Path(sys.executable).with_name("standfast")), *arguments)
-    result = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, check=False, text=True)
+    result = run_program(command, timeout_s=None)
     if result.returncode:
         text = f'could not run "standfast {arguments[0]}": {collapse_to_line(result.stderr, 600)}'
         raise RefusedError(text, code="step-failed")

@@ -3,7 +3,6 @@
 import argparse
 import os
 import signal
-import subprocess
 import sys
 import time
 from collections import Counter
@@ -16,6 +15,7 @@ from typing import TextIO
 from msgspec import json
 from msgspec.structs import replace
 
+from standfast.linux.programs import query_program
 from standfast.simulation import run
 from standfast.simulation.campaign import run_seeds
 from standfast.simulation.report import FailedSeed, Summary, as_json, format_progress, render
@@ -184,11 +184,7 @@ def _make_deadline_check(seconds: float) -> Callable[[], bool]:
 def _read_git_commit() -> str:
     """Return the checkout's commit, or "" outside a checkout."""
     command = ["git", "-C", str(Path(__file__).parent), "describe", "--always", "--dirty", "--exclude=*"]
-    try:
-        done = subprocess.run(command, capture_output=True, text=True, timeout=10, check=False)
-    except (OSError, subprocess.TimeoutExpired):
-        return ""
-    return done.stdout.strip()
+    return (query_program(command, timeout_s=10) or "").strip()
 
 
 if __name__ == "__main__":

@@ -26,6 +26,7 @@ from standfast.conf.resource_identity import find_virtual_ip
 from standfast.decoding import UnreadableError, from_json
 from standfast.errors import AgentMetadataError
 from standfast.linux.distribution import suggest_install
+from standfast.linux.programs import SYSTEM_PATH, query_program
 from standfast.resources.agent import AgentMetadata
 from standfast.resources.agent_call import AGENT_DIRECTORY
 from standfast.resources.builtin import BUILTIN_AGENTS, NON_OVERRIDABLE_AGENTS, OVERRIDABLE_TYPES
@@ -56,7 +57,6 @@ from standfast.this_machine.own_resources import IP_S_MAX, find_host_resource_co
 from standfast.this_machine.start_obstacles import collect_invalid_values
 from standfast.wire.paths import PREFIX_VARIABLE
 
-SYSTEM_PATH = "/usr/sbin:/usr/bin:/sbin:/bin"
 IP_BYTES_MAX = 64 * 1024 * 1024  # maximum output of `ip`
 _NUMBERS = frozenset({"integer", "second"})  # kinds of parameters in the metadata of fence agents
 _DISK_LINKS = {"LABEL": "label", "UUID": "uuid", "PARTLABEL": "partlabel", "PARTUUID": "partuuid"}
@@ -226,17 +226,12 @@ def list_local_networks(path: str) -> tuple[str, ...] | None:
 
 def _list_interfaces(path: str) -> list[_Interface] | None:
     """Return this machine's interfaces; None where `ip` cannot tell."""
+    listing = query_program(("ip", "-json", "address", "show"), timeout_s=IP_S_MAX, env={"PATH": path})
     try:
-        done = subprocess.run(
-            ("ip", "-json", "address", "show"),
-            capture_output=True,
-            check=True,
-            env={"PATH": path},
-            stdin=subprocess.DEVNULL,
-            timeout=IP_S_MAX,
+        return (
+            None if listing is None else from_json(listing or "[]", list[_Interface], bytes_max=IP_BYTES_MAX)
         )
-        return from_json(done.stdout or b"[]", list[_Interface], bytes_max=IP_BYTES_MAX)
-    except (OSError, subprocess.SubprocessError, UnreadableError):
+    except UnreadableError:
         return None
 
 

@@ -21,6 +21,7 @@ from msgspec.structs import replace
 from standfast.conf.model import Cluster
 from standfast.linux import gfs2_disk
 from standfast.linux.mount_table import Mount, list_mounts
+from standfast.linux.programs import try_program
 from standfast.wire.gfs2_journals import describe_missing_journals
 from standfast.wire.storage import Condition, StorageItem, StorageKind
 
@@ -241,11 +242,8 @@ class JournalReader:
 
 def _run_dlm_tool() -> str:
     command = (shutil.which("dlm_tool") or "/usr/sbin/dlm_tool", "ls")
-    try:
-        result = subprocess.run(command, capture_output=True, timeout=DLM_TOOL_S_MAX, check=False)
-    except (OSError, subprocess.TimeoutExpired):
-        return ""
-    return result.stdout[:LISTING_BYTES_MAX].decode(errors="replace")
+    result = try_program(command, timeout_s=DLM_TOOL_S_MAX)
+    return "" if result is None else result.stdout[:LISTING_BYTES_MAX]
 
 
 def _read_attribute(path: Path) -> str:

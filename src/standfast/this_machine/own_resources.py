@@ -1,12 +1,12 @@
 """Which resources of a cluster.conf name this machine's own configuration, for the warnings of the check."""
 
 import os
-import subprocess
 from collections.abc import Collection, Mapping, Sequence
 
 from standfast.conf.document import Element
 from standfast.conf.model import Arguments
 from standfast.conf.resource_manager import normalize_address
+from standfast.linux.programs import query_program
 from standfast.this_machine import own_configuration
 from standfast.this_machine.parameter_rules import find_invalid_values
 
@@ -53,15 +53,7 @@ def _has_non_cluster_route(values: Mapping[str, str], path: str, prefix: str) ->
     family, words = own_configuration.build_route_arguments(values)
     if os.access(own_configuration.locate_route_marker(words, prefix), os.F_OK):
         return False
-    try:
-        shown = subprocess.run(
-            ("ip", family, "route", "show", "exact", *words),
-            capture_output=True,
-            check=True,
-            env={"PATH": path},
-            stdin=subprocess.DEVNULL,
-            timeout=IP_S_MAX,
-        )
-    except (OSError, subprocess.SubprocessError):
-        return False
-    return bool(shown.stdout.strip())
+    shown = query_program(
+        ("ip", family, "route", "show", "exact", *words), timeout_s=IP_S_MAX, env={"PATH": path}
+    )
+    return bool(shown and shown.strip())

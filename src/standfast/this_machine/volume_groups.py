@@ -5,10 +5,10 @@ Source: lvmsystemid(7), lvmdevices(8).
 
 import os
 import re
-import subprocess
 from shlex import quote
 
-from standfast.linux.dlm import QUERY_S_MAX, SYSTEM_PATH
+from standfast.linux.dlm import QUERY_S_MAX
+from standfast.linux.programs import FULL_PATH, query_program
 
 DEVICES_FILE = "/etc/lvm/devices/system.devices"
 NO_SYSTEM_ID_REMEDY = 'set system_id_source = "uname" in /etc/lvm/lvm.conf'
@@ -28,16 +28,8 @@ def format_lvm_devices_file_hint(group: str) -> str:
 
 def is_hidden_by_devices_file(device: str) -> bool:
     """Return True if LVM on this node uses a devices file that does not list a disk."""
-    try:
-        result = subprocess.run(
-            ("lvm", "lvmdevices"),
-            env={**os.environ, "PATH": f"{os.environ.get('PATH', SYSTEM_PATH)}:{SYSTEM_PATH}", "LC_ALL": "C"},
-            capture_output=True,
-            errors="replace",
-            timeout=QUERY_S_MAX,
-            check=True,
-        )
-    except (OSError, subprocess.SubprocessError):
+    env = {**os.environ, "PATH": f"{os.environ.get('PATH', FULL_PATH)}:{FULL_PATH}", "LC_ALL": "C"}
+    if (listing := query_program(("lvm", "lvmdevices"), timeout_s=QUERY_S_MAX, env=env)) is None:
         return False  # the file is turned off or does not exist, or LVM predates it
-    listed = re.findall(r"^ *Device (/\S+) ", result.stdout, re.MULTILINE)
+    listed = re.findall(r"^ *Device (/\S+) ", listing, re.MULTILINE)
     return os.path.realpath(device) not in map(os.path.realpath, listed)

@@ -11,13 +11,13 @@ from contextlib import suppress
 from pathlib import Path
 
 from standfast.errors import RefusedError
+from standfast.linux.programs import SYSTEM_PATH, run_program
 from standfast.this_machine.node_settings import DEFAULTS, find_setting
 
 MODULE_VARIABLE = "STANDFAST_WATCHDOG_MODULE"
 LOAD_S_MAX = 30.0
 DEVICE_S_MAX = 10.0  # ipmi_watchdog creates its device only when the BMC's driver is ready
 _POLL_S = 0.05
-_SYSTEM_PATH = "/usr/sbin:/usr/bin:/sbin:/bin"
 _CONFIG_ROOTS = ("etc", "usr/lib", "lib")
 
 
@@ -61,16 +61,9 @@ def find_transient_module(device: str, root: Path = Path("/")) -> str:
 
 def _run_modprobe(name: str, environ: Mapping[str, str]) -> str:
     """Load a module. Return "" or the reason for the failure."""
-    path = ":".join(filter(None, (environ.get("PATH"), _SYSTEM_PATH)))
+    path = ":".join(filter(None, (environ.get("PATH"), SYSTEM_PATH)))
     try:
-        done = subprocess.run(
-            ("modprobe", name),
-            env={"PATH": path},
-            capture_output=True,
-            errors="replace",
-            timeout=LOAD_S_MAX,
-            check=False,
-        )
+        done = run_program(("modprobe", name), env={"PATH": path}, timeout_s=LOAD_S_MAX)
     except OSError as failure:
         return f"modprobe: {failure.strerror}"
     except subprocess.TimeoutExpired:

@@ -248,5 +248,5 @@ def test_lock_type_query_survives_a_broken_group(tmp_path: Path, monkeypatch: py
         )
         (tmp_path / name).chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path))
-    monkeypatch.setattr(shared_volumes, "SYSTEM_PATH", str(tmp_path))
+    monkeypatch.setattr(shared_volumes, "FULL_PATH", str(tmp_path))
     assert list(filter(shared_volumes.is_shared_group, ("san", "plain", "broken"))) == ["san"]

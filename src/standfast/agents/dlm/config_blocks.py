@@ -2,11 +2,12 @@
 
 import os
 import re
-import shutil
+import stat
 from collections.abc import Sequence
 from pathlib import Path
 
 from standfast.agents.contract import Exit, OperationError
+from standfast.linux.file_replacement import replace_file
 
 FILE_BYTES_MAX = 2**20
 _BEGIN, _END = "# BEGIN Standfast: generated from cluster.conf, do not edit\n", "# END Standfast\n"
@@ -24,14 +25,8 @@ def write_block(path: Path, lines: Sequence[str]) -> None:
     if new == old:
         return
     path.parent.mkdir(parents=True, exist_ok=True)
-    temporary = path.with_name(f".{path.name}.standfast")
-    with temporary.open("wb") as file:
-        if path.exists():
-            shutil.copymode(path, temporary)
-        file.write(os.fsencode(new))
-        file.flush()
-        os.fsync(file.fileno())
-    temporary.replace(path)
+    mode = stat.S_IMODE(path.stat().st_mode) if path.exists() else 0o644
+    replace_file(path, os.fsencode(new), mode=mode, sync=True)
 
 
 def refuse_conflicting_dlm_settings(path: Path, lines: Sequence[str]) -> None:

@@ -1,7 +1,6 @@
 """standfast storage-service: the command behind `service clvmd|gfs|gfs2 start|stop`."""
 
 import os
-import subprocess
 import sys
 from pathlib import Path
 from typing import TextIO
@@ -15,6 +14,7 @@ from standfast.command_line.dispatch import run_program
 from standfast.conf.model import StorageFeature
 from standfast.decoding import UnreadableError
 from standfast.linux.dlm import DLM_CONTROLD, is_managed
+from standfast.linux.programs import run_attached
 from standfast.this_machine.dlm_state import CLVMD, DlmFiles
 from standfast.wire.paths import PREFIX_VARIABLE
 
@@ -55,7 +55,7 @@ def _start(files: DlmFiles, layer: str, out: TextIO) -> str:
     if not _is_planned(files, layer):
         feature = StorageFeature.LVM if layer == CLVMD else StorageFeature.DLM
         command = (Path(sys.executable).with_name("standfast"), "storage", "enable", "--yes", feature)
-        is_refused = subprocess.run(command, stdin=subprocess.DEVNULL, check=False).returncode != 0
+        is_refused = run_attached(command, has_input=False) != 0
         # A refusal may only mean that another node is making the same change.
         if not wait_until(lambda: _is_planned(files, layer), START_S_MAX / (12 if is_refused else 1), POLL_S):
             return (

@@ -20,7 +20,8 @@ from standfast.agents.storage.unmounting import unmount
 from standfast.agents.systemd_ordering import UNITS
 from standfast.conf.dlm_model import Dlm
 from standfast.decoding import UnreadableError
-from standfast.linux.dlm import DLM_CONTROLD, LVMLOCKD, SYSTEM_PATH, is_managed
+from standfast.linux.dlm import DLM_CONTROLD, LVMLOCKD, is_managed
+from standfast.linux.programs import FULL_PATH
 from standfast.this_machine.dlm_state import CLVMD, GFS2, DlmFiles, DlmPlan
 from standfast.wire.agent_calls import DEADLINE_VARIABLE
 
@@ -32,7 +33,7 @@ UNIT_LAYERS = {"clvmd": CLVMD, "gfs": GFS2, "gfs2": GFS2}
 
 def apply_plan(files: DlmFiles, out: TextIO) -> dict[str, str]:
     """Apply the current plan, and return the first error of each layer. "" stands for all layers."""
-    os.environ["PATH"] = SYSTEM_PATH
+    os.environ["PATH"] = FULL_PATH
     os.umask(0o022)
     worker = _Worker(files, out)
     with worker.record_error(""), files.lock.open("a") as lock:

@@ -8,6 +8,7 @@ import shlex
 import subprocess
 
 from standfast.agents.fence.fence_agent import FenceError, FenceOption, Options
+from standfast.linux.programs import run_program
 
 SCRIPT_S_MAX = 10  # timeout of the password script
 
@@ -25,14 +26,8 @@ def resolve_password(options: Options) -> str:
     if script is None:
         return options.get(PASSWORD.name, "")
     try:
-        told = subprocess.run(
-            shlex.split(script),
-            stdin=subprocess.DEVNULL,
-            capture_output=True,
-            text=True,
-            timeout=SCRIPT_S_MAX,
-            check=True,
-        )
+        told = run_program(shlex.split(script), timeout_s=SCRIPT_S_MAX)
+        told.check_returncode()
     except (OSError, ValueError, subprocess.SubprocessError) as failure:
         raise FenceError(f"the password script failed ({type(failure).__name__})") from None
     return told.stdout.rstrip()

@@ -7,6 +7,8 @@ import os
 from collections.abc import Collection
 from pathlib import Path
 
+from standfast.linux.file_replacement import replace_file
+
 RESUMED = "var/lib/libvirt/libvirt-guests"  # below the machine's root
 
 
@@ -18,10 +20,5 @@ def remove_from_resume_list(uuids: Collection[str], file: Path) -> frozenset[str
     if found:
         left = [[word for word in line if word not in found] for line in lines]
         text = "".join(f"{' '.join(line)}\n" for line in left if len(line) > 1)
-        new = file.with_name(f"{file.name}.{os.getpid()}")
-        try:
-            new.write_text(text, errors="surrogateescape")
-            new.replace(file)
-        finally:
-            new.unlink(missing_ok=True)
+        replace_file(file, os.fsencode(text), mode=0o644)
     return found

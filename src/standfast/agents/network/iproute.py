@@ -3,7 +3,6 @@
 Source: ip-address(8), ip-route(8), ss(8).
 """
 
-import subprocess
 from contextlib import suppress
 from ipaddress import ip_address, ip_interface
 from pathlib import Path
@@ -11,7 +10,6 @@ from pathlib import Path
 from standfast.agents.contract import PROGRAM_PATH, Exit, OperationError
 from standfast.agents.network.interfaces import Address, Interface, parse_routes
 from standfast.agents.programs import run_program
-from standfast.linux.distribution import suggest_install
 
 IP_RUN_S_MAX = 10  # longest run of `ip`; it answers in milliseconds unless the kernel is stuck
 SS_RUN_S_MAX = 2  # a stop does not wait longer for the reset of very many connections
@@ -58,29 +56,12 @@ def destroy_sockets(address: Address) -> None:
 def _run_ip(*arguments: str) -> bytes:
     """Run `ip` and return what it printed."""
     shown = " ".join(("ip", *arguments))
-    try:
-        ended = subprocess.run(
-            ("ip", *arguments),
-            stdin=subprocess.DEVNULL,
-            capture_output=True,
-            timeout=IP_RUN_S_MAX,
-            env={"PATH": PROGRAM_PATH, "LC_ALL": "C"},
-            check=False,
-        )
-    except FileNotFoundError:
-        raise OperationError(
-            Exit.NOT_INSTALLED,
-            f'the program "ip" is not installed; {suggest_install("iproute2", "install it with: ")}',
-        ) from None
-    except subprocess.TimeoutExpired:
-        raise OperationError(
-            Exit.GENERIC, f'"{shown}" timed out after {IP_RUN_S_MAX} s; see the kernel log: dmesg'
-        ) from None
-    except OSError as error:
-        raise OperationError(Exit.GENERIC, f'cannot run "{shown}": {error.strerror}') from None
+    ended = run_program(
+        ("ip", *arguments), package="iproute2", limit_s=IP_RUN_S_MAX, environment={"PATH": PROGRAM_PATH}
+    )
     if ended.returncode == 0:
-        return ended.stdout
-    text = " ".join(ended.stderr.decode(errors="replace").split()) or f"exit {ended.returncode}"
+        return ended.stdout.encode()
+    text = " ".join(ended.stderr.split()) or f"exit {ended.returncode}"
     if "Operation not permitted" in text:
         raise OperationError(
             Exit.PRIVILEGE, f'"{shown}" was not permitted; run as root or with CAP_NET_ADMIN'

@@ -5,7 +5,8 @@ from collections.abc import Collection, Iterator
 
 from standfast.agents.contract import Exit, OperationError
 from standfast.agents.programs import run_checked
-from standfast.linux.dlm import LVMLOCKD, SYSTEM_PATH, find_lock_daemon
+from standfast.linux.dlm import LVMLOCKD, find_lock_daemon
+from standfast.linux.programs import FULL_PATH
 
 LOCK_S_MAX = 120.0  # lock requests wait while a failed node is being fenced
 UNLOCKED_REPORT = ("--shared", "--config", 'global/use_lvmlockd=0 devices/hints="none"')
@@ -25,7 +26,7 @@ def is_shared_group(group: str) -> bool:
 
     An unreadable group counts as not shared: the code for ordinary groups reports lost disks and applies self_fence.
     """
-    if shutil.which(LVMLOCKD, path=SYSTEM_PATH) is None:
+    if shutil.which(LVMLOCKD, path=FULL_PATH) is None:
         return False
     try:
         return group in _select("vgs", "vg_name", "vg_exported=0", group)

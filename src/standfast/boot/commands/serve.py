@@ -4,7 +4,6 @@ A unit runs it. Machines that are known boot without it.
 """
 
 import signal
-import subprocess
 import threading
 from collections.abc import Callable
 from pathlib import Path
@@ -21,6 +20,7 @@ from standfast.boot.site.paths import BootPaths
 from standfast.boot.stages import STAGES, record_stage
 from standfast.command_line.declaration import Command, Invocation
 from standfast.errors import RefusedError, StandfastError
+from standfast.linux.programs import try_program
 
 JOURNALS_SIZE_MAX = "2G"  # size limit of the nodes' journals
 VACUUM_S = 3600.0
@@ -72,7 +72,7 @@ def main(args: Invocation, paths: BootPaths) -> int:
             f"--vacuum-size={JOURNALS_SIZE_MAX}",
         )
         while not ended.wait(VACUUM_S):
-            subprocess.run(words, capture_output=True, check=False)
+            try_program(words, timeout_s=None)
 
     def follow_first() -> None:
         while not ended.wait(MIRROR_S):

@@ -6,7 +6,6 @@ Source: unshare(1); policy-rc.d in the Debian package init-system-helpers.
 
 import os
 import shutil
-import subprocess
 from collections.abc import Callable, Sequence
 from datetime import UTC, datetime
 from functools import partial
@@ -38,6 +37,7 @@ from standfast.boot.image.store import (
     open_staging_directory,
     publish_image,
 )
+from standfast.linux.programs import SYSTEM_PATH, run_attached
 from standfast.node.daemon import systemd_ordering
 
 OWN_LAYER = "standfast.squashfs"
@@ -220,10 +220,10 @@ def _run_chroot_shell(root: Path, entered: Path, say: Callable[[str], None]) -> 
         (root / path).chmod(0o755)
     start = max((root / path).stat().st_ctime_ns for path in texts)
     say("opening a shell in the image; your changes are saved as a new image. To finish: exit")
-    environment = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "HOME": "/root", "HISTFILE": "/dev/null"}
+    environment = {"PATH": SYSTEM_PATH, "HOME": "/root", "HISTFILE": "/dev/null"}
     environment |= {name: os.environ[name] for name in ("TERM", "LANG") if name in os.environ}
     command = ("unshare", "--mount", "--propagation=private", "/bin/sh", "-c", _ENTER, "enter", str(root))
-    status = subprocess.run(command, env=environment, check=False).returncode
+    status = run_attached(command, env=environment)
     if not entered.exists():
         raise make_image_error(f"cannot open a shell in the image: exit status {status}; see above")
     changed = any(

@@ -1,15 +1,15 @@
 """Finds unlisted machines that sent a DHCP request, by reading dnsmasq's log."""
 
 import re
-import subprocess
 from collections.abc import Iterable
 from pathlib import Path
 
 from standfast.boot.served.units import DNSMASQ
 from standfast.boot.site.paths import BootPaths
 from standfast.boot.site.settings import Site
+from standfast.linux.programs import run_program
+from standfast.linux.systemd import RUNTIME_UNIT_DIR
 from standfast.node.files.files import read_file_tail
-from standfast.node.startstop.systemctl import RUNTIME_UNIT_DIR
 
 LINES_MAX = 5000  # log lines to scan
 LOG_BYTES_MAX = 512 * 1024
@@ -40,6 +40,6 @@ def _read_dnsmasq_log(paths: BootPaths) -> list[str]:
             f"--lines={LINES_MAX}",
             f"--unit={DNSMASQ}",
         )
-        return subprocess.run(words, capture_output=True, check=False, text=True).stdout.splitlines()
+        return run_program(words, timeout_s=None).stdout.splitlines()
     file = Path(paths.run_dir, f"{DNSMASQ}.log")
     return read_file_tail(file, LOG_BYTES_MAX).decode(errors="replace").splitlines() if file.exists() else []

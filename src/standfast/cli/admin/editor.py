@@ -4,7 +4,6 @@ import re
 import shlex
 import shutil
 import signal
-import subprocess
 import tempfile
 from collections.abc import Mapping
 from contextlib import suppress
@@ -21,6 +20,7 @@ from standfast.conf.parse import BYTES_MAX, parse
 from standfast.errors import StandfastError
 from standfast.linux.command_wrapper import INTERRUPTED
 from standfast.linux.file_replacement import replace_file
+from standfast.linux.programs import run_attached
 from standfast.operations.configuration.active import read_config
 from standfast.operations.configuration.archive import open_archive
 from standfast.operations.configuration.change import ChangeConfig, ConfigChange
@@ -191,7 +191,7 @@ def _run_editor(command: list[str], environ: Mapping[str, str]) -> None:
     """Run the editor on the terminal. Raises ConfError if it fails, OSError if it cannot be started."""
     previous = signal.signal(signal.SIGINT, lambda *_: None)  # Ctrl-C belongs to the editor
     try:
-        status = subprocess.run(command, env=environ, check=False).returncode
+        status = run_attached(command, env=environ)
     finally:
         signal.signal(signal.SIGINT, previous)
     if status:

@@ -9,9 +9,9 @@ from pathlib import Path
 
 from standfast.cli.doctor.device_conflicts import is_unit_enabled
 from standfast.cli.doctor.findings import Finding, Grade
-from standfast.cli.subcommand_process import run_tool
 from standfast.conf.document import Element
 from standfast.decoding import UnreadableError
+from standfast.linux.programs import run_program
 from standfast.resources.agent_call import AGENT_PATH
 from standfast.resources.drbd_config import (
     HANDLER_SUBCOMMAND,
@@ -42,7 +42,9 @@ def check_drbd(
     if not names and not starts_all_resources:
         return
     try:
-        ended = run_tool(("drbdadm", "dump-xml", "all"), ANSWER_S_MAX, env={**os.environ, "PATH": path})
+        ended = run_program(
+            ("drbdadm", "dump-xml", "all"), timeout_s=ANSWER_S_MAX, env={**os.environ, "PATH": path}
+        )
         configs = parse_config(ended.stdout)
     except FileNotFoundError:
         return  # the check of cluster.conf reports a missing drbdadm

@@ -6,7 +6,6 @@ import os
 import re
 import shutil
 import stat
-import subprocess
 import sys
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
@@ -24,7 +23,6 @@ from standfast.cli.doctor.settings_checks import check_agents_environment
 from standfast.cli.doctor.shutdown_delay import find_delay_config_file
 from standfast.cli.doctor.stalls import read_longest_stall
 from standfast.cli.doctor.storage_checks import check_storage_requirements
-from standfast.cli.subcommand_process import run_tool
 from standfast.conf.corosync.ports import Port, Protocol, list_required_ports
 from standfast.conf.fencing.fence_agent_quirks import is_fence_agent
 from standfast.conf.last_usable_version import suggest_restore_command
@@ -37,6 +35,7 @@ from standfast.errors import UnreachableError
 from standfast.linux.disk_space import list_required_writable_dirs, measure_disk_usage
 from standfast.linux.distribution import read_distribution
 from standfast.linux.fence_disk_io import describe_running_sbd
+from standfast.linux.programs import SYSTEM_PATH, try_program
 from standfast.operations.daemon_client import DaemonRequestSender, extract_status
 from standfast.operations.takeover.environment_files import read_environment
 from standfast.release import release
@@ -61,7 +60,6 @@ UNIT = "standfastd.service"
 BOOTED = Path("/run/systemd/system")  # exists if booted with systemd; sd_booted(3)
 KEY_FILE = "/etc/cluster/authkey"
 ANSWER_S_MAX = 10.0  # timeout for the daemon and for version queries
-_SYSTEM_PATH = "/usr/sbin:/usr/bin:/sbin:/bin"
 _VERSION = re.compile(r"version '?(\d+(?:\.\d+)*)")
 _TIMEX_BYTES = 512  # more than the kernel's struct timex, whose first field, 0, asks for a reading
 _STATUS_OFFSET = 5 * ctypes.sizeof(ctypes.c_long)  # behind an int, padded, and four longs
@@ -185,7 +183,7 @@ def find_fence_agents(cluster: Cluster, path: str) -> Iterator[tuple[str, str]]:
     """Yield each configured fence agent with its path, or "" if it is not installed."""
     steps = [step for node in cluster.nodes for method in node.methods for step in method.steps]
     directories = os.pathsep.join(
-        part for part in (path, str(Path(sys.executable).parent), _SYSTEM_PATH) if part
+        part for part in (path, str(Path(sys.executable).parent), SYSTEM_PATH) if part
     )
     for agent in sorted({step.agent for step in steps}):
         yield agent, (is_fence_agent(agent) and find_fence_agent(agent, directories)) or ""
@@ -204,7 +202,7 @@ def inspect_corosync_key(path: Path) -> node_checks.CorosyncKeyInfo:
 
 def read_corosync_version(path: str) -> str | None:
     """Return corosync's version: "" if it is not installed, None if it reports none."""
-    program = shutil.which(node_checks.ENGINE_PROGRAM, path=f"{path}{os.pathsep}{_SYSTEM_PATH}")
+    program = shutil.which(node_checks.ENGINE_PROGRAM, path=f"{path}{os.pathsep}{SYSTEM_PATH}")
     if program is None:
         return ""
     found = _VERSION.search(_capture_stdout((program, "-v")) or "")
@@ -213,10 +211,8 @@ def read_corosync_version(path: str) -> str | None:
 
 def _capture_stdout(command: Sequence[str]) -> str | None:
     """Return what a program prints, None where it cannot be run or does not end."""
-    try:
-        return run_tool(command, ANSWER_S_MAX).stdout
-    except (OSError, subprocess.TimeoutExpired):
-        return None
+    done = try_program(command, timeout_s=ANSWER_S_MAX)
+    return None if done is None else done.stdout
 
 
 def read_sbd_settings() -> dict[str, str] | None:
@@ -229,7 +225,7 @@ def read_sbd_settings() -> dict[str, str] | None:
 
 def read_unit_state(unit: str = UNIT) -> str | None:
     """Return the state of a systemd unit: "" for an unknown unit, None without systemd."""
-    program = shutil.which("systemctl", path=_SYSTEM_PATH)
+    program = shutil.which("systemctl", path=SYSTEM_PATH)
     if program is None or not BOOTED.is_dir():
         return None
     said = _capture_stdout((program, "is-enabled", unit))
@@ -238,7 +234,7 @@ def read_unit_state(unit: str = UNIT) -> str | None:
 
 def read_systemd_watchdog() -> str:
     """Return the watchdog device that systemd is set to keep alive, or "" if there is none."""
-    program = shutil.which("systemctl", path=_SYSTEM_PATH)
+    program = shutil.which("systemctl", path=SYSTEM_PATH)
     if program is None or not BOOTED.is_dir():
         return ""
     said = _capture_stdout((program, "show", "--property=RuntimeWatchdogUSec,WatchdogDevice")) or ""

@@ -5,8 +5,8 @@ import subprocess
 from collections.abc import Iterator, Sequence
 
 from standfast.cli.doctor.findings import Finding, Grade
-from standfast.cli.subcommand_process import run_tool
 from standfast.conf.document import Element
+from standfast.linux.programs import run_program
 from standfast.resources.drbd_config import RESOURCE_PARAMETERS
 from standfast.this_machine.volume_groups import (
     NO_SYSTEM_ID_REMEDY,
@@ -75,4 +75,4 @@ def _read_report(path: str, *fields: str) -> list[list[str]]:
 
 
 def _run_lvm(path: str, *words: str) -> str:
-    return run_tool(("lvm", *words), ANSWER_S_MAX, env={"PATH": path, "LC_ALL": "C"}).stdout
+    return run_program(("lvm", *words), timeout_s=ANSWER_S_MAX, env={"PATH": path, "LC_ALL": "C"}).stdout

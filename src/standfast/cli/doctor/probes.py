@@ -28,13 +28,13 @@ from standfast.cli.doctor.machine_checks import (
     SecretFile,
 )
 from standfast.cli.doctor.samba_users import find_samba_problems
-from standfast.cli.subcommand_process import run_tool
 from standfast.conf.document import Document, Element, walk
 from standfast.conf.host_names import list_link_names
 from standfast.conf.messaging_build import list_fence_device_elements
 from standfast.conf.model import Cluster
 from standfast.conf.own_node import find_own_node
 from standfast.conf.redact import collect_secrets
+from standfast.linux.programs import run_program
 from standfast.resources.builtin import DECLARATIONS
 from standfast.resources.drbd_config import LINBIT_AGENT
 from standfast.this_machine.facts import build_search_path, list_local_networks
@@ -211,8 +211,9 @@ def find_script_problems(resources: Sequence[Element]) -> Iterator[tuple[str, st
 def _probe_path_mtu(path: str, nodeid: int) -> tuple[MtuProblem, ...]:
     """Find the paths that drop large packets. Uses a subprocess, because commands must not import daemon code."""
     try:
-        done = run_tool(
-            (sys.executable, "-m", "standfast.node.corosync.packet_size", path, str(nodeid)), MTU_PROBE_S_MAX
+        done = run_program(
+            (sys.executable, "-m", "standfast.node.corosync.packet_size", path, str(nodeid)),
+            timeout_s=MTU_PROBE_S_MAX,
         )
         return json.decode(done.stdout, type=tuple[MtuProblem, ...]) if done.returncode == 0 else ()
     except (OSError, subprocess.TimeoutExpired, DecodeError):
@@ -222,7 +223,7 @@ def _probe_path_mtu(path: str, nodeid: int) -> tuple[MtuProblem, ...]:
 def _resolve_name(name: str) -> str:
     """Resolve a name in a subprocess, so that a slow name server can be timed out."""
     try:
-        done = run_tool(("getent", "ahosts", name), NAME_S_MAX)
+        done = run_program(("getent", "ahosts", name), timeout_s=NAME_S_MAX)
     except (OSError, ValueError, subprocess.TimeoutExpired):
         return ""
     return done.stdout.split()[0] if done.returncode == 0 and done.stdout else ""

@@ -7,8 +7,8 @@ import subprocess
 from collections.abc import Collection, Iterator, Sequence
 from pathlib import Path
 
-from standfast.cli.subcommand_process import run_tool
 from standfast.conf.document import Element
+from standfast.linux.programs import run_program
 
 DEFAULT_CONFIG = "/etc/samba/smb.conf"
 ANSWER_S_MAX = 10.0
@@ -39,7 +39,7 @@ def _read_samba_settings(config: str) -> dict[str, str]:
     """Return Samba's settings. The result is empty if Samba does not report them."""
     words = ("testparm", "--suppress-prompt", "--section-name=global", "--verbose", "--", config)
     try:
-        told = run_tool(words, ANSWER_S_MAX)
+        told = run_program(words, timeout_s=ANSWER_S_MAX)
     except (OSError, subprocess.TimeoutExpired):
         return {}
     pairs = (line.partition("=") for line in told.stdout.splitlines())

@@ -1,6 +1,5 @@
 """standfast reboot: reboots this machine gracefully, so that its services move first. Used by consoles."""
 
-import subprocess
 import time
 from collections.abc import Mapping
 from contextlib import suppress
@@ -10,6 +9,7 @@ from typing import TextIO
 from standfast.cli.services.objections import render_warnings
 from standfast.command_line.declaration import Command, Invocation
 from standfast.errors import UnreachableError
+from standfast.linux.programs import run_attached
 from standfast.operations.daemon_client import make_daemon_client
 from standfast.operations.services.standby import fetch_shutdown_blockers
 from standfast.wire.paths import PREFIX_VARIABLE
@@ -30,7 +30,7 @@ def main(args: Invocation, booted: Path = BOOTED) -> int:
     warn_if_node_required(args.environ, args.err)
     # systemctl goes through logind, where the daemon holds an inhibitor lock until the node has left.
     try:
-        status = subprocess.run(["systemctl", "reboot"], check=False, env=dict(args.environ)).returncode
+        status = run_attached(["systemctl", "reboot"], env=args.environ)
     except OSError as failure:
         args.print_error(f"systemctl: {failure.strerror}; run standfast node stop, then reboot it manually")
         return 1

@@ -12,6 +12,7 @@ from msgspec import Struct
 
 from standfast.cli.migration.source import Imported
 from standfast.command_line.interruption import interrupt_on_termination
+from standfast.linux.programs import run_binary_program
 from standfast.pacemaker.cib import PacemakerInputError
 from standfast.pacemaker.comparison import Comparison, Result, Row, Scenario
 from standfast.pacemaker.places import Subject
@@ -99,14 +100,13 @@ class CrmSimulate:
             before, after = Path(directory, "before.xml"), Path(directory, "after.xml")
             before.write_bytes(cib_xml)
             command = [self._program, "--simulate", "--show-scores", "--output-as=xml", *options]
-            result = subprocess.run(
+            result = run_binary_program(
                 [*command, f"--xml-file={before}", f"--save-output={after}"],
-                stdin=subprocess.DEVNULL,
-                capture_output=True,
                 env=self._environ | {"CIB_shadow_dir": directory},
-                timeout=SIMULATION_S_MAX,
-                check=True,
+                timeout_s=SIMULATION_S_MAX,
+                bytes_max=None,
             )
+            result.check_returncode()
             return result.stdout, after.read_bytes()
 
 

@@ -9,6 +9,7 @@ from pathlib import Path
 from msgspec import Struct
 
 from standfast.conf.parse import BYTES_MAX
+from standfast.linux.programs import run_binary_program
 from standfast.pacemaker import corosync as corosync_conf
 from standfast.pacemaker.cib import Cib, PacemakerInputError
 from standfast.pacemaker.parse import EXPORT_ADVICE, parse_cib
@@ -69,14 +70,7 @@ def _query_cib(environ: Mapping[str, str]) -> bytes:
             f"cibadmin is not installed here, so specify a file; {EXPORT_ADVICE}", code="pacemaker-input"
         )
     try:
-        result = subprocess.run(
-            [program, "--query"],
-            stdin=subprocess.DEVNULL,
-            capture_output=True,
-            env=environ,
-            timeout=QUERY_S_MAX,
-            check=False,
-        )
+        result = run_binary_program([program, "--query"], env=environ, timeout_s=QUERY_S_MAX, bytes_max=None)
     except (OSError, subprocess.TimeoutExpired) as error:
         problem = str(error)
     else:

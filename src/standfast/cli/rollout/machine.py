@@ -3,12 +3,11 @@
 Source: systemctl(1); logind keeps the time of `shutdown -r +5` in a file (src/login/logind-dbus.c).
 """
 
-import os
-import subprocess
 from collections.abc import Mapping
 from pathlib import Path
 
 from standfast.cli.membership.reboot import BOOTED
+from standfast.linux.programs import try_program
 from standfast.wire.paths import PREFIX_VARIABLE
 
 ANSWER_S_MAX = 60.0
@@ -65,21 +64,5 @@ def is_quorum_device_connected() -> bool:
 
 def read_command_output(*words: str) -> str:
     """Return a program's output regardless of its exit status, or "" if it cannot be run."""
-    done = try_run_command(*words, within_s=ANSWER_S_MAX)
+    done = try_program(words, timeout_s=ANSWER_S_MAX)
     return "" if done is None else done.stdout.strip()
-
-
-def try_run_command(*words: str, within_s: float) -> subprocess.CompletedProcess[str] | None:
-    """Run a program and return its result, or None if it is missing or times out."""
-    try:
-        return subprocess.run(
-            words,
-            stdin=subprocess.DEVNULL,
-            capture_output=True,
-            check=False,
-            env={**os.environ, "LC_ALL": "C.UTF-8"},
-            errors="replace",
-            timeout=within_s,
-        )
-    except (OSError, subprocess.TimeoutExpired):
-        return None

@@ -9,7 +9,8 @@ import shutil
 from contextlib import suppress
 from pathlib import Path
 
-from standfast.cli.rollout.machine import read_command_output, try_run_command
+from standfast.cli.rollout.machine import read_command_output
+from standfast.linux.programs import try_program
 
 ASKING_S_MAX = 1800.0  # lists and packages are fetched meanwhile
 REBOOT_REQUIRED = Path("/var/run/reboot-required")
@@ -40,8 +41,8 @@ def _has_apt_upgrades() -> bool:
     if REBOOT_REQUIRED.exists() and _is_yes(_read_apt_setting("Unattended-Upgrade::Automatic-Reboot/b")):
         return True
     # There is no machine-readable output. This also downloads the packages before any service moves.
-    done = try_run_command(
-        "unattended-upgrade", "--dry-run", "--download-only", "--debug", within_s=ASKING_S_MAX
+    done = try_program(
+        ("unattended-upgrade", "--dry-run", "--download-only", "--debug"), timeout_s=ASKING_S_MAX
     )
     return done is None or _NOTHING.search(f"{done.stdout}\n{done.stderr}") is None
 
@@ -52,7 +53,7 @@ def _read_apt_setting(name: str) -> str:
 
 def _has_dnf_upgrades() -> bool:
     which = ("--security",) if _read_dnf_automatic_setting("upgrade_type") == "security" else ()
-    done = try_run_command("dnf", "check-update", "--quiet", "--refresh", *which, within_s=ASKING_S_MAX)
+    done = try_program(("dnf", "check-update", "--quiet", "--refresh", *which), timeout_s=ASKING_S_MAX)
     return done is None or done.returncode != 0  # 100: there are updates
 
 

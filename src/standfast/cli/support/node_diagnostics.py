@@ -18,14 +18,13 @@ from standfast.cli.doctor import doctor, fact_gathering
 from standfast.cli.doctor.node_checks import run_node_checks
 from standfast.cli.services import clustat, status
 from standfast.cli.storage.status import fetch_overview, render_overview
-from standfast.cli.subcommand_process import run_tool
-from standfast.cli.support.passwords import SYSTEM_PATH
 from standfast.cli.version import print_versions
 from standfast.conf.document import Document
 from standfast.conf.messaging import LOGFILE_DEFAULT
 from standfast.conf.parse import BYTES_MAX, parse_or_report
 from standfast.conf.redact_output import Redactor, may_have_secret, redact_conf_text, redact_json_line
 from standfast.errors import StandfastError
+from standfast.linux.programs import SYSTEM_PATH, run_program
 from standfast.operations.daemon_client import make_daemon_client
 from standfast.this_machine.conf_file import read_file
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
@@ -83,7 +82,7 @@ def read_journal(since_s: int, chars_max: int) -> str:
         *(f"--unit={unit}" for unit in UNITS),
     )
     try:
-        done = run_tool(command, JOURNAL_S_MAX)
+        done = run_program(command, timeout_s=JOURNAL_S_MAX)
     except subprocess.TimeoutExpired:
         return f"journalctl timed out after {JOURNAL_S_MAX:.0f} s; the journal is left out\n"
     except OSError as failure:
@@ -263,7 +262,7 @@ def _run_commands(commands: Iterable[tuple[str, ...]], environ: Mapping[str, str
 
 def _capture_output(command: tuple[str, ...]) -> str:
     try:
-        done = run_tool(command, TOOL_S_MAX)
+        done = run_program(command, timeout_s=TOOL_S_MAX)
     except subprocess.TimeoutExpired:
         return f"timed out after {TOOL_S_MAX:.0f} s\n"
     except OSError as failure:

@@ -13,11 +13,11 @@ from standfast.conf.document import Document, walk
 from standfast.conf.fencing.fence_option_names import SECRET_ENDS, normalize_option_name
 from standfast.conf.parse import BYTES_MAX, parse_or_report
 from standfast.conf.redact import collect_secrets, find_secrets_in_text
+from standfast.linux.programs import SYSTEM_PATH, run_binary_program
 from standfast.this_machine.conf_file import read_file
 from standfast.wire.paths import PREFIX_VARIABLE, VERSION_SUFFIX, paths_under
 
 PASSWORD_S_MAX = 4.0  # timeout for reading a password file or running a password script
-SYSTEM_PATH = "/usr/sbin:/usr/bin:/sbin:/bin"
 
 
 class Passwords(Struct, frozen=True):
@@ -86,15 +86,7 @@ def _run_password_command(source: str, environ: Mapping[str, str]) -> str:
     """Run a password command without a shell, as the daemon does, and return its first output line."""
     path = f"{environ.get('PATH', '')}{os.pathsep}{SYSTEM_PATH}"
     try:
-        done = subprocess.run(
-            shlex.split(source),
-            capture_output=True,
-            check=False,
-            cwd="/",
-            env={"PATH": path},
-            stdin=subprocess.DEVNULL,
-            timeout=PASSWORD_S_MAX,
-        )
+        done = run_binary_program(shlex.split(source), cwd="/", env={"PATH": path}, timeout_s=PASSWORD_S_MAX)
     except (OSError, ValueError, subprocess.TimeoutExpired):
         return ""
     return done.stdout.decode(errors="replace").rstrip() if done.returncode == 0 else ""

@@ -1,7 +1,6 @@
 """Tests whether KVM works by booting a kernel; the presence of /dev/kvm is not sufficient."""
 
 import os
-import subprocess
 import tempfile
 from collections.abc import Callable
 from contextlib import suppress
@@ -9,6 +8,7 @@ from pathlib import Path
 
 from standfast.lab.emulated import qemu, tiny_system
 from standfast.lab.emulated.kernel_package import fetch_kernel
+from standfast.linux.programs import try_program
 
 DEVICE = Path("/dev/kvm")
 BOOT_S_MAX = 10.0  # a boot with working KVM takes about a second
@@ -41,10 +41,5 @@ def _boots_with_kvm(cache: Path, progress: Callable[[str], None]) -> bool:
             *("-kernel", str(kernel.image), "-initrd", str(initramfs)),
             *("-append", "console=ttyS0 quiet panic=-1 tiny.off"),
         )
-        try:
-            done = subprocess.run(
-                command, stdin=subprocess.DEVNULL, capture_output=True, timeout=BOOT_S_MAX, check=False
-            )
-        except (subprocess.TimeoutExpired, FileNotFoundError):
-            return False
-    return tiny_system.ALIVE.encode() in done.stdout
+        done = try_program(command, timeout_s=BOOT_S_MAX)
+    return done is not None and tiny_system.ALIVE in done.stdout

@@ -25,6 +25,7 @@ from standfast.lab.emulated.emulated_lab import EmulatedLab
 from standfast.lab.emulated.hardware import Hardware, build_example_hardware
 from standfast.lab.emulated.kernel_package import get_cache_directory
 from standfast.lab.emulated.qemu import KERNEL_OPTIONS
+from standfast.linux.programs import run_program
 from standfast.wire.fencing import FenceRecord
 
 CONF = "/etc/cluster/cluster.conf"
@@ -90,15 +91,10 @@ class HostNetworkCommandRunner:
         settings = self._core.run(("env", "--null"), check=True).stdout.split("\0")[:-1]
         enter = ("nsenter", f"--target={self._find_init_pid()}", "--mount", "--uts", "--ipc", "--pid")
         try:
-            return subprocess.run(
+            return run_program(
                 (*enter, "--", *arguments),
                 env=dict(setting.partition("=")[::2] for setting in settings),
-                stdin=subprocess.DEVNULL,
-                capture_output=True,
-                text=True,
-                errors="replace",
-                timeout=timeout_s,
-                check=False,
+                timeout_s=timeout_s,
             )
         except subprocess.TimeoutExpired as failure:
             text = f"{self.name}: {shlex.join(arguments)} timed out after {failure.timeout:.0f} s"

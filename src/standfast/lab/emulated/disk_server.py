@@ -12,6 +12,8 @@ from enum import StrEnum
 from functools import partial
 from pathlib import Path
 
+from standfast.linux.file_replacement import replace_file
+
 _GREETING = struct.Struct(">8sQQI124x")
 _REQUEST = struct.Struct(">6xHQQI")
 _REPLY = struct.Struct(">IIQ")
@@ -31,9 +33,7 @@ class DiskState(StrEnum):
 
 def set_state(socket: Path, state: DiskState) -> None:
     """Set the state of the path that is served at `socket`. It persists when the machine restarts."""
-    new = Path(f"{socket}.new")
-    new.write_text(state)
-    new.replace(f"{socket}.state")
+    replace_file(Path(f"{socket}.state"), state.encode(), mode=0o644)
 
 
 async def start(socket: Path, file: Path) -> asyncio.Server:

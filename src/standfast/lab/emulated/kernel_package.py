@@ -10,6 +10,7 @@ from pathlib import Path
 from msgspec import Struct
 
 from standfast.errors import StandfastError
+from standfast.linux.programs import run_program
 
 PACKAGE = "linux-image-cloud-amd64"  # metapackage that depends on the latest kernel
 APT_S_MAX = 300.0  # timeout for apt-get
@@ -71,15 +72,7 @@ def _run(*words: str, directory: str = "/") -> str:
         text = f"{words[0]}: command not found; it is needed to prepare Debian's kernel for emulated machines"
         raise StandfastError(text, code="lab-no-kernel")
     try:
-        done = subprocess.run(
-            (program, *words[1:]),
-            cwd=directory,
-            stdin=subprocess.DEVNULL,
-            capture_output=True,
-            text=True,
-            timeout=APT_S_MAX,
-            check=False,
-        )
+        done = run_program((program, *words[1:]), cwd=directory, timeout_s=APT_S_MAX)
     except subprocess.TimeoutExpired:
         raise StandfastError(f"{words[0]}: timed out after {APT_S_MAX:.0f} s", code="lab-no-kernel") from None
     if done.returncode != 0:

@@ -1,11 +1,11 @@
 """A minimal busybox system that boots in seconds and prints the machine's identity and DHCP lease."""
 
 import shutil
-import subprocess
 from pathlib import Path
 
 from standfast.errors import StandfastError
 from standfast.lab.emulated.kernel_package import Kernel
+from standfast.linux.programs import run_binary_program
 
 ALIVE = "tiny: alive"
 LEASED = "tiny: leased"
@@ -62,15 +62,10 @@ def build_initramfs(
         (tree / name).chmod(0o755)
     names = "".join(f"{path.relative_to(tree)}\n" for path in sorted(tree.rglob("*")))
     initramfs = directory / "initrd.img"
-    with initramfs.open("wb") as archive:
-        subprocess.run(
-            (BUSYBOX, "cpio", "-o", "-H", "newc", "-R", "0:0"),
-            cwd=tree,
-            input=names.encode(),
-            stdout=archive,
-            stderr=subprocess.DEVNULL,
-            check=True,
-        )
+    cpio = (BUSYBOX, "cpio", "-o", "-H", "newc", "-R", "0:0")
+    archive = run_binary_program(cpio, timeout_s=None, cwd=tree, stdin=names.encode(), bytes_max=None)
+    archive.check_returncode()
+    initramfs.write_bytes(archive.stdout)
     return initramfs
 
 

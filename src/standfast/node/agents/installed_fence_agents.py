@@ -18,6 +18,7 @@ from standfast.conf.model import FenceStep
 from standfast.conf.parse import parse_or_report
 from standfast.engine.corosync.blocking import call_in_thread_with_timeout
 from standfast.fencing.metadata import AgentMetadata, read_agent_metadata
+from standfast.linux.programs import SYSTEM_PATH
 from standfast.node.agents import private_hosts
 from standfast.node.agents.executor import AgentCommand, AgentExecutor
 from standfast.node.files.name_resolver import SLOW_WAIT_S, get_resolver
@@ -26,7 +27,6 @@ from standfast.wire.agent_calls import SERVED_FENCE_AGENTS
 from standfast.wire.paths import PREFIX_VARIABLE
 
 METADATA_MS_MAX = 15_000  # longest wait for an agent's metadata
-_SYSTEM_PATH = "/usr/sbin:/usr/bin:/sbin:/bin"
 
 logger = logging.getLogger(__name__)
 
@@ -136,7 +136,7 @@ class FenceAgentCatalog:
 
 def build_agent_search_path(path: str) -> str:
     """Return the search path for fence agents: `path`, the Python interpreter's directory, then the system directories."""
-    return os.pathsep.join(part for part in (path, str(Path(sys.executable).parent), _SYSTEM_PATH) if part)
+    return os.pathsep.join(part for part in (path, str(Path(sys.executable).parent), SYSTEM_PATH) if part)
 
 
 def _read_mtime_ns(program: str) -> int:

@@ -21,6 +21,7 @@ from standfast.conf.corosync.ports import list_link_ports
 from standfast.conf.model import Cluster, ClusterNode
 from standfast.errors import ConfError, EngineError
 from standfast.ids import NodeId
+from standfast.linux.programs import run_program
 from standfast.node.corosync import corosync_process
 from standfast.node.files import files
 
@@ -45,9 +46,7 @@ def check_corosync_version() -> str:
     """Return corosync's version. Raises EngineError if corosync is missing or too old."""
     program = corosync_process.find_corosync_executable()
     try:
-        output = subprocess.run(
-            [program, "-v"], capture_output=True, check=False, text=True, timeout=VERSION_S_MAX
-        ).stdout
+        output = run_program([program, "-v"], timeout_s=VERSION_S_MAX).stdout
     except (OSError, subprocess.TimeoutExpired) as failure:
         raise EngineError(
             f"{program}: cannot be run ({failure}); reinstall the package corosync",

@@ -22,13 +22,13 @@ from standfast.conf.model import Cluster
 from standfast.errors import ConfError, EngineError
 from standfast.ids import NodeId
 from standfast.linux.distribution import suggest_install
+from standfast.linux.programs import FULL_PATH
 from standfast.node.files.files import read_file, replace_file, replace_file_durably
 from standfast.node.files.name_resolver import Resolution, get_resolver
 
 CONF = Path("/etc/corosync/corosync.conf")
 KEY_BYTES = 256
 KEY_BYTES_LEAST, KEY_BYTES_MOST = 128, 4096  # the key sizes that corosync accepts
-SBIN = "/usr/local/sbin:/usr/sbin:/sbin:/usr/local/bin:/usr/bin:/bin"
 READY = b"READY=1"
 
 
@@ -161,7 +161,7 @@ def write_conf(cluster: Cluster, where: str, name: str, *, conf: Path = CONF, fa
 
 def find_corosync_executable() -> str:
     """Return the path of corosync(8). Raises EngineError."""
-    path = shutil.which("corosync", path=SBIN)
+    path = shutil.which("corosync", path=FULL_PATH)
     if path is None:
         raise EngineError(
             f"corosync is not installed on this node; {suggest_install('corosync', 'install it with: ')}",
@@ -205,7 +205,7 @@ def start_corosync(*, output: int | None, conf: Path = CONF) -> StartingCorosync
             stdout=output,
             stderr=output,
             cwd="/",
-            env={"PATH": SBIN, "LANG": "C.UTF-8", "NOTIFY_SOCKET": path},
+            env={"PATH": FULL_PATH, "LANG": "C.UTF-8", "NOTIFY_SOCKET": path},
             start_new_session=True,
         )
     except BaseException:

@@ -19,6 +19,7 @@ from standfast.engine.votequorum_info import VoteCount
 from standfast.errors import StandfastError
 from standfast.ids import ServiceName
 from standfast.linux.file_replacement import remove_file
+from standfast.linux.systemd import RUNTIME_UNIT_DIR
 from standfast.node.agents.executor import AgentExecutor
 from standfast.node.agents.forkserver import ForkServer
 from standfast.node.agreed_timers import get_effective_config
@@ -88,7 +89,6 @@ from standfast.node.services.event_scripts import EventScriptRunner
 from standfast.node.services.gate import AgentCallGate
 from standfast.node.services.objections import collect_shutdown_blockers
 from standfast.node.stall_detection import StallDetector
-from standfast.node.startstop.systemctl import RUNTIME_UNIT_DIR
 from standfast.wire.control import Answer, Failure, SwitchManager
 from standfast.wire.daemon import DaemonReport
 from standfast.wire.health import WarningFields

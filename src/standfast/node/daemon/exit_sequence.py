@@ -10,6 +10,7 @@ from standfast.engine.contract import Engine
 from standfast.engine.corosync.blocking import call_in_thread_with_timeout
 from standfast.errors import StandfastError
 from standfast.ids import ServiceName
+from standfast.linux.systemd import find_systemd
 from standfast.node.agents.running_agents import KILL_ALL_S_MAX, kill_services
 from standfast.node.control.call_handler import CallHandler
 from standfast.node.corosync.live_reload import CorosyncReloader
@@ -23,7 +24,6 @@ from standfast.node.files.event_history import NodeHistory
 from standfast.node.files.node_paths import build_node_paths
 from standfast.node.files.store_files import remove_volatile_store
 from standfast.node.services.all_services import LocalServiceManager
-from standfast.node.startstop.systemctl import find_systemd
 from standfast.this_machine.dlm_state import DlmFiles
 from standfast.wire.control import Acknowledged, Failure
 

@@ -11,6 +11,7 @@ from msgspec import json
 
 from standfast.engine.corosync.blocking import call_in_thread_with_timeout
 from standfast.errors import StandfastError
+from standfast.linux.systemd import START_S_MAX, find_systemd
 from standfast.node.daemon.health_probes import ProbeContext
 from standfast.node.daemon.runtime import DaemonRuntime
 from standfast.node.files.files import remove_file, replace_file
@@ -18,7 +19,6 @@ from standfast.node.quorum_disk.run_files import SETTINGS_FILE, STATE_FILE, Sett
 from standfast.node.quorum_disk.status import build_storage_item
 from standfast.node.stall_detection import read_boottime_ms
 from standfast.node.startstop.launcher import build_daemon_environment
-from standfast.node.startstop.systemctl import START_S_MAX, find_systemd
 from standfast.wire.paths import paths_under
 from standfast.wire.storage import Condition, StorageItem, StorageKind
 
@@ -78,9 +78,10 @@ class QuorumDiskSubsystem:
             systemd.start(UNIT)
         else:
             command = (sys.executable, "-m", "standfast.node.quorum_disk")
-            subprocess.run(
-                command, env=build_daemon_environment(os.environ), stdout=subprocess.DEVNULL, check=True
-            )
+            environment = build_daemon_environment(os.environ)
+            # It detaches and keeps the standard error, so that cannot be a pipe.
+            if status := subprocess.Popen(command, env=environment, stdout=subprocess.DEVNULL).wait():
+                raise subprocess.CalledProcessError(status, command)
 
 
 class QuorumDiskProbe:

@@ -23,9 +23,9 @@ from jeepney.wrappers import unwrap_msg
 
 from standfast.engine.corosync.blocking import call_in_thread_with_timeout
 from standfast.errors import EngineError
+from standfast.linux.systemd import START_S_MAX, find_systemd
 from standfast.node.daemon.systemd_ordering import install_stop_ordering
 from standfast.node.services.dbus import BUS_FAILURES, HUNG_UP, OPEN_S_MAX, open_bus, receive_bus_message
-from standfast.node.startstop.systemctl import START_S_MAX, find_systemd
 
 RETRY_S = 60.0  # retry interval while D-Bus or logind is unavailable
 

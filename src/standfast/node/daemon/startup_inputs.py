@@ -18,6 +18,7 @@ from standfast.conf.parse import BYTES_MAX
 from standfast.conf.redact import collect_secrets
 from standfast.errors import ConfError
 from standfast.ids import BootId, Incarnation
+from standfast.linux.programs import SYSTEM_PATH
 from standfast.node.agents.installed_agents import InstalledAgents, add_ocf_agents, find_agents
 from standfast.node.agents.memory_privilege import MemoryProtectionStatus, protect_from_swap_and_oom
 from standfast.node.agents.metadata_query import create_startup_query
@@ -39,7 +40,6 @@ from standfast.this_machine.node_settings import find_name_override
 from standfast.wire.paths import PREFIX_VARIABLE
 
 BOOT_ID_VARIABLE = "STANDFAST_BOOT_ID"
-PATH_DEFAULT = "/usr/sbin:/usr/bin:/sbin:/bin"
 
 logger = logging.getLogger(__name__)
 
@@ -123,7 +123,7 @@ def load_startup_inputs(
             config_edited=archived not in (None, document.encode()),
         ),
     )
-    path = node_paths.append_own_bin_directory(environ.get("PATH") or PATH_DEFAULT)
+    path = node_paths.append_own_bin_directory(environ.get("PATH") or SYSTEM_PATH)
     return StartupInputs(
         paths=paths,
         me=me,

@@ -13,6 +13,7 @@ from standfast.decoding import UnreadableError, from_json
 from standfast.fencing.device_checks import compute_step_digest
 from standfast.fencing.record import Fencing
 from standfast.ids import NodeId
+from standfast.linux.file_replacement import replace_file
 from standfast.node.files.files import read_file_tail
 from standfast.wire.fencing import FenceRecord
 from standfast.wire.reasons import ReasonCode
@@ -76,9 +77,8 @@ class FenceLog:
         self._lines += 1
         try:
             if self._lines > 2 * RECORDS_MAX:
-                temporary = self._path.with_name(f"{self._path.name}.new")
-                temporary.write_bytes(b"".join(json.encode(r) + b"\n" for r in self._records.values()))
-                temporary.replace(self._path)
+                data = b"".join(json.encode(one) + b"\n" for one in self._records.values())
+                replace_file(self._path, data, mode=0o644)
                 self._lines = len(self._records)
             else:
                 with self._path.open("ab") as file:

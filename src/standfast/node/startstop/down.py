@@ -14,6 +14,7 @@ from standfast.command_line.dispatch import run_program
 from standfast.errors import EngineError, StandfastError, UnreachableError
 from standfast.ids import BootId
 from standfast.linux.process_table import describe_process
+from standfast.linux.systemd import COROSYNC_UNIT, DAEMON_UNIT, DEVICE_UNIT, find_systemd
 from standfast.node.agents.running_agents import kill_services, list_ancestor_service_pids
 from standfast.node.corosync.corosync_conf import is_generated_conf
 from standfast.node.corosync.corosync_process import CONF
@@ -26,7 +27,6 @@ from standfast.node.files.store_files import read_store
 from standfast.node.services.trees import TreeStore
 from standfast.node.startstop import daemon_call
 from standfast.node.startstop.steps import Step, StepRunner, hold_start_stop_lock, run_steps
-from standfast.node.startstop.systemctl import COROSYNC_UNIT, DAEMON_UNIT, DEVICE_UNIT, find_systemd
 from standfast.this_machine.dlm_state import DlmFiles
 from standfast.wire import control
 from standfast.wire.objections import CALL_S_MAX, GetObjections, Objections

@@ -11,7 +11,8 @@ from pathlib import Path
 
 from standfast.errors import EngineError, StandfastError
 from standfast.linux.kernel_calls import open_pidfd
-from standfast.node.corosync.corosync_process import SBIN, start_corosync
+from standfast.linux.programs import FULL_PATH
+from standfast.node.corosync.corosync_process import start_corosync
 from standfast.node.files.files import open_descriptor
 from standfast.node.startstop.daemon_call import DAEMON_READY_S_MAX
 
@@ -92,7 +93,7 @@ def launch_daemon(arguments: Sequence[str], environ: Mapping[str, str], logs: Pa
 def build_daemon_environment(environ: Mapping[str, str]) -> dict[str, str]:
     """Return the daemon's environment, which inherits only selected variables from the operator's session."""
     kept = {name: value for name, value in environ.items() if name.startswith(_INHERITED_PREFIXES)}
-    return {"LANG": "C.UTF-8", **kept, "PATH": f"{Path(sys.executable).parent}:{SBIN}"}
+    return {"LANG": "C.UTF-8", **kept, "PATH": f"{Path(sys.executable).parent}:{FULL_PATH}"}
 
 
 def read_log_tail(log: Path, began: int = 0) -> str:

@@ -12,6 +12,7 @@ from standfast.conf.model import Cluster, ClusterNode
 from standfast.conf.own_node import find_own_node
 from standfast.errors import EngineError, RefusedError
 from standfast.ids import BootId
+from standfast.linux.systemd import COROSYNC_UNIT, DAEMON_UNIT, DEVICE_UNIT, Systemd, find_systemd
 from standfast.node.corosync import corosync_conf, running_corosync
 from standfast.node.corosync.corosync_process import CONF, get_key_path
 from standfast.node.corosync.node_list_sharing import parse_header_config_version
@@ -32,7 +33,6 @@ from standfast.node.startstop.down import BOOT_ID_VARIABLE
 from standfast.node.startstop.launcher import launch_corosync, launch_daemon
 from standfast.node.startstop.preparation import CorosyncPreparation, choose_engine
 from standfast.node.startstop.steps import StepRunner, hold_start_stop_lock
-from standfast.node.startstop.systemctl import COROSYNC_UNIT, DAEMON_UNIT, DEVICE_UNIT, Systemd, find_systemd
 from standfast.this_machine.node_settings import DEFAULTS, NAME_VARIABLE, read_setting
 from standfast.wire.maintenance import Maintenance
 from standfast.wire.paths import SEQUENCER_VARIABLE

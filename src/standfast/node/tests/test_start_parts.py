@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from standfast.conf.model import Cluster, ClusterNode
 from standfast.errors import EngineError, RefusedError
 from standfast.ids import NodeId, ServiceName
+from standfast.linux.systemd import Systemd
 from standfast.node.corosync.corosync_conf import install_corosync_conf, is_generated_conf
 from standfast.node.corosync.keygen import render_key_instructions
 from standfast.node.files.node_paths import build_node_paths
@@ -17,7 +18,6 @@ from standfast.node.startstop.joining import format_service_summary, format_vote
 from standfast.node.startstop.launcher import build_daemon_environment, read_log_tail
 from standfast.node.startstop.preparation import choose_engine
 from standfast.node.startstop.steps import hold_start_stop_lock
-from standfast.node.startstop.systemctl import Systemd
 from standfast.wire.control import Election, NodeStatus, ServiceStatus, Status
 
 OURS = "# Written by Standfast from version 3 of cluster.conf; edit that file instead.\ntotem {\n}\n"

@@ -11,6 +11,7 @@ from pathlib import Path
 
 from standfast.decoding import collapse_to_line
 from standfast.errors import StandfastError
+from standfast.linux.programs import run_program
 from standfast.operations.cluster.shell_transport import ShellTransport
 from standfast.wire.node_steps import CERTIFICATE_FILES
 
@@ -64,9 +65,7 @@ def issue_certificate(ssh: ShellTransport, host: str, cluster: str) -> dict[str,
 def _run_certutil(directory: Path, *arguments: str) -> None:
     command = ("certutil", "-d", "sql:.", *arguments)
     try:
-        subprocess.run(
-            command, cwd=directory, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=True
-        )
+        run_program(command, timeout_s=None, cwd=directory).check_returncode()
     except FileNotFoundError as error:
         raise StandfastError(
             "certutil is missing; install libnss3-tools or nss-tools", code="step-failed"

@@ -15,9 +15,9 @@ from standfast.conf.nodes import read_config_version
 from standfast.conf.parse import BYTES_MAX
 from standfast.conf.write import render_canonical_xml
 from standfast.decoding import UnreadableError
+from standfast.linux.systemd import DAEMON_UNIT
 from standfast.node.files.cluster_conf import write_config
 from standfast.node.files.files import read_file, remove_file, replace_file
-from standfast.node.startstop.systemctl import DAEMON_UNIT
 from standfast.ricci.old import call, fence_xvm_key
 from standfast.ricci.old.document import Tag
 from standfast.ricci.old.machine import Machine, query_cluster_status, run_checked

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 from functools import partial
 
-from standfast.node.startstop.systemctl import DAEMON_UNIT
+from standfast.linux.systemd import DAEMON_UNIT
 from standfast.ricci.old.call import Arguments, FunctionError, Functions, build_xml_list_variable
 from standfast.ricci.old.document import Tag
 from standfast.ricci.old.machine import Machine, query_cluster_status, run_checked

@@ -8,7 +8,8 @@ import pytest
 from standfast.cli.config.ccs_agents import list_fence_agents
 from standfast.errors import ConfError
 from standfast.linux.distribution import suggest_install
-from standfast.this_machine.facts import SYSTEM_PATH, load_with_machine_facts
+from standfast.linux.programs import SYSTEM_PATH
+from standfast.this_machine.facts import load_with_machine_facts
 
 DUMMY = Path("/usr/lib/ocf/resource.d/heartbeat/Dummy")
 DISK = next((path for path in sorted(Path("/dev").iterdir()) if path.is_block_device()), None)

@@ -385,7 +385,7 @@ def test_missing_watchdog_is_an_error_with_self_fencing(facts: NodeFacts, what: 
 def test_missing_kernel_module_is_an_error(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("dlm_controld", "modprobe"):
         (tmp_path / name).symlink_to("/bin/false")
-    monkeypatch.setattr(dlm, "SYSTEM_PATH", str(tmp_path))
+    monkeypatch.setattr(dlm, "FULL_PATH", str(tmp_path))
     cluster = load("c", CONF.replace("<cman", '<dlm enabled="1"/><cman').encode()).cluster
     facts = replace(WELL, storage_requirements=tuple(check_storage_requirements(cluster)))
     (error,) = (finding for check in CHECKS for finding in check(facts) if finding.grade is Grade.ERROR)

@@ -5,7 +5,7 @@ import subprocess
 from pathlib import Path
 
 from standfast.errors import EngineError
-from standfast.node.corosync.corosync_process import SBIN
+from standfast.linux.programs import FULL_PATH, run_program
 
 RUNTIME_UNIT_DIR = Path("/run/systemd/system")  # exists if the machine was booted with systemd
 START_S_MAX = 180.0  # timeout for systemctl, which also has its own timeouts
@@ -106,17 +106,10 @@ class Systemd:
             )
 
     def _run(self, *arguments: str) -> subprocess.CompletedProcess[str]:
-        return subprocess.run(
-            [self._program, *arguments],
-            stdin=subprocess.DEVNULL,
-            capture_output=True,
-            check=False,
-            text=True,
-            timeout=START_S_MAX,
-        )
+        return run_program([self._program, *arguments], timeout_s=START_S_MAX)
 
 
 def find_systemd() -> Systemd | None:
     """Return a systemd client, or None if this machine was not booted with systemd."""
-    program = shutil.which("systemctl", path=SBIN)
+    program = shutil.which("systemctl", path=FULL_PATH)
     return Systemd(program) if program is not None and RUNTIME_UNIT_DIR.is_dir() else None

@@ -1,0 +1,146 @@
+"""Runs an external program to completion. Only the daemon's agent executor and the fork server have their own way."""
+
+import errno
+import os
+import pwd
+import selectors
+import subprocess
+import time
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from typing import IO, TypedDict, Unpack
+
+SYSTEM_PATH = "/usr/sbin:/usr/bin:/sbin:/bin"
+FULL_PATH = f"/usr/local/sbin:/usr/local/bin:{SYSTEM_PATH}"
+OUTPUT_BYTES_MAX = 64 * 1024 * 1024
+
+_PIECE_BYTES = 64 * 1024
+
+Command = Sequence[str | os.PathLike[str]]
+
+
+class OutputLimitError(OSError):
+    """A program has printed more than the limit, and was killed."""
+
+
+class RunOptions(TypedDict, total=False):
+    """The less common settings of a program's run."""
+
+    env: (
+        Mapping[str, str] | None
+    )  # replaces this process's environment; LC_ALL is C.UTF-8 unless it is given here
+    stdin: bytes
+    cwd: str | os.PathLike[str] | None
+    account: pwd.struct_passwd  # run as this user, in a session of its own
+    keeps_descriptors: bool  # the program inherits the inheritable ones, such as a lock
+    may_hang: bool  # do not wait for it after a kill, since it may be blocked in the kernel
+    bytes_max: int | None  # of its output; OUTPUT_BYTES_MAX by default
+
+
+def run_binary_program(
+    words: Command, *, timeout_s: float | None, **options: Unpack[RunOptions]
+) -> subprocess.CompletedProcess[bytes]:
+    """Run a program and return its output, whatever its exit status.
+
+    Raises OSError if it cannot be run or prints too much, and subprocess.TimeoutExpired. It is then killed.
+    """
+    env, account = options.get("env"), options.get("account")
+    process = subprocess.Popen(
+        words,
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.PIPE,
+        env={**os.environ, "LC_ALL": "C.UTF-8"} if env is None else {"LC_ALL": "C.UTF-8", **env},
+        cwd=options.get("cwd"),
+        close_fds=not options.get("keeps_descriptors"),
+        user=account and account.pw_uid,
+        group=account and account.pw_gid,
+        extra_groups=account and os.getgrouplist(account.pw_name, account.pw_gid),
+        start_new_session=account is not None,
+    )
+    try:
+        output, errors = _communicate(
+            process, options.get("stdin", b""), timeout_s, options.get("bytes_max", OUTPUT_BYTES_MAX)
+        )
+    except BaseException:
+        process.kill()
+        if not options.get("may_hang"):
+            process.wait()
+        raise
+    return subprocess.CompletedProcess(words, process.returncode, output, errors)
+
+
+def run_program(
+    words: Command, *, timeout_s: float | None, **options: Unpack[RunOptions]
+) -> subprocess.CompletedProcess[str]:
+    """Like `run_binary_program`, but return the output as text."""
+    done = run_binary_program(words, timeout_s=timeout_s, **options)
+    return subprocess.CompletedProcess(words, done.returncode, _decode(done.stdout), _decode(done.stderr))
+
+
+def try_program(
+    words: Command, *, timeout_s: float | None, **options: Unpack[RunOptions]
+) -> subprocess.CompletedProcess[str] | None:
+    """Like `run_program`, but return None if the program cannot be run or times out."""
+    try:
+        return run_program(words, timeout_s=timeout_s, **options)
+    except (OSError, subprocess.TimeoutExpired):
+        return None
+
+
+def query_program(words: Command, *, timeout_s: float | None, **options: Unpack[RunOptions]) -> str | None:
+    """Return a program's output, or None unless it succeeds."""
+    done = try_program(words, timeout_s=timeout_s, **options)
+    return None if done is None or done.returncode else done.stdout
+
+
+def run_attached(words: Command, *, env: Mapping[str, str] | None = None, has_input: bool = True) -> int:
+    """Run a program on this process's standard streams, and return its exit status. Raises OSError."""
+    return subprocess.call(words, env=env, stdin=None if has_input else subprocess.DEVNULL)
+
+
+def _communicate(
+    process: subprocess.Popen[bytes], data: bytes, timeout_s: float | None, bytes_max: int | None
+) -> tuple[bytes, bytes]:
+    """Like Popen.communicate, but with bounded output."""
+    assert process.stdin
+    assert process.stdout
+    assert process.stderr
+    began_s, rest = time.monotonic(), memoryview(data)
+    output, errors = bytearray(), bytearray()
+
+    def compute_remaining_s() -> float | None:
+        return None if timeout_s is None else max(0.0, began_s + timeout_s - time.monotonic())
+
+    with selectors.PollSelector() as selector, process.stdin, process.stdout, process.stderr:
+        os.set_blocking(process.stdin.fileno(), False)
+        selector.register(process.stdin, selectors.EVENT_WRITE)
+        selector.register(process.stdout, selectors.EVENT_READ, output)
+        selector.register(process.stderr, selectors.EVENT_READ, errors)
+        while selector.get_map():
+            if timeout_s is not None and not compute_remaining_s():
+                raise subprocess.TimeoutExpired(process.args, timeout_s)
+            for key, _ in selector.select(compute_remaining_s()):
+                if key.data is None:
+                    if not (rest := _write_input(process.stdin, rest)):
+                        selector.unregister(process.stdin)
+                        process.stdin.close()
+                elif piece := os.read(key.fd, _PIECE_BYTES):
+                    key.data.extend(piece)
+                else:
+                    selector.unregister(key.fileobj)
+            if bytes_max is not None and len(output) + len(errors) > bytes_max:
+                raise OutputLimitError(errno.EFBIG, f"it printed more than {bytes_max // 2**20} MiB")
+    process.wait(compute_remaining_s())
+    return bytes(output), bytes(errors)
+
+
+def _write_input(pipe: IO[bytes], rest: memoryview) -> memoryview:
+    """Write as much as the pipe takes, and return what is left. A program need not read its input."""
+    with suppress(BrokenPipeError):
+        return rest[os.write(pipe.fileno(), rest[:_PIECE_BYTES]) :] if rest else rest
+    return rest[:0]
+
+
+def _decode(data: bytes) -> str:
+    return data.decode(errors="replace").replace("\r\n", "\n").replace("\r", "\n")
