@@ -47,6 +47,7 @@ from standfast.cluster.state import (
     ClusterState,
     FencedRequest,
     FenceIntentRequest,
+    Member,
     MemberStatus,
     finish_request,
 )
@@ -155,11 +156,10 @@ def apply_observation(state: ClusterState, observation: entries.Observation, sen
     if isinstance(fact, StorePersisted):
         return state if state.protocol < STORE_SINCE else apply_store_persisted(state, fact, sender)
     state = membership.record_last_report(state, member, describe_last_report(fact))
+    member = state.member(sender) or member
     match fact:
         case entries.EpochPersisted():
-            if fact.epoch != state.current_epoch or sender in state.kept:
-                return state
-            return replace(state, kept=tuple(sorted((*state.kept, sender))))
+            return _apply_epoch_persisted(state, fact, sender)
         case (
             service_proposal.LeftoversStopped()
             | service_proposal.InterruptionReported()
@@ -176,23 +176,13 @@ def apply_observation(state: ClusterState, observation: entries.Observation, sen
         case entries.ConfigWritten():
             return activation.apply_config_written(state, fact, sender)
         case HealthReported():
-            health = reset_newer_protocol_fields(fact, state.protocol)
-            reporter = state.member(sender) or member
-            return (
-                state
-                if state.protocol < HEALTH_SINCE
-                else membership.replace_member(
-                    state, replace(reporter, remarks=health.remarks, storage=health.storage)
-                )
-            )
+            return _apply_health_report(state, member, fact)
         case entries.ConfigOfferEnded():
-            return membership.replace_member(
-                state, replace(state.member(sender) or member, offered_version=0)
-            )
+            return membership.replace_member(state, replace(member, offered_version=0))
         case LinksAndMountsReported(seen=seen):
-            return membership.apply_link_or_mount_change(state, state.member(sender) or member, seen)
+            return membership.apply_link_or_mount_change(state, member, seen)
         case entries.DlmUseReported(in_use=in_use):
-            return membership.record_dlm_use(state, state.member(sender) or member, in_use=in_use)
+            return membership.record_dlm_use(state, member, in_use=in_use)
         case entries.ManagerReported(stopped=stopped):
             return membership.set_service_manager_state(state, sender, stopped=stopped)
         case RolloutReported():
@@ -205,6 +195,19 @@ def apply_observation(state: ClusterState, observation: entries.Observation, sen
             return leaving.apply_node_vacated(state, sender, observation.incarnation)
         case _:
             return _apply_service_report(state, fact, sender)
+
+
+def _apply_health_report(state: ClusterState, member: Member, fact: HealthReported) -> ClusterState:
+    if state.protocol < HEALTH_SINCE:
+        return state
+    health = reset_newer_protocol_fields(fact, state.protocol)
+    return membership.replace_member(state, replace(member, remarks=health.remarks, storage=health.storage))
+
+
+def _apply_epoch_persisted(state: ClusterState, fact: entries.EpochPersisted, sender: NodeId) -> ClusterState:
+    if fact.epoch != state.current_epoch or sender in state.kept:
+        return state
+    return replace(state, kept=tuple(sorted((*state.kept, sender))))
 
 
 def _advance_clock(state: ClusterState, now_ms: int, wall_s: int) -> ClusterState:

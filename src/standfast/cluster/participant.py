@@ -30,12 +30,14 @@ from standfast.cluster.participant_effects import (
     Restart,
     Send,
     TakeInventory,
+    Task,
     TerminateNode,
     UseConfig,
     UseVotes,
 )
 from standfast.cluster.participant_events import Event
-from standfast.cluster.reconcile import Permission, ReconcileResult, reconcile
+from standfast.cluster.reconcile import ReconcileResult, reconcile
+from standfast.cluster.reconciliation import Permission
 from standfast.cluster.replicas.replica_set import ReplicaReported
 from standfast.cluster.replicas.replica_state import is_report_needed
 from standfast.cluster.replication import inquorate, log
@@ -425,6 +427,37 @@ def _write_store(node: Participant, local_ms: int, effects: list[Effect]) -> Par
     return replace(node, session=replace(node.session, store=write.records), store_work=work)
 
 
+def _start_tasks(
+    session: Session, own_work: NodeWork, tasks: tuple[Task, ...], effects: list[Effect]
+) -> NodeWork:
+    """Add the tasks to `effects`, and return the work with each recorded as started, so that none is started twice."""
+    for task in tasks:
+        own_work = node_work.mark_task_started(own_work, task)
+        if isinstance(task, TakeInventory):
+            config = session.config if session.state is None else session.state.config
+            own_work = node_work.mark_services_probed(
+                own_work, list_local_instances(config, session.me.nodeid)
+            )
+        effects.append(task)
+    return own_work
+
+
+def _collect_reports(
+    node: Participant, own_work: NodeWork, wanted: ReconcileResult
+) -> tuple[Participant, tuple[Entry, ...]]:
+    """Return the entries that should be in flight, in the order in which the log needs them."""
+    session = node.session
+    entries = report_withdrawals(session, own_work) + wanted.entries  # before a survey completes the request
+    entries += store_writing.build_store_persisted_report(session, node.store_work)
+    if node.attribute_queue.pending:  # an agent's writes precede the result of its action
+        queue, writes = report_pending_writes(node.attribute_queue, session)
+        node, entries = replace(node, attribute_queue=queue), (*writes, *entries)
+    for fact in node.replica_reports.values():
+        if session.state is not None and is_report_needed(session.state, fact, session.me.nodeid):
+            entries += (Observation(incarnation=session.me.incarnation, fact=fact),)
+    return node, entries
+
+
 def _reconcile_local_work(node: Participant, local_ms: int, effects: list[Effect]) -> Participant:
     """Reconcile local work with the replicated state, and add the resulting tasks, reports and answers to `effects`."""
     session, state, services = node.session, node.session.state, None
@@ -445,22 +478,8 @@ def _reconcile_local_work(node: Participant, local_ms: int, effects: list[Effect
         node = _update_stop_deadlines(node, wanted, local_ms, effects)
     if state is not None and state.notifications:
         own_work = record_withdrawals(own_work, wanted.entries)
-    for task in wanted.tasks:
-        own_work = node_work.mark_task_started(own_work, task)
-        if isinstance(task, TakeInventory):
-            config = session.config if state is None else state.config
-            own_work = node_work.mark_services_probed(
-                own_work, list_local_instances(config, session.me.nodeid)
-            )
-        effects.append(task)
-    entries = report_withdrawals(session, own_work) + wanted.entries  # before a survey completes the request
-    entries += store_writing.build_store_persisted_report(session, node.store_work)
-    if node.attribute_queue.pending:  # an agent's writes precede the result of its action
-        queue, writes = report_pending_writes(node.attribute_queue, session)
-        node, entries = replace(node, attribute_queue=queue), (*writes, *entries)
-    for fact in node.replica_reports.values():
-        if state is not None and is_report_needed(state, fact, session.me.nodeid):
-            entries += (Observation(incarnation=session.me.incarnation, fact=fact),)
+    own_work = _start_tasks(session, own_work, wanted.tasks, effects)
+    node, entries = _collect_reports(node, own_work, wanted)
     if allowed.begun and (entries or node.reported):
         node = _send_reports(node, entries, effects)
     if own_work.asked:

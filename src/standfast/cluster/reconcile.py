@@ -3,69 +3,54 @@
 Pure and level-triggered: the same inputs always produce the same result.
 """
 
-from collections.abc import Collection, Container, Iterator
+from collections.abc import Collection
 from heapq import nsmallest
 
 from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.cluster.agent_failures import attach_agent_failure
-from standfast.cluster.configuration.staging import get_next_staging_action, get_target_config
-from standfast.cluster.configuration.startup_offer import get_due_config_offer, has_offer_failed
+from standfast.cluster.configuration.local_file import reconcile_configuration
 from standfast.cluster.dlm_use import may_hold_dlm_locks
 from standfast.cluster.entry import (
-    ConfigOfferEnded,
-    ConfigStaged,
-    ConfigWritten,
-    DlmUseReported,
     Entry,
     EpochPersisted,
     Fact,
-    FenceChecked,
-    FenceResult,
     Inventory,
-    ManagerReported,
     NodeVacated,
     Observation,
     Request,
 )
 from standfast.cluster.export_order import list_exports_to_keep
-from standfast.cluster.health_entries import HealthReported, LinksAndMountsReported
+from standfast.cluster.fence_work import reconcile_fencing
 from standfast.cluster.locks.facts import LockUseReported
-from standfast.cluster.maintenance.requests import find_due_survey
+from standfast.cluster.maintenance.survey_work import reconcile_survey
+from standfast.cluster.member_reports import reconcile_member_record
 from standfast.cluster.node_work import NodeWork, has_no_active_services
 from standfast.cluster.participant_effects import (
     PersistEpoch,
-    SurveyServices,
     TakeInventory,
     Task,
-    WriteConfig,
 )
 from standfast.cluster.participant_events import DlmPhase
+from standfast.cluster.reconciliation import Permission, Reconciliation
 from standfast.cluster.replication.releases import (
-    CONTENT_SINCE,
     EXCLUSION_SINCE,
-    HEALTH_SINCE,
     LOCKS_SINCE,
-    MANAGER_SINCE,
     PART_RECOVERY_SINCE,
-    STORAGE_SINCE,
     get_min_protocol_for_type,
-    reset_newer_protocol_fields,
 )
 from standfast.cluster.replication.replica import Identity
 from standfast.cluster.roles.facts import BarrierFact
 from standfast.cluster.roles.role_work import add_unannounced_plan, apply_role_rules, reconcile_notifications
 from standfast.cluster.service_order import LocalOrder, OrderGate, get_dependency_graph
 from standfast.cluster.services_to_reconcile import ServiceComparison, compare_services
-from standfast.cluster.state import PROTOCOL_VERSION, ClusterState, Member, MemberStatus, is_epoch_durable
+from standfast.cluster.state import ClusterState, Member, MemberStatus, is_epoch_durable
 from standfast.cluster.store.stored_nodes import is_removed_node_stopping
 from standfast.cluster.unreported_failures import report_stopped_failure
 from standfast.conf.fencing.self_fencing import find_plan
 from standfast.conf.instances import is_copy, is_primary
-from standfast.conf.model import Cluster
 from standfast.fencing import domain as fencing
-from standfast.fencing.results import is_late_result_expected
 from standfast.ids import NodeId, ServiceName
 from standfast.services.dependencies import build_dependency_graph
 from standfast.services.handover import Handovers
@@ -96,21 +81,6 @@ from standfast.wire.operations import FULL_STOP_SINCE
 INITIALIZE_BATCH_SIZE = 16
 
 
-class Permission(Struct, frozen=True, kw_only=True):
-    """What a node is allowed to do. `begun`: the current view's epoch has begun. `may_act`: the node may start work."""
-
-    begun: bool
-    may_act: bool
-    must_stop: str
-    evicted: bool
-    keeps_services: bool = False  # maintenance mode overrides `must_stop`
-    may_write_config: bool = True  # False while the store must reach the disk first
-    is_last: bool = False  # during a full stop, no other member remains in the view
-    view_protocol: int = PROTOCOL_VERSION  # the protocol common to all nodes in the view, including joiners
-    overdue_stops: Container[ServiceName] = ()  # unplanned stops that no longer wait for dependents
-    config: Cluster | None = None  # orders the stops of a node that has no state
-
-
 class ReconcileResult(Struct, frozen=True, kw_only=True):
     """The result of `reconcile`: tasks to start, entries that should be in flight, and whether to restart or leave."""
 
@@ -131,7 +101,12 @@ def reconcile(
     allowed: Permission,
     services: ServiceComparison | None = None,
 ) -> ReconcileResult:
-    """Return what this node should do now. A repeated caller can pass its cached `compare_services` result as `services`."""
+    """Return what this node should do now. A repeated caller can pass its cached `compare_services` result as `services`.
+
+    The caller records each task as started in `own_work` before the next call, and sends the entries that are not in
+    flight yet. Nothing starts unless `allowed.may_act`. The cases below are in order of precedence: a node that must
+    stop does so whatever its state says, since that state may be from before a partition.
+    """
     if state is not None and state.maintenance is not None and state.halt is not None and state.halt.begun:
         return ReconcileResult(leave=_may_leave_without_waiting(state, me, allowed))
     if allowed.keeps_services:
@@ -160,7 +135,7 @@ def reconcile(
         if epoch_step is not None:
             requests = (*requests, Observation(incarnation=me.incarnation, fact=epoch_step))
         return _reconcile_joining(state, services, me, own_work, requests)
-    return _reconcile_online(state, member, me, own_work, allowed, requests, services)
+    return _reconcile_online(Reconciliation(state, member, own_work, allowed), me, requests, services)
 
 
 def _stop_everything(
@@ -214,19 +189,6 @@ def _cancel_fence_attempts(own_work: NodeWork) -> tuple[Task, ...]:
     )
 
 
-def _reconcile_survey(
-    state: ClusterState, member: Member, own_work: NodeWork
-) -> tuple[list[Task], list[Fact]]:
-    """Return the task or the report for the survey that a maintenance request or an unfreeze is waiting for."""
-    (key, scope), survey = find_due_survey(state), own_work.survey
-    if not key or own_work.surveying:
-        return [], []
-    if survey is None or (survey.key, survey.scope) != (key, scope):
-        return [SurveyServices(key, scope)], []
-    survey = reset_newer_protocol_fields(survey, state.protocol)
-    return [], [] if member.survey == survey else [survey]
-
-
 def _order_local_stops(
     wanted: ReconcileResult, state: ClusterState | None, own_work: NodeWork, allowed: Permission
 ) -> ReconcileResult:
@@ -274,13 +236,6 @@ def _has_stopped_dlm(state: ClusterState | None, own_work: NodeWork) -> bool:
     if own_work.dlm is None:
         return state is None or state.config.dlm is None
     return own_work.dlm is DlmPhase.STOPPED
-
-
-def _report_dlm_use(member: Member, own_work: NodeWork, protocol: int) -> tuple[Fact, ...]:
-    if own_work.dlm is None or protocol < STORAGE_SINCE:
-        return ()
-    in_use = own_work.dlm is not DlmPhase.STOPPED
-    return () if in_use == member.uses_dlm else (DlmUseReported(in_use=in_use),)
 
 
 def _is_leaving(state: ClusterState | None, me: Identity) -> bool:
@@ -348,107 +303,84 @@ def _reconcile_joining(
     return ReconcileResult(entries=(*requests, inventory))
 
 
-def _reconcile_online(  # noqa: PLR0917
-    state: ClusterState,
-    member: Member,
-    me: Identity,
-    own_work: NodeWork,
-    allowed: Permission,
-    requests: tuple[Entry, ...],
-    services: ServiceComparison,
+def _reconcile_online(
+    step: Reconciliation, me: Identity, requests: tuple[Entry, ...], services: ServiceComparison
 ) -> ReconcileResult:
-    tasks: list[Task] = []
-    facts: list[Fact] = []
-    protocol = min(state.protocol, allowed.view_protocol)
-    waiting: tuple[ServiceName, ...] = ()
-    if state.maintenance is None and (services.open or services.unseen):
-        order = LocalOrder(own_work, allowed.overdue_stops)
-        tasks, facts = _reconcile_services(state, member, allowed, services, order)
-        waiting = tuple(order.waiting)
-        if member.leaving and (kept := list_exports_to_keep(state, own_work)):
-            tasks = [task for task in tasks if not (isinstance(task, StopService) and task.service in kept)]
-    if state.requests:
-        probes, surveys = _reconcile_survey(state, member, own_work)
-        tasks, facts = tasks + probes, facts + surveys
-    if state.notifications and allowed.may_act and state.maintenance is None:
-        steps = list(reconcile_notifications(state, me.nodeid, own_work))
-        tasks += [step for step in steps if isinstance(step, NotifyCopy)]
-        facts += [step for step in steps if not isinstance(step, NotifyCopy)]
-    if state.fence.victims or own_work.attempts:
-        tasks.extend(_reconcile_fence_attempts(state, me, own_work, allowed))
-    if own_work.attempts or own_work.fenced:
-        facts.extend(_list_fence_results(state, me, own_work))
-    if own_work.checked is not None and own_work.checked not in state.fence.reports:
-        facts.append(FenceChecked(report=own_work.checked))
-    reported = member.remarks, member.storage
-    if (
-        own_work.remarks is not None
-        and (own_work.remarks, own_work.storage) != reported
-        and protocol >= HEALTH_SINCE
-    ):
-        report = reset_newer_protocol_fields(
-            HealthReported(remarks=own_work.remarks, storage=own_work.storage), state.protocol
-        )
-        if (report.remarks, report.storage) != reported:
-            facts.append(report)
-    if own_work.links_and_mounts not in {"", member.links_and_mounts} and protocol >= HEALTH_SINCE:
-        facts.append(LinksAndMountsReported(seen=own_work.links_and_mounts))
-    if own_work.manager_stopped != member.manager_stopped and protocol >= MANAGER_SINCE:
-        facts.append(ManagerReported(stopped=own_work.manager_stopped))
-    facts += _report_dlm_use(member, own_work, protocol)
-    staging = get_next_staging_action(state, me.nodeid, own_work)
-    if isinstance(staging, ConfigStaged):
-        facts.append(staging)
-    elif staging is not None:
-        tasks.append(staging)
-    if (offer := get_due_config_offer(own_work)) is not None and allowed.may_act:
-        tasks.append(offer)
-    if member.offered_version and protocol >= CONTENT_SINCE and has_offer_failed(state, member, own_work):
-        facts.append(ConfigOfferEnded())
-    version, document = get_target_config(state)
-    # A failure to write another version does not delay this one: an operator may have freed disk space.
-    is_pausing = own_work.write_again_ms is not None and own_work.write_failed == version
-    # A newer local file is kept until its offer is decided, unless another version is being distributed.
-    keeps_newer_file = own_work.brought is not None and state.distribution is None
-    is_written = version == own_work.disk_version or is_pausing or keeps_newer_file
-    if not is_written and own_work.writing is None and allowed.may_write_config:
-        tasks.append(WriteConfig(version=version, document=document))
-    if state.distribution is not None and me.nodeid in state.distribution.waiting:
-        if own_work.disk_version == state.distribution.version:
-            facts.append(ConfigWritten(version=state.distribution.version, ok=True))
-        elif own_work.write_failure and is_pausing:
-            facts.append(
-                ConfigWritten(version=state.distribution.version, ok=False, text=own_work.write_failure)
-            )
-    epoch_step = _reconcile_epoch(state, me, own_work)
-    if isinstance(epoch_step, PersistEpoch):
-        tasks.append(epoch_step)
+    """Return the work of an online member: the part of each feature, in an order that must not change.
+
+    Tasks start, and reports enter the log, in this order; recordings and earlier releases rely on it. Services come
+    first, so that no other work delays a failover. The leave comes last, because it requires that no part has a task.
+    """
+    waiting = _reconcile_local_services(step, services)
+    reconcile_survey(step)
+    _reconcile_notifications(step)
+    reconcile_fencing(step)
+    reconcile_member_record(step)
+    reconcile_configuration(step)
+    if isinstance(epoch_step := _reconcile_epoch(step.state, me, step.own_work), PersistEpoch):
+        step.tasks.append(epoch_step)
     elif epoch_step is not None:
-        facts.append(epoch_step)
-    leave = False
-    # The node cannot report that it is vacant until it has checked every new service.
-    is_done = member.leaving and not tasks and not services.unseen and not _has_incoming_migration(state, me)
-    is_done = is_done and (state.staging is None or state.protocol < EXCLUSION_SINCE)  # it may add a service
-    if is_done and not any(may_run_locally(w) for w in own_work.services):
-        if any(me.nodeid in record.may_run_on for record in state.services):
-            facts.append(NodeVacated())
-        elif (
-            _has_stopped_dlm(state, own_work)
-            and not may_hold_dlm_locks(state, member)
-            and not (own_work.uses_locks or member.uses_locks)
-        ):
-            leave = not member.removing or me.nodeid in state.ballot.leaving
-            leave = leave and _may_leave_without_waiting(state, me, allowed)
-    if not (tasks or facts or requests or leave or waiting):
+        step.facts.append(epoch_step)
+    leave = step.member.leaving and _reconcile_leave(step, me, services)
+    if not (step.tasks or step.facts or requests or leave or waiting):
         return _NOTHING
-    entries = (*requests, *[Observation(incarnation=me.incarnation, fact=fact) for fact in facts])
-    return ReconcileResult(tasks=tuple(tasks), entries=entries, leave=leave, waiting_stops=waiting)
+    entries = (*requests, *[Observation(incarnation=me.incarnation, fact=fact) for fact in step.facts])
+    return ReconcileResult(tasks=tuple(step.tasks), entries=entries, leave=leave, waiting_stops=waiting)
+
+
+def _reconcile_local_services(step: Reconciliation, services: ServiceComparison) -> tuple[ServiceName, ...]:
+    """Add the services' tasks and reports, and return the unplanned stops that wait for a dependent."""
+    if step.state.maintenance is not None or not (services.open or services.unseen):
+        return ()
+    order = LocalOrder(step.own_work, step.allowed.overdue_stops)
+    tasks, facts = _reconcile_services(step.state, step.member, step.allowed, services, order)
+    if step.member.leaving and (kept := list_exports_to_keep(step.state, step.own_work)):
+        tasks = [task for task in tasks if not (isinstance(task, StopService) and task.service in kept)]
+    step.tasks += tasks
+    step.facts += facts
+    return tuple(order.waiting)
+
+
+def _reconcile_notifications(step: Reconciliation) -> None:
+    if step.state.notifications and step.allowed.may_act and step.state.maintenance is None:
+        for due in reconcile_notifications(step.state, step.member.nodeid, step.own_work):
+            if isinstance(due, NotifyCopy):
+                step.tasks.append(due)
+            else:
+                step.facts.append(due)
+
+
+def _reconcile_leave(step: Reconciliation, me: Identity, services: ServiceComparison) -> bool:
+    """Return True if a leaving member may leave the group now, after which nobody fences it.
+
+    Nothing may run here, and the state must say so: the node reports that it is vacant, and leaves only once the log
+    has released every service from it and it holds no lock.
+    """
+    state, member, own_work = step.state, step.member, step.own_work
+    # The node cannot report that it is vacant until it has checked every new service.
+    is_done = not step.tasks and not services.unseen and not _has_incoming_migration(state, me)
+    is_done = is_done and (state.staging is None or state.protocol < EXCLUSION_SINCE)  # it may add a service
+    if not is_done or any(may_run_locally(w) for w in own_work.services):
+        return False
+    if any(me.nodeid in record.may_run_on for record in state.services):
+        step.facts.append(NodeVacated())
+        return False
+    return (
+        _has_stopped_dlm(state, own_work)
+        and not may_hold_dlm_locks(state, member)
+        and not (own_work.uses_locks or member.uses_locks)
+        and (not member.removing or me.nodeid in state.ballot.leaving)
+        and _may_leave_without_waiting(state, me, step.allowed)
+    )
 
 
 def _reconcile_services(
     state: ClusterState, member: Member, allowed: Permission, services: ServiceComparison, order: LocalOrder
 ) -> tuple[list[Task], list[Fact]]:
-    """Return the tasks and reports for the services that need reconciliation."""
+    """Return the tasks and reports for the services that need reconciliation.
+
+    A start requires quorum, a durable epoch, and a record that names no other node on which the service may run.
+    """
     me, unsettled = member.nodeid, services.list_unreconciled()
     due: list[ServiceTask] = []
     facts: list[Fact] = []
@@ -485,19 +417,26 @@ def _reconcile_services(
         configured = index_instances(state.config)
         due.sort(key=lambda task: get_placement_order(task.service, configured))
     tasks: list[Task] = [*due]
+    if services.unseen and not gate.delays_change and _may_initialize(state, services, unsettled, me, tasks):
+        tasks.extend(_stop_unprobed_services_batch(services))
+    return tasks, facts
+
+
+def _may_initialize(
+    state: ClusterState,
+    services: ServiceComparison,
+    unsettled: Collection[tuple[ServiceRecord | None, ServiceWork]],
+    me: NodeId,
+    tasks: list[Task],
+) -> bool:
+    """Return True if the next batch of new services may be checked on this node."""
     # Writing the configuration has priority over initializing many new services: the operator is waiting for it, and the
     # update fails if a busy node writes the file too late.
     is_changing = state.staging is not None or state.distribution is not None
     is_deferred = is_changing and len(services.unseen) > INITIALIZE_BATCH_SIZE
-    if (
-        services.unseen
-        and not is_deferred
-        and not gate.delays_change
-        and not _has_report_backlog(unsettled, me)
-        and not _is_releasing_resources(unsettled, me, tasks)
-    ):
-        tasks.extend(_stop_unprobed_services_batch(services))
-    return tasks, facts
+    return not (
+        is_deferred or _has_report_backlog(unsettled, me) or _is_releasing_resources(unsettled, me, tasks)
+    )
 
 
 def _get_report_min_protocol(fact: ServiceFact | BarrierFact) -> int:
@@ -545,30 +484,6 @@ def _is_releasing_resources(
 def _has_incoming_migration(state: ClusterState, me: Identity) -> bool:
     """Return True if a guest is migrating to this node."""
     return any(get_migration_target(record) == me.nodeid for record in state.services)
-
-
-def _reconcile_fence_attempts(
-    state: ClusterState, me: Identity, own_work: NodeWork, allowed: Permission
-) -> tuple[Task, ...]:
-    known = frozenset(a.id for a in own_work.attempts)
-    wanted = fencing.reconcile_attempts(state.fence, me.nodeid, known)
-    return tuple(t for t in wanted if allowed.may_act or isinstance(t, fencing.CancelAttempt))
-
-
-def _list_fence_results(state: ClusterState, me: Identity, own_work: NodeWork) -> Iterator[FenceResult]:
-    known_later = (a for a in own_work.fenced if is_late_result_expected(state.fence, a.id, me.nodeid))
-    for attempt in (*own_work.attempts, *known_later):
-        if attempt.fenced is not None:
-            yield FenceResult(
-                victim=attempt.id[0],
-                generation=attempt.id[1],
-                number=attempt.id[2],
-                fenced=attempt.fenced,
-                text=attempt.text,
-                runs=attempt.runs,
-                took_ms=attempt.took_ms,
-                giving_back=attempt.giving_back,
-            )
 
 
 def _list_unrecorded_requests(state: ClusterState, own_work: NodeWork) -> tuple[Entry, ...]:

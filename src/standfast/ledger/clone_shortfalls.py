@@ -65,51 +65,82 @@ def _iter_size_changes(lines: Iterable[LedgerLine]) -> Iterator[InstanceChange]:
             yield InstanceChange(line.at_ms, line.subject, line, interruption=failure)
 
 
-def _iter_shortfalls(changes: Iterable[InstanceChange], known: frozenset[str]) -> Iterator[Shortfall]:
-    """Yield the shortfalls of one clone. `known` are the nodes in the event log.
+class _CopyCount:
+    """Follows which copies of one clone run, and which are missing."""
 
-    As in the status, a clone for all nodes wants no copy on one that is in standby or has been stopped.
-    """
-    nodes = set(known)
-    left: set[str] = set()
-    standby: set[str] = set()
-    running: set[str] = set()
-    missing: dict[str, Interruption] = {}  # oldest first
-    wanted = 0  # 0: the lines are from an earlier release, and each copy that has run counts as wanted
-    ongoing: Shortfall | None = None
-    for at_ms, instance, line, node, begun in changes:
-        wanted = line.wanted or wanted
+    def __init__(self, known: frozenset[str]) -> None:
+        self._nodes = set(known)
+        self._left: set[str] = set()
+        self._standby: set[str] = set()
+        self._running: set[str] = set()
+        self._missing: dict[str, Interruption] = {}  # oldest first
+        self._wanted = (
+            0  # 0: the lines are from an earlier release, and each copy that has run counts as wanted
+        )
+
+    def apply(self, change: InstanceChange) -> None:
+        """Take a change of a node or of a copy into account."""
+        _, instance, line, node, begun = change
+        self._wanted = line.wanted or self._wanted
         if line.event == "node.drained":
-            standby.add(line.subject)
+            self._standby.add(line.subject)
         elif line.event == "node.undrained":
-            standby.discard(line.subject)
+            self._standby.discard(line.subject)
         elif line.event == "member.online":
-            nodes.add(line.subject)
-            left.discard(line.subject)
+            self._nodes.add(line.subject)
+            self._left.discard(line.subject)
         elif line.event == NODE_REMOVED:
-            nodes.discard(line.subject)
-            missing = {name: one for name, one in missing.items() if one.source != line.subject}
+            self._nodes.discard(line.subject)
+            self._missing = {name: one for name, one in self._missing.items() if one.source != line.subject}
         elif begun is not None:
-            if get_reason(begun.first).code is ReasonCode.OWNER_LEAVING:
-                left.add(begun.source)
-            if instance in running or len(running) + len(missing) < wanted:
-                missing.setdefault(instance, begun)
-            running.discard(instance)
+            self._record_interruption(instance, begun)
         elif node:
-            running.add(instance)
-            standby.discard(node)
-            if missing.pop(instance, None) is None and missing and not wanted:
-                del missing[next(iter(missing))]
+            self._record_start(instance, node)
         elif line.event != CLONE_RESIZED:
-            running.discard(instance)
-            missing.pop(instance, None)
-        while wanted and missing and len(running) + len(missing) > wanted:
-            del missing[next(iter(missing))]  # a spare has replaced it, or fewer copies are wanted
-        current = None
-        total = wanted or len(running) + len(missing)
-        lacking = [one for one in missing.values() if total < len(nodes) or one.source not in standby | left]
-        if running and lacking:
-            current = Shortfall(at_ms, None, len(running), total - len(missing) + len(lacking), lacking[-1])
+            self._running.discard(instance)
+            self._missing.pop(instance, None)
+        while self._missing and 0 < self._wanted < len(self._running) + len(self._missing):
+            del self._missing[
+                next(iter(self._missing))
+            ]  # a spare has replaced it, or fewer copies are wanted
+
+    def find_shortfall(self, at_ms: int) -> Shortfall | None:
+        """Return the shortfall that begins now, if some copies run and others are lacking.
+
+        As in the status, a clone for all nodes wants no copy on one that is in standby or has been stopped.
+        """
+        total, excused = self._wanted or len(self._running) + len(self._missing), self._standby | self._left
+        lacking = [
+            one for one in self._missing.values() if total < len(self._nodes) or one.source not in excused
+        ]
+        if not self._running or not lacking:
+            return None
+        return Shortfall(
+            at_ms, None, len(self._running), total - len(self._missing) + len(lacking), lacking[-1]
+        )
+
+    def _record_interruption(self, instance: str, begun: Interruption) -> None:
+        if get_reason(begun.first).code is ReasonCode.OWNER_LEAVING:
+            self._left.add(begun.source)
+        if instance in self._running or len(self._running) + len(self._missing) < self._wanted:
+            self._missing.setdefault(instance, begun)
+        self._running.discard(instance)
+
+    def _record_start(self, instance: str, node: str) -> None:
+        self._running.add(instance)
+        self._standby.discard(node)
+        if self._missing.pop(instance, None) is None and self._missing and not self._wanted:
+            del self._missing[next(iter(self._missing))]
+
+
+def _iter_shortfalls(changes: Iterable[InstanceChange], known: frozenset[str]) -> Iterator[Shortfall]:
+    """Yield the shortfalls of one clone. `known` are the nodes in the event log."""
+    copies = _CopyCount(known)
+    ongoing: Shortfall | None = None
+    for change in changes:
+        at_ms, _instance, line, _node, _begun = change
+        copies.apply(change)
+        current = copies.find_shortfall(at_ms)
         if ongoing is not None and current is not None and ongoing[2:5] == current[2:5]:
             continue
         if current is not None and line.event in NODE_RETURNS and line.subject == current.missing.source:

@@ -210,16 +210,7 @@ def build_report(lines: Sequence[LedgerLine], since_ms: int, until_ms: int, serv
             replace(one, unwatched=tuple(name for name in one.unwatched if is_selected(name, service)))
             for one in away
         )
-    asked = {line.request: line for line in lines if line.event == "operator.asked"}
-    refusals = {line.request: line for line in lines if line.event == "operator.refused"}
-    last = {
-        one.subject: one.event for one in lines if one.at_ms <= until_ms and one.event.startswith("service.")
-    }
-    services = {
-        get_outage_subject(name)
-        for name, event in last.items()
-        if event != "service.forgotten" and is_selected(name, service)
-    }
+    services = _list_known_services(lines, until_ms, service)
     listed = services | {one.service for one in found}
     divider = OutageDivider(lines)
     power_losses = [one for one in outages if one.first.event == DAEMON_STARTED]
@@ -228,8 +219,7 @@ def build_report(lines: Sequence[LedgerLine], since_ms: int, until_ms: int, serv
         for one in find_shortfalls(told, lines)
         if is_reported(one.missing.service, one) and not _is_within_power_loss(one, power_losses)
     )
-    activations = [line for line in recent if line.event == "config.activated"]
-    activated = {line.cause.subject for line in activations if line.cause is not None}
+    configs, actions = _list_operator_changes(lines, recent, service)
     return Report(
         since_ms=since_ms,
         until_ms=until_ms,
@@ -246,16 +236,40 @@ def build_report(lines: Sequence[LedgerLine], since_ms: int, until_ms: int, serv
         ),
         storage=find_storage_periods(lines, since_ms, until_ms),
         unknown=tuple(one for one in unknown if get_outage_subject(one.service) in listed),
-        configs=tuple(_build_config_change(line, asked) for line in activations),
-        deeds=tuple(
-            replace(
-                _build_operator_action(line, refusals.get(line.request)),
-                is_config_change=line.request in activated,
-            )
-            for line in recent
-            if line.event == "operator.asked" and is_selected(line.subject, service)
-        ),
+        configs=configs,
+        deeds=actions,
     )
+
+
+def _list_known_services(lines: Sequence[LedgerLine], until_ms: int, service: str) -> set[str]:
+    """Return the selected services that the cluster had at the end of the range."""
+    last = {
+        one.subject: one.event for one in lines if one.at_ms <= until_ms and one.event.startswith("service.")
+    }
+    return {
+        get_outage_subject(name)
+        for name, event in last.items()
+        if event != "service.forgotten" and is_selected(name, service)
+    }
+
+
+def _list_operator_changes(
+    lines: Sequence[LedgerLine], recent: Sequence[LedgerLine], service: str
+) -> tuple[tuple[NewConfig, ...], tuple[OperatorAction, ...]]:
+    """Return the configuration changes and the operators' requests among the `recent` lines."""
+    asked = {line.request: line for line in lines if line.event == "operator.asked"}
+    refusals = {line.request: line for line in lines if line.event == "operator.refused"}
+    activations = [line for line in recent if line.event == "config.activated"]
+    activated = {line.cause.subject for line in activations if line.cause is not None}
+    actions = tuple(
+        replace(
+            _build_operator_action(line, refusals.get(line.request)),
+            is_config_change=line.request in activated,
+        )
+        for line in recent
+        if line.event == "operator.asked" and is_selected(line.subject, service)
+    )
+    return tuple(_build_config_change(line, asked) for line in activations), actions
 
 
 def is_selected(name: str, service: str) -> bool:

@@ -127,37 +127,25 @@ def apply_service_proposal(
 def apply_service_report(
     record: ServiceRecord, fact: ServiceFact, sender: NodeId, wall_s: int
 ) -> ServiceRecord:
-    """Apply a node's report to the record, ignoring reports for another generation or from the wrong node."""
+    """Apply a node's report to the record, ignoring reports for another generation or from the wrong node.
+
+    A node leaves `may_run_on` here only by its own report that nothing of the service runs on it. Reports are repeated,
+    so applying one twice changes nothing.
+    """
     if fact.generation != record.generation:
         return record
     match fact:
-        case service_proposal.StartStopFinished() if (
-            record.owner == sender and (target := get_migration_target(record)) is not None
-        ):
-            return _apply_migration_report(record, fact, sender, target, wall_s)
-        case service_proposal.StartStopFinished(start=True):
-            if record.state is not ServiceState.STARTING or record.owner != sender:
-                return record
-            record = replace(record, start_ms=fact.took_ms or record.start_ms)
-            return (
-                _mark_started(record)
-                if fact.ok
-                else _begin_recovery(record, ReasonCode.START_FAILED(text=fact.text), wall_s)
-            )
         case service_proposal.StartStopFinished():
-            if record.state not in _STOPPING or record.owner != sender:
-                return record
-            record = replace(record, stop_ms=fact.took_ms or record.stop_ms)
-            return mark_stopped(record, wall_s) if fact.ok else _apply_failed_stop(record, fact.text, wall_s)
-        case service_proposal.DefinitionApplied():
-            is_ours = record.state is ServiceState.STARTED and record.owner == sender
-            if not is_ours or fact.definition != record.definition:
-                return record
-            return replace(record, running_definition=fact.definition, restarts=0, failures_ms=())
-        case service_proposal.StatusCheckFailed():
-            if record.state is not ServiceState.STARTED or record.owner != sender or record.frozen:
-                return record
-            return _begin_recovery(record, ReasonCode.CHECK_FAILED(text=fact.text), wall_s)
+            return (
+                _apply_start_stop_result(record, fact, sender, wall_s) if record.owner == sender else record
+            )
+        case (
+            service_proposal.DefinitionApplied()
+            | service_proposal.StatusCheckFailed()
+            | service_proposal.PartiallyStopped()
+        ):
+            is_running_there = record.state is ServiceState.STARTED and record.owner == sender
+            return _apply_running_report(record, fact, wall_s) if is_running_there else record
         case service_proposal.ServiceMissing():
             if record.state not in (ServiceState.STARTED, ServiceState.STARTING) or record.owner != sender:
                 return record
@@ -171,15 +159,6 @@ def apply_service_report(
             return remove_possible_host(record, sender)
         case service_proposal.CleanupFailed():
             return _apply_cleanup_failure(record, sender, fact.text, wall_s)
-        case service_proposal.PartiallyStopped():
-            if record.state is not ServiceState.STARTED or record.owner != sender:
-                return record
-            if not fact.text:
-                flags = record.flags & ~int(Flag.PARTIAL)
-                return replace(record, flags=flags, because=ReasonCode.PART_RUNS_AGAIN())
-            return replace(
-                record, flags=record.flags | int(Flag.PARTIAL), because=ReasonCode.TEXT(text=fact.text)
-            )
         case service_proposal.RepairFinished():
             return _apply_repair_result(record, fact) if record.owner == sender else record
         case service_proposal.LeftoversStopped():
@@ -190,6 +169,51 @@ def apply_service_report(
             return replace(record, interrupted=fact.is_active) if is_due else record
         case service_proposal.ProbeDelayed():
             return replace(record, delays=tuple(sorted({**dict(record.delays), sender: fact.text}.items())))
+        case _:
+            assert_never(fact)
+
+
+def _apply_start_stop_result(
+    record: ServiceRecord, fact: service_proposal.StartStopFinished, owner: NodeId, wall_s: int
+) -> ServiceRecord:
+    """Apply the owner's result of a start, a stop or a migration, unless the record no longer waits for it."""
+    if (target := get_migration_target(record)) is not None:
+        return _apply_migration_report(record, fact, owner, target, wall_s)
+    if fact.start and record.state is ServiceState.STARTING:
+        record = replace(record, start_ms=fact.took_ms or record.start_ms)
+        if fact.ok:
+            return _mark_started(record)
+        return _begin_recovery(record, ReasonCode.START_FAILED(text=fact.text), wall_s)
+    if not fact.start and record.state in _STOPPING:
+        record = replace(record, stop_ms=fact.took_ms or record.stop_ms)
+        return mark_stopped(record, wall_s) if fact.ok else _apply_failed_stop(record, fact.text, wall_s)
+    return record
+
+
+def _apply_running_report(
+    record: ServiceRecord,
+    fact: service_proposal.DefinitionApplied
+    | service_proposal.StatusCheckFailed
+    | service_proposal.PartiallyStopped,
+    wall_s: int,
+) -> ServiceRecord:
+    """Apply the owner's report on a service that is started."""
+    match fact:
+        case service_proposal.DefinitionApplied():
+            if fact.definition != record.definition:
+                return record
+            return replace(record, running_definition=fact.definition, restarts=0, failures_ms=())
+        case service_proposal.StatusCheckFailed():
+            if record.frozen:
+                return record
+            return _begin_recovery(record, ReasonCode.CHECK_FAILED(text=fact.text), wall_s)
+        case service_proposal.PartiallyStopped():
+            if not fact.text:
+                flags = record.flags & ~int(Flag.PARTIAL)
+                return replace(record, flags=flags, because=ReasonCode.PART_RUNS_AGAIN())
+            return replace(
+                record, flags=record.flags | int(Flag.PARTIAL), because=ReasonCode.TEXT(text=fact.text)
+            )
         case _:
             assert_never(fact)
 

@@ -74,32 +74,13 @@ def plan_storage(
                 "directory"
             )
     table = tuple({mount.point: mount for mount in table}.values())  # the last hides the others
-    own = [mount for mount in table if any(is_path_under(path, mount.point) for path in _SYSTEM_DIRECTORIES)]
-
-    def may_move(mount: Mount) -> bool:
-        if any(mount.device == other.device for other in own):
-            return False
-        volume = volume_of(mount)
-        in_own_group = volume.group and volume.group in {volume_of(other).group for other in own}
-        return mount.kind in _NFS or bool(volume.device and not in_own_group)
-
-    copied = [
-        directory for directory in directories if not may_move(_find_containing_mount(directory, table))
-    ]
-    used = {_find_containing_mount(directory, table) for directory in directories if directory not in copied}
-    used |= {mount for mount in table if is_path_under(mount.point, *directories) and may_move(mount)}
-    used |= {whole for mount in used if (whole := _find_bind_source(mount, table))}
-    kept = sorted(used, key=lambda mount: mount.point)
+    copied, kept = _divide_data(directories, table, volume_of)
     names = (f"{name}-{number}" if number > 1 else name for number in range(1, 2 + len(kept) + len(copied)))
     elements = list(_build_volume_elements(name, [volume_of(mount) for mount in kept]))
     disks = [RequiredDisk("" if (v := volume_of(m)).drbd or v.group else v.device, m.point) for m in kept]
     steps = []
     if copied:
-        home, device = f"/srv/{name}", f"LABEL={make_disk_label(name)}"
-        while is_path_under(home, *directories, *(mount.point for mount in kept)) or any(
-            is_path_under(f, home) for f in directories
-        ):
-            home = f"/mnt/{name}" if home.startswith("/srv/") else f"/{name}-{home[1:].replace('/', '-')}"
+        home, device = _choose_mount_point(name, directories, kept), f"LABEL={make_disk_label(name)}"
         elements.append(
             _build_force_unmount_element(
                 "fs", name=next(names), device=device, mountpoint=home, fstype="ext4"
@@ -129,14 +110,7 @@ def plan_storage(
         if not is_path_under(mount.point, *directories)
     ]
     if kept:
-        points = [mount.point for mount in reversed(kept)]
-        text = (
-            f"hand {' and '.join(points)} over to the cluster: remove it from /etc/fstab on every node, and "
-            "unmount it"
-        )
-        steps.append(
-            MigrationStep(where=StepScope.HERE, text=text, commands=(shlex.join(("umount", *points)),))
-        )
+        steps.append(_build_handover_step(kept))
     return StoragePlan(
         elements=tuple(elements),
         disks=tuple(disks),
@@ -144,6 +118,47 @@ def plan_storage(
         steps=tuple(steps),
         notes=tuple(notes),
     )
+
+
+def _divide_data(
+    directories: Sequence[str], table: Sequence[Mount], volume_of: Callable[[Mount], BackingVolume]
+) -> tuple[list[str], list[Mount]]:
+    """Return the directories that must be copied to a new disk, and the mounts that can move as they are."""
+    own = [mount for mount in table if any(is_path_under(path, mount.point) for path in _SYSTEM_DIRECTORIES)]
+
+    def may_move(mount: Mount) -> bool:
+        if any(mount.device == other.device for other in own):
+            return False
+        volume = volume_of(mount)
+        in_own_group = volume.group and volume.group in {volume_of(other).group for other in own}
+        return mount.kind in _NFS or bool(volume.device and not in_own_group)
+
+    copied = [
+        directory for directory in directories if not may_move(_find_containing_mount(directory, table))
+    ]
+    used = {_find_containing_mount(directory, table) for directory in directories if directory not in copied}
+    used |= {mount for mount in table if is_path_under(mount.point, *directories) and may_move(mount)}
+    used |= {whole for mount in used if (whole := _find_bind_source(mount, table))}
+    return copied, sorted(used, key=lambda mount: mount.point)
+
+
+def _choose_mount_point(name: str, directories: Sequence[str], kept: Sequence[Mount]) -> str:
+    """Return a mount point for the new disk that neither contains nor is inside any of the data."""
+    home = f"/srv/{name}"
+    while is_path_under(home, *directories, *(mount.point for mount in kept)) or any(
+        is_path_under(f, home) for f in directories
+    ):
+        home = f"/mnt/{name}" if home.startswith("/srv/") else f"/{name}-{home[1:].replace('/', '-')}"
+    return home
+
+
+def _build_handover_step(kept: Sequence[Mount]) -> MigrationStep:
+    points = [mount.point for mount in reversed(kept)]
+    text = (
+        f"hand {' and '.join(points)} over to the cluster: remove it from /etc/fstab on every node, and "
+        "unmount it"
+    )
+    return MigrationStep(where=StepScope.HERE, text=text, commands=(shlex.join(("umount", *points)),))
 
 
 def _find_containing_mount(directory: str, table: Sequence[Mount]) -> Mount:

@@ -59,15 +59,9 @@ def _collect_facts(paths: BootPaths, site: Site) -> boot_checks.BootFacts:
         site=site,
         cluster=cluster,
         missing_key="" if key is None or key.exists() else str(key),
-        images=frozenset(
-            number
-            for number in {site.get_next_boot_image(node) for node in site.nodes}
-            if _is_image_intact(paths, site, number)
-        ),
+        images=_list_intact_images(paths, site),
         differing=tuple(preview_file_changes(paths, site).write),
-        stopped=tuple(
-            program.unit for program in list_server_programs(paths, site) if not is_listening(program.address)
-        ),
+        stopped=_list_stopped_programs(paths, site),
         admitted=frozenset(name for name in names if read_machine_secret(paths, name)),
         other_dhcp=find_other_dhcp_server(site.interface),
         spread_s=compute_boot_time_spread_s({name: read_boots(paths, name) for name in names}),
@@ -81,14 +75,24 @@ def _collect_facts(paths: BootPaths, site: Site) -> boot_checks.BootFacts:
         unlisted=tuple(name for name in unlisted if name not in members or site.dns),
         addresses=hosts[0] if hosts else {},
         warnings=find_single_points_of_failure(text),
-        flawed_roots=tuple(
-            f"{root}: {flaw}"
-            for root in {Path(site.nfs, str(site.get_next_boot_image(node))).resolve() for node in site.nodes}
-            for flaw in find_shared_root_problems(root)
-        ),
+        flawed_roots=_list_shared_root_flaws(site),
         serves_nfs=is_listening((site.address, NFS_PORT)),
         behind_s=read_mirror_lag_s(paths, site),
     )
+
+
+def _list_intact_images(paths: BootPaths, site: Site) -> frozenset[int]:
+    numbers = {site.get_next_boot_image(node) for node in site.nodes}
+    return frozenset(number for number in numbers if _is_image_intact(paths, site, number))
+
+
+def _list_stopped_programs(paths: BootPaths, site: Site) -> tuple[str, ...]:
+    return tuple(one.unit for one in list_server_programs(paths, site) if not is_listening(one.address))
+
+
+def _list_shared_root_flaws(site: Site) -> tuple[str, ...]:
+    roots = {Path(site.nfs, str(site.get_next_boot_image(node))).resolve() for node in site.nodes}
+    return tuple(f"{root}: {flaw}" for root in roots for flaw in find_shared_root_problems(root))
 
 
 def _is_image_intact(paths: BootPaths, site: Site, number: int) -> bool:

@@ -87,21 +87,11 @@ def render_report_text(
             *(_wrap_item(_format_step(step, at), width) for step in report.lost_locks),
         ]
     if report.absences:
-        lines += ["", "Offline nodes"]
-        for one in report.absences:
-            long = "ongoing" if one.until_ms is None else format_duration(one.until_ms - one.from_ms)
-            if one.until_ms is None and (known_ms := get_known_end_ms(report, one.node)):
-                long = f"at least {format_duration(max(0, known_ms - one.from_ms))}"
-            if one.until_ms is not None and one.unsure_ms >= UNSURE_MS:
-                long += f" (or up to {format_duration(one.unsure_ms)} more)"
-            long += " (planned)" if one.is_planned else ""
-            removed = "; then it was removed from the cluster" if one.is_removed else ""
-            lines.append(
-                _wrap_item(
-                    f"{at(one.from_ms)}  {one.node}, {long}: {one.why}{removed}{_describe_unmonitored(one)}",
-                    width,
-                )
-            )
+        lines += [
+            "",
+            "Offline nodes",
+            *(_wrap_item(_describe_absence(one, report, at), width) for one in report.absences),
+        ]
     if report.configs:
         lines += ["", "Configuration changes"]
         for config in report.configs:
@@ -131,6 +121,17 @@ def render_report_text(
         text = ", ".join(missing)
         lines += ["", f"{text[0].upper()}{text[1:]}."]
     return "".join(f"{replace_unprintable(line)}\n" for text in lines for line in text.split("\n"))
+
+
+def _describe_absence(one: Absence, report: Report, at: TimeFormatter) -> str:
+    long = "ongoing" if one.until_ms is None else format_duration(one.until_ms - one.from_ms)
+    if one.until_ms is None and (known_ms := get_known_end_ms(report, one.node)):
+        long = f"at least {format_duration(max(0, known_ms - one.from_ms))}"
+    if one.until_ms is not None and one.unsure_ms >= UNSURE_MS:
+        long += f" (or up to {format_duration(one.unsure_ms)} more)"
+    long += " (planned)" if one.is_planned else ""
+    removed = "; then it was removed from the cluster" if one.is_removed else ""
+    return f"{at(one.from_ms)}  {one.node}, {long}: {one.why}{removed}{_describe_unmonitored(one)}"
 
 
 def format_crash_loop_prefix(one: Outage, until_ms: int) -> str:

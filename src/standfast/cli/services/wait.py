@@ -188,9 +188,6 @@ def assess_progress(
     status = assess_status(status)
     pending, failing = list(_list_cluster_transitions(status, needs_all_nodes=needs_all_nodes)), []
     selected = select_services(status, services)
-    causes = {
-        name: one for one in reversed(status.problems or ()) for name in one.subjects if one.kind in _OUTAGES
-    }
     without_copies = {clone.name for clone in status.clones if not clone.copies}
     is_busy = any(_is_in_transition(one) or _awaits_cluster(one) for one in status.services or ())
     paused = {one.service: one.change_obstacle for one in selected if one.change_obstacle}
@@ -207,11 +204,7 @@ def assess_progress(
             pending.append(f"{one.name} has not started yet")  # it may depend on one of the busy services
         else:
             failing.append(one)
-    own = {one.name: causes.get(one.service or one.name) for one in failing}
-    covered = {name for problem in own.values() if problem for name in problem.affected}
-    problems = [
-        _describe_problem(one, own[one.name]) for one in failing if (one.service or one.name) not in covered
-    ]
+    problems = _describe_failing_services(status, failing)
     problems += [f"the change of {name} is paused, because {why}" for name, why in paused.items()]
     return WaitOutcome(
         settled=not pending,
@@ -222,6 +215,18 @@ def assess_progress(
             one.name: one.owner for one in selected if one.condition == ServiceCondition.RUNNING and one.owner
         },
     )
+
+
+def _describe_failing_services(status: Status, failing: Collection[ServiceStatus]) -> list[str]:
+    """Return the problem of each service, unless it is only affected by that of another one."""
+    causes = {
+        name: one for one in reversed(status.problems or ()) for name in one.subjects if one.kind in _OUTAGES
+    }
+    own = {one.name: causes.get(one.service or one.name) for one in failing}
+    covered = {name for problem in own.values() if problem for name in problem.affected}
+    return [
+        _describe_problem(one, own[one.name]) for one in failing if (one.service or one.name) not in covered
+    ]
 
 
 def _describe_problem(row: ServiceStatus, problem: Problem | None) -> str:

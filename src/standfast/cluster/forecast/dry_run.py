@@ -24,7 +24,8 @@ from standfast.cluster.maintenance.survey import Survey
 from standfast.cluster.node_work import FenceAttemptWork, NodeWork
 from standfast.cluster.participant_effects import PersistEpoch, StageConfig, SurveyServices, Task, WriteConfig
 from standfast.cluster.proposal import Proposal
-from standfast.cluster.reconcile import Permission, reconcile
+from standfast.cluster.reconcile import reconcile
+from standfast.cluster.reconciliation import Permission
 from standfast.cluster.replication.replica import Identity
 from standfast.cluster.scheduler_input import SchedulerContextCache, update_context_cache
 from standfast.cluster.services_to_reconcile import ServiceComparison, compare_services

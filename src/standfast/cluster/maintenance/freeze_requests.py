@@ -44,13 +44,7 @@ def find_scope(state: ClusterState, request: OperatorRequest) -> FreezeScope | N
     own, instances = state.service(request.service), list_clone_instances(state, name)
     instances = [r for r in instances if not r.removed or (r.frozen and not is_freeze)]
     if instances and name == request.service and request.target is None:
-        if any(isinstance(r, ServiceRequest) and r.parent == request.id for r in state.requests):
-            return None
-        # The ordinary service that the clone has replaced keeps its record, and its resources, while it is frozen.
-        former = [own] if own is not None and own.frozen else []
-        is_probed = not is_freeze and not (former and former[0].removed)
-        probed = tuple(r for r in instances + former if is_probed and needs_survey(state, r))
-        return FreezeScope(request=request, records=(*instances, *former), is_whole_clone=True, probed=probed)
+        return _find_clone_scope(state, request, instances)
     if is_freeze or own is None or is_primary(own.name) or not needs_survey(state, own):
         return None
     if any(
@@ -58,6 +52,20 @@ def find_scope(state: ClusterState, request: OperatorRequest) -> FreezeScope | N
     ):
         return None  # the scheduler refuses to separate a copy from its role
     return FreezeScope(request=request, records=(own,), probed=(own,))
+
+
+def _find_clone_scope(
+    state: ClusterState, request: ServiceRequest, instances: list[ServiceRecord]
+) -> FreezeScope | None:
+    """Return the scope of a request for a whole clone, or None if it has been divided into steps already."""
+    own, is_freeze = state.service(request.service), request.operation is Operation.FREEZE
+    if any(isinstance(r, ServiceRequest) and r.parent == request.id for r in state.requests):
+        return None
+    # The ordinary service that the clone has replaced keeps its record, and its resources, while it is frozen.
+    former = [own] if own is not None and own.frozen else []
+    is_probed = not is_freeze and not (former and former[0].removed)
+    probed = tuple(r for r in instances + former if is_probed and needs_survey(state, r))
+    return FreezeScope(request=request, records=(*instances, *former), is_whole_clone=True, probed=probed)
 
 
 def needs_survey(state: ClusterState, record: ServiceRecord) -> bool:

@@ -5,7 +5,8 @@ from msgspec.structs import replace
 from standfast.cluster.node_work import NodeWork, mark_services_probed, record_inventory
 from standfast.cluster.participant_effects import Task
 from standfast.cluster.participant_events import InventoryCompleted
-from standfast.cluster.reconcile import Permission, reconcile
+from standfast.cluster.reconcile import reconcile
+from standfast.cluster.reconciliation import Permission
 from standfast.cluster.tests.cluster_story import ClusterStory
 from standfast.ids import NodeId, ServiceName
 from standfast.services import transitions

@@ -6,7 +6,8 @@ from msgspec.structs import replace
 from standfast.cluster.export_order import may_stop_shared_storage
 from standfast.cluster.participant import Participant
 from standfast.cluster.participant_events import DlmPhase
-from standfast.cluster.reconcile import Permission, reconcile
+from standfast.cluster.reconcile import reconcile
+from standfast.cluster.reconciliation import Permission
 from standfast.cluster.start_permission import may_start_resources
 from standfast.cluster.tests.test_participant import MAY, WEB, synced
 from standfast.conf.dlm_model import Dlm

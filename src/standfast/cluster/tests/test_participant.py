@@ -33,7 +33,8 @@ from standfast.cluster.participant_events import (
     TimePassed,
     ViewChanged,
 )
-from standfast.cluster.reconcile import Permission, reconcile
+from standfast.cluster.reconcile import reconcile
+from standfast.cluster.reconciliation import Permission
 from standfast.cluster.replication import replica as log
 from standfast.cluster.replication.epoch import Epoch
 from standfast.cluster.replication.replica import Identity

@@ -117,46 +117,50 @@ def build_chart(report: TimelineReport, search: str = "") -> Chart:
         degraded[period.service] += period.ms - period.planned_ms
     lanes = []
     for row in (*services[:LANES_MAX], *(row for row in rows if ":" not in row.name)):
-        bars = tuple(
-            LaneSegment(
-                x=round(100 * (one.from_ms - since_ms) / length, 3),
-                width=round(max(0.25, 100 * (one.until_ms - one.from_ms) / length), 3),
-                hue=hues.get(one.label if ":" in row.name else row.name, 0),
-                is_up=one.is_up,
-                is_planned=one.is_planned,
-                label=one.label
-                if 100 * (one.until_ms - one.from_ms) / length > len(one.label) * LETTER_PERCENT
-                else "",
-                text=label_services_in(one.text or one.label or "down"),
-            )
-            for one in row.stretches
-        )
-        down_ms = sum(one.until_ms - one.from_ms for one in row.stretches if not one.is_up)
-        unplanned_ms = _sum_unplanned_ms(row)
-        word = (
-            f"{'down' if unplanned_ms else 'planned'} {format_duration(down_ms)}"
-            if down_ms
-            else "no downtime"
-        )
-        if min(unplanned_ms, down_ms - unplanned_ms) >= QUIET_MS:
-            word = f"down {format_duration(unplanned_ms)}, planned {format_duration(down_ms - unplanned_ms)}"
-        if degraded_ms := degraded.get(row.name):
-            word = f"{f'{word}, ' if down_ms else ''}degraded {format_duration(degraded_ms)}"
-        unknown_ms = _sum_unknown_ms(report, row.name)
-        unknown_ms += sum(
-            one.unsure_ms for one in report.absences if one.node == row.name and is_uncertain(one)
-        )
-        if unknown_ms >= QUIET_MS:
-            word = f"{f'{word}, ' if down_ms or degraded_ms else ''}unknown {format_duration(unknown_ms)}"
-        lanes.append(
-            Lane(name=label_service(row.name), word=word, is_whole=unplanned_ms < QUIET_MS, bars=bars)
-        )
+        bars = _build_segments(row, hues, since_ms, length)
+        word, is_whole = _summarize_lane(report, row, degraded[row.name]), _sum_unplanned_ms(row) < QUIET_MS
+        lanes.append(Lane(name=label_service(row.name), word=word, is_whole=is_whole, bars=bars))
     step = next((s for s in _STEPS_MS if length / s <= TICKS_MAX), length)
     first = -(-since_ms // step) * step
     ticks = (
         AxisTick(at, round(100 * (at - since_ms) / length, 3)) for at in range(first, report.until_ms, step)
     )
     return Chart(tuple(lanes), tuple(ticks), max(0, len(services) - LANES_MAX))
+
+
+def _build_segments(
+    row: TimelineRow, hues: dict[str, int], since_ms: int, length: int
+) -> tuple[LaneSegment, ...]:
+    return tuple(
+        LaneSegment(
+            x=round(100 * (one.from_ms - since_ms) / length, 3),
+            width=round(max(0.25, 100 * (one.until_ms - one.from_ms) / length), 3),
+            hue=hues.get(one.label if ":" in row.name else row.name, 0),
+            is_up=one.is_up,
+            is_planned=one.is_planned,
+            label=one.label
+            if 100 * (one.until_ms - one.from_ms) / length > len(one.label) * LETTER_PERCENT
+            else "",
+            text=label_services_in(one.text or one.label or "down"),
+        )
+        for one in row.stretches
+    )
+
+
+def _summarize_lane(report: TimelineReport, row: TimelineRow, degraded_ms: int) -> str:
+    """Return for how long a service or node was down, degraded or in an unknown state."""
+    down_ms = sum(one.until_ms - one.from_ms for one in row.stretches if not one.is_up)
+    unplanned_ms = _sum_unplanned_ms(row)
+    word = f"{'down' if unplanned_ms else 'planned'} {format_duration(down_ms)}" if down_ms else "no downtime"
+    if min(unplanned_ms, down_ms - unplanned_ms) >= QUIET_MS:
+        word = f"down {format_duration(unplanned_ms)}, planned {format_duration(down_ms - unplanned_ms)}"
+    if degraded_ms:
+        word = f"{f'{word}, ' if down_ms else ''}degraded {format_duration(degraded_ms)}"
+    unknown_ms = _sum_unknown_ms(report, row.name)
+    unknown_ms += sum(one.unsure_ms for one in report.absences if one.node == row.name and is_uncertain(one))
+    if unknown_ms >= QUIET_MS:
+        word = f"{f'{word}, ' if down_ms or degraded_ms else ''}unknown {format_duration(unknown_ms)}"
+    return word
 
 
 def is_uncertain(absence: Absence) -> bool:

@@ -1,0 +1,42 @@
+"""The part of `reconcile` that keeps a member's record in step with what its node observes."""
+
+from standfast.cluster.entry import (
+    DlmUseReported,
+    ManagerReported,
+)
+from standfast.cluster.health_entries import HealthReported, LinksAndMountsReported
+from standfast.cluster.participant_events import DlmPhase
+from standfast.cluster.reconciliation import Reconciliation
+from standfast.cluster.replication.releases import (
+    HEALTH_SINCE,
+    MANAGER_SINCE,
+    STORAGE_SINCE,
+    reset_newer_protocol_fields,
+)
+
+
+def reconcile_member_record(step: Reconciliation) -> None:
+    """Report the node's health, links, service manager and lock manager wherever the state differs.
+
+    Each report waits until every node of the view can read it.
+    """
+    member, own_work, protocol = step.member, step.own_work, step.protocol
+    reported = member.remarks, member.storage
+    if (
+        own_work.remarks is not None
+        and (own_work.remarks, own_work.storage) != reported
+        and protocol >= HEALTH_SINCE
+    ):
+        report = reset_newer_protocol_fields(
+            HealthReported(remarks=own_work.remarks, storage=own_work.storage), step.state.protocol
+        )
+        if (report.remarks, report.storage) != reported:
+            step.facts.append(report)
+    if own_work.links_and_mounts not in {"", member.links_and_mounts} and protocol >= HEALTH_SINCE:
+        step.facts.append(LinksAndMountsReported(seen=own_work.links_and_mounts))
+    if own_work.manager_stopped != member.manager_stopped and protocol >= MANAGER_SINCE:
+        step.facts.append(ManagerReported(stopped=own_work.manager_stopped))
+    if own_work.dlm is not None and protocol >= STORAGE_SINCE:
+        in_use = own_work.dlm is not DlmPhase.STOPPED
+        if in_use != member.uses_dlm:
+            step.facts.append(DlmUseReported(in_use=in_use))
