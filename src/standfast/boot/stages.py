@@ -76,7 +76,8 @@ def record_stage(paths: BootPaths, node: str, words: dict[str, str]) -> Stage:
         boots = (*boots, BootProgress(image=image, stages=(stage,)))[-BOOTS_MAX:]
     else:
         kept = tuple(each for each in boots[-1].stages if each.word != word)  # a retry repeats a stage
-        boots = (*boots[:-1], BootProgress(image=image, stages=(*kept, stage)))
+        stages = sorted((*kept, stage), key=lambda each: each.uptime_s)  # a busy server reorders reports
+        boots = (*boots[:-1], BootProgress(image=image, stages=tuple(stages)))
     file = _get_boot_history_path(paths, node)
     file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
     replace_file(file, json.encode(boots))

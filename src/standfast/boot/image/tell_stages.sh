@@ -10,9 +10,12 @@ done
 host="${server#*://}"
 
 tell() {
-  read -r up _ </proc/uptime
-  busybox timeout 5 busybox wget -q -O /dev/null "http://${host%%[:/]*}:16853/stage?stage=$1&uptime=$up&image=$image&node=$node" || :
+  busybox timeout 5 busybox wget -q -O /dev/null "http://${host%%[:/]*}:16853/stage?stage=$1&uptime=$up&image=$image&node=$node"
 }
 
+read -r up _ </proc/uptime
 tell started
-cman_tool wait -q && tell joined
+cman_tool wait -q || exit
+# Until it has this report, the boot server does not ask the node for its configuration.
+read -r up _ </proc/uptime
+until tell joined; do sleep 5; done

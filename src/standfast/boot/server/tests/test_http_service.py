@@ -61,7 +61,7 @@ def test_everything_else_is_refused(service) -> None:
 def test_the_last_boots_of_a_node_are_kept(tmp_path) -> None:
     paths = boot_paths_under(str(tmp_path))
     for image in range(1, BOOTS_MAX + 3):
-        for word, uptime in (("first", "3.1"), ("image", "5"), ("image", "6"), ("root", "7.5")):
+        for word, uptime in (("first", "3.1"), ("image", "5"), ("root", "7.5"), ("image", "6")):
             record_stage(paths, "vapp1", {"stage": word, "uptime": uptime, "image": str(image)})
     boots = read_boots(paths, "vapp1")
     assert [boot.image for boot in boots] == list(range(3, BOOTS_MAX + 3))
