@@ -301,7 +301,6 @@ def _assess_replication(status: Status, found: ServiceProblems) -> None:
             continue
         if any(one.severity is Severity.DOWN for one in reported):  # it says that writes are blocked
             continue
-        severity = Severity.DOWN if replica.blocks_writes else Severity.DANGER
         label = shorten_service_name(replica.service)
         lacking = [copy.node for copy in replica.copies if not copy.is_primary and not copy.is_synchronous]
         unready = {c.node for c in replica.copies if not c.is_primary and _has_promotion_blocker(c)}
@@ -313,29 +312,32 @@ def _assess_replication(status: Status, found: ServiceProblems) -> None:
             risk = f"{label}: {replica.text}"
             found.effects.append(NodeEffect(lacking[0], replica.service, Severity.DANGER, risk))
             continue
-        problem = build_warning(
-            replica.service,
-            WarningFields(replica.text),
-            topic="replication",
-            page="services",
-            kind=ProblemKind.REPLICATION,
-            severity=severity,
-        )
-        is_seeding = _is_first_seed(replica)
-        state, cause = _NO_FAILOVER, replica.text
-        if is_seeding:
-            state = "the first secondary is being seeded"
-        elif replica.blocks_writes:
-            state, cause = "writes are blocked", "too few synchronous secondaries are available"
-        problem = replace(problem, state=state, cause=cause, node=replica.primary or "")
-        is_planned = is_seeding or clone.planned
-        found.problems.append(
-            replace(problem, severity=Severity.HINT, planned=True) if is_planned else problem
-        )
+        found.problems.append(_build_replication_problem(replica, is_planned=clone.planned))
 
 
 def _has_promotion_blocker(copy: CopyStatus) -> bool:
     return copy.report is not None and any(one.prevents_promotion for one in copy.report.conditions)
+
+
+def _build_replication_problem(replica: ReplicaStatus, *, is_planned: bool) -> Problem:
+    """Build the problem of a primary that no secondary could replace. It is only a hint during planned work."""
+    severity = Severity.DOWN if replica.blocks_writes else Severity.DANGER
+    problem = build_warning(
+        replica.service,
+        WarningFields(replica.text),
+        topic="replication",
+        page="services",
+        kind=ProblemKind.REPLICATION,
+        severity=severity,
+    )
+    is_seeding = _is_first_seed(replica)
+    state, cause = _NO_FAILOVER, replica.text
+    if is_seeding:
+        state = "the first secondary is being seeded"
+    elif replica.blocks_writes:
+        state, cause = "writes are blocked", "too few synchronous secondaries are available"
+    problem = replace(problem, state=state, cause=cause, node=replica.primary or "")
+    return replace(problem, severity=Severity.HINT, planned=True) if is_seeding or is_planned else problem
 
 
 def _is_first_seed(replica: ReplicaStatus) -> bool:

@@ -87,23 +87,7 @@ def find_last_fencing(
         (line for line in reversed(lines[: first + 1]) if _matches_event(line, "member.lost", node)), victim
     )
     loss = loss if victim.at_ms - loss.at_ms < AFTER_MS else victim
-    well = ("member.online", "quorum.regained")  # earlier events belong to another incident
-    came = next(
-        (one.at_ms for one in reversed(lines[:first]) if one.subject == node and one.event in well), 0
-    )
-    rejoined = {
-        one.subject: one.at_ms
-        for one in lines[:first]
-        if one.event == "member.online" and one.at_ms < loss.at_ms
-    }
-    near = [
-        line
-        for line in lines
-        if max(came, rejoined.get(line.told_by, 0), loss.at_ms - BEFORE_MS)
-        <= line.at_ms
-        <= until_ms + AFTER_MS
-        and (abs(line.at_ms - loss.at_ms) < AFTER_MS or not _concerns_another_loss(line, node, lines))
-    ]
+    near = _select_incident_lines(lines, first, loss, until_ms)
     heard = _list_observations(near, node)
     attempts = _list_attempts(of_it)
     end_ms = None if end is None else end.at_ms
@@ -122,6 +106,30 @@ def find_last_fencing(
         attempts=attempts,
         stretches=tuple(phase for phase in phases if phase.ms >= PHASE_MS_MIN),
     )
+
+
+def _select_incident_lines(
+    lines: Sequence[LedgerLine], first: int, loss: LedgerLine, until_ms: int
+) -> list[LedgerLine]:
+    """Return the lines around the loss of a node, whose fencing begins at index `first`."""
+    node = lines[first].subject
+    well = ("member.online", "quorum.regained")  # earlier events belong to another incident
+    came = next(
+        (one.at_ms for one in reversed(lines[:first]) if one.subject == node and one.event in well), 0
+    )
+    rejoined = {
+        one.subject: one.at_ms
+        for one in lines[:first]
+        if one.event == "member.online" and one.at_ms < loss.at_ms
+    }
+    return [
+        line
+        for line in lines
+        if max(came, rejoined.get(line.told_by, 0), loss.at_ms - BEFORE_MS)
+        <= line.at_ms
+        <= until_ms + AFTER_MS
+        and (abs(line.at_ms - loss.at_ms) < AFTER_MS or not _concerns_another_loss(line, node, lines))
+    ]
 
 
 def _is_fencing_start(lines: Sequence[LedgerLine], at: int, node: str) -> bool:

@@ -74,11 +74,15 @@ class LastAliveIndex:
         has_begun = place < len(starts) and starts[place].at_ms <= until_ms
         return has_begun or (fenced_ms is not None and fenced_ms <= until_ms)
 
+    def _find_missed_heartbeats(self, node: str, since_ms: int, at_ms: int) -> ServiceEndTime | None:
+        """Return when the node fell silent, if that silence began after `since_ms` and covers `at_ms`."""
+        missed = (m for m in self._missed.get(node, ()) if m.end.at_ms >= since_ms)
+        return next((m.end for m in missed if m.end.at_ms <= at_ms <= m.until_ms), None)
+
     def _estimate_unclamped_stop_time(
         self, service: str, node: str, assumed: ServiceEndTime, since_ms: int, lost_ms: int | None
     ) -> ServiceEndTime:
-        missed = (m for m in self._missed.get(node, ()) if m.end.at_ms >= since_ms)
-        heard = next((m.end for m in missed if m.end.at_ms <= assumed.at_ms <= m.until_ms), None)
+        heard = self._find_missed_heartbeats(node, since_ms, assumed.at_ms)
         assumed = heard or assumed
         from_ms = max(assumed.at_ms - assumed.unsure_ms, since_ms)
         starts = self._starts[node]

@@ -188,13 +188,7 @@ def build_report(lines: Sequence[LedgerLine], since_ms: int, until_ms: int, serv
     recent = [line for line in lines if since_ms <= line.at_ms <= until_ms]
     told = find_interruptions(lines)
     outages = merge_clone_outages(told, lines)
-    renames = tuple(
-        dict.fromkeys(
-            Rename(line.at_ms, get_outage_subject(line.source), get_outage_subject(line.subject))
-            for line in recent
-            if line.event == RENAMED
-        )
-    )
+    renames = _list_renames(recent)
 
     def is_reported(name: str, period: Interruption | Shortfall) -> bool:
         names = name, follow_renames(get_outage_subject(name), period.from_ms, renames)
@@ -206,10 +200,7 @@ def build_report(lines: Sequence[LedgerLine], since_ms: int, until_ms: int, serv
     unknown = find_unknown_periods(lines, outages, away, since_ms, until_ms)
     fencings, blackouts = _list_fencings(lines, since_ms), _list_quorum_losses(lines, since_ms)
     if service:
-        away = tuple(
-            replace(one, unwatched=tuple(name for name in one.unwatched if is_selected(name, service)))
-            for one in away
-        )
+        away = tuple(_narrow_absence(one, service) for one in away)
     services = _list_known_services(lines, until_ms, service)
     listed = services | {one.service for one in found}
     divider = OutageDivider(lines)
@@ -251,6 +242,20 @@ def _list_known_services(lines: Sequence[LedgerLine], until_ms: int, service: st
         for name, event in last.items()
         if event != "service.forgotten" and is_selected(name, service)
     }
+
+
+def _list_renames(lines: Sequence[LedgerLine]) -> tuple[Rename, ...]:
+    return tuple(
+        dict.fromkeys(
+            Rename(line.at_ms, get_outage_subject(line.source), get_outage_subject(line.subject))
+            for line in lines
+            if line.event == RENAMED
+        )
+    )
+
+
+def _narrow_absence(absence: Absence, service: str) -> Absence:
+    return replace(absence, unwatched=tuple(name for name in absence.unwatched if is_selected(name, service)))
 
 
 def _list_operator_changes(

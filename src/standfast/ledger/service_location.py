@@ -98,14 +98,7 @@ def describe_state_cause(found: ServiceLocation) -> str:
         chain = found.steps[: found.steps.index(replaced) + 1]
         return f"it replaces {replaced.subject}: {describe_root_cause(chain)}"
     if first.event == "operator.asked":
-        command = get_requester_fields(first).command
-        is_indirect = any(line.event in STATES and line.subject != found.service for line in found.steps)
-        is_indirect |= bool(first.told_by) or any(line.event == WAIT_ENDED for line in found.steps)
-        what = f"to {describe_operation(first)}" if is_indirect else "for it"
-        asked = f"{get_requester(first)} asked {what}{f' with: {command}' if command else ''}"
-        failures = (line for line in found.steps if line.event == "service.recoverable")
-        failed = next((line.node for line in failures if line.subject == found.service), "")
-        return f"{asked}, and it failed on {failed}" if failed and found.node else asked
+        return _describe_request(found)
     if first.event in STATES and first.subject != found.service:
         return describe_root_cause(found.steps)
     if found.node and found.waits and found.waits[-1].wait == WaitKind.RETRY and first.event in STATES:
@@ -122,6 +115,19 @@ def describe_state_cause(found: ServiceLocation) -> str:
     if first.event.startswith("service.") or is_automatic or not own or any(one.wait for one in found.steps):
         return describe_root_cause(found.steps)
     return own
+
+
+def _describe_request(found: ServiceLocation) -> str:
+    """Return who asked for the state and how, for a chain that begins with an operator's request."""
+    first = found.steps[0]
+    command = get_requester_fields(first).command
+    is_indirect = any(line.event in STATES and line.subject != found.service for line in found.steps)
+    is_indirect |= bool(first.told_by) or any(line.event == WAIT_ENDED for line in found.steps)
+    what = f"to {describe_operation(first)}" if is_indirect else "for it"
+    asked = f"{get_requester(first)} asked {what}{f' with: {command}' if command else ''}"
+    failures = (line for line in found.steps if line.event == "service.recoverable")
+    failed = next((line.node for line in failures if line.subject == found.service), "")
+    return f"{asked}, and it failed on {failed}" if failed and found.node else asked
 
 
 def describe_wait(lines: Sequence[LedgerLine], found: ServiceLocation) -> str:

@@ -482,59 +482,52 @@ class HeuristicFails(Struct, frozen=True, tag=True):
     ms: int
 
 
-Fault = (
+MachineFault = (
     Crash
     | CrashPrimary
     | EraseDisk
     | PowerCut
     | KillDaemon
-    | NotesLost
-    | Maintain
-    | AbandonRequests
-    | MoveByHand
-    | Freeze
-    | Cut
-    | CutLink
-    | Unplugged
-    | SwitchesApart
-    | RouterOff
-    | ServiceDies
-    | ResourceBroken
-    | AgentsDiffer
-    | AgentsFail
-    | FencingFails
-    | FenceDisksFail
-    | ChangeFenceDisks
-    | Ask
-    | AskOverride
-    | AskVotes
-    | UpdateFile
-    | SwapFile
-    | LeaveOrderly
-    | ClockJumps
-    | DiskFull
-    | Stranger
-    | WrongName
-    | SecondDaemon
-    | Corrupt
-    | Aimed
     | KillAfterSteps
     | KillAllDaemons
     | ForceDown
-    | CrashLoop
+    | NotesLost
+    | Freeze
+    | SwapFile
+    | ClockJumps
+    | DiskFull
+    | Corrupt
+)
+NetworkFault = Cut | CutLink | Unplugged | SwitchesApart | RouterOff | Stranger | WrongName | SecondDaemon
+ServiceFault = (
+    CrashLoop
     | Defect
-    | EditService
-    | BanService
+    | ServiceDies
     | InstanceDies
     | RoleActionsFail
+    | ResourceBroken
+    | AgentsDiffer
+    | AgentsFail
     | SetAttribute
     | SetScore
-    | Restructure
-    | Drain
-    | QuorumDiskFails
-    | QdiskdStalls
-    | HeuristicFails
 )
+DeviceFault = FencingFails | FenceDisksFail | QuorumDiskFails | QdiskdStalls | HeuristicFails
+OperatorAction = (
+    Ask
+    | AskOverride
+    | AskVotes
+    | UpdateFile
+    | Restructure
+    | EditService
+    | Drain
+    | LeaveOrderly
+    | BanService
+    | ChangeFenceDisks
+    | Maintain
+    | AbandonRequests
+    | MoveByHand
+)
+Fault = MachineFault | NetworkFault | ServiceFault | DeviceFault | OperatorAction | Aimed
 
 
 class RestartDaemons(Struct, frozen=True, tag=True):

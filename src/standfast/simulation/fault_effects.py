@@ -37,141 +37,18 @@ def inject_fault(world: World, fault: Fault) -> None:
         world.time.log_line(f"FAULT {fault}")
     world.idleness.look()
     _record_conditions(world, fault)
-    machines, later = world.machines, world.time.call_in
-    match fault:
-        case faults.Crash():
-            _apply_fault_effect(world, machines[fault.nodeid], Blow.CRASH, fault.off_ms)
-        case faults.CrashPrimary():
-            for machine in machines.values():
-                if machine.roles:
-                    _apply_fault_effect(world, machine, Blow.CRASH, fault.off_ms)
-        case faults.EraseDisk():
-            assert world.agents.database is not None
-            _apply_fault_effect(world, machines[fault.nodeid], Blow.CRASH, fault.off_ms)
-            world.agents.database.erase(machines[fault.nodeid], data=fault.data, records=fault.records)
-        case faults.PowerCut():
-            for machine in machines.values():
-                world.power_off(machine)
-            for off_ms, machine in zip(fault.off_ms, machines.values(), strict=True):
-                later(off_ms, partial(world.power_on, machine))
-        case faults.KillDaemon():
-            world.kill_daemon(machines[fault.nodeid])
-            if fault.away_ms:
-                later(fault.away_ms, partial(world.start_daemon, machines[fault.nodeid]))
-        case faults.KillAfterSteps():
-            doomed = machines[fault.nodeid]
-            doomed.countdown = (
-                fault.steps,
-                partial(_apply_fault_effect, world, doomed, Blow.KILL, fault.away_ms),
-            )
-        case faults.KillAllDaemons():
-            for away_ms, machine in zip(fault.away_ms, machines.values(), strict=True):
-                _apply_fault_effect(world, machine, Blow.KILL, away_ms)
-        case faults.ForceDown():
-            _force_down(world, machines[fault.nodeid], fault.away_ms)
-        case faults.CrashLoop():
-            world.agents.crashing_until[select_target_service(world, fault.service)] = (
-                world.time.now_ms + fault.ms
-            )
-            inject_fault(world, faults.ServiceDies(fault.service))
-        case faults.Defect():
-            _add_defect(world, fault)
-        case faults.BanService():
-            _switch_ban(world, fault)
-        case faults.NotesLost():
-            machines[fault.nodeid].notes_lost = True
-            world.chronicle.append(steps.RunningServiceListLost(world.time.now_ms, fault.nodeid))
-        case faults.Freeze():
-            _apply_fault_effect(world, machines[fault.nodeid], Blow.FREEZE, fault.ms)
-        case faults.Cut():
-            others = [n for n in world.all_node_ids() if n not in fault.side]
-            world.cut_links([(a, b) for a in fault.side for b in others], fault.ms)
-        case faults.CutLink():
-            world.cut_links([(fault.a, fault.b)], fault.ms)
-        case faults.Unplugged():
-            world.clients.unplug(fault.nodeid, fault.ms)
-            world.cut_links([(fault.nodeid, other) for other in world.all_node_ids()], fault.ms)
-        case faults.SwitchesApart():
-            world.clients.disconnect_switches(fault.ms)
-            world.cut_links([(machines[NodeId(1)].nodeid, machines[NodeId(2)].nodeid)], fault.ms)
-        case faults.FenceDisksFail():
-            assert world.self_fencing is not None
-            world.self_fencing.impair_disks(fault)
-        case faults.ChangeFenceDisks():
-            edit = partial(change_fence_disks, fault.disks)
-            world.send_operator_request(
-                machines[fault.nodeid], world.operators.config_request(machines[fault.nodeid], edit)
-            )
-        case faults.RouterOff():
-            world.clients.stop_router(fault.ms)
-        case faults.ServiceDies():
-            name = select_target_service(world, fault.service)
-            for machine in machines.values():
-                for instance in (name, make_copy_name(name, machine.name)):
-                    world.agents.crash_resource(machine, instance)
-        case faults.InstanceDies():
-            if local := sorted(machines[fault.nodeid].services):
-                # Both runs that S9 compares must have the same crash.
-                rng = Random(fault.number) if world.scenario.operations else None
-                world.agents.crash_resource(machines[fault.nodeid], local[fault.number % len(local)], rng)
-        case faults.RoleActionsFail():
-            machines[fault.nodeid].failing_actions.add(fault.action)
-            later(fault.ms, machines[fault.nodeid].failing_actions.clear)
-        case faults.SetAttribute() | faults.SetScore():
-            _set_attribute(world, machines[fault.nodeid], fault)
-        case faults.ResourceBroken():
-            name = select_target_service(world, fault.service)
-            until_ms = max(world.agents.broken_until.get(name, 0), world.time.now_ms + fault.ms)
-            world.agents.broken_until[name] = until_ms
-        case faults.AgentsDiffer():
-            machines[fault.nodeid].install_agents(fault.agents)
-            later(fault.ms, machines[fault.nodeid].clear_agent_faults)
-        case faults.AgentsFail():
-            _inject_agent_failures(world, fault)
-        case faults.FencingFails():
-            fences = world.fences
-            fences.fails, fences.slow, fences.lies = fault.fails, fault.slow, fault.lies
-            later(fault.ms, fences.clear_faults)
-        case (
-            faults.Ask()
-            | faults.AskOverride()
-            | faults.AskVotes()
-            | faults.UpdateFile()
-            | faults.Restructure()
-            | faults.EditService()
-            | faults.Drain()
-            | faults.LeaveOrderly()
-        ):
-            _send_operator_request(world, fault)
-        case faults.Maintain():
-            switch_maintenance(world, machines[fault.nodeid], is_on=fault.is_on)
-        case faults.AbandonRequests():
-            abandon_requests(world, machines[fault.nodeid])
-        case faults.MoveByHand():
-            move_by_hand(world, select_target_service(world, fault.service), machines[fault.target])
-        case faults.SwapFile():
-            _reboot_with_other_config(world, fault)
-        case faults.ClockJumps():
-            machines[fault.nodeid].change_clock(world.time.now_ms, fault.offset_ms, fault.per_mille)
-            world.chronicle.append(steps.ClockChanged(world.time.now_ms, fault.nodeid))
-        case faults.DiskFull():
-            full = machines[fault.nodeid]
-            full.disk_full_until = max(full.disk_full_until, world.time.now_ms + fault.ms)
-        case faults.QuorumDiskFails() | faults.QdiskdStalls() | faults.HeuristicFails():
-            assert world.quorum_disk is not None
-            world.quorum_disk.inject_fault(fault)
-        case faults.Stranger():
-            _start_foreign_daemon(world, fault)
-        case faults.WrongName():
-            _restart_with_wrong_identity(world, fault)
-        case faults.SecondDaemon():
-            _start_duplicate_daemon(world, fault)
-        case faults.Corrupt():
-            _corrupt_replicated_state(world, machines[fault.nodeid])
-        case faults.Aimed():
-            world.aims.arm(fault, partial(_fire_triggered_fault, world))
-        case _:
-            assert_never(fault)
+    if isinstance(fault, faults.MachineFault):
+        _inject_machine_fault(world, fault)
+    elif isinstance(fault, faults.NetworkFault):
+        _inject_network_fault(world, fault)
+    elif isinstance(fault, faults.ServiceFault):
+        _inject_service_fault(world, fault)
+    elif isinstance(fault, faults.DeviceFault):
+        _inject_device_fault(world, fault)
+    elif isinstance(fault, faults.OperatorAction):
+        _perform_operator_action(world, fault)
+    else:
+        world.aims.arm(fault, partial(_fire_triggered_fault, world))
 
 
 def end_faults(world: World) -> None:
@@ -213,6 +90,169 @@ def send_noop_requests(world: World) -> None:
     """Send no-op requests to advance the log until the nodes have compared their states."""
     for machine in world.machines.values():
         _send_operator_request(world, faults.Ask(machine.nodeid, Operation.UNFREEZE, 0, None))
+
+
+def _inject_machine_fault(world: World, fault: faults.MachineFault) -> None:
+    machines = world.machines
+    match fault:
+        case faults.Crash():
+            _apply_fault_effect(world, machines[fault.nodeid], Blow.CRASH, fault.off_ms)
+        case faults.CrashPrimary():
+            for machine in machines.values():
+                if machine.roles:
+                    _apply_fault_effect(world, machine, Blow.CRASH, fault.off_ms)
+        case faults.EraseDisk():
+            assert world.agents.database is not None
+            _apply_fault_effect(world, machines[fault.nodeid], Blow.CRASH, fault.off_ms)
+            world.agents.database.erase(machines[fault.nodeid], data=fault.data, records=fault.records)
+        case faults.PowerCut():
+            for machine in machines.values():
+                world.power_off(machine)
+            for off_ms, machine in zip(fault.off_ms, machines.values(), strict=True):
+                world.time.call_in(off_ms, partial(world.power_on, machine))
+        case faults.KillDaemon():
+            world.kill_daemon(machines[fault.nodeid])
+            if fault.away_ms:
+                world.time.call_in(fault.away_ms, partial(world.start_daemon, machines[fault.nodeid]))
+        case faults.KillAfterSteps():
+            doomed = machines[fault.nodeid]
+            doomed.countdown = (
+                fault.steps,
+                partial(_apply_fault_effect, world, doomed, Blow.KILL, fault.away_ms),
+            )
+        case faults.KillAllDaemons():
+            for away_ms, machine in zip(fault.away_ms, machines.values(), strict=True):
+                _apply_fault_effect(world, machine, Blow.KILL, away_ms)
+        case faults.ForceDown():
+            _force_down(world, machines[fault.nodeid], fault.away_ms)
+        case faults.NotesLost():
+            machines[fault.nodeid].notes_lost = True
+            world.chronicle.append(steps.RunningServiceListLost(world.time.now_ms, fault.nodeid))
+        case faults.Freeze():
+            _apply_fault_effect(world, machines[fault.nodeid], Blow.FREEZE, fault.ms)
+        case faults.SwapFile():
+            _reboot_with_other_config(world, fault)
+        case faults.ClockJumps():
+            machines[fault.nodeid].change_clock(world.time.now_ms, fault.offset_ms, fault.per_mille)
+            world.chronicle.append(steps.ClockChanged(world.time.now_ms, fault.nodeid))
+        case faults.DiskFull():
+            full = machines[fault.nodeid]
+            full.disk_full_until = max(full.disk_full_until, world.time.now_ms + fault.ms)
+        case faults.Corrupt():
+            _corrupt_replicated_state(world, machines[fault.nodeid])
+        case _:
+            assert_never(fault)
+
+
+def _inject_network_fault(world: World, fault: faults.NetworkFault) -> None:
+    machines = world.machines
+    match fault:
+        case faults.Cut():
+            others = [n for n in world.all_node_ids() if n not in fault.side]
+            world.cut_links([(a, b) for a in fault.side for b in others], fault.ms)
+        case faults.CutLink():
+            world.cut_links([(fault.a, fault.b)], fault.ms)
+        case faults.Unplugged():
+            world.clients.unplug(fault.nodeid, fault.ms)
+            world.cut_links([(fault.nodeid, other) for other in world.all_node_ids()], fault.ms)
+        case faults.SwitchesApart():
+            world.clients.disconnect_switches(fault.ms)
+            world.cut_links([(machines[NodeId(1)].nodeid, machines[NodeId(2)].nodeid)], fault.ms)
+        case faults.RouterOff():
+            world.clients.stop_router(fault.ms)
+        case faults.Stranger():
+            _start_foreign_daemon(world, fault)
+        case faults.WrongName():
+            _restart_with_wrong_identity(world, fault)
+        case faults.SecondDaemon():
+            _start_duplicate_daemon(world, fault)
+        case _:
+            assert_never(fault)
+
+
+def _inject_service_fault(world: World, fault: faults.ServiceFault) -> None:
+    machines = world.machines
+    match fault:
+        case faults.CrashLoop():
+            world.agents.crashing_until[select_target_service(world, fault.service)] = (
+                world.time.now_ms + fault.ms
+            )
+            inject_fault(world, faults.ServiceDies(fault.service))
+        case faults.Defect():
+            _add_defect(world, fault)
+        case faults.ServiceDies():
+            name = select_target_service(world, fault.service)
+            for machine in machines.values():
+                for instance in (name, make_copy_name(name, machine.name)):
+                    world.agents.crash_resource(machine, instance)
+        case faults.InstanceDies():
+            if local := sorted(machines[fault.nodeid].services):
+                # Both runs that S9 compares must have the same crash.
+                rng = Random(fault.number) if world.scenario.operations else None
+                world.agents.crash_resource(machines[fault.nodeid], local[fault.number % len(local)], rng)
+        case faults.RoleActionsFail():
+            machines[fault.nodeid].failing_actions.add(fault.action)
+            world.time.call_in(fault.ms, machines[fault.nodeid].failing_actions.clear)
+        case faults.SetAttribute() | faults.SetScore():
+            _set_attribute(world, machines[fault.nodeid], fault)
+        case faults.ResourceBroken():
+            name = select_target_service(world, fault.service)
+            until_ms = max(world.agents.broken_until.get(name, 0), world.time.now_ms + fault.ms)
+            world.agents.broken_until[name] = until_ms
+        case faults.AgentsDiffer():
+            machines[fault.nodeid].install_agents(fault.agents)
+            world.time.call_in(fault.ms, machines[fault.nodeid].clear_agent_faults)
+        case faults.AgentsFail():
+            _inject_agent_failures(world, fault)
+        case _:
+            assert_never(fault)
+
+
+def _inject_device_fault(world: World, fault: faults.DeviceFault) -> None:
+    match fault:
+        case faults.FenceDisksFail():
+            assert world.self_fencing is not None
+            world.self_fencing.impair_disks(fault)
+        case faults.FencingFails():
+            fences = world.fences
+            fences.fails, fences.slow, fences.lies = fault.fails, fault.slow, fault.lies
+            world.time.call_in(fault.ms, fences.clear_faults)
+        case faults.QuorumDiskFails() | faults.QdiskdStalls() | faults.HeuristicFails():
+            assert world.quorum_disk is not None
+            world.quorum_disk.inject_fault(fault)
+        case _:
+            assert_never(fault)
+
+
+def _perform_operator_action(world: World, fault: faults.OperatorAction) -> None:
+    machines = world.machines
+    match fault:
+        case faults.BanService():
+            _switch_ban(world, fault)
+        case faults.ChangeFenceDisks():
+            edit = partial(change_fence_disks, fault.disks)
+            world.send_operator_request(
+                machines[fault.nodeid], world.operators.config_request(machines[fault.nodeid], edit)
+            )
+        case (
+            faults.Ask()
+            | faults.AskOverride()
+            | faults.AskVotes()
+            | faults.UpdateFile()
+            | faults.Restructure()
+            | faults.EditService()
+            | faults.Drain()
+            | faults.LeaveOrderly()
+        ):
+            _send_operator_request(world, fault)
+        case faults.Maintain():
+            switch_maintenance(world, machines[fault.nodeid], is_on=fault.is_on)
+        case faults.AbandonRequests():
+            abandon_requests(world, machines[fault.nodeid])
+        case faults.MoveByHand():
+            move_by_hand(world, select_target_service(world, fault.service), machines[fault.target])
+        case _:
+            assert_never(fault)
 
 
 def _record_conditions(world: World, fault: Fault) -> None:

@@ -161,20 +161,25 @@ def _list_capacity_usage(config: Cluster, context: SchedulerContext) -> tuple[Ca
     )
 
 
+def _list_removed_nodes(node: Participant, configured: set[NodeId]) -> list[tuple[NodeId, str]]:
+    """Return the IDs and names of the nodes that are no longer configured but still belong in the status."""
+    state, forgotten = node.session.state, node.inherited or frozenset()
+    if state is None:
+        return []
+    return [
+        (n, name)
+        for n, name in state.estranged
+        if n not in configured and (n not in forgotten or _is_online(node, n) or state.fence.victim(n))
+    ]
+
+
 def _build_node_statuses(
     node: Participant, config: Cluster, addresses: Addresses, time_s: int
 ) -> tuple[NodeStatus, ...]:
     session = node.session
     state = session.state
     configured = {n.nodeid for n in config.nodes}
-    named = [(n.nodeid, n.name) for n in config.nodes]
-    if state is not None:
-        forgotten = node.inherited or frozenset()
-        named.extend(
-            (n, name)
-            for n, name in state.estranged
-            if n not in configured and (n not in forgotten or _is_online(node, n) or state.fence.victim(n))
-        )
+    named = [(n.nodeid, n.name) for n in config.nodes] + _list_removed_nodes(node, configured)
     releases, decider = (
         get_node_releases(session),
         get_coordinator(session) if has_epoch_begun(session) else None,

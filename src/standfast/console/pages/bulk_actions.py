@@ -206,12 +206,8 @@ def plan_bulk_service_action(
         return None
     meant = [label_service(action.name) for action in eligible]
     notes = [way.note, *(note for note in eligible[0].notes if note in {PERMANENT_NOTE, TEMPORARY_NOTE})]
-    included = {action.name for action in eligible}
-    notes += (
-        f"{shorten_service_name(row.name)} is a clone: this affects its copies on {', '.join(row.copies)}."
-        for row in chosen
-        if isinstance(row, CloneStatus) and row.name in included and row.copies and key != "move"
-    )
+    if key != "move":
+        notes += _describe_clones(chosen, {action.name for action in eligible})
     batch = None
     commands: tuple[BatchCommand, ...] = ()
     if supports_protocol(cluster, BULK_SINCE):
@@ -239,6 +235,15 @@ def plan_bulk_service_action(
         commands=commands,
         targets=tuple(one.name for one in cluster.nodes if one.name in targets),
     )
+
+
+def _describe_clones(rows: Iterable[ServiceStatus], included: Collection[str]) -> list[str]:
+    """Return a note on the copies of each clone that an action includes."""
+    return [
+        f"{shorten_service_name(row.name)} is a clone: this affects its copies on {', '.join(row.copies)}."
+        for row in rows
+        if isinstance(row, CloneStatus) and row.name in included and row.copies
+    ]
 
 
 def _select_rows(

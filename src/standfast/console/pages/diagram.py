@@ -87,12 +87,8 @@ def build_diagram(
     """Build the diagram of a cluster whose nodes have `link_count` links. A stale status has no partitions."""
     limit = SERVICES_MAX if len(cluster.nodes) <= NODES_MANY else SERVICES_MAX_OF_MANY
     by_node = _place_services(cluster, forecast.fates if forecast else ())
-    by_target: dict[str | None, list[CardService]] = {}
-    rows = {row.name: row for row in cluster.services}
     fates = [fate for fate in (forecast.fates if forecast else ()) if fate.target or not fate.is_redundant]
-    for fate in fates:
-        if fate.target is None or fate.target != fate.source:
-            by_target.setdefault(fate.target, []).append(_describe_outcome(fate, rows.get(fate.service)))
+    by_target = _place_arrivals(cluster, fates)
     warnings = [(one.node, decode_warning(one)) for one in (cluster.status.health if cluster.status else ())]
     down = [(name, fields.link, peer) for name, fields in warnings for peer in fields.peers]
     link_count = max([link_count, *(number + 1 for _, number, _ in down)])
@@ -146,6 +142,18 @@ def _summarize_forecast(fates: Sequence[ServiceForecast]) -> str:
         if count
     ]
     return ", ".join(clauses) or "no service is interrupted"
+
+
+def _place_arrivals(
+    cluster: ClusterPicture, fates: Sequence[ServiceForecast]
+) -> dict[str | None, list[CardService]]:
+    """Return the services that a forecast moves to each node, and under None those that it leaves stopped."""
+    by_target: dict[str | None, list[CardService]] = {}
+    rows = {row.name: row for row in cluster.services}
+    for fate in fates:
+        if fate.target is None or fate.target != fate.source:
+            by_target.setdefault(fate.target, []).append(_describe_outcome(fate, rows.get(fate.service)))
+    return by_target
 
 
 def _place_services(

@@ -111,18 +111,25 @@ def _wait_for_moves(moves: Sequence[Move], nodes: Sequence[str], context: Contex
             move = waiting.get(service.name)
             if move is None or service.name in busy:
                 continue
-            is_final = service.owner != move.source and (service.state != "stopped" or move.target is None)
-            if not is_final and quiet_polls < QUIET_POLLS:
+            if not _has_left_source(service, move) and quiet_polls < QUIET_POLLS:
                 continue
             del waiting[service.name]
             if not service.owner == move.source == move.target:
                 context.reporter.report(_describe_result(service, move))
-            should_run = move.target is not None or (must_run and not move.is_redundant)
-            if _is_move_pending(service, move, nodes) or (service.state != "started" and should_run):
-                is_complete = False
+            is_complete &= _has_succeeded(service, move, nodes, must_run=must_run)
         if waiting:
             time.sleep(PAUSE_S)
     return is_complete
+
+
+def _has_left_source(service: ServiceStatus, move: Move) -> bool:
+    """Return True if a settled service has left its node, and is not merely stopped on the way to its target."""
+    return service.owner != move.source and (service.state != "stopped" or move.target is None)
+
+
+def _has_succeeded(service: ServiceStatus, move: Move, nodes: Sequence[str], *, must_run: bool) -> bool:
+    should_run = move.target is not None or (must_run and not move.is_redundant)
+    return not _is_move_pending(service, move, nodes) and (service.state == "started" or not should_run)
 
 
 def _is_move_pending(service: ServiceStatus, move: Move, nodes: Sequence[str]) -> bool:

@@ -3,7 +3,7 @@
 Pure.
 """
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 from standfast.conf.instances import get_configured_name, is_copy
 from standfast.ids import NodeId, ServiceName
@@ -50,15 +50,8 @@ def check_config_durability(history: Sequence[Step]) -> verdict.Verdict:
                 disks[step.nodeid] = step.version
                 blank.discard(step.nodeid)
             case steps.ConfigUpdateAcknowledged():
-                for nodeid in step.members:
-                    if nodeid in blank:  # it has lost its power since
-                        continue
-                    if nodeid not in disks:
-                        text = f"what is on the disk of node {nodeid} is not known"
-                        return verdict.make_unknown_verdict("S3", step.at_ms, text)
-                    if disks[nodeid] < step.version and not restored:
-                        text = f"version {step.version} is acknowledged and not on the disk of node {nodeid}"
-                        return verdict.make_broken_verdict("S3", step.at_ms, text)
+                if found := _check_member_disks(step, disks, blank, is_restored=restored):
+                    return found
                 same = acknowledged.get(step.version, step.content) == step.content
                 if not (same or two_node or restored or step.version in by_hand):
                     text = f"version {step.version} is acknowledged twice, for two configurations"
@@ -79,6 +72,26 @@ def check_config_durability(history: Sequence[Step]) -> verdict.Verdict:
             case _:
                 pass
     return verdict.make_held_verdict("S3")
+
+
+def _check_member_disks(
+    step: steps.ConfigUpdateAcknowledged,
+    disks: Mapping[NodeId, int],
+    blank: set[NodeId],
+    *,
+    is_restored: bool,
+) -> verdict.Verdict | None:
+    """Return a verdict unless every member that still has its files has the acknowledged version."""
+    for nodeid in step.members:
+        if nodeid in blank:  # it has lost its power since
+            continue
+        if nodeid not in disks:
+            text = f"what is on the disk of node {nodeid} is not known"
+            return verdict.make_unknown_verdict("S3", step.at_ms, text)
+        if disks[nodeid] < step.version and not is_restored:
+            text = f"version {step.version} is acknowledged and not on the disk of node {nodeid}"
+            return verdict.make_broken_verdict("S3", step.at_ms, text)
+    return None
 
 
 def check_atomic_activation(history: Sequence[Step]) -> verdict.Verdict:

@@ -9,6 +9,7 @@ from math import inf
 from msgspec import Struct
 
 from standfast.conf.instances import get_configured_name, list_instances
+from standfast.conf.model import Cluster
 from standfast.ids import NodeId, ServiceName
 from standfast.simulation import chronicle
 from standfast.simulation.rules.verdict import Verdict, make_broken_verdict, make_held_verdict
@@ -50,10 +51,7 @@ def check_decisions_persist(history: Sequence[chronicle.Step]) -> Verdict:
                     subject: kept for subject, kept in promises.items() if not _overlap(subject, step.service)
                 }
             case chronicle.PolicyActivated():  # removing a node or an instance discards the decisions about it
-                names: set[str] = {
-                    one.name for one in (*step.config.rm.services, *list_instances(step.config))
-                }
-                names.update(node.name for node in step.config.nodes)
+                names = _list_subjects(step.config)
                 # One that is added again does not inherit a decision made after its removal.
                 retained, configured = names if configured is None else names & configured, names
                 promises = {subject: kept for subject, kept in promises.items() if subject in retained}
@@ -69,10 +67,7 @@ def check_decisions_persist(history: Sequence[chronicle.Step]) -> Verdict:
                 up_since[step.nodeid] = min(up_since.get(step.nodeid, 0), step.at_ms)
             case chronicle.PowerOff() | chronicle.DaemonLeft() | chronicle.DisklessFilesLost():
                 up_since[step.nodeid] = inf
-                for kept in promises.values():
-                    if isinstance(step, chronicle.DisklessFilesLost) or not kept.is_permanent:
-                        kept.keepers.discard(step.nodeid)
-                promises = {subject: kept for subject, kept in promises.items() if kept.keepers}
+                promises = _remove_keeper(promises, step)
             case chronicle.AgentCalled(starts=True) if promise := promises.get(step.service) or promises.get(
                 get_configured_name(step.service)
             ):
@@ -87,6 +82,24 @@ def check_decisions_persist(history: Sequence[chronicle.Step]) -> Verdict:
             case _:
                 pass
     return make_held_verdict("O1")
+
+
+def _list_subjects(config: Cluster) -> set[str]:
+    """Return the names about which an operator can decide: services, instances and nodes."""
+    return {one.name for one in (*config.rm.services, *list_instances(config))} | {
+        node.name for node in config.nodes
+    }
+
+
+def _remove_keeper(
+    promises: dict[str, _AcknowledgedDecision],
+    step: chronicle.PowerOff | chronicle.DaemonLeft | chronicle.DisklessFilesLost,
+) -> dict[str, _AcknowledgedDecision]:
+    """Record that a node has forgotten decisions, and return those that another node still has."""
+    for kept in promises.values():
+        if isinstance(step, chronicle.DisklessFilesLost) or not kept.is_permanent:
+            kept.keepers.discard(step.nodeid)
+    return {subject: kept for subject, kept in promises.items() if kept.keepers}
 
 
 def _overlap(one: str, other: str) -> bool:

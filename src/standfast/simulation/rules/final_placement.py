@@ -9,6 +9,7 @@ from copy import copy
 
 from standfast.cluster.state import ClusterState
 from standfast.conf.instances import get_configured_name, get_copy_node, is_primary, make_primary_name
+from standfast.conf.model import Service
 from standfast.conf.policy_model import AttributeRule, Constraint, Relation, Role
 from standfast.ids import NodeId, ServiceName
 from standfast.services.record import ServiceRecord, ServiceState
@@ -140,7 +141,14 @@ class FinalPlacement:
         self, name: ServiceName, nodeid: NodeId, *, primary: bool, is_new: bool
     ) -> Iterator[str]:
         """Yield the reasons why an instance may not start (`is_new`) or stay on a node."""
-        service, node = self._services[name], self._nodes[nodeid]
+        yield from self._iter_broken_rules(self._services[name], nodeid, primary=primary, is_new=is_new)
+        yield from self._iter_local_obstacles(self._services[name], nodeid, primary=primary, is_new=is_new)
+
+    def _iter_broken_rules(
+        self, service: Service, nodeid: NodeId, *, primary: bool, is_new: bool
+    ) -> Iterator[str]:
+        """Yield the bans, drains, limits, constraints and domains that keep an instance off a node."""
+        name, node = service.name, self._nodes[nodeid]
         clone, attributes = service.clone, self._attributes[nodeid]
         if make_ban_name(name) in attributes or (
             primary and make_ban_name(make_primary_name(name)) in attributes
@@ -165,6 +173,12 @@ class FinalPlacement:
                 and all(m.name != node.name for m in domain.members)
             ):
                 yield "its failover domain"
+
+    def _iter_local_obstacles(
+        self, service: Service, nodeid: NodeId, *, primary: bool, is_new: bool
+    ) -> Iterator[str]:
+        """Yield the obstacles that come from what runs on the node, or does not."""
+        clone, node, attributes = service.clone, self._nodes[nodeid], self._attributes[nodeid]
         local = [
             (self._services[other], role)
             for other, role, n in self._running
