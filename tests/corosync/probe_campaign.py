@@ -28,10 +28,13 @@ class Device:
 
     def __init__(self):
         self.behaviour = "normal"
+        self.has_labels = True  # a BMC cannot say which machine it controls
         self.requests = []  # time, action and node
 
     def answer(self, action, node, switch):
         self.requests.append((now_ms(), action, node))
+        if action == "list" and not self.has_labels:
+            return "ok"
         if action != "status":
             return switch(action, node)
         behaviour, self.behaviour = self.behaviour, "normal"

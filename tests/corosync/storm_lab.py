@@ -16,6 +16,7 @@ from tests.corosync.storm_town import SERVICE, Town
 from tests.corosync.waiting import WAIT_S_MAX
 from tests.lab_logs import report_lab_logs
 
+from standfast.lab.client_protocol import DaemonAction
 from standfast.lab.cluster import Lab, LabOptions
 from standfast.lab.layout import COROSYNC_DAEMON
 
@@ -130,6 +131,16 @@ def storm_town(
                 town.probing.close()
     finally:
         shutil.rmtree(folder, ignore_errors=True)
+
+
+def start_with_second_link(town: Town) -> None:
+    """Give the nodes of a cluster made with `altnames` their second addresses, and start the daemons."""
+    addresses = {name: f"10.1.5.{200 + number}" for number, name in enumerate(town.names, 1)}
+    hosts = [f"echo {address} {name}-b >>/etc/hosts" for name, address in addresses.items()]
+    for name, address in addresses.items():
+        town.shell(name, f"ip address add {address}/24 dev eth0", *hosts)
+    for name in town.names:
+        town.lab.operate_daemon(name, DaemonAction.START)
 
 
 def _install(path: Path, text: str) -> None:

@@ -1,8 +1,8 @@
 """The power probe on real corosync. This also pins the undocumented effect of runtime.force_gather."""
 
 import pytest
-from tests.corosync.probe_campaign import probed_town
-from tests.corosync.storm_lab import need_corosync
+from tests.corosync.probe_campaign import Device, ProbedTown, probed_town
+from tests.corosync.storm_lab import need_corosync, start_with_second_link, storm_town
 from tests.corosync.waiting import eventually
 
 pytestmark = pytest.mark.lab
@@ -34,3 +34,28 @@ def test_node_that_is_off_is_expelled_by_the_probe_and_a_stalled_one_stays(nodes
         probed.run("vapp1", "fence", "check")  # the check that follows a join must not get the failure
         assert not probed.cut_power("vapp2", "fails")[0]  # the timers apply
         assert "(corosync's token and consensus timeouts)" in probed.run("vapp1", "why", "vapp2")
+
+
+def test_device_without_labels_qualifies_after_a_drill_and_one_of_two_links_may_break():
+    need_corosync()
+    device = Device()
+    device.has_labels = False
+    with storm_town(2, totem="", switch=device.answer, altnames=True, start=False) as town:
+        start_with_second_link(town)
+        probed, owner = ProbedTown(town, device), town.owner()
+        (spare,) = town.others(owner)
+        town.shell(owner, "standfast config set power_probe=1")
+        assert "unproven" in probed.run(owner, "fence", "check")
+        assert "used for" not in probed.run(owner, "doctor")
+
+        town.shell(owner, f"standfast fence drill {spare} --yes")
+        eventually(lambda: town.takes_part(spare), what=f"the return of {spare}")
+        probed.run(owner, "fence", "check")
+        assert f"used for {spare}" in probed.run(owner, "doctor")
+
+        town.begin()
+        for name in town.names:
+            town.drop_input(name, "ip saddr 10.1.4.201-10.1.4.202 udp dport 5405-5410")
+        eventually(lambda: probed.list_events(owner, "link.down"), what="the loss of link 0")
+        assert not probed.list_events(owner, "power.probed")
+        assert probed.cut_power(spare)[0]

@@ -5,7 +5,7 @@ from functools import partial
 
 import pytest
 from tests.corosync.storm_audit import lost, view_of
-from tests.corosync.storm_lab import need_corosync, storm_town
+from tests.corosync.storm_lab import need_corosync, start_with_second_link, storm_town
 from tests.corosync.storm_report import check_report
 from tests.corosync.storm_town import Town, now_ms
 from tests.corosync.waiting import eventually
@@ -162,15 +162,7 @@ def links_told(town: Town) -> list[str]:
 
 def test_one_of_two_links_breaks_and_that_is_told_and_nobody_is_missed() -> None:
     with storm_town(2, altnames=True, start=False, totem=QUICK_PINGS) as town:
-        for name, address in (("vapp1", "10.1.5.201"), ("vapp2", "10.1.5.202")):
-            town.shell(
-                name,
-                f"ip address add {address}/24 dev eth0",
-                "echo 10.1.5.201 vapp1-b >>/etc/hosts",
-                "echo 10.1.5.202 vapp2-b >>/etc/hosts",
-            )
-        for name in town.names:
-            town.lab.operate_daemon(name, DaemonAction.START)
+        start_with_second_link(town)
         owner = town.audit()
         for name in town.names:
             eventually(partial(knows_its_links, town, name))
