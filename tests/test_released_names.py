@@ -110,3 +110,33 @@ def test_reachability_probe_works_in_a_fork_server_of_protocol_2(tmp_path: Path)
         (sys.executable, "-c", code), cwd=source, capture_output=True, text=True, check=False
     )
     assert (ended.stdout, ended.stderr) == ("True\n", "")
+
+
+@pytest.mark.parametrize(
+    ("loaded", "late_import"),
+    [
+        ("node.daemon.program", "this_machine.lockspaces import LockspaceCollector"),
+        ("node.daemon.program", "cron_times import read_schedule"),
+        ("agents.fence_disk", "conf.fencing.self_fencing import count_required_writes, parse_disks"),
+        ("agents.fence_disk", "linux.fence_disk_io import run_procedures"),
+        ("agents.fence_disk", "wire import fence_disk_format, fence_mailbox"),
+    ],
+)
+def test_late_import_of_protocol_3_works_after_the_package_was_replaced(loaded, late_import, tmp_path):
+    """Its daemon and its fork server import these modules at their first use, which can be after an upgrade."""
+    source = extract_release(3, tmp_path / "source", "src") / "src"
+    code = f"""
+import importlib, os, standfast.{loaded}
+if "{loaded}".startswith("agents."):
+    from standfast.agents import fork_server, catalogue
+    for name in catalogue.DECLARATIONS:
+        catalogue.load_agent(name)
+os.rename("standfast", "replaced")
+os.symlink({str(Path(find_spec("standfast").origin).parent)!r}, "standfast")
+importlib.invalidate_caches()
+from standfast.{late_import}
+"""
+    ended = subprocess.run(
+        (sys.executable, "-c", code), cwd=source, capture_output=True, text=True, check=False
+    )
+    assert ended.stderr == ""

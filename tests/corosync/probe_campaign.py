@@ -34,7 +34,7 @@ class Device:
     def answer(self, action, node, switch):
         self.requests.append((now_ms(), action, node))
         if action == "list" and not self.has_labels:
-            return "ok"
+            return "error this device has no list"
         if action != "status":
             return switch(action, node)
         behaviour, self.behaviour = self.behaviour, "normal"

@@ -3,6 +3,7 @@
 from msgspec.structs import replace
 
 from standfast.conf import messaging
+from standfast.conf.corosync.timers import HOLD_MS, QUICK_PING_INTERVAL_MS
 from standfast.conf.document import BLANKS, Element
 from standfast.conf.grammar import CIPHERS, HASHES, LOGGING, TOTEM_SETTINGS
 from standfast.conf.model import StorageFeature
@@ -23,8 +24,6 @@ IDLE_TURNS = 10  # token rotations after a message before the token is held; doc
 PAIR_ONE_LINK_CONSENSUS_MS = 1_800
 PAIR_ONE_LINK_PING_TIMEOUT_MS = 6_000  # the only link is not given up before its node
 PAIR_LINKS_CONSENSUS_MS = 2_100
-HOLD_MS = 180
-QUICK_PING_INTERVAL_MS = 150  # links that were given up come back quickly
 _FITTED = (
     "token_coefficient",
     "join",

@@ -12,10 +12,10 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.conf.model import ResourceElement
+from standfast.resources.special_attributes import INDEPENDENT
 
 SERVICES_MAX = 5
 MISSING_TYPE = "notinstalled"  # a resource type for which no node has an agent
-INDEPENDENT = "__independent_subtree"
 
 Services = tuple[ResourceElement, ...]
 T = TypeVar("T")

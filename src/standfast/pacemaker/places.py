@@ -16,12 +16,12 @@ from standfast.conf.instances import (
 )
 from standfast.conf.load import load
 from standfast.conf.model import walk_resources
-from standfast.conf.structural_edits import INDEPENDENT
 from standfast.ids import NodeId, ServiceName
 from standfast.pacemaker.cib import Cib, PacemakerInputError, Role
 from standfast.pacemaker.translate import Translation
 from standfast.pacemaker.values import parse_boolean
 from standfast.resources.ocf_agents import ID_ATTRIBUTE
+from standfast.resources.special_attributes import INDEPENDENT
 from standfast.services.record import ServiceState
 from standfast.wire.attributes import AttributeKind, NodeAttribute
 

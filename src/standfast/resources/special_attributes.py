@@ -21,8 +21,9 @@ RUN_ACTIONS = ("start", "stop", "status", "recover", "reconfig", "migrate", "can
 
 CLONE_ACTIONS = ("promote", "demote", "notify", "replicate")
 
+INDEPENDENT = "__independent_subtree"
 SPECIAL_ATTRIBUTES = (
-    "__independent_subtree",
+    INDEPENDENT,
     "__enforce_timeouts",
     "__max_failures",
     "__failure_expire_time",
@@ -39,7 +40,7 @@ def read_special_attributes(
     """Return the element's `__` attributes, and a warning for each one that has no effect."""
     if _SPECIAL_NAMES.isdisjoint(dict(element.attributes)):
         return _DEFAULTS, ()
-    independence = _read_independence(element.get("__independent_subtree") or "")
+    independence = _read_independence(element.get(INDEPENDENT) or "")
     problems = []
     if top_level and independence is not Independence.NONE:
         problems.append('"__independent_subtree" has no effect on a whole service; set it on a resource')

@@ -11,12 +11,13 @@ from msgspec.structs import replace
 
 from standfast.conf.corosync.ports import list_link_ports
 from standfast.conf.messaging import LinkSettings
-from standfast.conf.messaging_build import HOLD_MS, QUICK_PING_INTERVAL_MS
 from standfast.conf.model import Cluster
 
 PONGS = 2  # of corosync: so many answers make a link usable
 KNET_TICK_MS = 200  # knet sends pings at multiples of this
 RETRANSMITS = 4.2  # of corosync: the token is sent again after this part of its time
+HOLD_MS = 180
+QUICK_PING_INTERVAL_MS = 150  # links that were given up come back quickly
 # The defaults for three and more nodes; docs/dev/decisions/default-timers.md.
 TUNED_ONE_LINK_TOKEN_MS = 2_300
 TUNED_LINKS_TOKEN_MS = 2_450

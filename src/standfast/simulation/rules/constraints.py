@@ -11,7 +11,7 @@ from math import inf
 
 from standfast.conf.instances import make_primary_name
 from standfast.conf.policy_model import AttributeRule, Constraint, OnFail, Relation, Role
-from standfast.conf.structural_edits import INDEPENDENT
+from standfast.resources.special_attributes import INDEPENDENT
 from standfast.simulation.chronicle import ActualState
 from standfast.simulation.rules.instances import Instance, InstanceRule, passes_test
 from standfast.simulation.trees import list_elements
