@@ -13,8 +13,8 @@ from pathlib import Path
 
 from tests.corosync.waiting import eventually
 
-from standfast.lab.demo_output import Narrator
-from standfast.lab.emulated.boot_site import BootSite, build_rack_hardware, create_netboot_lab
+from standfast.devtools.demos.demo_output import Narrator
+from standfast.devtools.emulated.boot_site import BootSite, build_rack_hardware, create_netboot_lab
 
 RUNS = 5
 OVERLAY = "/etc/cluster/overlay/all"

@@ -11,8 +11,8 @@ import time
 from pathlib import Path
 from statistics import median
 
-from standfast.manual.commands import load_command_declarations
-from standfast.manual.completion import render_completion_files
+from standfast.devtools.manual.commands import load_command_declarations
+from standfast.devtools.manual.completion import render_completion_files
 from standfast.wire.paths import paths_under
 
 RUNS = 15

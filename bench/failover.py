@@ -12,8 +12,8 @@ import tempfile
 import time
 from pathlib import Path
 
+from standfast.devtools.demos.demo_output import FailoverTimeline, build_failover_timeline, fetch_history
 from standfast.lab.cluster import Lab, LabOptions
-from standfast.lab.demo_output import FailoverTimeline, build_failover_timeline, fetch_history
 from standfast.lab.prober_control import ProberSession
 
 KILLS = 10

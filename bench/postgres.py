@@ -21,10 +21,10 @@ from bench.machines.usage import processes, usage
 from bench.managers.databases import NODES, PATRONI_VERSION, WAIT_S, PatroniDatabase, StandfastDatabase
 from bench.managers.manager import must
 
+from standfast.devtools.demos.demo_output import wait_until
+from standfast.devtools.demos.row_writer import RowWriter, build_psql_command
 from standfast.lab.cluster import Lab, LabOptions
-from standfast.lab.demo_output import wait_until
 from standfast.lab.postgresql import find_version
-from standfast.lab.row_writer import RowWriter, build_psql_command
 
 RUNS = 3
 LOOP_WAIT_S = 10  # Patroni's default; the faults are spread evenly over its loop

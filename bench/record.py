@@ -8,11 +8,11 @@ from standfast.cluster import recording
 from standfast.cluster.participant_effects import Effect
 from standfast.cluster.participant_events import TimePassed
 from standfast.cluster.recording import RecordedEvent
+from standfast.devtools.simulation.daemon_recordings import RunRecorder
+from standfast.devtools.simulation.run import run_world
+from standfast.devtools.simulation.scenario import draw_scenario
+from standfast.devtools.simulation.world import World
 from standfast.node.files.recorder import WAITING_MAX, ProcessedEvent, Recorder
-from standfast.simulation.daemon_recordings import RunRecorder
-from standfast.simulation.run import run_world
-from standfast.simulation.scenario import draw_scenario
-from standfast.simulation.world import World
 
 SEEDS = range(1, 41)
 

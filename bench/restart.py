@@ -15,7 +15,7 @@ from tests.processes.daemon.town import Node, Town, eventually, town
 
 from standfast.ids import ServiceName
 from standfast.node.services.restart_backoff import FREE_FAILURES
-from standfast.wire.control import OperateService
+from standfast.wire.control.protocol import OperateService
 from standfast.wire.operations import Operation
 from standfast.wire.paths import paths_under
 

@@ -18,12 +18,13 @@ from msgspec.structs import replace
 
 from standfast.conf.load import load
 from standfast.conf.model import Cluster
-from standfast.services import coordinator_decisions, transitions
-from standfast.services.pending_services import prepare_scheduler_context
-from standfast.services.placement import PlacementContext
-from standfast.services.proposal import Start
-from standfast.services.record import ServiceRecord, ServiceState
-from standfast.services.scheduler_context import SchedulerContext
+from standfast.services.scheduler import coordinator_decisions
+from standfast.services.scheduler.pending_services import prepare_scheduler_context
+from standfast.services.scheduler.placement import PlacementContext
+from standfast.services.scheduler.scheduler_context import SchedulerContext
+from standfast.services.state import transitions
+from standfast.services.state.proposal import Start
+from standfast.services.state.record import ServiceRecord, ServiceState
 
 COUNTS = (100, 300, 1000, 3000, 10_000)
 NODES_MANY = 16

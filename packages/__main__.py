@@ -48,7 +48,9 @@ def _make(targets: list[Target], commit: str | None, work: Path, into: Path) -> 
     source = ROOT
     if commit is None:
         _say("this release and its manual pages")
-        subprocess.run((sys.executable, "-m", "standfast.manual", ROOT / "docs", work / "share"), check=True)
+        subprocess.run(
+            (sys.executable, "-m", "standfast.devtools.manual", ROOT / "docs", work / "share"), check=True
+        )
     else:
         _say(f"the release of {commit}")
         source, archive = work / "source", work / "source.tar"

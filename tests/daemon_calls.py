@@ -7,7 +7,7 @@ import socket
 from contextlib import suppress
 from pathlib import Path
 
-from standfast.wire.control import (
+from standfast.wire.control.protocol import (
     Answer,
     Call,
     GetHistory,

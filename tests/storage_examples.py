@@ -2,10 +2,10 @@
 
 from msgspec.structs import replace
 
-from standfast.node.daemon.storage_watch import list_storage_warnings
-from standfast.wire.control import Status
+from standfast.node.daemon.storage.storage_watch import list_storage_warnings
+from standfast.wire.control.locks import LockSummary
+from standfast.wire.control.protocol import Status
 from standfast.wire.health import HealthWarning
-from standfast.wire.locks import LockSummary
 from standfast.wire.storage import NodeStorage, StorageItem
 
 FENCE_DISK = StorageItem(kind="fence-disk", name="/dev/sdc", condition="ok", identity="a1", timeout_ms=20_000)

@@ -11,11 +11,11 @@ from pathlib import Path
 import pytest
 from msgspec import Struct
 
-from standfast.cli.config import ccs_config_validate
+from standfast.cli.rhcs import ccs_config_validate
 from standfast.command_line.dispatch import dispatch_command
 from standfast.errors import UnreachableError
 from standfast.node import rg_test
-from standfast.wire.control import Answer, Call
+from standfast.wire.control.protocol import Answer, Call
 
 CONF = """<?xml version="1.0"?>
 <cluster name="bad" config_version="1">

@@ -24,7 +24,7 @@ from standfast.node.control.config_plan import plan_config_update
 from standfast.node.control.tests.test_config_plan import forest_of
 from standfast.wire.attributes import NodeAttribute
 from standfast.wire.health import Severity
-from standfast.wire.ricci import Daemon
+from standfast.wire.management.ricci import Daemon
 
 CLONE = make_clone(2, 'primaries="1" notify="0"')
 FOLLOWERS = make_service(name="app", script="app", rules='<after service="vip"/>') + make_service(

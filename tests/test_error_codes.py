@@ -6,7 +6,7 @@ import os
 from tests.manual.error_page import EXAMPLES, LAB_PREFIX, find_missing, read_rows, update_page
 from tests.manual.messages import FINDING, ROOT, messages, messages_in, said, says
 
-from standfast.conf.remedies import REMEDIES
+from standfast.conf.checks.remedies import REMEDIES
 
 PAGE = ROOT / "docs/reference/errors.md"
 

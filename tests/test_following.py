@@ -17,8 +17,8 @@ from standfast.cluster.tests.cluster_story import ClusterStory
 from standfast.cluster.tests.story_machine import RUNNING, Machine
 from standfast.cluster.tests.story_world import state_of
 from standfast.ids import NodeId, ServiceName
-from standfast.services.proposal import ServiceRequest
-from standfast.wire.control import Call, GetStatus, OperateService, ServiceOperationResult
+from standfast.services.state.proposal import ServiceRequest
+from standfast.wire.control.protocol import Call, GetStatus, OperateService, ServiceOperationResult
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 
 SERVER, REPLICA = ServiceName("service:db"), ServiceName("service:replica")

@@ -31,15 +31,15 @@ from standfast.errors import UnreachableError
 from standfast.ids import NodeId, ServiceName
 from standfast.linux.distribution import suggest_install
 from standfast.node.control.local_status import add_service_warnings
-from standfast.node.daemon.health_probes import (
+from standfast.node.daemon.health.health_probes import (
     MissingProgramProbe,
     ProbeContext,
     ProbeRunner,
     describe_restart_only_changes,
     probe_hosts_file,
 )
-from standfast.node.daemon.health_subsystem import CHARS_MAX, HealthEventRecorder, WarningReporter
-from standfast.node.daemon.storage_watch import list_storage_warnings
+from standfast.node.daemon.health.health_subsystem import CHARS_MAX, HealthEventRecorder, WarningReporter
+from standfast.node.daemon.storage.storage_watch import list_storage_warnings
 from standfast.node.files.event_history import NodeHistory
 from standfast.node.services.resource_warnings import ResourceWarnings
 from standfast.node.stall_detection import StallDetector
@@ -48,12 +48,12 @@ from standfast.resources.agent_call import AgentOperation
 from standfast.resources.resource import ResourceKey
 from standfast.resources.walk import RunAgent
 from standfast.this_machine.replaced_code import list_deleted_mapped_binaries
-from standfast.wire.control import Status, build_failure, decode_answer, encode_answer
-from standfast.wire.forecast import FailureKind
+from standfast.wire.control.forecast import FailureKind
+from standfast.wire.control.protocol import Status, build_failure, decode_answer, encode_answer
+from standfast.wire.control.rollout import RolloutOrder, RolloutStatus
 from standfast.wire.health import STALLED, Check, HealthWarning, Severity, WarningFields
 from standfast.wire.ledger import DAY_MS, LedgerLine
-from standfast.wire.legacy_warnings import decode_warning
-from standfast.wire.rollout import RolloutOrder, RolloutStatus
+from standfast.wire.legacy.warnings import decode_warning
 from standfast.wire.storage import NodeStorage, StorageItem
 
 ONE = NodeId(1)

@@ -11,7 +11,7 @@ from standfast.console.pages.tests.example_clusters import NOW_MS, WELL
 from standfast.console.pages.tests.visitor import Visitor
 from standfast.monitoring.daemon_poll import PollResult
 from standfast.monitoring.metrics import render_node_metrics
-from standfast.wire.ricci import Daemon
+from standfast.wire.management.ricci import Daemon
 
 
 @pytest.mark.parametrize("is_on", [True, False])

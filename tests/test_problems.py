@@ -20,12 +20,12 @@ from standfast.fencing.device_checks import CheckReport
 from standfast.fencing.device_failures import DeviceFailure
 from standfast.node.control.local_status import add_local_node_notes
 from standfast.wire.bans import Ban, build_ban_write
-from standfast.wire.control import Status
-from standfast.wire.fencing import FencePath, Proof
+from standfast.wire.control.fencing import FencePath, Proof
+from standfast.wire.control.protocol import Status
+from standfast.wire.control.replicas import CopyStatus, FailoverRisk, ReplicaStatus
 from standfast.wire.health import Severity, WarningFields
-from standfast.wire.legacy_warnings import decode_worry_subjects
+from standfast.wire.legacy.warnings import decode_worry_subjects
 from standfast.wire.replica_agent import ReplicaReport, ReplicaState
-from standfast.wire.replicas import CopyStatus, FailoverRisk, ReplicaStatus
 
 DOMAIN = (
     '<failoverdomains><failoverdomain name="d" ordered="1"><failoverdomainnode name="node3" priority="1"/>'

@@ -9,7 +9,8 @@ from msgspec import Struct
 from msgspec.structs import fields
 from tests.releases import COMMITS
 
-from standfast.wire import control, ricci
+from standfast.wire.control import protocol as control
+from standfast.wire.management import ricci
 
 RELEASED = Path(__file__).parent / "golden/control_socket"
 """A file for each interface and release, a line for each record: name, tag, and fields with types; `!`: required."""

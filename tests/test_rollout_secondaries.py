@@ -7,9 +7,9 @@ from standfast.cli.rollout.obstacles import (
     describe_stalled_clone,
     find_awaited_secondaries,
 )
+from standfast.wire.control.replicas import CopyStatus, FailoverRisk, ReplicaStatus
 from standfast.wire.replica_agent import ConditionKind, ReplicaCondition, ReplicaReport, ReplicaState
 from standfast.wire.replica_stalls import STALLS_SINCE, measure_progress
-from standfast.wire.replicas import CopyStatus, FailoverRisk, ReplicaStatus
 
 REFUSED = ReplicaCondition(kind=ConditionKind.NOT_STREAMING, text="connection refused")
 INVALID = ReplicaCondition(kind=ConditionKind.CONFIG_INVALID, text="line 9 is invalid", remedy="correct it")

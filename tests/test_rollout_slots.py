@@ -1,8 +1,8 @@
 """A rollout names the replication slots that it would lose before it begins."""
 
 from standfast.cli.rollout.obstacles import predict_slot_losses
+from standfast.wire.control.replicas import CopyStatus, FailoverRisk, ReplicaStatus
 from standfast.wire.replica_agent import ReplicaReport
-from standfast.wire.replicas import CopyStatus, FailoverRisk, ReplicaStatus
 
 SLOTS = {"a": ("backup", "capture", "new"), "b": ("backup", "new"), "c": ("backup",)}
 CLONE = ReplicaStatus(

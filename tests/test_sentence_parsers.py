@@ -11,8 +11,8 @@ ALLOWED = {
     r"\bfind_failure_cause\b": {"cluster/explanation/service_cause.py"},  # if the protocol has no fields
     r"\bdecode_agent_message\b": {  # where an agent's output enters the daemon
         "wire/health.py",
-        "node/daemon/dlm_subsystem.py",
-        "node/daemon/iscsi_imports.py",
+        "node/daemon/storage/dlm_subsystem.py",
+        "node/daemon/storage/iscsi_imports.py",
         "node/services/resource_warnings.py",
     },
     r"""\.r?(?:partition|split)\(["']; ["']""": {

@@ -15,7 +15,7 @@ from standfast.cli.storage.status import render_overview
 from standfast.ledger.report import build_report
 from standfast.monitoring.metrics import render_node_metrics
 from standfast.monitoring.tests.looks import look, service
-from standfast.node.daemon.health_subsystem import HealthEventRecorder
+from standfast.node.daemon.health.health_subsystem import HealthEventRecorder
 from standfast.node.files.event_history import NodeHistory
 from standfast.wire.health import Severity
 from standfast.wire.ledger import LedgerLine

@@ -15,11 +15,11 @@ from pathlib import Path
 from bench.managers.manager import must
 from bench.managers.pacemaker import download
 
+from standfast.devtools.emulated.kernel_package import get_cache_directory
 from standfast.lab import postgresql
 from standfast.lab.client_protocol import DaemonAction
 from standfast.lab.cluster import Lab, read_status, wait_until_ready
-from standfast.lab.emulated.kernel_package import get_cache_directory
-from standfast.wire.replicas import FailoverRisk
+from standfast.wire.control.replicas import FailoverRisk
 
 NODES = ("vapp1", "vapp2", "vapp3")
 PATRONI_VERSION = "4.1.5"

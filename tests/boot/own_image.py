@@ -21,7 +21,7 @@ from standfast.boot.image.manifest import Manifest
 from standfast.boot.image.store import ImageStore, allocate_image_number, publish_image
 from standfast.boot.settings_store import load_site
 from standfast.boot.site.paths import boot_paths_under
-from standfast.lab.emulated.kernel_package import Kernel
+from standfast.devtools.emulated.kernel_package import Kernel
 
 
 class Parts(Struct, frozen=True, kw_only=True):

@@ -13,7 +13,7 @@ from tests.boot.own_image import copy_programs, own_parts, put_image
 
 from standfast.boot.image.build_tools import run_build_tool
 from standfast.boot.image.installation import copy_installation
-from standfast.lab.emulated.kernel_package import find_kernel
+from standfast.devtools.emulated.kernel_package import find_kernel
 
 LIBRARIES = Path("/usr/lib/x86_64-linux-gnu")
 PROGRAMS = (

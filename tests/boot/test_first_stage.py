@@ -13,7 +13,7 @@ from tests.boot.own_image import put_image
 from tests.boot.test_boot_server import FOLDERS
 from tests.boot.tiny_image import UP, tiny_parts
 
-from standfast.lab.emulated.kernel_package import fetch_kernel, get_cache_directory
+from standfast.devtools.emulated.kernel_package import fetch_kernel, get_cache_directory
 
 pytestmark = [
     pytest.mark.lab,

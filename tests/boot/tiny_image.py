@@ -10,7 +10,7 @@ from pathlib import Path
 
 from tests.boot.own_image import Parts, own_parts, put_image
 
-from standfast.lab.emulated.kernel_package import Kernel, find_kernel
+from standfast.devtools.emulated.kernel_package import Kernel, find_kernel
 
 UP = "tiny: up"
 _INIT = f"""#!/bin/busybox sh

@@ -17,7 +17,7 @@ from msgspec.structs import replace
 from standfast.conf.load import load_cluster
 from standfast.console.certificate import make_certificate
 from standfast.ids import NodeId, ServiceName
-from standfast.wire.control import (
+from standfast.wire.control.protocol import (
     Acknowledged,
     Election,
     Failure,
@@ -27,14 +27,14 @@ from standfast.wire.control import (
     ServiceStatus,
     Status,
 )
-from standfast.wire.pairing import (
+from standfast.wire.management.pairing import (
     compute_console_proof,
     compute_fingerprint,
     compute_node_proof,
     derive_shared_key,
     is_valid_proof,
 )
-from standfast.wire.ricci import (
+from standfast.wire.management.ricci import (
     HEARTBEAT_S,
     PROTOCOL_NAME,
     Answer,

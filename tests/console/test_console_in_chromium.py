@@ -19,8 +19,8 @@ from tests.console.stand_ins import StandIns, stand_ins, status_of
 from tests.storage_examples import add_storage
 
 from standfast.ids import ServiceName
-from standfast.wire.control import Move, Moves
-from standfast.wire.ricci import ClusterFiles
+from standfast.wire.control.protocol import Move, Moves
+from standfast.wire.management.ricci import ClusterFiles
 
 pytestmark = [
     pytest.mark.lab,

@@ -15,7 +15,7 @@ from standfast.console.api.endpoints import API
 from standfast.console.pages.routes import ENDPOINTS as PAGES
 from standfast.console.permissions import Grants, compute_effective_rights
 from standfast.console.web.endpoint import Endpoint
-from standfast.wire.ricci import Right
+from standfast.wire.management.ricci import Right
 
 pytestmark = pytest.mark.lab
 

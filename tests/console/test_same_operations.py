@@ -27,7 +27,7 @@ from standfast.command_line.remote_table import REMOTE_FORMS
 from standfast.command_line.table import get_canonical_name
 from standfast.ledger.line_fields import get_requester_fields
 from standfast.operations.services.selection import SETTLED
-from standfast.wire.ricci import Right
+from standfast.wire.management.ricci import Right
 
 DOMAIN = (
     '<failoverdomains><failoverdomain name="d" ordered="1" nofailback="1"><failoverdomainnode name="vapp1" priority="1"/>'

@@ -11,7 +11,7 @@ from tests.corosync.waiting import eventually
 from tests.daemon_calls import history_at, status_at
 
 from standfast.lab.cluster import Lab
-from standfast.wire.control import (
+from standfast.wire.control.protocol import (
     HistoryLine,
     Status,
 )

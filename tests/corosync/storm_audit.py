@@ -5,7 +5,7 @@ from collections.abc import Sequence
 
 from msgspec import Struct
 
-from standfast.wire.control import Status
+from standfast.wire.control.protocol import Status
 
 TROUBLE = re.compile(
     r"(WARNING|ERROR|CRITICAL) \w"  # the daemon's log

@@ -24,7 +24,7 @@ from standfast.lab.client_protocol import PowerState
 from standfast.lab.cluster import Lab, Node
 from standfast.lab.probe_results import ProbeOutage, find_probe_outages
 from standfast.lab.prober_control import ProberSession
-from standfast.wire.control import HistoryLine, Status
+from standfast.wire.control.protocol import HistoryLine, Status
 
 EVERY_MS = 50.0  # between two GETs of the client; more of them would take the processors from what they judge
 SILENCE_MS_MAX = 2000.0  # longest time between two answers of an untouched service, on a loaded machine

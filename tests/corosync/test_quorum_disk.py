@@ -11,7 +11,7 @@ from tests.daemon_calls import status_at
 from tests.shared_disks import needs_shared_disks
 
 from standfast.lab.shared_disk import DiskState
-from standfast.wire.control import Status
+from standfast.wire.control.protocol import Status
 from standfast.wire.storage import StorageItem
 
 pytestmark = [pytest.mark.lab, needs_shared_disks]

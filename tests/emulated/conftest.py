@@ -12,18 +12,18 @@ from msgspec import structs
 from tests.emulated.tiny_boot_server import tiny_boot_server
 from tests.lab_logs import report_lab_logs
 
-from standfast.errors import StandfastError
-from standfast.lab.emulated import emulated_lab, tiny_system
-from standfast.lab.emulated.acceleration import has_kvm
-from standfast.lab.emulated.emulated_lab import EmulatedLab
-from standfast.lab.emulated.hardware import (
+from standfast.devtools.emulated import emulated_lab, tiny_system
+from standfast.devtools.emulated.acceleration import has_kvm
+from standfast.devtools.emulated.emulated_lab import EmulatedLab
+from standfast.devtools.emulated.hardware import (
     Firmware,
     Hardware,
     SmbiosIdentity,
     Watchdog,
     build_example_hardware,
 )
-from standfast.lab.emulated.kernel_package import Kernel, fetch_kernel, get_cache_directory
+from standfast.devtools.emulated.kernel_package import Kernel, fetch_kernel, get_cache_directory
+from standfast.errors import StandfastError
 
 BOOT_S_MAX = 300.0  # longest boot on a loaded machine with emulated processors
 PROGRAMS = ("qemu-system-x86_64", "dnsmasq", "ipmi_sim", "ipmitool", "fence_ipmilan", "busybox")

@@ -9,10 +9,10 @@ from pathlib import Path
 from tests.emulated.conftest import BOOT_S_MAX
 from tests.emulated.tiny_boot_server import tiny_boot_server
 
-from standfast.lab.emulated import tiny_system
-from standfast.lab.emulated.emulated_lab import EmulatedLab
-from standfast.lab.emulated.hardware import build_example_hardware
-from standfast.lab.emulated.kernel_package import find_kernel
+from standfast.devtools.emulated import tiny_system
+from standfast.devtools.emulated.emulated_lab import EmulatedLab
+from standfast.devtools.emulated.hardware import build_example_hardware
+from standfast.devtools.emulated.kernel_package import find_kernel
 
 if __name__ == "__main__":
     kernel = find_kernel(Path(sys.argv[2]))

@@ -8,8 +8,8 @@ import pytest
 from msgspec import structs
 from tests.emulated.conftest import TinyMachines
 
+from standfast.devtools.emulated.boot_site import HostNetworkCommandRunner
 from standfast.errors import StandfastError
-from standfast.lab.emulated.boot_site import HostNetworkCommandRunner
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
 

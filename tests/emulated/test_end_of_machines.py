@@ -13,7 +13,7 @@ from tests.emulated.conftest import BOOT_S_MAX
 from tests.processes.lab.conftest import eventually, processes_with
 from tests.processes.lab.test_lab_end import can_run
 
-from standfast.lab.emulated.kernel_package import Kernel
+from standfast.devtools.emulated.kernel_package import Kernel
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
 

@@ -13,15 +13,15 @@ from pathlib import Path
 import pytest
 from tests.lab_logs import report_lab_logs, report_logs
 
-from standfast.lab.demo_output import Narrator
-from standfast.lab.emulated.boot_site import (
+from standfast.devtools.demos.demo_output import Narrator
+from standfast.devtools.emulated.boot_site import (
     CONF,
     BootSite,
     add_service_to_conf,
     build_rack_hardware,
     create_netboot_lab,
 )
-from standfast.lab.emulated.kernel_package import Kernel
+from standfast.devtools.emulated.kernel_package import Kernel
 
 ROOT = Path(__file__).parents[2]
 READ_JOURNAL = ("journalctl", "--directory=/var/log/journal/standfast-nodes", "--output=short-precise")

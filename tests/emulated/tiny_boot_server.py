@@ -4,9 +4,9 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
-from standfast.lab.emulated import tiny_system
-from standfast.lab.emulated.emulated_lab import EmulatedLab
-from standfast.lab.emulated.kernel_package import Kernel
+from standfast.devtools.emulated import tiny_system
+from standfast.devtools.emulated.emulated_lab import EmulatedLab
+from standfast.devtools.emulated.kernel_package import Kernel
 
 DNSMASQ = """no-hosts
 no-resolv

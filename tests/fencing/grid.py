@@ -33,8 +33,8 @@ from standfast.lab.address_ownership import Verdict, check_single_owner, list_ow
 from standfast.lab.cluster import Lab, LabOptions
 from standfast.lab.layout import LabPaths, node_daemon_command
 from standfast.linux.control_client import send_daemon_request
-from standfast.wire.control import Answer, Call, GetStatus, Status
-from standfast.wire.fencing import FenceRecord, FenceReport, GetFencing
+from standfast.wire.control.fencing import FenceRecord, FenceReport, GetFencing
+from standfast.wire.control.protocol import Answer, Call, GetStatus, Status
 
 WAIT_S_MAX = 300.0  # longest time that anything may take on a loaded machine
 

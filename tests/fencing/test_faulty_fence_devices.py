@@ -13,7 +13,7 @@ from tests.processes.daemon.test_daemon_fence_devices import seen_in_proc
 from tests.processes.daemon.test_daemon_secrets import CANARY, holders
 from tests.processes.daemon.town import eventually
 
-from standfast.wire.fencing import FenceRecord, Result
+from standfast.wire.control.fencing import FenceRecord, Result
 
 pytestmark = [
     pytest.mark.lab,

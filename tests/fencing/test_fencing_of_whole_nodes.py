@@ -13,7 +13,7 @@ from tests.fencing.sites import CHECKOUT
 from tests.fencing.snmp_pdu import snmp_pdu
 from tests.fencing.telnet_pdu import telnet_pdu
 
-from standfast.wire.fencing import FenceRecord
+from standfast.wire.control.fencing import FenceRecord
 
 pytestmark = [
     pytest.mark.lab,

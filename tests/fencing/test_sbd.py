@@ -19,7 +19,7 @@ from tests.processes.daemon.town import eventually
 from standfast.cluster.state import MemberStatus
 from standfast.conf.model import ClusterNode
 from standfast.node.fencing.tests.test_device_checks import check, state_with
-from standfast.wire.fencing import Proof
+from standfast.wire.control.fencing import Proof
 
 pytestmark = [
     pytest.mark.xdist_group("sbd"),

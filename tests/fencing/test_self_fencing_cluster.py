@@ -14,7 +14,7 @@ from tests.shared_disks import needs_shared_disks
 from standfast.lab.client_protocol import DaemonAction, DiskState
 from standfast.lab.cluster import Lab, LabOptions
 from standfast.lab.layout import LabPaths
-from standfast.wire.control import Status
+from standfast.wire.control.protocol import Status
 
 pytestmark = [pytest.mark.lab, needs_shared_disks]
 NODES = ("vapp1", "vapp2")

@@ -33,11 +33,11 @@ from standfast.node.files import (
     store_files,
 )
 from standfast.node.services import trees
-from standfast.wire import control
-from standfast.wire.control import encode_answer
-from standfast.wire.fencing import FenceRecord
+from standfast.wire.control import protocol as control
+from standfast.wire.control.fencing import FenceRecord
+from standfast.wire.control.locks import ApplicationAnswer
+from standfast.wire.control.protocol import encode_answer
 from standfast.wire.ledger import GAP_FILE, HEARTBEAT_FILE, PART_SUFFIX, Gap, LedgerLine
-from standfast.wire.locks import ApplicationAnswer
 
 DAEMON_FILE_READERS = (
     Reader(

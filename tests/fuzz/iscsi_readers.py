@@ -5,8 +5,8 @@ from tests.fuzz.reader import Reader
 from tests.fuzz.reading import plain
 
 from standfast.cli.doctor.device_conflicts import SAVED_TARGETS_BYTES_MAX, parse_saved_targets
-from standfast.conf import iscsi
-from standfast.conf.parse import BYTES_MAX
+from standfast.conf.storage import iscsi
+from standfast.conf.syntax.parse import BYTES_MAX
 from standfast.decoding import UnreadableError
 
 _VALUES = {

@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 from tests.fuzz.reader import Reader
 from tests.fuzz.reading import plain
 
-from standfast.conf import parse
+from standfast.conf.syntax import parse
 from standfast.pacemaker import corosync, sysconfig
 from standfast.pacemaker.cib import PacemakerInputError
 from standfast.pacemaker.parse import parse_cib

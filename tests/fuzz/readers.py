@@ -34,7 +34,7 @@ from standfast.cli.rollout import turn_checkpoint as rollout_note
 from standfast.cluster import entry, recording
 from standfast.cluster.replication import packed_entries
 from standfast.cluster.state import PROTOCOL_VERSION
-from standfast.conf import parse
+from standfast.conf.syntax import parse
 from standfast.console.api.clusters import NewCluster
 from standfast.console.http_errors import RequestError
 from standfast.console.web import request_context
@@ -61,7 +61,9 @@ from standfast.ricci.old.client_connection import SILENCE_S
 from standfast.ricci.old.document import Tag, serialize_document
 from standfast.this_machine import agent_files
 from standfast.this_machine.parameter_rules import RULES, find_invalid_values
-from standfast.wire import agent_calls, client_reachability, control, support
+from standfast.wire import agent_calls, client_reachability
+from standfast.wire.control import protocol as control
+from standfast.wire.control import support
 from standfast.wire.ledger import LedgerLine
 
 AGENT = b"""<?xml version="1.0"?><!DOCTYPE resource-agent SYSTEM "ra-api-1.dtd"><resource-agent name="web" version="1">
@@ -101,7 +103,7 @@ READERS = (
         sound=made(control.Call, control.encode_call),
         read=plain(lambda data: (control.read_protocol_version(data), control.decode_call(data))),
         refuses=(UnreadableError,),
-        covers=("wire/control.py:read_protocol_version", "wire/control.py:decode_call"),
+        covers=("wire/control/protocol.py:read_protocol_version", "wire/control/protocol.py:decode_call"),
     ),
     Reader(
         name="the daemon's answer to a command",
@@ -111,7 +113,7 @@ READERS = (
         sound=made(control.Answer, control.encode_answer),
         read=from_server(reading.daemons_answer),
         refuses=(UnreachableError,),
-        covers=("wire/control.py:decode_answer",),
+        covers=("wire/control/protocol.py:decode_answer",),
     ),
     Reader(
         name="the daemon's answer to `standfast node start` and `stop`",
@@ -129,7 +131,7 @@ READERS = (
         time="10 s",
         sound=made(control.Status, control.encode_answer),
         read=from_server(reading.daemons_status),
-        covers=("wire/control.py:read_answer_fields",),
+        covers=("wire/control/protocol.py:read_answer_fields",),
     ),
     Reader(
         name="a TCP request for corosync.conf",
@@ -230,7 +232,7 @@ READERS = (
         depth=str(parse.DEPTH_MAX),
         sound=files_in("conf", "*.xml"),
         read=plain(reading.cluster_conf),
-        covers=("conf/parse.py:parse_or_report",),
+        covers=("conf/syntax/parse.py:parse_or_report",),
     ),
     Reader(
         name="resource agent metadata",
@@ -337,7 +339,7 @@ READERS = (
         sound=made(support.SupportFile, lambda file: support.pack_files((file,)).encode()),
         read=plain(lambda data: support.unpack_files(data.decode(errors="replace"))),
         refuses=(UnreadableError,),
-        covers=("wire/support.py:unpack_files",),
+        covers=("wire/control/support.py:unpack_files",),
     ),
     Reader(
         name="a line of a record, for `standfast replay`",

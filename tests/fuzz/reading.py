@@ -19,12 +19,12 @@ from standfast.agents.fence.fence_agent import parse_option_lines
 from standfast.agents.fence_lab import AGENT as FENCE_LAB
 from standfast.agents.network import arp_packets as packets
 from standfast.agents.network.tcp_resets import build_reset
-from standfast.cli.services import clustat
+from standfast.cli.rhcs import clustat
 from standfast.cli.services.status_summary import SummaryStyle, render_summary
 from standfast.cluster import recording
-from standfast.conf.findings import Finding
+from standfast.conf.checks.findings import Finding
 from standfast.conf.load import load
-from standfast.conf.parse import parse_or_report
+from standfast.conf.syntax.parse import parse_or_report
 from standfast.decoding import UnreadableError
 from standfast.engine.local import frames
 from standfast.fencing.metadata import read_agent_metadata
@@ -38,7 +38,7 @@ from standfast.node.files.record_reader import RecordReader
 from standfast.node.services import trees
 from standfast.node.startstop import daemon_call
 from standfast.wire import agent_calls
-from standfast.wire.control import GetStatus, encode_call
+from standfast.wire.control.protocol import GetStatus, encode_call
 
 BOOT = BootId("boot-1")
 SECRET = b"k" * 128

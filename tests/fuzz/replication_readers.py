@@ -31,12 +31,12 @@ from standfast.cluster.replicas.replica_set import ReplicationRecord
 from standfast.cluster.store.durable_store import REPLICATION, VALUE_BYTES_MAX, StoredRecord, decode_value
 from standfast.decoding import UnreadableError, from_json
 from standfast.resources.drbd_config import CONFIG_BYTES_MAX, match_node, parse_config
-from standfast.ricci import postgresql_patroni_config as patroni
-from standfast.wire.control import LINE_BYTES_MAX, Moves, Status
-from standfast.wire.replacements import JOURNAL_BYTES_MAX, parse_journal
+from standfast.steps.postgresql import patroni_config as patroni
+from standfast.wire.control.protocol import LINE_BYTES_MAX, Moves, Status
+from standfast.wire.control.rollout import Rollout
+from standfast.wire.management.rolling_reboot import build_start_command, parse_rollout
 from standfast.wire.replica_agent import ORDER_VARIABLE, ReplicaOrder
-from standfast.wire.rolling_reboot import build_start_command, parse_rollout
-from standfast.wire.rollout import Rollout
+from standfast.wire.steps.replacements import JOURNAL_BYTES_MAX, parse_journal
 
 NO_NODES = Status(
     cluster="c",
@@ -147,7 +147,7 @@ REPLICATION_READERS = (
             b'{"kind":"revert","node":"a","token":"0f","term":1,"timeline":2,"old_identity":"7","paths":{"bindir":"/b"}}'
         ),
         read=plain(lambda data: parse_journal(data.decode(errors="replace"))),
-        covers=("wire/replacements.py:parse_journal",),
+        covers=("wire/steps/replacements.py:parse_journal",),
     ),
     Reader(
         name="a replica order",
@@ -236,7 +236,7 @@ REPLICATION_READERS = (
         ),
         read=plain(lambda data: patroni.parse_dynamic_config(data.decode(errors="replace"))),
         refuses=(UnreadableError,),
-        covers=("ricci/postgresql_patroni_config.py:parse_dynamic_config",),
+        covers=("steps/postgresql/patroni_config.py:parse_dynamic_config",),
     ),
     Reader(
         name="DRBD's configuration",
@@ -263,7 +263,7 @@ REPLICATION_READERS = (
         bytes_max=LINE_BYTES_MAX,
         sound=made(Moves),
         read=plain(lambda data: build_start_command(NO_NODES, (), [data.decode(errors="replace")], 60)),
-        covers=("wire/rolling_reboot.py:build_start_command",),
+        covers=("wire/management/rolling_reboot.py:build_start_command",),
     ),
     Reader(
         name="the progress of a rolling reboot",
@@ -272,6 +272,6 @@ REPLICATION_READERS = (
         sound=made(Rollout),
         read=plain(lambda data: parse_rollout(data.decode(errors="replace"))),
         refuses=(UnreadableError,),
-        covers=("wire/rolling_reboot.py:parse_rollout",),
+        covers=("wire/management/rolling_reboot.py:parse_rollout",),
     ),
 )

@@ -7,8 +7,8 @@ from tests.fuzz.reader import Reader, made
 from tests.fuzz.reading import from_file, plain
 
 from standfast.cli.acceptance import record
-from standfast.conf import parse
 from standfast.conf.edit import definition
+from standfast.conf.syntax import parse
 from standfast.console.nodes import relay
 from standfast.console.nodes.pairing import PairedNode
 from standfast.decoding import UnreadableError
@@ -17,7 +17,8 @@ from standfast.operations.cluster import backup_archive
 from standfast.ricci import consoles, pairing_code, session
 from standfast.ricci.consoles import Console, TrustedConsoles
 from standfast.ricci.pairing_code import ActivePairingCode, read_active_code
-from standfast.wire import node_steps, ricci, takeover_steps
+from standfast.wire.management import ricci
+from standfast.wire.steps import node_steps, takeover_steps
 
 RICCI_READERS = (
     Reader(
@@ -28,7 +29,7 @@ RICCI_READERS = (
         sound=made(ricci.Call, ricci.encode_call),
         read=plain(ricci.decode_call),
         refuses=(UnreadableError,),
-        covers=("wire/ricci.py:decode_call",),
+        covers=("wire/management/ricci.py:decode_call",),
     ),
     Reader(
         name="a node's answer to a console",
@@ -38,7 +39,7 @@ RICCI_READERS = (
         sound=made(ricci.Answer, ricci.encode_answer),
         read=plain(ricci.decode_answer),
         refuses=(UnreadableError,),
-        covers=("wire/ricci.py:decode_answer",),
+        covers=("wire/management/ricci.py:decode_answer",),
     ),
     Reader(
         name="a trusted console's record",
@@ -76,7 +77,7 @@ RICCI_READERS = (
         sound=made(node_steps.NodeStep),
         read=plain(node_steps.decode_step),
         refuses=(UnreadableError,),
-        covers=("wire/node_steps.py:decode_step",),
+        covers=("wire/steps/node_steps.py:decode_step",),
     ),
     Reader(
         name="the result of a node step",
@@ -85,7 +86,7 @@ RICCI_READERS = (
         sound=made(node_steps.StepResult),
         read=plain(node_steps.decode_result),
         refuses=(UnreadableError,),
-        covers=("wire/node_steps.py:decode_result",),
+        covers=("wire/steps/node_steps.py:decode_result",),
     ),
     Reader(
         name="the journal of a takeover",
@@ -94,7 +95,7 @@ RICCI_READERS = (
         sound=made(takeover_steps.Journal),
         read=plain(lambda data: takeover_steps.decode_journal(data, "journal.json")),
         refuses=(StandfastError,),
-        covers=("wire/takeover_steps.py:decode_journal",),
+        covers=("wire/steps/takeover_steps.py:decode_journal",),
     ),
     Reader(
         name="the record of a cluster test",

@@ -9,7 +9,7 @@ from tests.fuzz.reading import plain
 from standfast.cli.admin.arguments import parse_settings
 from standfast.command_line.declaration import Invocation, UsageError, load_command
 from standfast.conf.edit.service_edits import set_service
-from standfast.conf.parse import parse
+from standfast.conf.syntax.parse import parse
 from standfast.errors import ConfError
 
 ARGUMENT_BYTES_MAX = 128 * 1024  # Linux's limit for one argument

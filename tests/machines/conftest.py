@@ -14,11 +14,11 @@ from tests.lab_logs import report_lab_logs, report_logs
 from tests.machines.console_site import Site, User
 from tests.machines.debian_kernel import Machine
 
+from standfast.devtools.demos.demo_output import Narrator
+from standfast.devtools.emulated.boot_site import BootSite, build_rack_hardware, create_netboot_lab
+from standfast.devtools.emulated.hardware import Firmware, Hardware, Watchdog
+from standfast.devtools.emulated.storage_lab import StorageLab, create_storage_lab
 from standfast.errors import StandfastError
-from standfast.lab.demo_output import Narrator
-from standfast.lab.emulated.boot_site import BootSite, build_rack_hardware, create_netboot_lab
-from standfast.lab.emulated.hardware import Firmware, Hardware, Watchdog
-from standfast.lab.emulated.storage_lab import StorageLab, create_storage_lab
 
 COLD_STARTS = int(os.environ.get("STANDFAST_COLD_STARTS", "2"))
 """How often all machines lose their power at once; 20 for a release."""

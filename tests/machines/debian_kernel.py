@@ -4,7 +4,7 @@ import json
 import shlex
 from pathlib import Path
 
-from standfast.lab.emulated import storage_lab
+from standfast.devtools.emulated import storage_lab
 
 # The tests create their own network interfaces, disks and device files.
 _PREPARE = """modprobe -r virtio_net; modprobe brd rd_nr=8 rd_size=32768

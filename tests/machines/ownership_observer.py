@@ -11,8 +11,8 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 
-from standfast.lab.emulated.boot_site import ADDRESS
-from standfast.lab.emulated.storage_lab import StorageLab
+from standfast.devtools.emulated.boot_site import ADDRESS
+from standfast.devtools.emulated.storage_lab import StorageLab
 
 SCRIPT = "/usr/local/bin/web"
 SERVICE = f'<service name="web"><ip address="{ADDRESS}"/><script name="web" file="{SCRIPT}"/></service>'

@@ -6,7 +6,7 @@ import pytest
 from tests.machines.conftest import boot_storage_lab
 from tests.manual.pages import read_example
 
-from standfast.lab.emulated.storage_lab import Machine, StorageLab, build_cluster_conf
+from standfast.devtools.emulated.storage_lab import Machine, StorageLab, build_cluster_conf
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(3600)]
 

@@ -6,7 +6,7 @@ import pytest
 from tests.machines.conftest import boot_storage_lab
 from tests.machines.test_kernel_dlm import MOUNTED, edit_config
 
-from standfast.lab.emulated.storage_lab import Machine, StorageLab, build_cluster_conf
+from standfast.devtools.emulated.storage_lab import Machine, StorageLab, build_cluster_conf
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(3600)]
 

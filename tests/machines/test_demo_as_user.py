@@ -29,7 +29,7 @@ exec setpriv --reuid=nobody --regid=nogroup --clear-groups env -i HOME="$home" T
 
 def demo_as_nobody(home: Path, ids: str) -> subprocess.CompletedProcess[str]:
     (home / "ids").write_text(ids)
-    demo = (sys.executable, "-m", "standfast.lab.demo", "--machines")
+    demo = (sys.executable, "-m", "standfast.devtools.demos.demo", "--machines")
     command = ("unshare", "--mount", "sh", "-ec", AS_NOBODY, "sh", home, *demo)
     return subprocess.run(command, capture_output=True, text=True, check=False)
 

@@ -12,10 +12,10 @@ import pytest
 from tests.machines.conftest import boot_storage_lab
 from tests.manual.pages import read_example
 
+from standfast.devtools.demos.demo_output import wait_until
+from standfast.devtools.emulated.disk_server import DiskState
+from standfast.devtools.emulated.storage_lab import DISK, TIMEOUT_S, Machine, StorageLab
 from standfast.errors import StandfastError
-from standfast.lab.demo_output import wait_until
-from standfast.lab.emulated.disk_server import DiskState
-from standfast.lab.emulated.storage_lab import DISK, TIMEOUT_S, Machine, StorageLab
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(3600)]
 

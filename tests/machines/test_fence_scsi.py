@@ -5,7 +5,7 @@ from collections.abc import Iterator
 import pytest
 from tests.machines.conftest import boot_storage_lab
 
-from standfast.lab.emulated.storage_lab import Machine, StorageLab
+from standfast.devtools.emulated.storage_lab import Machine, StorageLab
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(3600)]
 

@@ -9,7 +9,7 @@ import pytest
 from tests.machines.conftest import COLD_STARTS
 
 from standfast.boot.site.paths import boot_paths_under
-from standfast.lab.emulated.boot_site import CONF, WAIT_S, BootSite
+from standfast.devtools.emulated.boot_site import CONF, WAIT_S, BootSite
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(7200)]
 PATHS = boot_paths_under("")

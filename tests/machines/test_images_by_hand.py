@@ -7,7 +7,7 @@ import pytest
 from tests.machines.conftest import site_of
 from tests.machines.test_ways_to_boot import ROOTS, serve_roots
 
-from standfast.lab.emulated.boot_site import IMAGES, WAIT_S, BootSite, build_rack_hardware
+from standfast.devtools.emulated.boot_site import IMAGES, WAIT_S, BootSite, build_rack_hardware
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(3600)]
 

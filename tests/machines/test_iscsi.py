@@ -6,7 +6,7 @@ from collections.abc import Iterator
 import pytest
 from tests.machines.conftest import boot_storage_lab
 
-from standfast.lab.emulated.storage_lab import StorageLab, build_cluster_conf
+from standfast.devtools.emulated.storage_lab import StorageLab, build_cluster_conf
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(3600)]
 

@@ -7,7 +7,7 @@ import pytest
 from tests.machines.conftest import boot_storage_lab
 from tests.processes.daemon.town import eventually
 
-from standfast.lab.emulated.storage_lab import Machine, StorageLab
+from standfast.devtools.emulated.storage_lab import Machine, StorageLab
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(3600)]
 

@@ -6,7 +6,7 @@ from tests.machines.test_drbd_replica import RESTORE_LINK
 from tests.machines.test_kernel_dlm import MOUNTED, STOPPED, WRITE, edit_config
 from tests.processes.daemon.town import eventually
 
-from standfast.lab.emulated.storage_lab import Machine, StorageLab
+from standfast.devtools.emulated.storage_lab import Machine, StorageLab
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(3600)]
 

@@ -4,7 +4,7 @@ import time
 
 import pytest
 
-from standfast.lab.emulated.boot_site import BootSite
+from standfast.devtools.emulated.boot_site import BootSite
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(7200)]
 

@@ -15,11 +15,11 @@ import pytest
 from tests.machines.conftest import boot_storage_lab
 from tests.machines.ownership_observer import SCRIPT, SERVICE, OwnershipObserver, observe_ownership
 
+from standfast.devtools.demos.demo_output import wait_until
+from standfast.devtools.emulated.boot_site import ADDRESS, request_service_owner
+from standfast.devtools.emulated.disk_server import DiskState
+from standfast.devtools.emulated.storage_lab import DISK, Machine, StorageLab
 from standfast.errors import StandfastError
-from standfast.lab.demo_output import wait_until
-from standfast.lab.emulated.boot_site import ADDRESS, request_service_owner
-from standfast.lab.emulated.disk_server import DiskState
-from standfast.lab.emulated.storage_lab import DISK, Machine, StorageLab
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(7200)]
 

@@ -15,7 +15,7 @@ from tests.daemon_calls import status_at
 from tests.processes.agents.ocf_cluster import MARKS, open_ocf_cluster
 
 from standfast.agents.postgresql.sql import ROLE
-from standfast.wire.replicas import FailoverRisk
+from standfast.wire.control.replicas import FailoverRisk
 
 pytestmark = MARKS
 

@@ -11,8 +11,8 @@ from tests.corosync.storm_lab import need_corosync
 from tests.corosync.waiting import eventually
 from tests.lab_logs import report_lab_logs
 
+from standfast.devtools.demos.row_writer import CREATE_TABLE, TABLE, RowWriter, build_psql_command
 from standfast.lab.cluster import Lab, LabOptions
-from standfast.lab.row_writer import CREATE_TABLE, TABLE, RowWriter, build_psql_command
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
 

@@ -22,10 +22,10 @@ from tests.postgresql_versions import provide_new_bindir  # noqa: F401 - a fixtu
 
 from standfast.agents.postgresql.sql import AGENT_ROLE
 from standfast.errors import RefusedError
-from standfast.ricci.replacement_step import run_step
+from standfast.steps.replacement_step import run_step
 from standfast.wire.paths import PREFIX_VARIABLE
-from standfast.wire.replacements import TABLESPACE_STAGE, DataAction, DataFacts, Recovery, ReplaceData
 from standfast.wire.replica_agent import ReplicaState
+from standfast.wire.steps.replacements import TABLESPACE_STAGE, DataAction, DataFacts, Recovery, ReplaceData
 
 pytestmark = MARKS
 

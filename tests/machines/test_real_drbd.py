@@ -6,7 +6,7 @@ from collections.abc import Iterator
 import pytest
 from tests.machines.conftest import site_of
 
-from standfast.lab.emulated.boot_site import WAIT_S, BootSite, build_rack_hardware
+from standfast.devtools.emulated.boot_site import WAIT_S, BootSite, build_rack_hardware
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(3600)]
 

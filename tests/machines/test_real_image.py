@@ -22,7 +22,7 @@ from standfast.boot.image.store import ImageStore
 from standfast.boot.site.paths import boot_paths_under
 from standfast.boot.site.settings import Site
 from standfast.boot.site_key import make_site_key
-from standfast.lab.emulated.kernel_package import get_cache_directory
+from standfast.devtools.emulated.kernel_package import get_cache_directory
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(3600)]
 KEYS = ("/var/lib/standfast/boot/site.key", "/var/lib/standfast/boot/site.pub")

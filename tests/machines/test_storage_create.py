@@ -5,8 +5,8 @@ from collections.abc import Iterator
 import pytest
 from tests.machines.conftest import boot_storage_lab
 
-from standfast.lab.emulated.disk_server import DiskState
-from standfast.lab.emulated.storage_lab import Machine, StorageLab
+from standfast.devtools.emulated.disk_server import DiskState
+from standfast.devtools.emulated.storage_lab import Machine, StorageLab
 
 pytestmark = pytest.mark.timeout(1800)
 STORAGE = "standfast storage"

@@ -8,7 +8,7 @@ from tests.machines.test_drbd_replica import COMMON, CUT_LINK, RESTORE_LINK, run
 from tests.machines.test_kernel_dlm import BOOT_ID, MOUNTED, WRITE
 from tests.manual.pages import read_example
 
-from standfast.lab.emulated.storage_lab import DISK, Machine, StorageLab, build_cluster_conf
+from standfast.devtools.emulated.storage_lab import DISK, Machine, StorageLab, build_cluster_conf
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(3600)]
 

@@ -7,7 +7,7 @@ from tests.machines.conftest import boot_storage_lab
 
 from standfast.conf.fencing.self_fencing import find_plan
 from standfast.conf.load import load
-from standfast.lab.emulated.storage_lab import Machine
+from standfast.devtools.emulated.storage_lab import Machine
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(1800)]
 FENCE = '<fence><method name="1"><device name="watchdog"/></method></fence>'

@@ -5,8 +5,8 @@ import json
 import pytest
 from tests.machines.conftest import boot_storage_lab
 
-from standfast.lab.emulated.hardware import Watchdog
-from standfast.lab.emulated.storage_lab import DISK, Machine
+from standfast.devtools.emulated.hardware import Watchdog
+from standfast.devtools.emulated.storage_lab import DISK, Machine
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(1800)]
 

@@ -11,10 +11,10 @@ from msgspec import structs
 from tests.boot.tiny_image import UP
 from tests.emulated.conftest import BOOT_S_MAX
 
-from standfast.lab.demo_output import Narrator
-from standfast.lab.emulated.boot_site import BootSite, build_rack_hardware, create_netboot_lab
-from standfast.lab.emulated.hardware import Firmware
-from standfast.lab.emulated.kernel_package import Kernel
+from standfast.devtools.demos.demo_output import Narrator
+from standfast.devtools.emulated.boot_site import BootSite, build_rack_hardware, create_netboot_lab
+from standfast.devtools.emulated.hardware import Firmware
+from standfast.devtools.emulated.kernel_package import Kernel
 
 ROOT = Path(__file__).parents[2]
 pytestmark = [

@@ -12,5 +12,7 @@ ROOT = Path(__file__).resolve().parents[2]
 @pytest.fixture(scope="session")
 def share(tmp_path_factory: pytest.TempPathFactory) -> Path:
     folder = tmp_path_factory.mktemp("share")
-    subprocess.run([sys.executable, "-m", "standfast.manual", ROOT / "docs", folder], check=True, timeout=300)
+    subprocess.run(
+        [sys.executable, "-m", "standfast.devtools.manual", ROOT / "docs", folder], check=True, timeout=300
+    )
     return folder

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from tests.manual.messages import messages, said, says
 
-from standfast.conf.remedies import REMEDIES
+from standfast.conf.checks.remedies import REMEDIES
 
 EXAMPLES = {"cluster.conf:12:5: error: …", "corosync.conf: error: …"}
 LAB_PREFIX = "lab-"  # the lab's messages are not listed

@@ -5,7 +5,7 @@ from pathlib import Path
 from tests.manual.error_page import update_page
 from tests.manual.pages import DOCS, ROOT, read_page
 
-from standfast.manual.reference import fill_reference_page
+from standfast.devtools.manual.reference import fill_reference_page
 
 REFERENCE_PAGES = sorted((DOCS / "reference").glob("*.md"))
 

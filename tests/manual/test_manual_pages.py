@@ -8,14 +8,14 @@ import tomllib
 import pytest
 from tests.manual.conftest import ROOT
 
-from standfast.cli.config.ccs_edits import VERBS
-from standfast.cli.config.ccs_lists import LISTINGS
-from standfast.cli.config.ccs_usage import OTHER_VERBS
+from standfast.cli.rhcs.ccs_edits import VERBS
+from standfast.cli.rhcs.ccs_lists import LISTINGS
+from standfast.cli.rhcs.ccs_usage import OTHER_VERBS
 from standfast.command_line.declaration import load_command
-from standfast.conf.grammar import SHAPES
-from standfast.conf.settings_without_effect import OBSOLETE, RENAMED, UNIMPLEMENTED
-from standfast.manual.command_page import read_examples
-from standfast.manual.conf_elements import ELEMENTS, LEGACY_NETWORK_SETTINGS
+from standfast.conf.checks.settings_without_effect import OBSOLETE, RENAMED, UNIMPLEMENTED
+from standfast.conf.syntax.grammar import SHAPES
+from standfast.devtools.manual.command_page import read_examples
+from standfast.devtools.manual.conf_elements import ELEMENTS, LEGACY_NETWORK_SETTINGS
 from standfast.resources.builtin import BUILTIN_AGENTS
 
 pytestmark = pytest.mark.xdist_group("manual")

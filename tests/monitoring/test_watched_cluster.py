@@ -25,8 +25,8 @@ from tests.processes.daemon.town import Node, Town, eventually, town
 
 from standfast.console.tests.test_mail import MailServer
 from standfast.ids import ServiceName
-from standfast.wire.control import OperateService
-from standfast.wire.fencing import CheckFencing
+from standfast.wire.control.fencing import CheckFencing
+from standfast.wire.control.protocol import OperateService
 from standfast.wire.operations import Operation
 from standfast.wire.paths import paths_under
 

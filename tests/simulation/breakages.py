@@ -14,7 +14,7 @@ from msgspec import Struct, convert, json
 from tests.simulation.broken_run import Found, Order
 
 import standfast
-from standfast.simulation.run import ScenarioFamily
+from standfast.devtools.simulation.run import ScenarioFamily
 
 HERE = Path(__file__).parent
 SOURCE = Path(standfast.__file__).parent

@@ -7,15 +7,15 @@ from pathlib import Path
 from msgspec import Struct, json
 
 from standfast.cluster import apply
-from standfast.simulation.run import (
+from standfast.devtools.simulation.run import (
     ScenarioFamily,
     generate_scenario,
     minimize_failing_scenario,
     run_scenario,
     run_world,
 )
-from standfast.simulation.scenario import Scenario
-from standfast.simulation.world import World
+from standfast.devtools.simulation.scenario import Scenario
+from standfast.devtools.simulation.world import World
 
 
 class Order(Struct, frozen=True, kw_only=True):

@@ -16,12 +16,12 @@ from standfast.cluster import participant
 from standfast.cluster.participant_effects import Effect
 from standfast.cluster.participant_events import EntryDelivered, Event, LinksAndMountsChecked
 from standfast.cluster.tests import story_machine
+from standfast.devtools.simulation.faults import fault as faults
+from standfast.devtools.simulation.machine import Machine
+from standfast.devtools.simulation.run import ScenarioFamily, draw_family_scenario
+from standfast.devtools.simulation.scenario import SETTLED_MS, Scenario, Scheduled
+from standfast.devtools.simulation.world import World
 from standfast.ids import NodeId
-from standfast.simulation import fault as faults
-from standfast.simulation.machine import Machine
-from standfast.simulation.run import ScenarioFamily, draw_family_scenario
-from standfast.simulation.scenario import SETTLED_MS, Scenario, Scheduled
-from standfast.simulation.world import World
 
 JOIN_MS = 100  # about as long as a daemon takes to be admitted
 

@@ -18,9 +18,9 @@ from tests.simulation.breakages import Breakage, breakages, broken_tree, run_bro
 from tests.simulation.broken_run import Found, Order
 from tests.simulation.schedules import keep, path_of, regression_of
 
-from standfast.simulation.run import ScenarioFamily
-from standfast.simulation.scenario import Scenario, Scheduled
-from standfast.simulation.shortening import minimize_schedule
+from standfast.devtools.simulation.run import ScenarioFamily
+from standfast.devtools.simulation.scenario import Scenario, Scheduled
+from standfast.devtools.simulation.shortening import minimize_schedule
 
 VARIANTS = 200
 

@@ -5,9 +5,9 @@ from random import Random
 from msgspec.structs import replace
 
 from standfast.conf.model import Cluster, DomainMember, FailoverDomain, Recovery, ResourceElement, Service
+from standfast.devtools.simulation.config.configs import build_initial_config
+from standfast.devtools.simulation.scenario import Scenario
 from standfast.ids import ServiceName
-from standfast.simulation.configs import build_initial_config
-from standfast.simulation.scenario import Scenario
 
 NAMES = ("web", "mail", "db", "ftp", "dns")
 

@@ -8,8 +8,8 @@ from msgspec import Struct, json
 from msgspec.structs import replace
 
 from standfast.cluster.recording import RecordedDigest, encode
-from standfast.simulation import daemon_recordings as tapes
-from standfast.simulation.chronicle import (
+from standfast.devtools.simulation import daemon_recordings as tapes
+from standfast.devtools.simulation.chronicle import (
     ConfigActivatedOnNode,
     ConfigCommitted,
     ConfigStagedOnDisk,
@@ -17,8 +17,8 @@ from standfast.simulation.chronicle import (
     StateAtPosition,
     Step,
 )
-from standfast.simulation.run import ScenarioFamily, draw_family_scenario, run_world
-from standfast.simulation.world import World
+from standfast.devtools.simulation.run import ScenarioFamily, draw_family_scenario, run_world
+from standfast.devtools.simulation.world import World
 
 
 class Told(Struct, frozen=True):

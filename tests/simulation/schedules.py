@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from tests.simulation.breakages import HERE, Breakage
 from tests.simulation.broken_run import Found
 
-from standfast.simulation.scenario import Scenario
+from standfast.devtools.simulation.scenario import Scenario
 
 FOLDER = HERE / "schedules"
 

@@ -2,9 +2,9 @@
 
 import pytest
 
-from standfast.simulation import fault as faults
-from standfast.simulation.run import run_scenario
-from standfast.simulation.scenario import Scenario, Scheduled
+from standfast.devtools.simulation.faults import fault as faults
+from standfast.devtools.simulation.run import run_scenario
+from standfast.devtools.simulation.scenario import Scenario, Scheduled
 
 
 @pytest.mark.parametrize(

@@ -10,14 +10,14 @@ from standfast.cluster.replicas.requests import apply_replica_request
 from standfast.cluster.replication.feature_level import find_required_feature_level
 from standfast.cluster.replication.releases import get_min_protocol_for_type
 from standfast.conf.policy_model import Replication, ReplicationPolicy
-from standfast.simulation.chronicle import ReplicaPromoted
-from standfast.simulation.fault import Ask, Crash, EraseDisk, PowerCut
-from standfast.simulation.run import run_world
-from standfast.simulation.scenario import Scenario, Scheduled
-from standfast.simulation.world import World
+from standfast.devtools.simulation.chronicle import ReplicaPromoted
+from standfast.devtools.simulation.faults.fault import Ask, Crash, EraseDisk, PowerCut
+from standfast.devtools.simulation.run import run_world
+from standfast.devtools.simulation.scenario import Scenario, Scheduled
+from standfast.devtools.simulation.world import World
+from standfast.wire.control.replicas import ChangeReplica, ReplicaAction
 from standfast.wire.operations import Operation
 from standfast.wire.reasons import NO_REASON, ReasonCode
-from standfast.wire.replicas import ChangeReplica, ReplicaAction
 
 NAME = "service:s0"
 DISABLE_MS, DECLARE_MS, ENABLE_MS = 30_000, 36_000, 38_000

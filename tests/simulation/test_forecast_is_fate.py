@@ -12,11 +12,11 @@ from standfast.cluster.forecast.failure_forecast import forecast_node_failure
 from standfast.cluster.replication.replica import has_epoch_begun
 from standfast.cluster.state import ClusterState
 from standfast.conf.model import Cluster
+from standfast.devtools.simulation.config.configs import build_initial_config
+from standfast.devtools.simulation.scenario import Scenario
+from standfast.devtools.simulation.world import World
 from standfast.ids import NodeId, ServiceName
-from standfast.services.record import ServiceState
-from standfast.simulation.configs import build_initial_config
-from standfast.simulation.scenario import Scenario
-from standfast.simulation.world import World
+from standfast.services.state.record import ServiceState
 
 RUNS = 15  # for each test, so that several processes share the work
 TESTS = 5

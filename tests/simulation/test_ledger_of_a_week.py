@@ -2,15 +2,19 @@
 
 import pytest
 
+from standfast.devtools.simulation.faults import fault as faults
+from standfast.devtools.simulation.rules.outage_reporting import (
+    OutageSpan,
+    RunningCriterion,
+    find_actual_outages,
+)
+from standfast.devtools.simulation.run import run_world
+from standfast.devtools.simulation.scenario import Scenario, Scheduled
+from standfast.devtools.simulation.world import World
 from standfast.ids import NodeId
 from standfast.ledger.causes import trace_causes
 from standfast.ledger.interruptions import find_interruptions
 from standfast.ledger.service_state import Interruption
-from standfast.simulation import fault as faults
-from standfast.simulation.rules.outage_reporting import OutageSpan, RunningCriterion, find_actual_outages
-from standfast.simulation.run import run_world
-from standfast.simulation.scenario import Scenario, Scheduled
-from standfast.simulation.world import World
 from standfast.wire.operations import Operation
 
 ONE, TWO, THREE = NodeId(1), NodeId(2), NodeId(3)

@@ -6,14 +6,14 @@ import pytest
 from msgspec.structs import replace
 
 from standfast.conf.instances import is_copy
+from standfast.devtools.simulation.ledgers import SimulatedEventLogs
+from standfast.devtools.simulation.rules.outage_reporting import check_outages_reported
+from standfast.devtools.simulation.rules.verdict import Verdict
+from standfast.devtools.simulation.run import ScenarioFamily, draw_family_scenario, run_world
+from standfast.devtools.simulation.world import World
 from standfast.ledger.causes import trace_causes
 from standfast.ledger.report import build_report
 from standfast.ledger.service_location import describe_state_cause, locate_service
-from standfast.simulation.ledgers import SimulatedEventLogs
-from standfast.simulation.rules.outage_reporting import check_outages_reported
-from standfast.simulation.rules.verdict import Verdict
-from standfast.simulation.run import ScenarioFamily, draw_family_scenario, run_world
-from standfast.simulation.world import World
 from standfast.wire.ledger import LedgerLine
 
 SEEDS = {

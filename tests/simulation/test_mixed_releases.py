@@ -18,10 +18,10 @@ from standfast.cluster import participant
 from standfast.cluster.participant_events import ManagerSwitched
 from standfast.cluster.tests.cluster_story import ClusterStory
 from standfast.cluster.tests.story_world import state_of
-from standfast.simulation.chronicle import AgentCalled, ConditionsChanged
-from standfast.simulation.fault import Crash, Fault, KillDaemon, PowerCut
-from standfast.simulation.run import ScenarioFamily, run_world
-from standfast.simulation.scenario import Scenario, Scheduled
+from standfast.devtools.simulation.chronicle import AgentCalled, ConditionsChanged
+from standfast.devtools.simulation.faults.fault import Crash, Fault, KillDaemon, PowerCut
+from standfast.devtools.simulation.run import ScenarioFamily, run_world
+from standfast.devtools.simulation.scenario import Scenario, Scheduled
 
 MIXTURES = [one for one in product(ALL_RELEASES, repeat=3) if CURRENT in one and len(set(one)) > 1]
 ORDERS = list(permutations((1, 2, 3)))

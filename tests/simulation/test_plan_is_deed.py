@@ -14,14 +14,19 @@ from standfast.cluster.participant_events import RequestSubmitted
 from standfast.cluster.replication.replica import has_epoch_begun
 from standfast.cluster.state import ClusterState, ConfigRequest
 from standfast.conf.model import Cluster
+from standfast.devtools.simulation.chronicle import (
+    AgentCalled,
+    ServiceActionBegan,
+    ServiceReconfigBegan,
+    Step,
+)
+from standfast.devtools.simulation.scenario import Scenario
+from standfast.devtools.simulation.trees import identify_resource
+from standfast.devtools.simulation.world import World
 from standfast.ids import NodeId, ServiceName
 from standfast.resources.builtin import BUILTIN_AGENTS
 from standfast.resources.resource import ResourceNode, iter_subtree
 from standfast.resources.tree import build_trees
-from standfast.simulation.chronicle import AgentCalled, ServiceActionBegan, ServiceReconfigBegan, Step
-from standfast.simulation.scenario import Scenario
-from standfast.simulation.trees import identify_resource
-from standfast.simulation.world import World
 
 PAIRS = 12  # for each test, so that several processes share the work
 TESTS = 8

@@ -5,9 +5,9 @@ import pytest
 from standfast.cluster.participant import create, step
 from standfast.cluster.participant_events import AttributeSubmitted
 from standfast.cluster.tests.constrained_cluster import ConstrainedCluster
+from standfast.devtools.simulation.ledgers import SimulatedEventLogs
 from standfast.ledger.report import Report, build_report
 from standfast.ledger.service_location import describe_state_cause, locate_service
-from standfast.simulation.ledgers import SimulatedEventLogs
 from standfast.wire.bans import Ban, build_ban_write
 from standfast.wire.ledger import LedgerLine
 

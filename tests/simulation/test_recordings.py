@@ -9,11 +9,11 @@ from standfast.cluster import participant as core
 from standfast.cluster import recording
 from standfast.cluster.forecast.replay_divergence import AlternativeConfigReplay, compare_replay_step
 from standfast.cluster.recording import Line, RecordedEvent, RecordedSnapshot
+from standfast.devtools.simulation.daemon_recordings import Reel, RunRecorder
+from standfast.devtools.simulation.run import run_world
+from standfast.devtools.simulation.scenario import draw_scenario
+from standfast.devtools.simulation.world import World
 from standfast.replay.redacted_copy import redact_recording
-from standfast.simulation.daemon_recordings import Reel, RunRecorder
-from standfast.simulation.run import run_world
-from standfast.simulation.scenario import draw_scenario
-from standfast.simulation.world import World
 
 EVERY = 17  # moments, after which a daemon goes on from what was written
 

@@ -6,9 +6,9 @@ from tests.simulation.breakages import HERE, Breakage, breakages, broken_tree, r
 from tests.simulation.broken_run import Order
 from tests.simulation.schedules import FOLDER, path_of, regression_of
 
-from standfast.simulation.rules.outage_reporting import check_outages_reported
-from standfast.simulation.run import run_world
-from standfast.simulation.world import World
+from standfast.devtools.simulation.rules.outage_reporting import check_outages_reported
+from standfast.devtools.simulation.run import run_world
+from standfast.devtools.simulation.world import World
 
 ALL = breakages()
 SHOWN = [b for b in ALL if not b.guarded]

@@ -11,8 +11,8 @@ from pathlib import Path
 from msgspec import json
 from tests.simulation.recorded_run import Told
 
-from standfast.simulation.fault import Corrupt
-from standfast.simulation.scenario import draw_scenario
+from standfast.devtools.simulation.faults.fault import Corrupt
+from standfast.devtools.simulation.scenario import draw_scenario
 
 SEEDS = range(1, 13)
 

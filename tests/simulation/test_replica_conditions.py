@@ -18,11 +18,11 @@ from standfast.cluster.replicas.replica_state import apply_replica_report, is_re
 from standfast.cluster.replication.releases import reset_newer_protocol_fields
 from standfast.cluster.state import ConfigRequest
 from standfast.conf.policy_model import Replication, ReplicationPolicy
-from standfast.simulation.chronicle import OperatorRequestAnswered, ReplicaPromoted
-from standfast.simulation.fault import Ask, Crash
-from standfast.simulation.run import run_world
-from standfast.simulation.scenario import Scenario, Scheduled
-from standfast.simulation.world import World
+from standfast.devtools.simulation.chronicle import OperatorRequestAnswered, ReplicaPromoted
+from standfast.devtools.simulation.faults.fault import Ask, Crash
+from standfast.devtools.simulation.run import run_world
+from standfast.devtools.simulation.scenario import Scenario, Scheduled
+from standfast.devtools.simulation.world import World
 from standfast.wire.health import Severity
 from standfast.wire.operations import Code, Operation
 from standfast.wire.replica_agent import ConditionKind, ReplicaCondition, ReplicaReport

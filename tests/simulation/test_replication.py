@@ -9,8 +9,8 @@ from standfast.cluster.forecast.move_plan import forecast_moves
 from standfast.cluster.replicas.availability import list_replica_objections
 from standfast.cluster.state import DrainRequest
 from standfast.conf.policy_model import Replication, ReplicationPolicy
-from standfast.simulation.chronicle import DaemonUp, ReplicaPromoted
-from standfast.simulation.fault import (
+from standfast.devtools.simulation.chronicle import DaemonUp, ReplicaPromoted
+from standfast.devtools.simulation.faults.fault import (
     Ask,
     Crash,
     Defect,
@@ -20,9 +20,9 @@ from standfast.simulation.fault import (
     PowerCut,
     ServiceDies,
 )
-from standfast.simulation.run import ScenarioFamily, draw_family_scenario, run_world
-from standfast.simulation.scenario import Scenario, Scheduled
-from standfast.simulation.world import World
+from standfast.devtools.simulation.run import ScenarioFamily, draw_family_scenario, run_world
+from standfast.devtools.simulation.scenario import Scenario, Scheduled
+from standfast.devtools.simulation.world import World
 from standfast.wire.operations import Operation
 
 FAULT_MS = 40_000

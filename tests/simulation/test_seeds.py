@@ -5,7 +5,7 @@ A failure prints its seed; `./run sim --seed S` finds the shortest schedule that
 
 import pytest
 
-from standfast.simulation.run import ScenarioFamily, draw_family_scenario, run_scenario, run_seed
+from standfast.devtools.simulation.run import ScenarioFamily, draw_family_scenario, run_scenario, run_seed
 
 SEEDS = 25  # for each test, so that several processes share the work
 TESTS = 5

@@ -2,14 +2,14 @@
 
 import pytest
 
-from standfast.cluster.fence_lease import LeaseNegotiator
+from standfast.cluster.fencing.fence_lease import LeaseNegotiator
 from standfast.cluster.state import FenceIntentRequest
 from standfast.conf.fencing.self_fencing import find_plan
-from standfast.simulation.fault import ChangeFenceDisks
-from standfast.simulation.fault_effects import inject_fault
-from standfast.simulation.run import ScenarioFamily, run_seed, simulate_until_settled
-from standfast.simulation.scenario import Scenario
-from standfast.simulation.world import World
+from standfast.devtools.simulation.faults.fault import ChangeFenceDisks
+from standfast.devtools.simulation.faults.fault_effects import inject_fault
+from standfast.devtools.simulation.run import ScenarioFamily, run_seed, simulate_until_settled
+from standfast.devtools.simulation.scenario import Scenario
+from standfast.devtools.simulation.world import World
 from standfast.wire.reasons import NO_REASON
 
 

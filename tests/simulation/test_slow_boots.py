@@ -5,12 +5,12 @@ from random import Random
 
 import pytest
 
+from standfast.devtools.simulation.chronicle import FenceEnded
+from standfast.devtools.simulation.faults import fault as faults
+from standfast.devtools.simulation.run import run_world
+from standfast.devtools.simulation.scenario import Scenario, Scheduled
+from standfast.devtools.simulation.world import World
 from standfast.ids import NodeId
-from standfast.simulation import fault as faults
-from standfast.simulation.chronicle import FenceEnded
-from standfast.simulation.run import run_world
-from standfast.simulation.scenario import Scenario, Scheduled
-from standfast.simulation.world import World
 
 CUT_MS = 200_000  # all are there by then
 

@@ -9,11 +9,11 @@ from standfast.cluster.forecast.move_plan import forecast_moves
 from standfast.cluster.replicas.orders import build_assignment
 from standfast.cluster.state import DrainRequest
 from standfast.conf.policy_model import Replication, ReplicationPolicy
+from standfast.devtools.simulation.faults.fault import Ask, Drain, InstanceDies, LeaveOrderly
+from standfast.devtools.simulation.run import run_world
+from standfast.devtools.simulation.scenario import Scenario, Scheduled
+from standfast.devtools.simulation.world import World
 from standfast.node.services.switchover_preparation import PREPARE_S_MAX
-from standfast.simulation.fault import Ask, Drain, InstanceDies, LeaveOrderly
-from standfast.simulation.run import run_world
-from standfast.simulation.scenario import Scenario, Scheduled
-from standfast.simulation.world import World
 from standfast.wire.operations import Operation
 
 BEGIN_MS = 30_000

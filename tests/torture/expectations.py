@@ -6,7 +6,7 @@ from itertools import pairwise
 
 from tests.torture.workload import MARKER, map_servers
 
-from standfast.conf.structural_edits import Services
+from standfast.devtools.simulation.config.structural_edits import Services
 
 DISABLED, FROZEN, DRAINED = "disabled", "frozen", "drained"
 

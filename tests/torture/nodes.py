@@ -19,11 +19,11 @@ from tests.corosync.storm_lab import ask_power_switch
 from tests.daemon_calls import status_at
 from tests.torture.workload import OCF_PROVIDERS, PROGRAMS, Variant, Workload
 
-from standfast.conf.structural_edits import Services
+from standfast.devtools.simulation.config.structural_edits import Services
 from standfast.lab.client_protocol import DiskState
 from standfast.lab.cluster import Lab, LabOptions
 from standfast.lab.console import start_console
-from standfast.wire.control import Status
+from standfast.wire.control.protocol import Status
 
 COMMAND_TIMEOUT_S = 120.0
 CONTROL_SOCKET = "/run/standfast/control.sock"

@@ -8,7 +8,7 @@ from tests.torture.expectations import DISABLED, DRAINED, FROZEN
 from tests.torture.trial import Trial
 from tests.torture.workload import TYPOS, map_servers, set_typos
 
-from standfast.conf.structural_edits import apply_random_service_edits
+from standfast.devtools.simulation.config.structural_edits import apply_random_service_edits
 
 PAUSES_S = (0, 0.3, 1, 1, 2, 4, 8)
 ANSWER_WAIT_S = 6

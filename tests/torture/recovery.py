@@ -13,7 +13,7 @@ from tests.torture.trial import Trial
 from tests.torture.workload import correct_services, map_servers
 
 from standfast.errors import StandfastError
-from standfast.wire.control import Status
+from standfast.wire.control.protocol import Status
 
 RECOVERY_TIMEOUT_S = 180  # ample for a heavily loaded machine; longer than any command's timeout
 NODE_RETRY_S = 10

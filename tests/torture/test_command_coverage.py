@@ -8,7 +8,7 @@ from pathlib import Path
 
 from standfast.command_line.remote_table import REMOTE_FORMS
 from standfast.command_line.table import get_canonical_name, list_forms, list_subcommands
-from standfast.wire.ricci import Right
+from standfast.wire.management.ricci import Right
 
 HERE = Path(__file__).parent
 

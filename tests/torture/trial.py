@@ -14,7 +14,7 @@ from tests.torture.judge import Judge
 from tests.torture.nodes import Nodes
 from tests.torture.workload import Workload
 
-from standfast.conf.structural_edits import Services
+from standfast.devtools.simulation.config.structural_edits import Services
 from standfast.errors import StandfastError
 
 POLL_S = 0.25

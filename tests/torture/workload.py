@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from tests.torture.judge import Event
 
 from standfast.conf.model import ResourceElement
-from standfast.conf.structural_edits import Services, drop_resources_without_agent
+from standfast.devtools.simulation.config.structural_edits import Services, drop_resources_without_agent
 from standfast.resources.special_attributes import INDEPENDENT
 
 OCF_PROVIDERS = Path("/usr/lib/ocf/resource.d")

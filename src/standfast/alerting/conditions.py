@@ -9,10 +9,10 @@ from collections.abc import Mapping, Sequence
 
 from msgspec.structs import replace
 
-from standfast.wire.control import CloneStatus, NodeStatus, ServiceStatus, Status
+from standfast.wire.control.protocol import CloneStatus, NodeStatus, ServiceStatus, Status
+from standfast.wire.control.status_rows import describe_running_copies, group_instances
 from standfast.wire.health import Cause, CauseKind, FencingPhase, NodeCondition, ServiceCondition
 from standfast.wire.node_maintenance import list_nodes_in_maintenance
-from standfast.wire.status_rows import describe_running_copies, group_instances
 
 _BY_STATE = {
     "started": ServiceCondition.RUNNING,

@@ -15,7 +15,8 @@ from standfast.alerting.node_problems import build_device_problem
 from standfast.alerting.problem_builder import build_warning
 from standfast.alerting.service_problems import build_unstable_service_problem
 from standfast.wire.boot_receipt import RAM_ONLY
-from standfast.wire.control import NodeStatus, ServiceStatus, Status
+from standfast.wire.control.maintenance import NOT_FENCED
+from standfast.wire.control.protocol import NodeStatus, ServiceStatus, Status
 from standfast.wire.health import (
     Cause,
     CauseKind,
@@ -25,8 +26,7 @@ from standfast.wire.health import (
     ProblemKind,
     Severity,
 )
-from standfast.wire.legacy_warnings import parse_warning_text
-from standfast.wire.maintenance import NOT_FENCED
+from standfast.wire.legacy.warnings import parse_warning_text
 from standfast.wire.remedy_names import rename_commands
 
 _FENCING_FAILED = re.compile(

@@ -9,8 +9,8 @@ from msgspec.structs import replace
 
 from standfast.alerting.problem_builder import add_effects, format_names
 from standfast.alerting.service_problems import NodeEffect
-from standfast.wire.control import NodeStatus, Status
-from standfast.wire.fencing import FenceReport, Proof
+from standfast.wire.control.fencing import FenceReport, Proof
+from standfast.wire.control.protocol import NodeStatus, Status
 from standfast.wire.health import (
     FencingPhase,
     FencingProgress,

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Sequence
 from msgspec.structs import replace
 
 from standfast.wire.health import Place, Problem, ProblemKind, Remedy, Severity, WarningFields
-from standfast.wire.legacy_warnings import decode_fields
+from standfast.wire.legacy.warnings import decode_fields
 
 NAMES_SHOWN = 4  # further names are counted
 

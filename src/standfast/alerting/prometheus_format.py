@@ -6,9 +6,9 @@ Pure. Source: Prometheus, "Exposition formats".
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
-from standfast.wire.control import CloneStatus, Status
+from standfast.wire.control.protocol import CloneStatus, Status
+from standfast.wire.control.status_rows import list_all_rows
 from standfast.wire.health import Problem, ServiceCondition, Severity
-from standfast.wire.status_rows import list_all_rows
 
 MEDIA_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 

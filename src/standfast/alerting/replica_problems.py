@@ -6,11 +6,11 @@ Pure.
 from collections.abc import Collection, Iterable, Iterator
 
 from standfast.alerting.problem_builder import build_warning, shorten_service_name
-from standfast.wire.control import ServiceStatus, Status
+from standfast.wire.control.protocol import ServiceStatus, Status
+from standfast.wire.control.replicas import ReplicaStatus
 from standfast.wire.health import Place, Problem, ProblemKind, Severity, WarningFields
-from standfast.wire.replacements import describe_journal, find_journal
 from standfast.wire.replica_agent import ConditionKind, ReplicaCondition
-from standfast.wire.replicas import ReplicaStatus
+from standfast.wire.steps.replacements import describe_journal, find_journal
 
 _STATES: dict[str, str] = {
     ConditionKind.ARCHIVE_BACKLOG: "the WAL archive is behind on {}",

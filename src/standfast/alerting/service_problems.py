@@ -21,7 +21,9 @@ from standfast.alerting.replica_problems import (
     find_replacement_problems,
     list_stopped_for_replacement,
 )
-from standfast.wire.control import CloneStatus, ServiceStatus, Status
+from standfast.wire.control.protocol import CloneStatus, ServiceStatus, Status
+from standfast.wire.control.replicas import CopyStatus, FailoverRisk, ReplicaStatus
+from standfast.wire.control.status_rows import group_instances, list_all_rows
 from standfast.wire.health import (
     Cause,
     CauseKind,
@@ -36,8 +38,6 @@ from standfast.wire.health import (
     WarningFields,
 )
 from standfast.wire.replica_agent import ReplicaState
-from standfast.wire.replicas import CopyStatus, FailoverRisk, ReplicaStatus
-from standfast.wire.status_rows import group_instances, list_all_rows
 
 _NO_CAUSE = Cause(kind=CauseKind.OTHER.value, text="")
 _CLUSVCADM_OPTIONS = {

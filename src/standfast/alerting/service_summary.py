@@ -10,10 +10,10 @@ from msgspec import Struct
 from standfast.alerting.problem_builder import shorten_service_name
 from standfast.alerting.status_problems import assess_status
 from standfast.wire.bans import Ban, list_bans
-from standfast.wire.control import CloneStatus, ServiceStatus, Status
+from standfast.wire.control.protocol import CloneStatus, ServiceStatus, Status
+from standfast.wire.control.replicas import CopyStatus
+from standfast.wire.control.status_rows import group_instances, list_all_rows
 from standfast.wire.health import Cause, ServiceCondition
-from standfast.wire.replicas import CopyStatus
-from standfast.wire.status_rows import group_instances, list_all_rows
 
 
 class CopySummary(Struct, frozen=True, kw_only=True):

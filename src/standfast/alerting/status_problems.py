@@ -15,8 +15,9 @@ from standfast.alerting.node_problems import find_node_problems, find_unproven_f
 from standfast.alerting.problem_builder import build_warning, make_keys_unique, merge_equal_problems
 from standfast.alerting.service_problems import find_service_problems
 from standfast.wire.boot_receipt import RAM_ONLY
-from standfast.wire.control import NodeState, NodeStatus, Status
-from standfast.wire.fencing import FenceReport
+from standfast.wire.control.fencing import FenceReport
+from standfast.wire.control.maintenance import MAINTENANCE_NOTE
+from standfast.wire.control.protocol import NodeState, NodeStatus, Status
 from standfast.wire.health import (
     ADVISORY,
     Check,
@@ -29,8 +30,7 @@ from standfast.wire.health import (
     RemedyOperation,
     Severity,
 )
-from standfast.wire.legacy_warnings import decode_warning
-from standfast.wire.maintenance import MAINTENANCE_NOTE
+from standfast.wire.legacy.warnings import decode_warning
 from standfast.wire.storage import DATA_KINDS, find_warning_item
 from standfast.wire.storage_overview import describe_locks
 

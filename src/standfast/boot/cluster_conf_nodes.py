@@ -7,19 +7,19 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from standfast.boot.site.paths import BootPaths
-from standfast.conf.document import Document
+from standfast.conf.checks.findings import render_finding
+from standfast.conf.checks.machine import FactCollector
+from standfast.conf.checks.single_failures import check_quorum_after_node_failure
 from standfast.conf.edit.ccs_tool_edits import AddNodeOptions, add_node
 from standfast.conf.edit.fence_edits import add_unfencing, is_used_for_unfencing
 from standfast.conf.edit.named_edits import require_node
 from standfast.conf.edit.node_edits import find_lowest_free_id, find_node, remove_node_entry, render_skeleton
 from standfast.conf.edit.versions import increment_config_version
 from standfast.conf.fencing.fence_agent_quirks import needs_unfencing
-from standfast.conf.findings import render_finding
 from standfast.conf.load import load
-from standfast.conf.machine import FactCollector
 from standfast.conf.model import Cluster
-from standfast.conf.parse import parse
-from standfast.conf.single_failures import check_quorum_after_node_failure
+from standfast.conf.syntax.document import Document
+from standfast.conf.syntax.parse import parse
 from standfast.errors import ConfError
 from standfast.node.corosync.corosync_process import get_key_path, make_key
 from standfast.node.files.files import read_file, replace_file_durably

@@ -17,7 +17,7 @@ from standfast.boot.settings_store import load_site, lock_directory
 from standfast.boot.site.paths import BootPaths
 from standfast.boot.site.settings import BootNode, Site, make_settings_error
 from standfast.conf.load import load
-from standfast.conf.parse import BYTES_MAX
+from standfast.conf.syntax.parse import BYTES_MAX
 from standfast.decoding import UnreadableError, from_json
 from standfast.errors import ConfError, StandfastError
 from standfast.node.files.cluster_conf import parse_config_version

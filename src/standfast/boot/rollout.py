@@ -17,9 +17,9 @@ from standfast.boot.site.settings import BootNode, Site
 from standfast.boot.stages import FAILED, JOINED, STAGES, read_boots
 from standfast.decoding import UnreadableError
 from standfast.errors import StandfastError
-from standfast.wire import rolling_reboot
-from standfast.wire.control import Status
-from standfast.wire.rollout import RESUME_HINT, SETTLE_S, WAIT_S_MAX, resolve_rollout_state
+from standfast.wire.control.protocol import Status
+from standfast.wire.control.rollout import RESUME_HINT, SETTLE_S, WAIT_S_MAX, resolve_rollout_state
+from standfast.wire.management import rolling_reboot
 
 POLL_S = 3.0
 

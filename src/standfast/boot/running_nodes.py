@@ -12,7 +12,7 @@ from standfast.boot.node_ssh import ANSWER_S_MAX, ASKED_AT_ONCE, find_quorate_me
 from standfast.boot.site.paths import BootPaths
 from standfast.boot.site.settings import BootNode, Site
 from standfast.decoding import UnreadableError, from_json
-from standfast.wire.control import LINE_BYTES_MAX, Status
+from standfast.wire.control.protocol import LINE_BYTES_MAX, Status
 
 _QUESTION = "cat /proc/sys/kernel/random/boot_id /proc/cmdline && clustat -Q"
 _IMAGE = re.compile(r"\bstandfast\.image=([0-9]{1,9})\b")

@@ -17,17 +17,23 @@ from typing import Any, NoReturn
 
 from msgspec import Struct
 
-from standfast.cli.services.service_state import qualify_service_name
+from standfast.cli.service_state import qualify_service_name
 from standfast.conf.instances import get_configured_name
 from standfast.conf.model import ResourceManager, Service
 from standfast.errors import StandfastError
 from standfast.ids import ServiceName
 from standfast.operations.daemon_client import make_daemon_client
 from standfast.wire.agent_calls import STOP_PROCESSING
-from standfast.wire.control import GetStatus, OperateService, ServiceOperationResult, ServiceStatus, Status
+from standfast.wire.control.protocol import (
+    GetStatus,
+    OperateService,
+    ServiceOperationResult,
+    ServiceStatus,
+    Status,
+)
+from standfast.wire.control.status_rows import list_all_rows
 from standfast.wire.operations import Code, Operation
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
-from standfast.wire.status_rows import list_all_rows
 
 ANSWER_S_MAX = 30.0  # timeout for status queries; operations have none
 

@@ -13,8 +13,8 @@ from standfast.cli.events import (
     service_status,
     service_stop,
 )
-from standfast.cli.services.service_state import qualify_service_name
-from standfast.wire.control import ServiceStatus
+from standfast.cli.service_state import qualify_service_name
+from standfast.wire.control.protocol import ServiceStatus
 from standfast.wire.operations import Code
 
 

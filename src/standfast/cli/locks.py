@@ -17,7 +17,7 @@ from standfast.linux.kernel_calls import create_memfd, set_child_subreaper
 from standfast.linux.lock_processes import format_marker
 from standfast.linux.process_table import list_process_tree
 from standfast.operations.daemon_client import describe_unexpected_response, make_daemon_client
-from standfast.wire.locks import TIMEOUT_S_MAX, GetLocks, Locks, find_lock_name_error
+from standfast.wire.control.locks import TIMEOUT_S_MAX, GetLocks, Locks, find_lock_name_error
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 
 LOST, TIMED_OUT, FAILED, NOT_EXECUTABLE, NOT_FOUND = 123, 124, 125, 126, 127

@@ -6,8 +6,8 @@ from typing import TextIO
 
 from standfast.errors import UnreachableError
 from standfast.operations.daemon_client import DaemonRequestSender
-from standfast.wire.control import GetStatus, Status
-from standfast.wire.daemon import DaemonReport, GetDaemon
+from standfast.wire.control.daemon import DaemonReport, GetDaemon
+from standfast.wire.control.protocol import GetStatus, Status
 
 ANSWER_S_MAX = 10.0  # longest wait for the daemon
 

@@ -8,9 +8,9 @@ from msgspec.structs import replace
 from standfast.cluster import entry as entries
 from standfast.cluster import leaving, membership
 from standfast.cluster import proposal as cluster_proposal
-from standfast.cluster.agent_failures import record_agent_failure
 from standfast.cluster.attributes.facts import AttributesWritten, apply_attribute_writes
-from standfast.cluster.configuration import activation, staging
+from standfast.cluster.config import activation, staging
+from standfast.cluster.fencing.victim_last_report import describe_last_report
 from standfast.cluster.health_entries import HealthReported, LinksAndMountsReported
 from standfast.cluster.locks.facts import LockFact, apply_lock_fact
 from standfast.cluster.maintenance.requests import (
@@ -41,8 +41,9 @@ from standfast.cluster.roles.role_state import (
     disable_conflicting_primaries,
     updates_roles,
 )
-from standfast.cluster.rollout_state import RolloutReported, apply_rollout_report
-from standfast.cluster.scheduler_input import build_scheduler_context, has_start_requirements
+from standfast.cluster.rollout.rollout_state import RolloutReported, apply_rollout_report
+from standfast.cluster.services.agent_failures import record_agent_failure
+from standfast.cluster.services.scheduler_input import build_scheduler_context, has_start_requirements
 from standfast.cluster.state import (
     ClusterState,
     FencedRequest,
@@ -53,7 +54,6 @@ from standfast.cluster.state import (
 )
 from standfast.cluster.store.store_replication import StorePersisted, apply_store_persisted
 from standfast.cluster.store.stored_services import disables_on_failure
-from standfast.cluster.victim_last_report import describe_last_report
 from standfast.cluster.vote_requests import apply_vote_change
 from standfast.fencing import domain as fencing
 from standfast.fencing.device_checks import replace_check_report
@@ -72,16 +72,21 @@ from standfast.fencing.results import (
     record_operator_agent_runs,
 )
 from standfast.ids import NodeId
-from standfast.services import proposal as service_proposal
-from standfast.services import transitions
-from standfast.services.enforcement import drop_unsafe_starts
-from standfast.services.failed_nodes import update_node_lists
-from standfast.services.on_fail import apply_on_fail
-from standfast.services.proposal import ServiceFact, ServiceProposal
-from standfast.services.record import ServiceRecord
-from standfast.services.repeated_failures import clear_fail_count, increment_fail_count
-from standfast.services.sorted_records import remove_by_name, replace_subset, select_by_names, upsert_record
-from standfast.wire.fencing import AgentRun
+from standfast.services.scheduler.enforcement import drop_unsafe_starts
+from standfast.services.state import proposal as service_proposal
+from standfast.services.state import transitions
+from standfast.services.state.failed_nodes import update_node_lists
+from standfast.services.state.on_fail import apply_on_fail
+from standfast.services.state.proposal import ServiceFact, ServiceProposal
+from standfast.services.state.record import ServiceRecord
+from standfast.services.state.repeated_failures import clear_fail_count, increment_fail_count
+from standfast.services.state.sorted_records import (
+    remove_by_name,
+    replace_subset,
+    select_by_names,
+    upsert_record,
+)
+from standfast.wire.control.fencing import AgentRun
 from standfast.wire.operations import Code
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 

@@ -5,8 +5,8 @@ from operator import attrgetter
 from msgspec import Struct
 
 from standfast.cluster import state as cluster_state
-from standfast.cluster.configuration.startup_offer import is_offer_pending
-from standfast.cluster.configuration.update_policy import (
+from standfast.cluster.config.startup_offer import is_offer_pending
+from standfast.cluster.config.update_policy import (
     propose_config_step,
     propose_distribution_end,
 )
@@ -41,26 +41,26 @@ from standfast.cluster.proposal import (
 from standfast.cluster.replicas.availability import find_missing_successor
 from standfast.cluster.replication.feature_level import find_required_feature_level
 from standfast.cluster.replication.releases import NEGOTIATION_SINCE
-from standfast.cluster.rollout_drain import propose_undrain_for_outage
-from standfast.cluster.scheduler_input import SchedulerContextCache, update_context_cache
+from standfast.cluster.rollout.rollout_drain import propose_undrain_for_outage
+from standfast.cluster.services.scheduler_input import SchedulerContextCache, update_context_cache
 from standfast.cluster.state import ClusterState, MemberStatus
 from standfast.cluster.store.fencing_limit import find_caused_fencing, find_next_recovery_ms
 from standfast.cluster.vote_requests import decide_vote_request
 from standfast.conf.instances import list_instances
 from standfast.conf.model import Cluster
-from standfast.conf.values import read_flag
+from standfast.conf.syntax.values import read_flag
 from standfast.fencing import domain as fencing
 from standfast.ids import NodeId, ServiceName
-from standfast.services import coordinator_decisions
 from standfast.services.identity_cache import cache_by_identity
 from standfast.services.instance_index import index_instances
-from standfast.services.on_fail import (
+from standfast.services.scheduler import coordinator_decisions
+from standfast.services.state.on_fail import (
     is_fenced_on_failed_stop,
     is_left_untouched,
     recover_without_fencing,
 )
-from standfast.services.proposal import Answer, ServiceRequest, Start, Stop
-from standfast.services.record import ServiceState
+from standfast.services.state.proposal import Answer, ServiceRequest, Start, Stop
+from standfast.services.state.record import ServiceState
 from standfast.wire.operations import Code
 from standfast.wire.reasons import Reason, ReasonCode
 

@@ -18,7 +18,7 @@ from standfast.cluster.replication.epoch import Epoch
 from standfast.cluster.replication.query_entries import StatelessEntry
 from standfast.cluster.replication.releases import REASONS_SINCE
 from standfast.cluster.roles.facts import BarrierFact
-from standfast.cluster.rollout_state import RolloutReported
+from standfast.cluster.rollout.rollout_state import RolloutReported
 from standfast.cluster.state import (
     PROTOCOL_VERSION_MIN,
     ClusterState,
@@ -32,9 +32,9 @@ from standfast.conf.resource_identity import Identity
 from standfast.decoding import from_json
 from standfast.fencing.device_checks import CheckReport
 from standfast.ids import BootId, Incarnation, NodeId, ServiceName
-from standfast.services.proposal import ServiceFact
+from standfast.services.state.proposal import ServiceFact
 from standfast.wire.attributes import NodeAttribute
-from standfast.wire.fencing import AgentRun
+from standfast.wire.control.fencing import AgentRun
 from standfast.wire.ledger import Requester
 from standfast.wire.reason_encoding import decode_reason_hook, encode_reason, to_legacy_text
 

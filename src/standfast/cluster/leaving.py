@@ -10,16 +10,16 @@ from msgspec.structs import replace
 from standfast.cluster.membership import reevaluate_placement, replace_member
 from standfast.cluster.replication.feature_level import Requirement, describe_unmet_requirement
 from standfast.cluster.replication.releases import MANAGER_SINCE
-from standfast.cluster.scheduler_input import build_scheduler_context
-from standfast.cluster.service_order import get_dependency_graph
+from standfast.cluster.services.scheduler_input import build_scheduler_context
+from standfast.cluster.services.service_order import get_dependency_graph
 from standfast.cluster.state import ClusterState, Drained
 from standfast.conf.instances import get_configured_name
 from standfast.ids import NodeId
 from standfast.membership.quorum import MemberRemoved, apply_quorum_event
-from standfast.services import transitions
-from standfast.services.operator_advice import describe_hold, format_clusvcadm_command
-from standfast.services.placement import make_constraints
-from standfast.services.record import ServiceState
+from standfast.services.scheduler.operator_advice import describe_hold, format_clusvcadm_command
+from standfast.services.scheduler.placement import make_constraints
+from standfast.services.state import transitions
+from standfast.services.state.record import ServiceState
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 
 

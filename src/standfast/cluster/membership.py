@@ -8,10 +8,9 @@ from collections.abc import Collection
 from msgspec.structs import replace
 
 from standfast.cluster.attributes.facts import reset_transient_attributes
-from standfast.cluster.configuration import staging
-from standfast.cluster.dlm_use import may_hold_dlm_locks
+from standfast.cluster.config import staging
 from standfast.cluster.entry import Inventory, Joiner
-from standfast.cluster.fence_delays import extend_fence_delays
+from standfast.cluster.fencing.fence_delays import extend_fence_delays
 from standfast.cluster.proposal import BeginEpoch, DeclareVictim
 from standfast.cluster.replication import releases
 from standfast.cluster.replication.feature_level import find_required_feature_level
@@ -23,6 +22,7 @@ from standfast.cluster.state import (
     MemberStatus,
     reset_protocol_2_fields,
 )
+from standfast.cluster.storage.dlm_use import may_hold_dlm_locks
 from standfast.cluster.store.durable_store import FREEZE, MEMBER, get_record
 from standfast.cluster.store.stored_handovers import restore_removal_versions
 from standfast.conf.instances import is_copy, is_primary
@@ -35,14 +35,14 @@ from standfast.fencing.requested_fencing import (
 from standfast.fencing.results import move_victim_to_history
 from standfast.ids import Incarnation, NodeId, ServiceName
 from standfast.membership.quorum import MembersChanged, apply_quorum_event
-from standfast.services import transitions
-from standfast.services.failed_nodes import forget_departed_node
-from standfast.services.handover import mark_joining_node_handovers
 from standfast.services.instance_index import (
     resolve_instance_definitions,
 )
-from standfast.services.record import Flag, ServiceRecord, ServiceState, add_possible_host, is_guest
-from standfast.wire.fencing import AgentRun
+from standfast.services.state import transitions
+from standfast.services.state.failed_nodes import forget_departed_node
+from standfast.services.state.handover import mark_joining_node_handovers
+from standfast.services.state.record import Flag, ServiceRecord, ServiceState, add_possible_host, is_guest
+from standfast.wire.control.fencing import AgentRun
 from standfast.wire.reasons import Reason, ReasonCode
 
 

@@ -27,10 +27,10 @@ from standfast.decoding import collapse_to_line
 from standfast.fencing.device_checks import CheckReport
 from standfast.fencing.domain import AttemptId, CancelAttempt, StartAttempt
 from standfast.ids import ServiceName
-from standfast.services import tasks
-from standfast.services.sorted_records import find_by_name, upsert_record
-from standfast.services.work import Phase, ServiceWork
-from standfast.wire.fencing import AgentRun
+from standfast.services.state.sorted_records import find_by_name, upsert_record
+from standfast.services.work import tasks
+from standfast.services.work.reconcile import Phase, ServiceWork
+from standfast.wire.control.fencing import AgentRun
 from standfast.wire.storage import StorageItem
 
 WRITE_RETRY_MS = 5_000  # delay before a failed write is retried

@@ -12,10 +12,9 @@ from msgspec.structs import replace
 from standfast.cluster import decide as policy
 from standfast.cluster import node_work, pending_requests
 from standfast.cluster import participant_events as events
-from standfast.cluster.agent_failures import remember_agent_failure
 from standfast.cluster.attributes.write_queue import WriteQueue, enqueue_write, report_pending_writes
-from standfast.cluster.configuration import startup_offer
-from standfast.cluster.configuration.startup_offer import OFFER_RETRY_MS
+from standfast.cluster.config import startup_offer
+from standfast.cluster.config.startup_offer import OFFER_RETRY_MS
 from standfast.cluster.entry import Barrier, Entry, Observation, encode_entry_key
 from standfast.cluster.explanation import state_change_text
 from standfast.cluster.maintenance.local_mode import may_keep_services, reconcile_mode, report_withdrawals
@@ -52,11 +51,12 @@ from standfast.cluster.replication.replica import (
 )
 from standfast.cluster.replication.view_opening import OPEN_WAIT_MS
 from standfast.cluster.roles.role_work import record_withdrawals
-from standfast.cluster.services_to_reconcile import ServiceComparison, compare_services
+from standfast.cluster.services.agent_failures import remember_agent_failure
+from standfast.cluster.services.services_to_reconcile import ServiceComparison, compare_services
+from standfast.cluster.services.unreported_failures import list_unreported_failures
 from standfast.cluster.state import GRACE_MS, ClusterState
 from standfast.cluster.store import store_writing
 from standfast.cluster.store.store_writing import StoreWork
-from standfast.cluster.unreported_failures import list_unreported_failures
 from standfast.conf.model import Cluster
 from standfast.ids import NodeId, ServiceName
 from standfast.membership.quorum import Ballot, build_active_vote_table
@@ -66,7 +66,7 @@ from standfast.services.dependencies import UNPLANNED_WAIT_MS, WAIT_EXPIRED
 from standfast.services.instance_index import (
     list_local_instances,
 )
-from standfast.services.tasks import StopService
+from standfast.services.work.tasks import StopService
 
 WorkEvent = (
     events.WorkEnded

@@ -13,7 +13,7 @@ from standfast.conf.model import Cluster
 from standfast.fencing.domain import CancelAttempt, StartAttempt
 from standfast.ids import ServiceName
 from standfast.membership.votes import VoteTable
-from standfast.services.tasks import InitializeService, NotifyCopy, ServiceTask
+from standfast.services.work.tasks import InitializeService, NotifyCopy, ServiceTask
 
 
 class Send(Struct, frozen=True, tag=True, kw_only=True):

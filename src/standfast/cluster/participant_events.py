@@ -16,7 +16,7 @@ from standfast.fencing.domain import AttemptId
 from standfast.ids import NodeId, ServiceName
 from standfast.membership.view import View
 from standfast.wire.attributes import NodeAttribute
-from standfast.wire.fencing import AgentRun
+from standfast.wire.control.fencing import AgentRun
 from standfast.wire.health import AgentFailure
 from standfast.wire.storage import StorageItem
 

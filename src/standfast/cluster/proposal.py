@@ -4,7 +4,7 @@ from msgspec import Struct
 
 from standfast.fencing.domain import BeginFencing
 from standfast.ids import Incarnation, NodeId
-from standfast.services.proposal import ServiceProposal
+from standfast.services.state.proposal import ServiceProposal
 from standfast.wire.reasons import NO_REASON, Reason
 
 

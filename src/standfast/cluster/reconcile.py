@@ -9,9 +9,7 @@ from heapq import nsmallest
 from msgspec import Struct
 from msgspec.structs import replace
 
-from standfast.cluster.agent_failures import attach_agent_failure
-from standfast.cluster.configuration.local_file import reconcile_configuration
-from standfast.cluster.dlm_use import may_hold_dlm_locks
+from standfast.cluster.config.local_file import reconcile_configuration
 from standfast.cluster.entry import (
     Entry,
     EpochPersisted,
@@ -21,8 +19,7 @@ from standfast.cluster.entry import (
     Observation,
     Request,
 )
-from standfast.cluster.export_order import list_exports_to_keep
-from standfast.cluster.fence_work import reconcile_fencing
+from standfast.cluster.fencing.fence_work import reconcile_fencing
 from standfast.cluster.locks.facts import LockUseReported
 from standfast.cluster.maintenance.survey_work import reconcile_survey
 from standfast.cluster.member_reports import reconcile_member_record
@@ -43,37 +40,40 @@ from standfast.cluster.replication.releases import (
 from standfast.cluster.replication.replica import Identity
 from standfast.cluster.roles.facts import BarrierFact
 from standfast.cluster.roles.role_work import add_unannounced_plan, apply_role_rules, reconcile_notifications
-from standfast.cluster.service_order import LocalOrder, OrderGate, get_dependency_graph
-from standfast.cluster.services_to_reconcile import ServiceComparison, compare_services
+from standfast.cluster.services.agent_failures import attach_agent_failure
+from standfast.cluster.services.service_order import LocalOrder, OrderGate, get_dependency_graph
+from standfast.cluster.services.services_to_reconcile import ServiceComparison, compare_services
+from standfast.cluster.services.unreported_failures import report_stopped_failure
 from standfast.cluster.state import ClusterState, Member, MemberStatus, is_epoch_durable
+from standfast.cluster.storage.dlm_use import may_hold_dlm_locks
+from standfast.cluster.storage.export_order import list_exports_to_keep
 from standfast.cluster.store.stored_nodes import is_removed_node_stopping
-from standfast.cluster.unreported_failures import report_stopped_failure
 from standfast.conf.fencing.self_fencing import find_plan
 from standfast.conf.instances import is_copy, is_primary
 from standfast.fencing import domain as fencing
 from standfast.ids import NodeId, ServiceName
 from standfast.services.dependencies import build_dependency_graph
-from standfast.services.handover import Handovers
 from standfast.services.instance_index import (
     index_instances,
 )
-from standfast.services.placement import get_placement_order
-from standfast.services.proposal import FailureReport, PartiallyStopped, ServiceFact
-from standfast.services.record import ServiceRecord, ServiceState, get_migration_target
-from standfast.services.tasks import (
+from standfast.services.scheduler.placement import get_placement_order
+from standfast.services.state.handover import Handovers
+from standfast.services.state.proposal import FailureReport, PartiallyStopped, ServiceFact
+from standfast.services.state.record import ServiceRecord, ServiceState, get_migration_target
+from standfast.services.work.reconcile import (
+    Phase,
+    ServiceWork,
+    may_run_locally,
+    reconcile_service,
+    release_removed_resources,
+)
+from standfast.services.work.tasks import (
     ChangeService,
     InitializeService,
     NotifyCopy,
     ProbeService,
     ServiceTask,
     StopService,
-)
-from standfast.services.work import (
-    Phase,
-    ServiceWork,
-    may_run_locally,
-    reconcile_service,
-    release_removed_resources,
 )
 from standfast.wire.operations import FULL_STOP_SINCE
 

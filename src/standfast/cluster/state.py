@@ -16,18 +16,18 @@ from standfast.conf.model import Cluster, ClusterNode
 from standfast.fencing.domain import FenceDomain
 from standfast.ids import BootId, Incarnation, NodeId, ServiceName
 from standfast.membership.quorum import Ballot, is_durable_majority
+from standfast.services.clones.notify_barrier import NotifyBarrier
 from standfast.services.dependencies import Edge
-from standfast.services.notify_barrier import NotifyBarrier
-from standfast.services.proposal import ServiceRequest, StepResult
-from standfast.services.record import ServiceRecord
-from standfast.services.repeated_failures import FailCount
-from standfast.services.sorted_records import find_by_name
+from standfast.services.state.proposal import ServiceRequest, StepResult
+from standfast.services.state.record import ServiceRecord
+from standfast.services.state.repeated_failures import FailCount
+from standfast.services.state.sorted_records import find_by_name
 from standfast.wire.attributes import NodeAttribute
-from standfast.wire.fencing import AgentRun
-from standfast.wire.maintenance import Maintenance, MaintenanceAction
+from standfast.wire.control.fencing import AgentRun
+from standfast.wire.control.maintenance import Maintenance, MaintenanceAction
+from standfast.wire.control.rollout import Rollout
 from standfast.wire.operations import Code
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
-from standfast.wire.rollout import Rollout
 from standfast.wire.storage import StorageItem
 
 PROTOCOL_VERSION = 4  # the highest version of the log's records that this program speaks

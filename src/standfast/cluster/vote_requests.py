@@ -13,7 +13,7 @@ from standfast.ids import NodeId
 from standfast.membership import quorum
 from standfast.membership.quorum_after_failure import would_be_quorate
 from standfast.membership.votes import build_vote_table
-from standfast.services.proposal import Answer
+from standfast.services.state.proposal import Answer
 from standfast.wire.operations import Code
 from standfast.wire.reasons import ReasonCode
 

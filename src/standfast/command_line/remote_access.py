@@ -19,7 +19,7 @@ from standfast.command_line.remote_table import (
 )
 from standfast.command_line.table import MAIN_PROGRAM, find_form, get_canonical_name, is_subcommand
 from standfast.conf.redact import is_secret
-from standfast.wire.ricci import Right
+from standfast.wire.management.ricci import Right
 
 ARGUMENTS_MAX = 64
 ARGUMENT_BYTES_MAX = 4096

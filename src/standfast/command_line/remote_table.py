@@ -4,7 +4,7 @@ A command can have several forms; the first that fits a command line applies. An
 spellings. Omit options that print secrets, run a program, log in to another machine or write a file.
 """
 
-from standfast.wire.ricci import Right
+from standfast.wire.management.ricci import Right
 
 
 class RemoteForm:

@@ -3,10 +3,7 @@
 from collections.abc import Mapping
 
 from standfast.conf import model
-from standfast.conf.dlm import read_dlm
-from standfast.conf.document import BLANKS, Element
 from standfast.conf.events import read_event_scripts
-from standfast.conf.iscsi import read_imports
 from standfast.conf.messaging_build import (
     find_enabled_quorum_disk,
     find_quorum_device,
@@ -27,14 +24,17 @@ from standfast.conf.policy_build import (
 from standfast.conf.policy_model import Clone
 from standfast.conf.resource_manager import Shared, index_shared_resources
 from standfast.conf.service_attributes import parse_service_fields
-from standfast.conf.service_elements import (
+from standfast.conf.storage.dlm import read_dlm
+from standfast.conf.storage.features import list_enabled_features
+from standfast.conf.storage.iscsi import read_imports
+from standfast.conf.syntax.document import BLANKS, Element
+from standfast.conf.syntax.service_elements import (
     RULE_ELEMENTS,
     iter_services_with_clones,
     service_name,
     strip_rules,
 )
-from standfast.conf.storage_features import list_enabled_features
-from standfast.conf.values import read_integer
+from standfast.conf.syntax.values import read_integer
 from standfast.ids import NodeId, ServiceName
 
 PAIR_JOIN_S = 45  # how long the first of two nodes waits for the other, as FENCED_MEMBER_DELAY

@@ -3,9 +3,9 @@
 import ast
 from textwrap import dedent
 
-from standfast.conf.document import BLANKS, Element, Text
 from standfast.conf.model import Arguments, EventScript
-from standfast.conf.values import read_integer
+from standfast.conf.syntax.document import BLANKS, Element, Text
+from standfast.conf.syntax.values import read_integer
 
 PRIORITY_DEFAULT = 99
 KINDS = {"": "", "node": "node", "service": "service", "resource": "service", "rg": "service"}

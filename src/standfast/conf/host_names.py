@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from standfast.conf.fencing.fence_agent_quirks import MANUAL, agent_name
 from standfast.conf.fencing.fence_option_names import normalize_option_name
 from standfast.conf.model import Cluster, ClusterNode, FenceStep
-from standfast.conf.values import read_flag
+from standfast.conf.syntax.values import read_flag
 
 _ADDRESS_KEYS = frozenset({"ip", "ipaddr", "server", "host", "hostname"})
 _NAME_CHARS_MAX = 254

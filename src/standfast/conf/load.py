@@ -2,13 +2,13 @@
 
 from msgspec import Struct
 
-from standfast.conf.document import Document
-from standfast.conf.findings import Finding, render_finding
-from standfast.conf.machine import NO_MACHINE_FACTS, MachineFacts
+from standfast.conf.checks.findings import Finding, render_finding
+from standfast.conf.checks.machine import NO_MACHINE_FACTS, MachineFacts
+from standfast.conf.checks.validate import ValidationResult, restrict_to_services, validate
 from standfast.conf.model import Cluster
-from standfast.conf.parse import parse_or_report
 from standfast.conf.resource_manager import Agents
-from standfast.conf.validate import ValidationResult, restrict_to_services, validate
+from standfast.conf.syntax.document import Document
+from standfast.conf.syntax.parse import parse_or_report
 from standfast.errors import ConfError
 
 

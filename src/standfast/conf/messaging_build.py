@@ -4,11 +4,11 @@ from msgspec.structs import replace
 
 from standfast.conf import messaging
 from standfast.conf.corosync.timers import HOLD_MS, QUICK_PING_INTERVAL_MS
-from standfast.conf.document import BLANKS, Element
-from standfast.conf.grammar import CIPHERS, HASHES, LOGGING, TOTEM_SETTINGS
 from standfast.conf.model import StorageFeature
-from standfast.conf.storage_features import find_enabled_section
-from standfast.conf.values import read_flag, read_integer
+from standfast.conf.storage.features import find_enabled_section
+from standfast.conf.syntax.document import BLANKS, Element
+from standfast.conf.syntax.grammar import CIPHERS, HASHES, LOGGING, TOTEM_SETTINGS
+from standfast.conf.syntax.values import read_flag, read_integer
 
 SUBSYSTEMS = (
     *("CFG", "CMAP", "CPG", "KNET", "MAIN", "MON", "QB"),

@@ -1,6 +1,6 @@
 """The typed model of a validated cluster.conf, with defaults filled in.
 
-Made by conf/parse.py and conf/validate.py; everything above reads only this.
+Made by conf/syntax/parse.py and conf/checks/validate.py; everything above reads only this.
 """
 
 from collections.abc import Iterable, Iterator
@@ -8,9 +8,9 @@ from enum import StrEnum
 
 from msgspec import Struct
 
-from standfast.conf.dlm_model import Dlm
 from standfast.conf.messaging import Messaging
 from standfast.conf.policy_model import Amounts, AttributeRule, Clone, Constraint, NodeCheck, OnFail
+from standfast.conf.storage.dlm_model import Dlm
 from standfast.ids import NodeId, ServiceName
 
 Arguments = tuple[tuple[str, str], ...]

@@ -4,11 +4,11 @@ import ipaddress
 import re
 from collections.abc import Iterator
 
-from standfast.conf.document import BLANKS, Element
-from standfast.conf.findings import Finding, SourcePosition, error, fatal, warning
-from standfast.conf.grammar_checks import report_empty_attribute, report_invalid_integer
+from standfast.conf.checks.findings import Finding, SourcePosition, error, fatal, warning
+from standfast.conf.checks.grammar_checks import report_empty_attribute, report_invalid_integer
 from standfast.conf.messaging_build import find_voting_device, list_node_elements
-from standfast.conf.values import read_flag, read_integer
+from standfast.conf.syntax.document import BLANKS, Element
+from standfast.conf.syntax.values import read_flag, read_integer
 
 NAME_BYTES_MAX = 15  # of a cluster; the wire field of RHCS holds 16 with its end
 NODE_NAME_BYTES_MAX = 255

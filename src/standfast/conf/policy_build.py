@@ -3,7 +3,6 @@
 import re
 from collections.abc import Iterator
 
-from standfast.conf.document import BLANKS, Element
 from standfast.conf.model import Arguments, Cluster
 from standfast.conf.policy_model import (
     Amounts,
@@ -20,7 +19,8 @@ from standfast.conf.policy_model import (
     Role,
 )
 from standfast.conf.service_attributes import parse_dependency
-from standfast.conf.values import parse_duration_s, read_flag, read_integer
+from standfast.conf.syntax.document import BLANKS, Element
+from standfast.conf.syntax.values import parse_duration_s, read_flag, read_integer
 from standfast.ids import ServiceName
 
 ALL = "all"

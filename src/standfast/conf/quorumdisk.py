@@ -2,8 +2,7 @@
 
 from collections.abc import Callable, Iterator
 
-from standfast.conf.document import BLANKS, Element
-from standfast.conf.findings import Finding, SourcePosition, error, warning
+from standfast.conf.checks.findings import Finding, SourcePosition, error, warning
 from standfast.conf.messaging import QuorumDisk
 from standfast.conf.messaging_build import (
     HEURISTICS_MAX,
@@ -17,6 +16,7 @@ from standfast.conf.messaging_build import (
     read_token_and_coefficient_ms,
 )
 from standfast.conf.nodes import read_node_votes
+from standfast.conf.syntax.document import BLANKS, Element
 
 NODEID_MAX_WITH_DISK = 16
 TOKEN_MS_MIN_WITH_DISK = 10_000  # in RHCS

@@ -5,9 +5,9 @@ from collections.abc import Callable, Iterable
 
 from msgspec import structs
 
-from standfast.conf.document import Comment, Document, Element, Instruction, Node, walk
-from standfast.conf.findings import Finding
+from standfast.conf.checks.findings import Finding
 from standfast.conf.model import Arguments
+from standfast.conf.syntax.document import Comment, Document, Element, Instruction, Node, walk
 
 HIDDEN = "****"
 QUOTES_MAX = 100  # of one finding; in one with more, everything between them is hidden

@@ -10,8 +10,8 @@ from typing import Any
 
 from msgspec import json
 
-from standfast.conf.document import Document, walk
 from standfast.conf.redact import HIDDEN, is_mask, is_secret
+from standfast.conf.syntax.document import Document, walk
 from standfast.decoding import from_json
 
 ANYWHERE_LENGTH_MIN = 4  # shorter secrets are redacted only as whole words

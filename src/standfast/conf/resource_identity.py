@@ -6,9 +6,9 @@
 import re
 from collections.abc import Iterable, Mapping
 
-from standfast.conf.document import BLANKS
 from standfast.conf.resource_manager import normalize_address
-from standfast.conf.values import read_flag
+from standfast.conf.syntax.document import BLANKS
+from standfast.conf.syntax.values import read_flag
 
 Identifier = tuple[str, str, str]
 """One way to recognise a resource: a namespace, an attribute and its value."""

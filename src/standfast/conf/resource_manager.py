@@ -5,17 +5,17 @@ import re
 from collections.abc import Collection, Iterator, Mapping
 from functools import lru_cache
 
-from standfast.conf import grammar_checks
-from standfast.conf.document import BLANKS, Element, walk
+from standfast.conf.checks import grammar_checks
+from standfast.conf.checks.findings import Finding, cite_line, error, warning
+from standfast.conf.checks.settings_without_effect import OBSOLETE, UNIMPLEMENTED
 from standfast.conf.events import explain_ignored_event
-from standfast.conf.findings import Finding, cite_line, error, warning
-from standfast.conf.grammar import TEXT, ElementSchema
 from standfast.conf.model import Arguments
 from standfast.conf.service_attributes import SERVICE_ATTRIBUTES
-from standfast.conf.service_elements import CLONE, GROUPS, RULE_ELEMENTS, service_name
-from standfast.conf.settings_without_effect import OBSOLETE, UNIMPLEMENTED
 from standfast.conf.spelling import did_you_mean, suggest_resource_type
-from standfast.conf.values import parse_duration_s, read_exclusive_rank, read_integer
+from standfast.conf.syntax.document import BLANKS, Element, walk
+from standfast.conf.syntax.grammar import TEXT, ElementSchema
+from standfast.conf.syntax.service_elements import CLONE, GROUPS, RULE_ELEMENTS, service_name
+from standfast.conf.syntax.values import parse_duration_s, read_exclusive_rank, read_integer
 
 Agents = Collection[str] | None
 """Resource types, in lower case, for which a node has an agent; None where that is not known, and not judged."""

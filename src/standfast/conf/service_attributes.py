@@ -5,11 +5,11 @@ from typing import Any
 
 from msgspec import Struct
 
-from standfast.conf.document import BLANKS, Element
-from standfast.conf.grammar import COUNT, FLAG, INTEGER, OWN, TEXT, AttributeSchema, AttributeType
 from standfast.conf.model import Recovery
 from standfast.conf.policy_model import OnFail
-from standfast.conf.values import parse_duration_s, read_exclusive_rank, read_flag, read_integer
+from standfast.conf.syntax.document import BLANKS, Element
+from standfast.conf.syntax.grammar import COUNT, FLAG, INTEGER, OWN, TEXT, AttributeSchema, AttributeType
+from standfast.conf.syntax.values import parse_duration_s, read_exclusive_rank, read_flag, read_integer
 
 NO_EFFECT = "Without effect"  # the description of an ignored parameter, which editors hide unless it is set
 

@@ -8,8 +8,8 @@ from typing import TypeVar
 
 from msgspec import ValidationError, convert, inspect
 
-from standfast.conf.findings import SourcePosition
-from standfast.conf.typographic_characters import find_typographic_character
+from standfast.conf.checks.findings import SourcePosition
+from standfast.conf.syntax.typographic_characters import find_typographic_character
 from standfast.decoding import collapse_to_line
 
 T = TypeVar("T")

@@ -5,12 +5,12 @@ Pure.
 
 from msgspec import Struct
 
-from standfast.wire.control import ServiceStatus, Status
-from standfast.wire.fencing import FenceReport
+from standfast.wire.control.fencing import FenceReport
+from standfast.wire.control.protocol import ServiceStatus, Status
+from standfast.wire.control.status_rows import list_all_rows
 from standfast.wire.health import Problem
-from standfast.wire.machine_load import MachineLoad
-from standfast.wire.ricci import Daemon
-from standfast.wire.status_rows import list_all_rows
+from standfast.wire.management.machine_load import MachineLoad
+from standfast.wire.management.ricci import Daemon
 
 
 class NodePicture(Struct, frozen=True, kw_only=True):

@@ -14,8 +14,9 @@ from standfast.alerting.status_problems import (
 )
 from standfast.console.cluster_picture import ClusterPicture, NodePicture
 from standfast.console.status_source import SILENT_MS, NodeObservation, choose_status_source
-from standfast.wire.control import NodeStatus, Status
-from standfast.wire.fencing import FenceReport
+from standfast.wire.control.fencing import FenceReport
+from standfast.wire.control.protocol import NodeStatus, Status
+from standfast.wire.control.status_rows import list_all_rows
 from standfast.wire.health import (
     Place,
     Problem,
@@ -25,8 +26,7 @@ from standfast.wire.health import (
     ServiceCondition,
     Severity,
 )
-from standfast.wire.ricci import Daemon
-from standfast.wire.status_rows import list_all_rows
+from standfast.wire.management.ricci import Daemon
 
 CLOCK_MS_MAX = 60_000  # tolerated clock skew between a node and the console
 _NOT_REPORTING = "is not reporting to the console"

@@ -9,7 +9,7 @@ from enum import StrEnum
 from msgspec import Struct
 from msgspec.structs import replace
 
-from standfast.wire.ricci import Right
+from standfast.wire.management.ricci import Right
 
 
 class AccessRequirement(StrEnum):

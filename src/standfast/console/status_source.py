@@ -7,8 +7,8 @@ from collections.abc import Sequence
 
 from msgspec import Struct
 
-from standfast.wire.control import Status
-from standfast.wire.ricci import NodeReport
+from standfast.wire.control.protocol import Status
+from standfast.wire.management.ricci import NodeReport
 
 SILENT_MS = 6_000  # after this silence, any reporting node is preferred
 

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from standfast.conf.model import Cluster, ClusterNode, FenceStep
 from standfast.conf.redact import redact_arguments
 from standfast.ids import NodeId
-from standfast.wire.fencing import FencePath, Proof
+from standfast.wire.control.fencing import FencePath, Proof
 
 DEVICE_CHECK_INTERVAL_S = 3_600  # interval between automatic device checks on each node
 DEVICE_RECHECK_INTERVAL_S = 300  # shorter interval while a device is failing, to notice a repair

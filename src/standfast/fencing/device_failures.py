@@ -10,7 +10,7 @@ from standfast.conf.fencing.fence_option_names import GIVES_BACK
 from standfast.conf.model import ClusterNode
 from standfast.fencing.device_checks import CheckReport
 from standfast.ids import NodeId
-from standfast.wire.fencing import AgentRun, Proof, Result
+from standfast.wire.control.fencing import AgentRun, Proof, Result
 
 
 class DeviceFailure(Struct, frozen=True, kw_only=True):

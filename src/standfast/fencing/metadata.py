@@ -2,9 +2,9 @@
 
 from msgspec import Struct
 
-from standfast.conf.document import Element, Text
 from standfast.conf.fencing.fence_agent_quirks import is_fabric_fencing
 from standfast.conf.fencing.fence_option_names import normalize_option_name
+from standfast.conf.syntax.document import Element, Text
 
 PARAMETERS_MAX = 500  # per agent; further parameters are ignored
 

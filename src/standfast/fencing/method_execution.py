@@ -9,7 +9,7 @@ from msgspec import Struct
 
 from standfast.fencing.method import DeviceTask, MethodTasks
 from standfast.fencing.plug_identity import PlugMatch, get_configured_plugs, identify_plug_owner
-from standfast.wire.fencing import Result
+from standfast.wire.control.fencing import Result
 
 STATUS, LIST = "status", "list"
 IS_ON, IS_OFF = 0, 2  # what an agent's `status` returns

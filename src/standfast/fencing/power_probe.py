@@ -13,7 +13,7 @@ from standfast.conf.corosync.timers import compute_ping_period_ms, list_link_set
 from standfast.conf.fencing.probe_methods import explain_missing_probe_method, list_probe_methods
 from standfast.conf.model import Cluster, ClusterNode, FenceStep
 from standfast.ids import NodeId
-from standfast.wire.fencing import FencePath, Proof
+from standfast.wire.control.fencing import FencePath, Proof
 
 POLL_MS = 100  # between two readings of corosync's packet counters
 SILENT_PINGS = 2.5  # ping periods without a packet, after which a node is suspected

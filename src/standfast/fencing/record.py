@@ -4,7 +4,7 @@ from msgspec import Struct
 
 from standfast.decoding import collapse_to_line
 from standfast.ids import BootId, Incarnation, NodeId, ServiceName
-from standfast.wire.fencing import AgentRun
+from standfast.wire.control.fencing import AgentRun
 from standfast.wire.reasons import NO_REASON, Reason
 
 RUNS_MAX = 16  # agent runs kept per attempt

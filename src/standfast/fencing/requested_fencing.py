@@ -10,7 +10,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.ids import Incarnation, NodeId
-from standfast.wire.fencing import AgentRun
+from standfast.wire.control.fencing import AgentRun
 from standfast.wire.reasons import Reason
 
 REQUEST_EXPIRY_MS = 60_000  # how long after a requested fencing the loss of the node is attributed to it

@@ -6,7 +6,7 @@ from standfast.fencing.domain import AttemptId, FenceDomain, compute_retry_delay
 from standfast.fencing.record import Fencing, trim_agent_runs
 from standfast.fencing.requested_fencing import Cut, add_fence_request
 from standfast.ids import NodeId, ServiceName
-from standfast.wire.fencing import AgentRun
+from standfast.wire.control.fencing import AgentRun
 
 HISTORY_MAX = 64  # completed fencing operations kept in the history
 # The most recent entries also keep the agent output; for older ones, every node has it on disk.

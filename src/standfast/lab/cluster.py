@@ -20,7 +20,7 @@ from standfast.lab import channel, client_protocol, layout, remote_command, star
 from standfast.lab.client_protocol import AddressEvent, DaemonAction, DiskState, LabStatus
 from standfast.lab.layout import CORE, LabLayout, LabPaths, Network
 from standfast.node.corosync.corosync_process import find_corosync_executable
-from standfast.wire.control import Status
+from standfast.wire.control.protocol import Status
 
 _HOST_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
 READY_S_MAX = 60.0

@@ -6,7 +6,7 @@ from itertools import takewhile
 
 from standfast.conf.instances import get_configured_name
 from standfast.ids import ServiceName
-from standfast.ledger.legacy_causes import infer_service_cause
+from standfast.ledger.legacy.causes import infer_service_cause
 from standfast.ledger.line_fields import get_reason, get_request
 from standfast.ledger.service_state import STATES
 from standfast.wire.ledger import (

@@ -13,7 +13,7 @@ from standfast.ledger.outage_shares import OutageShare
 from standfast.ledger.report import Outage, Report
 from standfast.ledger.timeline_rows import TimelineRow
 from standfast.ledger.unknown_time import UNSURE_MS, UnknownPeriod
-from standfast.wire.control import Status
+from standfast.wire.control.protocol import Status
 
 NO_QUORUM = "no quorum"
 NO_DAEMON = "the daemon of this node does not answer"

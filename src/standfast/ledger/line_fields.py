@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from standfast.ledger import legacy_text
+from standfast.ledger.legacy import text as legacy_text
 from standfast.wire.ledger import LedgerLine, Requester, RequestKind
 from standfast.wire.reason_encoding import decode_reason
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode

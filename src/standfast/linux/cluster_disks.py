@@ -10,8 +10,8 @@ from threading import Thread
 from msgspec.structs import replace
 
 from standfast.linux.block_device import DirectDisk, DiskError
-from standfast.wire.control import Answer, Failure
-from standfast.wire.objections import CALL_S_MAX
+from standfast.wire.control.objections import CALL_S_MAX
+from standfast.wire.control.protocol import Answer, Failure
 from standfast.wire.storage_inspection import SAMPLE_BYTES, DiskFacts, InspectStorage, StorageFacts
 
 _COMPARED = {"size": "size", "sector_size": "sector size", "contents": "content", "identity": "serial number"}

@@ -10,7 +10,7 @@ from contextlib import ExitStack, suppress
 from standfast.decoding import UnreadableError
 from standfast.errors import StandfastError, UnreachableError
 from standfast.linux.process_table import read_start_time
-from standfast.wire.control import (
+from standfast.wire.control.protocol import (
     LINE_BYTES_MAX,
     PROTOCOL_VERSION,
     Answer,

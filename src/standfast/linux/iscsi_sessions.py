@@ -9,7 +9,7 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from standfast.conf.iscsi import LINK_DIRECTORY, normalize_portal
+from standfast.conf.storage.iscsi import LINK_DIRECTORY, normalize_portal
 from standfast.linux.block_device import read_attribute
 from standfast.wire.storage import Condition
 

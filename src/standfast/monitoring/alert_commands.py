@@ -12,8 +12,8 @@ from standfast.command_line.declaration import JSON, Argument, Command, Invocati
 from standfast.monitoring.alert_settings import AlertSettings, parse_alert_settings, read_settings_text
 from standfast.operations.cluster import preflight
 from standfast.operations.cluster.context import describe_action
-from standfast.wire.node_steps import ALERTS_FILE, InstallAlerts
 from standfast.wire.paths import PREFIX_VARIABLE
+from standfast.wire.steps.node_steps import ALERTS_FILE, InstallAlerts
 
 PROGRAM = "standfast alert"
 _KIND = Argument("<mail|webhook>", key="kind")

@@ -24,8 +24,8 @@ from standfast.monitoring.node_notifications import EVENTS_BACK_MS, list_occurre
 from standfast.monitoring.service import USAGE_STATUS, run_until_signal
 from standfast.operations.daemon_client import DaemonRequestSender, make_daemon_client
 from standfast.this_machine.node_settings import find_node_name
+from standfast.wire.management.ricci import Daemon
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
-from standfast.wire.ricci import Daemon
 
 PROGRAM = "standfast alerts"
 _SETTINGS = Option(

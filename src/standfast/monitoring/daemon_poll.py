@@ -8,11 +8,11 @@ from msgspec import Struct
 
 from standfast.errors import UnreachableError
 from standfast.operations.daemon_client import DaemonRequestSender, extract_status
-from standfast.wire.control import Call, GetStatus, Status
-from standfast.wire.daemon import DaemonReport, GetDaemon
-from standfast.wire.fencing import FenceReport, GetFencing
-from standfast.wire.monitoring import GetMonitoring, Monitoring
-from standfast.wire.ricci import Daemon
+from standfast.wire.control.daemon import DaemonReport, GetDaemon
+from standfast.wire.control.fencing import FenceReport, GetFencing
+from standfast.wire.control.monitoring import GetMonitoring, Monitoring
+from standfast.wire.control.protocol import Call, GetStatus, Status
+from standfast.wire.management.ricci import Daemon
 
 LOOK_S_MAX = 3.0  # for all requests of one poll; Prometheus times out after 10 s
 _GONE = frozenset({"daemon-down", "daemon-died"})

@@ -14,9 +14,9 @@ from standfast.ledger.clone_outages import merge_clone_outages
 from standfast.ledger.interruptions import find_interruptions
 from standfast.ledger.line_fields import get_fence_outcome
 from standfast.ledger.unknown_time import find_unknown_periods
-from standfast.wire.control import Status
+from standfast.wire.control.protocol import Status
+from standfast.wire.control.status_rows import list_all_rows
 from standfast.wire.ledger import DAY_MS, LedgerLine
-from standfast.wire.status_rows import list_all_rows
 
 WINDOWS_MS = {"1h": DAY_MS // 24, "24h": DAY_MS, "30d": 30 * DAY_MS}
 

@@ -13,7 +13,7 @@ from standfast.alerting.prometheus_format import (
     render_exposition,
 )
 from standfast.alerting.status_problems import assess_status, describe_node_state
-from standfast.conf.attribute_syntax import parse_number
+from standfast.conf.syntax.attribute_syntax import parse_number
 from standfast.monitoring.daemon_poll import PollResult, get_local_node_name
 from standfast.monitoring.history_metrics import (
     PAST_METRICS,
@@ -21,13 +21,13 @@ from standfast.monitoring.history_metrics import (
     build_history_samples,
     is_fenced_outcome,
 )
-from standfast.wire.control import Status
-from standfast.wire.fencing import FenceReport, PathReport, Proof
+from standfast.wire.control.fencing import FenceReport, PathReport, Proof
+from standfast.wire.control.monitoring import Monitoring
+from standfast.wire.control.protocol import Status
+from standfast.wire.control.replicas import FailoverRisk
+from standfast.wire.control.status_rows import collect_node_attributes, list_all_rows
 from standfast.wire.health import Check, NodeCondition
-from standfast.wire.monitoring import Monitoring
-from standfast.wire.replicas import FailoverRisk
-from standfast.wire.ricci import Daemon
-from standfast.wire.status_rows import collect_node_attributes, list_all_rows
+from standfast.wire.management.ricci import Daemon
 from standfast.wire.storage_overview import group_storage_items
 
 METRICS = {

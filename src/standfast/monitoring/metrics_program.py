@@ -19,7 +19,7 @@ from standfast.monitoring.metrics import render_node_metrics
 from standfast.monitoring.page_server import HEAD_BYTES_MAX, PATH, PageServer
 from standfast.monitoring.service import USAGE_STATUS, run_until_signal
 from standfast.operations.daemon_client import DaemonRequestSender, make_daemon_client
-from standfast.wire.monitoring import PORT
+from standfast.wire.control.monitoring import PORT
 from standfast.wire.paths import PREFIX_VARIABLE
 
 PROGRAM = "standfast metrics"

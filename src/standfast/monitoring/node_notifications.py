@@ -31,10 +31,10 @@ from standfast.ledger.sentences import describe_event, describe_root_cause
 from standfast.ledger.service_state import FAILURE_EVENTS, Interruption
 from standfast.monitoring.daemon_poll import PollResult, get_local_node_name
 from standfast.monitoring.history_metrics import is_node_fenced_event
-from standfast.wire.control import Status
+from standfast.wire.control.monitoring import Link
+from standfast.wire.control.protocol import Status
 from standfast.wire.health import Place, Problem, ProblemKind, Severity
 from standfast.wire.ledger import LedgerLine
-from standfast.wire.monitoring import Link
 
 EVENTS_BACK_MS = 3600 * 1000  # older events are not reported
 EVENTS_MAX = 200  # each event costs a scan of the event log, so only the newest are reported

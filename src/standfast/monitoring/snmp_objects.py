@@ -10,9 +10,9 @@ from msgspec import Struct
 from standfast.alerting.status_problems import assess_status
 from standfast.conf.instances import get_configured_name
 from standfast.monitoring.daemon_poll import PollResult
-from standfast.wire.control import NodeStatus, ServiceStatus, Status
+from standfast.wire.control.protocol import NodeStatus, ServiceStatus, Status
+from standfast.wire.control.status_rows import list_all_rows
 from standfast.wire.health import ServiceCondition
-from standfast.wire.status_rows import list_all_rows
 
 Oid = tuple[int, ...]
 Value = int | str

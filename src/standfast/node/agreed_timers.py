@@ -11,9 +11,9 @@ from standfast.conf.corosync.release_defaults import (
     convert_to_second_release_defaults,
 )
 from standfast.conf.corosync.timers import forbid_tuning
-from standfast.conf.document import Document
 from standfast.conf.model import Cluster
-from standfast.conf.parse import parse_without_services
+from standfast.conf.syntax.document import Document
+from standfast.conf.syntax.parse import parse_without_services
 
 _read_settings = lru_cache(maxsize=1)(parse_without_services)
 

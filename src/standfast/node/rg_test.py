@@ -14,7 +14,7 @@ from msgspec import Struct
 from standfast.command_line.rhcs import render_rhcs_help
 from standfast.conf.load import load_services
 from standfast.conf.model import Cluster, EventScript, FailoverDomain
-from standfast.conf.parse import BYTES_MAX
+from standfast.conf.syntax.parse import BYTES_MAX
 from standfast.errors import UnreachableError
 from standfast.linux.command_wrapper import run_cli_main
 from standfast.linux.programs import FULL_PATH
@@ -35,7 +35,7 @@ from standfast.resources.rg_test_delta import Resources, render_changes
 from standfast.resources.rg_test_operation import begin_test_operation, list_planned_calls
 from standfast.resources.tree import build_trees, load_resources
 from standfast.this_machine.node_settings import find_node_name
-from standfast.wire.control import Status
+from standfast.wire.control.protocol import Status
 from standfast.wire.paths import PREFIX_VARIABLE, Paths, paths_under
 
 PROGRAM = "rg_test"

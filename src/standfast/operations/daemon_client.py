@@ -6,8 +6,8 @@ from typing import Protocol
 
 from standfast.errors import StandfastError, UnreachableError
 from standfast.linux.control_client import send_daemon_request
-from standfast.wire.control import Acknowledged, Answer, Call, Failure, Status
-from standfast.wire.legacy_warnings import decode_fields
+from standfast.wire.control.protocol import Acknowledged, Answer, Call, Failure, Status
+from standfast.wire.legacy.warnings import decode_fields
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 
 ANSWER_S_MAX = 60.0  # longest wait for a status or a plan

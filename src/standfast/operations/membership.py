@@ -12,8 +12,8 @@ from standfast.operations.daemon_client import (
     request_change,
 )
 from standfast.operations.operation import Context
-from standfast.wire.control import GetStatus, SetExpectedVotes
-from standfast.wire.daemon import SetDebug
+from standfast.wire.control.daemon import SetDebug
+from standfast.wire.control.protocol import GetStatus, SetExpectedVotes
 
 
 def override_expected_votes(ask: DaemonRequestSender, votes: int, warn: Callable[[str], None]) -> None:

@@ -5,9 +5,9 @@ from collections.abc import Iterable
 
 from msgspec import Struct
 
-from standfast.conf.document import Comment, Element
 from standfast.conf.redact import HIDDEN
-from standfast.conf.values import read_integer
+from standfast.conf.syntax.document import Comment, Element
+from standfast.conf.syntax.values import read_integer
 from standfast.pacemaker.cib import Operation, Resource, Role, Setting
 from standfast.pacemaker.draft import ATTRIBUTE_NAME, Attributes, Draft, Member, ServiceDraft, build_comment
 from standfast.pacemaker.old_spellings import is_misplaced_meta_attribute

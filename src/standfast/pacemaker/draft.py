@@ -5,7 +5,7 @@ from collections.abc import Iterable, Mapping
 
 from msgspec import Struct, field
 
-from standfast.conf.document import Comment, Element
+from standfast.conf.syntax.document import Comment, Element
 from standfast.pacemaker.cib import Cib, Resource, Source
 from standfast.pacemaker.findings import FindingLog
 from standfast.pacemaker.settings import SettingResolver, SettingView

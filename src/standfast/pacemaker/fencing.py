@@ -7,12 +7,12 @@ import re
 
 from msgspec import Struct
 
-from standfast.conf.document import Element
 from standfast.conf.fencing.fence_agent_quirks import BMC_AGENTS, WATCHDOG, is_fence_agent
 from standfast.conf.fencing.fence_effects import FABRIC_AGENTS
 from standfast.conf.fencing.fence_option_names import PLUG_KEYS
 from standfast.conf.fencing.outlets import find_shared_outlets
-from standfast.conf.values import read_integer
+from standfast.conf.syntax.document import Element
+from standfast.conf.syntax.values import read_integer
 from standfast.fencing.arguments import RUN_S_MAX
 from standfast.pacemaker.agents import accept_parameter
 from standfast.pacemaker.cib import INFINITY, FencingLevel, Role, Rule, Setting, Source

@@ -4,19 +4,19 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from msgspec.structs import replace
 
-from standfast.conf.attribute_syntax import describe_invalid_attribute
 from standfast.conf.instances import get_configured_name, is_primary
 from standfast.conf.model import Arguments, Cluster, ResourceElement
+from standfast.conf.syntax.attribute_syntax import describe_invalid_attribute
 from standfast.ids import ServiceName
 from standfast.pacemaker.cib import Cib, Role, flatten_settings
 from standfast.pacemaker.places import ImportedCluster, read_places
 from standfast.pacemaker.translate import Translation
 from standfast.pacemaker.values import parse_boolean
-from standfast.services.restart_needed import resolve_definitions
+from standfast.services.state.restart_needed import resolve_definitions
 from standfast.wire.attributes import CLUSTER, AttributeKind, NodeAttribute
-from standfast.wire.control import Status
-from standfast.wire.maintenance import DifferenceKind, MaintenancePlan
-from standfast.wire.takeover_steps import Handover, Journal, Place, PlannedOperation
+from standfast.wire.control.maintenance import DifferenceKind, MaintenancePlan
+from standfast.wire.control.protocol import Status
+from standfast.wire.steps.takeover_steps import Handover, Journal, Place, PlannedOperation
 
 _INTERNAL_PREFIXES = ("#", "fail-count-", "last-failure-")
 _INTERNAL_NAMES = frozenset({"maintenance", "probe_complete", "shutdown", "standby", "terminate"})

@@ -2,9 +2,9 @@
 
 import re
 
-from standfast.conf.grammar import CIPHERS, HASHES, LOGGING, SHAPES, TOTEM_SETTINGS
 from standfast.conf.nodes import NAME_BYTES_MAX
-from standfast.conf.values import read_integer
+from standfast.conf.syntax.grammar import CIPHERS, HASHES, LOGGING, SHAPES, TOTEM_SETTINGS
+from standfast.conf.syntax.values import read_integer
 from standfast.pacemaker.cib import Setting, SettingSet, Source
 from standfast.pacemaker.corosync import FILE, Section
 from standfast.pacemaker.draft import Draft

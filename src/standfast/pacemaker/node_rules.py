@@ -8,7 +8,7 @@ from operator import eq, ge, gt, le, lt, ne
 
 from msgspec import Struct, structs
 
-from standfast.conf.attribute_syntax import parse_number
+from standfast.conf.syntax.attribute_syntax import parse_number
 from standfast.pacemaker.cib import Expression, Rule
 from standfast.pacemaker.draft import Draft, NodeDraft
 

@@ -3,7 +3,7 @@
 import re
 
 from standfast.conf.nodes import NODEID_MAX
-from standfast.conf.values import read_integer
+from standfast.conf.syntax.values import read_integer
 from standfast.pacemaker.cib import Node, PacemakerInputError, Setting, Source, flatten_settings
 from standfast.pacemaker.corosync import FILE, Section
 from standfast.pacemaker.draft import ATTRIBUTE_NAME, Draft, NodeDraft

@@ -6,9 +6,9 @@ Source: Pacemaker Explained, and the schemas in Pacemaker's xml/ directory.
 import re
 from typing import NoReturn
 
-from standfast.conf.document import Element
-from standfast.conf.findings import Finding
-from standfast.conf.parse import parse_or_report
+from standfast.conf.checks.findings import Finding
+from standfast.conf.syntax.document import Element
+from standfast.conf.syntax.parse import parse_or_report
 from standfast.pacemaker.cib import (
     Alert,
     Cib,

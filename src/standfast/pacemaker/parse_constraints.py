@@ -8,7 +8,7 @@ from itertools import combinations, pairwise, product
 
 from msgspec import Struct, structs
 
-from standfast.conf.document import Element
+from standfast.conf.syntax.document import Element
 from standfast.pacemaker.cib import (
     Colocation,
     Expression,

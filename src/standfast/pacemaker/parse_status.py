@@ -3,8 +3,8 @@
 Source: Pacemaker Explained, "Status".
 """
 
-from standfast.conf.document import Element
-from standfast.conf.values import read_integer
+from standfast.conf.syntax.document import Element
+from standfast.conf.syntax.values import read_integer
 from standfast.pacemaker.cib import ActiveResource, NodeStatus, RecordedAction, Role
 from standfast.pacemaker.values import parse_boolean
 

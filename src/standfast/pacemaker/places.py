@@ -22,7 +22,7 @@ from standfast.pacemaker.translate import Translation
 from standfast.pacemaker.values import parse_boolean
 from standfast.resources.ocf_agents import ID_ATTRIBUTE
 from standfast.resources.special_attributes import INDEPENDENT
-from standfast.services.record import ServiceState
+from standfast.services.state.record import ServiceState
 from standfast.wire.attributes import AttributeKind, NodeAttribute
 
 

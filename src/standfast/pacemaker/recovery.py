@@ -1,6 +1,6 @@
 """Fills each service with its resources, and translates how it recovers from failures."""
 
-from standfast.conf.document import Element
+from standfast.conf.syntax.document import Element
 from standfast.pacemaker.agents import Actions, build_resource, translate_operations
 from standfast.pacemaker.cib import INFINITY, Setting
 from standfast.pacemaker.draft import Draft, Member, ServiceDraft

@@ -5,10 +5,10 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 
 from msgspec.structs import replace
 
-from standfast.conf.document import Element
-from standfast.conf.parse import parse
-from standfast.conf.values import read_integer
-from standfast.conf.write import render_xml_node
+from standfast.conf.syntax.document import Element
+from standfast.conf.syntax.parse import parse
+from standfast.conf.syntax.values import read_integer
+from standfast.conf.syntax.write import render_xml_node
 from standfast.pacemaker.cib import Cib, Resource, flatten_settings
 from standfast.pacemaker.places import Failure, NodeAttributes, Places
 from standfast.pacemaker.values import parse_boolean, parse_score

@@ -4,9 +4,9 @@ from collections.abc import Mapping
 
 from msgspec import Struct
 
-from standfast.conf.document import Element, walk
-from standfast.conf.findings import Finding
-from standfast.conf.parse import parse_or_report
+from standfast.conf.checks.findings import Finding
+from standfast.conf.syntax.document import Element, walk
+from standfast.conf.syntax.parse import parse_or_report
 from standfast.pacemaker.cib import INFINITY, PacemakerInputError, Role
 from standfast.pacemaker.places import Places, Subject
 from standfast.pacemaker.values import parse_role, parse_score

@@ -9,11 +9,11 @@ from math import gcd
 
 from msgspec import Struct
 
-from standfast.conf.document import Comment, Document, Element, walk
-from standfast.conf.findings import Level, strip_line_citations
+from standfast.conf.checks.findings import Level, strip_line_citations
+from standfast.conf.checks.semantic_checks import POLL_S_DEFAULT
 from standfast.conf.load import load
-from standfast.conf.semantic_checks import POLL_S_DEFAULT
-from standfast.conf.write import render_canonical_xml
+from standfast.conf.syntax.document import Comment, Document, Element, walk
+from standfast.conf.syntax.write import render_canonical_xml
 from standfast.pacemaker.cib import Cib, PacemakerInputError, Source
 from standfast.pacemaker.corosync import Section
 from standfast.pacemaker.draft import Draft, ServiceDraft, build_comment

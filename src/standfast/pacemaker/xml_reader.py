@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterator
 from typing import NoReturn, TypeVar
 
-from standfast.conf.document import Element, Text, walk
+from standfast.conf.syntax.document import Element, Text, walk
 from standfast.pacemaker.cib import (
     Expression,
     PacemakerInputError,

@@ -12,8 +12,8 @@ from standfast.cluster.proposal import Proposal
 from standfast.cluster.state import ClusterState
 from standfast.conf.load import load
 from standfast.conf.model import Cluster
-from standfast.conf.parse import BYTES_MAX
 from standfast.conf.redact import HIDDEN
+from standfast.conf.syntax.parse import BYTES_MAX
 from standfast.errors import ConfError
 from standfast.node.files.files import read_file
 from standfast.replay.player import Player

@@ -7,11 +7,11 @@ from typing import Any
 
 from msgspec import json
 
-from standfast.conf.document import Document
-from standfast.conf.findings import Finding
-from standfast.conf.parse import parse_or_report
+from standfast.conf.checks.findings import Finding
 from standfast.conf.redact import collect_secrets, is_mask, redact_document, redact_text, replace_secrets
-from standfast.conf.write import render_canonical_xml
+from standfast.conf.syntax.document import Document
+from standfast.conf.syntax.parse import parse_or_report
+from standfast.conf.syntax.write import render_canonical_xml
 from standfast.decoding import from_json
 
 PROSE_LENGTH_MIN = 4  # shortest password masked in sentences; shorter ones would garble the text

@@ -8,7 +8,8 @@ from typing import TextIO
 
 from msgspec import json
 
-from standfast.cli.services import clustat, status
+from standfast.cli.rhcs import clustat
+from standfast.cli.services import status
 from standfast.cluster.explanation.status import build_cluster_status as status_of
 from standfast.cluster.participant import Participant
 from standfast.cluster.recording import RecordedEvent
@@ -22,7 +23,7 @@ from standfast.replay.redacted_copy import write_redacted_copy
 from standfast.replay.step_text import TimelineLine, describe_replayed_step
 from standfast.replay.times import parse_time, render_time
 from standfast.text import replace_unprintable
-from standfast.wire.control import encode_answer
+from standfast.wire.control.protocol import encode_answer
 from standfast.wire.paths import PREFIX_VARIABLE
 
 PROGRAM = "standfast replay"

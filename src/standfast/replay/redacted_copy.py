@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from standfast.cluster import participant as core
 from standfast.cluster import recording
-from standfast.cluster.configuration.plan_staleness import compute_plan_fingerprint
+from standfast.cluster.config.plan_staleness import compute_plan_fingerprint
 from standfast.cluster.entry import Request
 from standfast.cluster.participant import Participant
 from standfast.cluster.participant_events import EntryDelivered, Event, RequestSubmitted, ViewChanged

@@ -21,8 +21,8 @@ from standfast.cluster.recording import RecordedEvent, RecordedSnapshot, ReplayS
 from standfast.cluster.replication.replica import Session, get_coordinator
 from standfast.ids import NodeId
 from standfast.membership.view import View
-from standfast.services import proposal as service_proposal
-from standfast.services.proposal import ServiceFact
+from standfast.services.state import proposal as service_proposal
+from standfast.services.state.proposal import ServiceFact
 
 
 class TimelineLine(Struct, frozen=True, kw_only=True):

@@ -1,6 +1,6 @@
 """Declarations of the built-in agents that export and import disks over iSCSI."""
 
-from standfast.conf import iscsi
+from standfast.conf.storage import iscsi
 from standfast.resources.agent import Parameter
 from standfast.resources.declaration import (
     AgentDeclaration,

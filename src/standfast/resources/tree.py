@@ -10,7 +10,7 @@ from itertools import filterfalse
 
 from msgspec import Struct, structs
 
-from standfast.conf.findings import cite_line
+from standfast.conf.checks.findings import cite_line
 from standfast.conf.model import ResourceElement, ResourceManager, Service
 from standfast.conf.policy_model import Clone, Role
 from standfast.conf.spelling import suggest_resource_type

@@ -10,11 +10,11 @@ from standfast.node.corosync.corosync_process import KEY_BYTES_MOST
 from standfast.node.files.conf_versions import read_archived_config
 from standfast.node.files.files import read_file
 from standfast.node.files.node_paths import NodePaths
-from standfast.ricci.key_file import find_key_path, looks_like_key
-from standfast.ricci.node_files import install_files
-from standfast.wire.node_steps import InstallFiles, NodeFiles
+from standfast.steps.key_file import find_key_path, looks_like_key
+from standfast.steps.node_files import install_files
+from standfast.wire.management.ricci import ClusterFiles, FoundCluster, Right
 from standfast.wire.paths import paths_under
-from standfast.wire.ricci import ClusterFiles, FoundCluster, Right
+from standfast.wire.steps.node_steps import InstallFiles, NodeFiles
 
 
 def install_cluster_files(place: NodePaths, call: FoundCluster) -> None:

@@ -26,8 +26,8 @@ from standfast.command_line.remote_access import (
 from standfast.decoding import collapse_to_line
 from standfast.errors import StandfastError
 from standfast.node.control.caller_identity import ASKED_BY_VARIABLE, NAME_CHARS_MAX
-from standfast.wire.node_steps import STEP_COMMAND
-from standfast.wire.ricci import CommandExited, Output, Right, RunCommand
+from standfast.wire.management.ricci import CommandExited, Output, Right, RunCommand
+from standfast.wire.steps.node_steps import STEP_COMMAND
 
 RUNNING_MAX = 32  # concurrent commands, including those whose console has disconnected
 PIECE_BYTES = 32 * 1024  # maximum size of one Output

@@ -12,7 +12,7 @@ from msgspec import Struct
 
 from standfast.ricci.consoles import TrustedConsoles
 from standfast.ricci.tls import NotTlsError, TlsServer
-from standfast.wire.pairing import compute_fingerprint
+from standfast.wire.management.pairing import compute_fingerprint
 
 READ_BYTES = 64 * 1024
 HANDSHAKE_S = 10.0  # from the first byte on

@@ -5,7 +5,7 @@ from pathlib import Path
 
 from standfast.decoding import UnreadableError
 from standfast.errors import UnreachableError
-from standfast.wire.control import LINE_BYTES_MAX, Answer, Call, Progress, decode_answer, encode_call
+from standfast.wire.control.protocol import LINE_BYTES_MAX, Answer, Call, Progress, decode_answer, encode_call
 
 
 async def ask_daemon(path: Path, call: Call, within_s: float) -> Answer:

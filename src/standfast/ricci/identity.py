@@ -11,7 +11,7 @@ from msgspec import Struct
 
 from standfast.errors import RefusedError
 from standfast.node.files.files import read_file, remove_file, replace_file_durably, sync_directory
-from standfast.wire.pairing import compute_fingerprint
+from standfast.wire.management.pairing import compute_fingerprint
 
 BYTES_MAX = 64 * 1024
 FOREVER = datetime(9999, 12, 31, 23, 59, 59, tzinfo=UTC)  # RFC 5280: it does not expire

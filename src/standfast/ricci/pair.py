@@ -18,15 +18,15 @@ from standfast.linux import programs
 from standfast.linux.systemd import RUNTIME_UNIT_DIR
 from standfast.ricci.consoles import Console, TrustedConsoles
 from standfast.ricci.identity import load_or_create_identity
-from standfast.ricci.local_node import LocalNodeReader
 from standfast.ricci.pairing_code import CODE_S, create_code
 from standfast.ricci.paths import RicciPaths, build_ricci_paths
+from standfast.steps.local_node import LocalNodeReader
 from standfast.this_machine.node_settings import (
     find_name_override,
 )
-from standfast.wire.pairing import format_fingerprint, format_pairing_code
+from standfast.wire.management.pairing import format_fingerprint, format_pairing_code
+from standfast.wire.management.ricci import PORT
 from standfast.wire.paths import PREFIX_VARIABLE
-from standfast.wire.ricci import PORT
 
 PROGRAM = "standfast pair"
 AGENT = "standfast-ricci"  # its program, and its unit

@@ -18,8 +18,8 @@ from standfast.node.files.files import read_typed_json, remove_file, replace_fil
 from standfast.ricci import rate_limit
 from standfast.ricci.connection import Client
 from standfast.ricci.consoles import TrustedConsoles
-from standfast.wire.control import Failure
-from standfast.wire.pairing import CODE_SYMBOLS, SYMBOLS, derive_shared_key
+from standfast.wire.control.protocol import Failure
+from standfast.wire.management.pairing import CODE_SYMBOLS, SYMBOLS, derive_shared_key
 
 CODE_S = 15 * 60  # validity of a code
 WRONG_MAX = 20  # failed attempts from any address that invalidate the code

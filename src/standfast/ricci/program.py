@@ -18,7 +18,6 @@ from standfast.ricci.commands import CommandRunner
 from standfast.ricci.connection import Client, Connection
 from standfast.ricci.consoles import TrustedConsoles
 from standfast.ricci.identity import load_or_create_identity
-from standfast.ricci.local_node import LocalNodeReader
 from standfast.ricci.old.protocols import LegacyProtocols
 from standfast.ricci.pairing_code import PairingVerifier
 from standfast.ricci.paths import build_ricci_paths
@@ -26,11 +25,12 @@ from standfast.ricci.server import Server
 from standfast.ricci.session import AgentContext, Session
 from standfast.ricci.tls import server_context
 from standfast.ricci.watch import NodeStatusWatcher
+from standfast.steps.local_node import LocalNodeReader
 from standfast.this_machine.node_settings import (
     find_name_override,
 )
+from standfast.wire.management.ricci import PORT, PROTOCOL_NAME, STATUS_PORT
 from standfast.wire.paths import PREFIX_VARIABLE
-from standfast.wire.ricci import PORT, PROTOCOL_NAME, STATUS_PORT
 
 PROGRAM = "standfast-ricci"
 REFUSED = 3  # needs an administrator; same status as the daemon's

@@ -14,7 +14,7 @@ from standfast.ricci.old.document import Tag, serialize_document
 from standfast.ricci.rate_limit import get_rate_limit_key
 from standfast.ricci.session import ClientDisconnectedError
 from standfast.ricci.tls import HANDSHAKE_RECORD, NotTlsError, TlsServer
-from standfast.wire.ricci import PROTOCOL_NAME
+from standfast.wire.management.ricci import PROTOCOL_NAME
 
 CONNECTIONS_MAX = 256
 FROM_ONE_ADDRESS_MAX = 64

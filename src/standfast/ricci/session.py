@@ -16,14 +16,14 @@ from standfast.ricci.cluster_files import install_cluster_files, read_files
 from standfast.ricci.commands import CommandRunner, Requester
 from standfast.ricci.connection import Client, Connection
 from standfast.ricci.consoles import TrustedConsoles
-from standfast.ricci.local_node import LocalNode
-from standfast.ricci.node_files import remove_files
 from standfast.ricci.pairing_code import ActivePairingCode, PairingVerifier
 from standfast.ricci.tls import NotTlsError
 from standfast.ricci.watch import NodeStatusWatcher
-from standfast.wire import ricci
-from standfast.wire.control import Acknowledged, Failure
-from standfast.wire.pairing import compute_console_proof, compute_node_proof, is_valid_proof
+from standfast.steps.local_node import LocalNode
+from standfast.steps.node_files import remove_files
+from standfast.wire.control.protocol import Acknowledged, Failure
+from standfast.wire.management import ricci
+from standfast.wire.management.pairing import compute_console_proof, compute_node_proof, is_valid_proof
 
 STRANGER_LINE_BYTES_MAX = 4096  # before it is paired
 STRANGER_SILENCE_S = 60.0

@@ -15,10 +15,10 @@ from msgspec.structs import replace
 from standfast.errors import UnreachableError
 from standfast.node.directory_events import open_directory_events, watch_directory
 from standfast.ricci.daemon import ask_daemon
-from standfast.ricci.local_node import LocalNode
-from standfast.wire.control import AwaitStatus, Call, Failure, GetStatus, Status, StatusUpdate
-from standfast.wire.machine_load import MachineLoad
-from standfast.wire.ricci import HEARTBEAT_S, Daemon, NodeReport
+from standfast.steps.local_node import LocalNode
+from standfast.wire.control.protocol import AwaitStatus, Call, Failure, GetStatus, Status, StatusUpdate
+from standfast.wire.management.machine_load import MachineLoad
+from standfast.wire.management.ricci import HEARTBEAT_S, Daemon, NodeReport
 
 WITHIN_S = 2.0  # the daemon responds at least this often
 SILENT_S = 3.0  # further delay after which the daemon counts as unresponsive

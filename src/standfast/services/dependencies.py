@@ -11,8 +11,8 @@ from standfast.conf.policy_model import Constraint, OrderMode, Relation, Role
 from standfast.ids import NodeId, ServiceName
 from standfast.services.identity_cache import cache_by_identity
 from standfast.services.instance_index import index_instances
-from standfast.services.record import ServiceRecord
-from standfast.services.targets import AVAILABLE_STATES, RecordLookup, Targets, index_targets
+from standfast.services.scheduler.targets import AVAILABLE_STATES, RecordLookup, Targets, index_targets
+from standfast.services.state.record import ServiceRecord
 
 UNPLANNED_WAIT_MS = 30_000  # how long a stop after a failure, or without the cluster, waits for dependents
 WAIT_EXPIRED = (

@@ -6,7 +6,7 @@ from standfast.conf.instances import get_configured_name, get_copy_node, is_prim
 from standfast.conf.model import Cluster, ResourceElement, Service
 from standfast.ids import NodeId, ServiceName
 from standfast.services.identity_cache import cache_by_identity
-from standfast.services.restart_needed import resolve_definitions
+from standfast.services.state.restart_needed import resolve_definitions
 
 _ROLE_DEFINITION = ResourceElement(type="service")  # the resources belong to the copy
 

@@ -11,7 +11,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TypeVar
 
-from standfast.conf.document import Element
+from standfast.conf.syntax.document import Element
 from standfast.errors import AgentMetadataError
 from standfast.resources.agent import AgentMetadata
 from standfast.resources.agent_call import AGENT_PATH

@@ -5,8 +5,8 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from standfast.conf.dlm_model import Dlm
 from standfast.conf.model import Cluster, walk_resources
+from standfast.conf.storage.dlm_model import Dlm
 from standfast.decoding import from_json
 from standfast.errors import RefusedError
 from standfast.linux.dlm import DLM_CONTROLD, LVMLOCKD, find_lock_daemon, list_kernel_lockspaces

@@ -13,16 +13,16 @@ from pathlib import Path
 from msgspec import Struct, field
 from msgspec.structs import replace
 
+from standfast.conf.checks.findings import Finding
+from standfast.conf.checks.machine import MachineFacts
 from standfast.conf.corosync.node_addresses import read_link_names
-from standfast.conf.document import Document, Element, exclude_actions, list_rm_elements
 from standfast.conf.fencing.fence_agent_quirks import PREFIX, WATCHDOG, is_fabric_fencing, is_fence_agent
 from standfast.conf.fencing.fence_option_names import normalize_option_name
-from standfast.conf.findings import Finding
 from standfast.conf.load import LoadedConfig, load_document
-from standfast.conf.machine import MachineFacts
 from standfast.conf.messaging_build import list_fence_device_elements, list_node_elements, read_text_attribute
-from standfast.conf.parse import parse_or_report
 from standfast.conf.resource_identity import find_virtual_ip
+from standfast.conf.syntax.document import Document, Element, exclude_actions, list_rm_elements
+from standfast.conf.syntax.parse import parse_or_report
 from standfast.decoding import UnreadableError, from_json
 from standfast.errors import AgentMetadataError
 from standfast.linux.distribution import suggest_install

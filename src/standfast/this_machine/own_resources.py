@@ -3,9 +3,9 @@
 import os
 from collections.abc import Collection, Mapping, Sequence
 
-from standfast.conf.document import Element
 from standfast.conf.model import Arguments
 from standfast.conf.resource_manager import normalize_address
+from standfast.conf.syntax.document import Element
 from standfast.linux.programs import query_program
 from standfast.this_machine import own_configuration
 from standfast.this_machine.parameter_rules import find_invalid_values

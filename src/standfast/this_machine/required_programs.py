@@ -7,9 +7,9 @@ import shutil
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
-from standfast.conf.document import Document, list_rm_elements
-from standfast.conf.findings import Finding, warning
+from standfast.conf.checks.findings import Finding, warning
 from standfast.conf.model import Cluster, walk_resources
+from standfast.conf.syntax.document import Document, list_rm_elements
 from standfast.linux.distribution import suggest_install
 from standfast.resources.builtin import DECLARATIONS
 from standfast.resources.declaration import RequiredProgram

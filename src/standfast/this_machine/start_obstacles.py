@@ -4,10 +4,10 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from msgspec import Struct
 
-from standfast.conf.clone_agent_checks import list_resources_with_roles
-from standfast.conf.document import Document, Element
+from standfast.conf.checks.clone_agent_checks import list_resources_with_roles
 from standfast.conf.load import load_document
 from standfast.conf.model import Arguments, ResourceManager
+from standfast.conf.syntax.document import Document, Element
 from standfast.ids import ServiceName
 from standfast.resources.agent import Agents
 from standfast.resources.builtin import BUILTIN_AGENTS

@@ -3,7 +3,7 @@
 from msgspec import Struct
 
 from standfast.wire.attributes import AttributeKind, NodeAttribute
-from standfast.wire.control import Status
+from standfast.wire.control.protocol import Status
 
 MAINTENANCE_ATTRIBUTE = "#maintenance"
 _ON, _FROM_STANDBY = "on", "from-standby"  # the first word of its value; the others name the frozen services

@@ -6,7 +6,7 @@ Both forms are JSON strings, so an older node can decode (and then ignore) an en
 import re
 from functools import cache, lru_cache
 
-from standfast.wire.legacy_reasons import ARGUMENT_PATTERNS, LEGACY_TEXTS
+from standfast.wire.legacy.reasons import ARGUMENT_PATTERNS, LEGACY_TEXTS
 from standfast.wire.reasons import NESTED_ARGUMENTS, Reason, ReasonCode
 
 # Arguments are not quoted, so that password masking finds in them what it finds in any sentence.

@@ -1,7 +1,7 @@
 """Tells an operation that waits for a secondary whether that copy makes progress."""
 
+from standfast.wire.control.replicas import CopyStatus, ReplicaStatus
 from standfast.wire.replica_agent import ConditionKind, ReplicaReport
-from standfast.wire.replicas import CopyStatus, ReplicaStatus
 
 STALLS_SINCE = 4  # the protocol version with conditions; for commands, which cannot import the core
 

@@ -4,9 +4,9 @@ from collections.abc import Iterable, Iterator
 
 from msgspec import Struct
 
-from standfast.wire.control import Status
+from standfast.wire.control.locks import LockSummary
+from standfast.wire.control.protocol import Status
 from standfast.wire.health import WarningFields
-from standfast.wire.locks import LockSummary
 from standfast.wire.storage import DISK_KINDS, NodeStorage, StorageItem, StorageKind, describe_kind
 
 _KIND_ORDER: dict[str, int] = {kind: position for position, kind in enumerate(StorageKind)}

@@ -9,7 +9,7 @@ from standfast.agents.cluster_members import Members, Peer
 from standfast.agents.storage.drbd_clone import is_peer_copy_stopped
 from standfast.node.services.trees import TreeStore
 from standfast.resources.resource import ResourceNode
-from standfast.wire.control import ServiceStatus
+from standfast.wire.control.protocol import ServiceStatus
 from standfast.wire.paths import RUNNING_TREES
 
 STOPPED = ServiceStatus(

@@ -15,8 +15,8 @@ from tests.processes.daemon.town import Town, eventually, town
 
 from standfast.agents.storage import shared_volumes
 from standfast.cli.doctor.lvm_checks import check_lvm
-from standfast.conf.document import walk
-from standfast.conf.parse import parse
+from standfast.conf.syntax.document import walk
+from standfast.conf.syntax.parse import parse
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root can make volume groups")
 

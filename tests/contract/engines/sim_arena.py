@@ -7,8 +7,8 @@ from random import Random
 
 from tests.contract.engines.promises import Witness
 
+from standfast.devtools.sim_engine.sim import SimEngineHandle, SimNetwork
 from standfast.engine.contract import EngineEvent
-from standfast.engine.sim.sim import SimEngineHandle, SimNetwork
 from standfast.ids import NodeId
 from standfast.membership.votes import VoteTable
 

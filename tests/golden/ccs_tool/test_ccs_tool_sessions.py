@@ -13,13 +13,13 @@ from pathlib import Path
 
 import pytest
 
-from standfast.cli.config import ccs, ccs_config_dump, ccs_config_validate, ccs_test
-from standfast.cli.config.ccs_tool import main
+from standfast.cli.rhcs import ccs, ccs_config_dump, ccs_config_validate, ccs_test
+from standfast.cli.rhcs.ccs_tool import main
 from standfast.cli.tests.config_daemon import ConfigDaemon
+from standfast.conf.checks.machine import NO_MACHINE_FACTS
 from standfast.conf.load import load
-from standfast.conf.machine import NO_MACHINE_FACTS
 from standfast.conf.model import Cluster
-from standfast.wire.control import Answer, Call
+from standfast.wire.control.protocol import Answer, Call
 from standfast.wire.paths import paths_under
 
 HERE = Path(__file__).parent

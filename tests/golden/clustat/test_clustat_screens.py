@@ -10,10 +10,17 @@ from pathlib import Path
 import pytest
 from tests.golden.transcript import difference, title_of, transcript
 
-from standfast.cli.services.clustat import DisplayEnvironment, main
+from standfast.cli.rhcs.clustat import DisplayEnvironment, main
 from standfast.ids import NodeId, ServiceName
 from standfast.linux.control_client import stream_answer_lines
-from standfast.wire.control import GetStatus, NodeStatus, ServiceStatus, Status, encode_answer, encode_call
+from standfast.wire.control.protocol import (
+    GetStatus,
+    NodeStatus,
+    ServiceStatus,
+    Status,
+    encode_answer,
+    encode_call,
+)
 
 HERE = Path(__file__).parent
 NOW_S = 1274770240  # Tue May 25 06:50:40 2010

@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 from tests.golden.transcript import difference, title_of, transcript
 
-from standfast.cli.services.clusvcadm import main
+from standfast.cli.rhcs.clusvcadm import main
 from standfast.ids import NodeId, ServiceName
 from standfast.linux.control_client import send_daemon_request as ask_daemon
-from standfast.wire.control import (
+from standfast.wire.control.protocol import (
     Answer,
     Call,
     GetStatus,

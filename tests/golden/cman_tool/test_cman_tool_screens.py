@@ -10,10 +10,10 @@ import pytest
 from msgspec.structs import replace
 from tests.golden.transcript import difference, title_of, transcript
 
-from standfast.cli.membership.cman_daemon_call import DaemonClient
-from standfast.cli.membership.cman_tool import main
+from standfast.cli.rhcs.cman_daemon_call import DaemonClient
+from standfast.cli.rhcs.cman_tool import main
 from standfast.ids import NodeId
-from standfast.wire.control import Election, Membership, NodeState, NodeStatus, Status, encode_answer
+from standfast.wire.control.protocol import Election, Membership, NodeState, NodeStatus, Status, encode_answer
 
 HERE = Path(__file__).parent
 JOINED_S = 1274770111  # Tue May 25 06:48:31 2010

@@ -6,10 +6,10 @@ import pytest
 
 from standfast.conf.edit.versions import increment_config_version
 from standfast.conf.load import load
-from standfast.conf.parse import parse, validate_against_schema
 from standfast.conf.redact import collect_secrets, redact_document
-from standfast.conf.schema import render_schema
-from standfast.conf.write import render_canonical_xml
+from standfast.conf.syntax.parse import parse, validate_against_schema
+from standfast.conf.syntax.schema import render_schema
+from standfast.conf.syntax.write import render_canonical_xml
 
 FILES = sorted((Path(__file__).parent / "field").glob("*.conf"))
 EXPECTED = {

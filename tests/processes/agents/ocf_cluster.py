@@ -24,7 +24,7 @@ from standfast.errors import StandfastError
 from standfast.lab import starting
 from standfast.lab.client_protocol import DaemonAction
 from standfast.lab.cluster import Lab, LabOptions, build_lab_layout
-from standfast.wire.control import ServiceStatus
+from standfast.wire.control.protocol import ServiceStatus
 
 WAIT_S_MAX = float(os.environ.get("OCF_WAIT_S", "240"))
 MARKS = [

@@ -8,8 +8,8 @@ from tests.processes.daemon.marked_processes import is_alive
 from tests.processes.daemon.town import eventually, town
 
 from standfast.ids import ServiceName
-from standfast.wire.config import UpdateConfig
-from standfast.wire.control import OperateService, ServiceOperationResult, encode_call
+from standfast.wire.control.config import UpdateConfig
+from standfast.wire.control.protocol import OperateService, ServiceOperationResult, encode_call
 from standfast.wire.operations import Code, Operation
 
 pytestmark = pytest.mark.lab

@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 from tests.processes.daemon.town import CALL_S_MAX, Node, Town, town
 
-from standfast.wire.config import CheckConfig
-from standfast.wire.control import Failure
+from standfast.wire.control.config import CheckConfig
+from standfast.wire.control.protocol import Failure
 
 pytestmark = pytest.mark.lab
 

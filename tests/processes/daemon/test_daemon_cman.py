@@ -16,8 +16,8 @@ from standfast.node.daemon.exit_reason import ExitStatus
 
 pytestmark = pytest.mark.lab
 
-PROGRAM = "import sys; from standfast.cli.membership.cman_tool import run; sys.exit(run())"
-CLUSTAT = "import sys; from standfast.cli.services.clustat import run; sys.exit(run())"
+PROGRAM = "import sys; from standfast.cli.rhcs.cman_tool import run; sys.exit(run())"
+CLUSTAT = "import sys; from standfast.cli.rhcs.clustat import run; sys.exit(run())"
 GONE = (1, "", "cman_tool: Cannot open connection to cman, is it running ?\n")
 THREE = ("vapp1", "vapp2", "vapp3")
 FIVE = (*THREE, "vapp4", "vapp5")

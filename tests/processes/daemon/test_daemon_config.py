@@ -10,8 +10,15 @@ import pytest
 from tests.processes.daemon.town import Node, Town, eventually, town
 
 from standfast.ids import ServiceName
-from standfast.wire.config import Changes, GetChanges, Reconfigure, UpdateConfig, Updated, UpdateRejected
-from standfast.wire.control import Acknowledged, Answer, OperateService, ServiceOperationResult
+from standfast.wire.control.config import (
+    Changes,
+    GetChanges,
+    Reconfigure,
+    UpdateConfig,
+    Updated,
+    UpdateRejected,
+)
+from standfast.wire.control.protocol import Acknowledged, Answer, OperateService, ServiceOperationResult
 from standfast.wire.operations import Code, Operation
 
 pytestmark = pytest.mark.lab

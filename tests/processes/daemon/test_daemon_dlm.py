@@ -11,8 +11,8 @@ import pytest
 from tests.processes.daemon.town import WAIT_S_MAX, Node, eventually, town
 
 from standfast.ids import NodeId
-from standfast.wire.control import Acknowledged, AcknowledgeFencing, Failure
-from standfast.wire.fencing import ConfirmFenced
+from standfast.wire.control.fencing import ConfirmFenced
+from standfast.wire.control.protocol import Acknowledged, AcknowledgeFencing, Failure
 
 pytestmark = pytest.mark.lab
 

@@ -5,7 +5,7 @@ from tests.processes.daemon.test_daemon_plan import run
 from tests.processes.daemon.town import Node, Town, eventually, town
 
 from standfast.ids import ServiceName
-from standfast.wire.control import OperatePermanently, OperateService, ServiceOperationResult
+from standfast.wire.control.protocol import OperatePermanently, OperateService, ServiceOperationResult
 from standfast.wire.operations import Code, Operation
 
 pytestmark = pytest.mark.lab

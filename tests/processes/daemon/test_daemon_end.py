@@ -9,7 +9,7 @@ from tests.processes.daemon.marked_processes import is_alive
 from tests.processes.daemon.town import WAIT_S_MAX, Node, eventually, town
 
 from standfast.node.daemon.exit_reason import ExitStatus
-from standfast.wire.control import Acknowledged, Failure, LeaveCluster, OperateService
+from standfast.wire.control.protocol import Acknowledged, Failure, LeaveCluster, OperateService
 from standfast.wire.operations import Operation
 
 pytestmark = pytest.mark.lab

@@ -7,8 +7,8 @@ from tests.processes.daemon.test_service_command import run_rg_test
 from tests.processes.daemon.town import eventually, town
 
 from standfast.ids import ServiceName
-from standfast.wire.config import UpdateConfig, Updated
-from standfast.wire.control import OperateService, encode_call
+from standfast.wire.control.config import UpdateConfig, Updated
+from standfast.wire.control.protocol import OperateService, encode_call
 from standfast.wire.operations import Code, Operation
 
 pytestmark = pytest.mark.lab

@@ -8,8 +8,8 @@ from tests.plugs import Plugs
 from tests.processes.daemon.town import Node, Town, eventually, town
 
 from standfast.node.files.record_reader import RecordReader
-from standfast.wire.control import AcknowledgeFencing, Failure
-from standfast.wire.fencing import CheckFencing, Fenced, FenceNode, FenceReport, GetFencing, Proof
+from standfast.wire.control.fencing import CheckFencing, Fenced, FenceNode, FenceReport, GetFencing, Proof
+from standfast.wire.control.protocol import AcknowledgeFencing, Failure
 
 pytestmark = pytest.mark.lab
 

@@ -10,7 +10,7 @@ from tests.processes.daemon.town import TOKEN_MS, Town, eventually, town
 
 from standfast.engine.local import link_faults
 from standfast.ids import NodeId
-from standfast.wire.control import Acknowledged, AcknowledgeFencing, Failure
+from standfast.wire.control.protocol import Acknowledged, AcknowledgeFencing, Failure
 
 pytestmark = pytest.mark.lab
 

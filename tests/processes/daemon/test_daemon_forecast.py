@@ -7,7 +7,7 @@ import pytest
 from tests.processes.daemon.test_daemon_plan import run
 from tests.processes.daemon.town import Node, Town, eventually, town
 
-from standfast.wire.control import ServiceStatus
+from standfast.wire.control.protocol import ServiceStatus
 
 pytestmark = pytest.mark.lab
 

@@ -10,7 +10,7 @@ import pytest
 from tests.processes.daemon.town import Node, town
 
 from standfast.ids import ServiceName
-from standfast.wire.control import OperateService, ServiceOperationResult
+from standfast.wire.control.protocol import OperateService, ServiceOperationResult
 from standfast.wire.operations import Code, Operation
 
 pytestmark = [

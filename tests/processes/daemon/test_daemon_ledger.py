@@ -7,7 +7,7 @@ from itertools import chain
 import pytest
 from tests.processes.daemon.town import TOKEN_MS, Node, eventually, town
 
-from standfast.wire.control import OperateService
+from standfast.wire.control.protocol import OperateService
 from standfast.wire.ledger import GAP_FILE, LedgerLine, merge_log_lines, read_lines
 from standfast.wire.operations import Operation
 

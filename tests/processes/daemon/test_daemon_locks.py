@@ -17,8 +17,8 @@ from tests.processes.daemon.town import WAIT_S_MAX, Node, eventually
 from standfast.client import ClientError, LockLostError, LockTimeoutError
 from standfast.cluster.locks.manager import CLAIMS_MAX
 from standfast.node.control.peer_credentials import LOCK_GROUP, find_gid
-from standfast.wire.control import Acknowledged, AcknowledgeFencing, LeaveCluster, encode_call
-from standfast.wire.locks import AcquireLock, ReleaseLock
+from standfast.wire.control.locks import AcquireLock, ReleaseLock
+from standfast.wire.control.protocol import Acknowledged, AcknowledgeFencing, LeaveCluster, encode_call
 
 pytestmark = pytest.mark.lab
 

@@ -6,7 +6,7 @@ import pytest
 from tests.processes.daemon.town import WAIT_S_MAX, Town, eventually, town
 
 from standfast.cluster.reconcile import INITIALIZE_BATCH_SIZE
-from standfast.wire.config import UpdateConfig, Updated
+from standfast.wire.control.config import UpdateConfig, Updated
 
 pytestmark = pytest.mark.lab
 

@@ -11,8 +11,8 @@ from tests.processes.daemon.town import WAIT_S_MAX, Node, Town, eventually, town
 
 from standfast.ids import ServiceName
 from standfast.node.daemon.exit_reason import ExitStatus
-from standfast.wire.control import OperateService
-from standfast.wire.daemon import RestartDaemon
+from standfast.wire.control.daemon import RestartDaemon
+from standfast.wire.control.protocol import OperateService
 from standfast.wire.operations import Operation
 
 pytestmark = pytest.mark.lab

@@ -10,7 +10,7 @@ from tests.processes.daemon.town import Node, Town, eventually, town
 
 from standfast.ids import ServiceName
 from standfast.node.tests.undying import undying
-from standfast.wire.control import (
+from standfast.wire.control.protocol import (
     DrainNode,
     GetHistory,
     History,

@@ -8,7 +8,7 @@ import pytest
 from tests.processes.daemon.town import Node, Town, eventually, town
 
 from standfast.ids import ServiceName
-from standfast.wire.control import OperateService, ServiceOperationResult
+from standfast.wire.control.protocol import OperateService, ServiceOperationResult
 from standfast.wire.operations import Operation
 
 pytestmark = pytest.mark.lab

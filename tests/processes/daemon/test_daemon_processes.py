@@ -9,7 +9,7 @@ import pytest
 from tests.processes.daemon.marked_processes import is_alive
 from tests.processes.daemon.town import Node, Town, eventually, town
 
-from standfast.wire.config import UpdateConfig, Updated
+from standfast.wire.control.config import UpdateConfig, Updated
 from standfast.wire.paths import paths_under
 
 pytestmark = pytest.mark.lab

@@ -13,8 +13,8 @@ from tests.processes.daemon.town import eventually, town
 from standfast.command_line.dispatch import dispatch_command
 from standfast.ids import ServiceName
 from standfast.operations.daemon_client import make_daemon_client
-from standfast.wire.control import Acknowledged, OperateService, ServiceOperationResult
-from standfast.wire.daemon import RestartDaemon
+from standfast.wire.control.daemon import RestartDaemon
+from standfast.wire.control.protocol import Acknowledged, OperateService, ServiceOperationResult
 from standfast.wire.operations import Code, Operation
 
 pytestmark = pytest.mark.lab
@@ -90,7 +90,7 @@ def test_clustat_shows_what_a_hanging_daemon_knew_last_and_its_age() -> None:
         assert node.daemon is not None
         node.daemon.send_signal(signal.SIGSTOP)
         shown = subprocess.run(
-            [sys.executable, "-c", "from standfast.cli.services.clustat import run; raise SystemExit(run())"],
+            [sys.executable, "-c", "from standfast.cli.rhcs.clustat import run; raise SystemExit(run())"],
             env=node.environment,
             capture_output=True,
             check=False,

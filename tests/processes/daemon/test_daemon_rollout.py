@@ -10,7 +10,7 @@ from collections.abc import Iterator
 import pytest
 from tests.processes.daemon.town import Node, Town, eventually, town
 
-from standfast.wire.control import DrainNode, LeaveCluster, OperateService
+from standfast.wire.control.protocol import DrainNode, LeaveCluster, OperateService
 from standfast.wire.operations import Operation
 
 pytestmark = pytest.mark.lab

@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 from tests.processes.daemon.town import eventually, town
 
-from standfast.wire.control import GetHistory, GetStatus, encode_answer
-from standfast.wire.daemon import GetDaemon
+from standfast.wire.control.daemon import GetDaemon
+from standfast.wire.control.protocol import GetHistory, GetStatus, encode_answer
 from standfast.wire.paths import VERSION_SUFFIX
 
 pytestmark = pytest.mark.lab

@@ -8,7 +8,7 @@ from tests.processes.daemon.town import Town, eventually, town
 
 from standfast.ids import ServiceName
 from standfast.linux.control_client import send_daemon_request
-from standfast.wire.control import Failure, OperateService, ServiceOperationResult
+from standfast.wire.control.protocol import Failure, OperateService, ServiceOperationResult
 from standfast.wire.operations import Code, Operation
 from standfast.wire.paths import paths_under
 

@@ -14,7 +14,7 @@ from tests.processes.daemon.town import Node, eventually, town
 from standfast.ids import ServiceName
 from standfast.node.control.control_socket import BUFFERED_BYTES_MAX
 from standfast.wire.attributes import NodeAttribute, RunPacemakerCommand, SetAttribute
-from standfast.wire.control import (
+from standfast.wire.control.protocol import (
     LINE_BYTES_MAX,
     PROTOCOL_VERSION,
     Call,

@@ -10,10 +10,10 @@ from tests.processes.daemon.test_daemon_rollout import STANDFAST
 from tests.processes.daemon.town import Node, Town, eventually, town
 
 from standfast.cli.membership import reboot
-from standfast.wire.control import DrainNode, LockServices, OperatePermanently, OperateService
+from standfast.wire.control.protocol import DrainNode, LockServices, OperatePermanently, OperateService
+from standfast.wire.control.rollout import GetRollout
+from standfast.wire.management.rolling_reboot import build_drain_plan_command
 from standfast.wire.operations import Operation
-from standfast.wire.rolling_reboot import build_drain_plan_command
-from standfast.wire.rollout import GetRollout
 
 pytestmark = pytest.mark.lab
 

@@ -7,7 +7,7 @@ import pytest
 from tests.processes.daemon.town import Node, Town, eventually, town
 
 from standfast.node.daemon.exit_reason import ExitStatus
-from standfast.wire.config import Changes, GetChanges, UpdateConfig, UpdateRejected
+from standfast.wire.control.config import Changes, GetChanges, UpdateConfig, UpdateRejected
 
 pytestmark = pytest.mark.lab
 

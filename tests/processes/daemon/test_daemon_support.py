@@ -19,7 +19,7 @@ SUPPORT = "import sys; from standfast.cli.start import standfast; sys.exit(stand
 ASK = """
 import sys
 from standfast.linux.control_client import send_daemon_request
-from standfast.wire.control import LockServices
+from standfast.wire.control.protocol import LockServices
 send_daemon_request(LockServices(locked=False), socket_path=sys.argv[1])
 """
 

@@ -11,12 +11,12 @@ from pathlib import Path
 import pytest
 from tests.processes.daemon.town import TOKEN_MS, WAIT_S_MAX, Node, Town, eventually, town
 
-from standfast.wire.config import UpdateConfig, Updated, UpdateRejected
+from standfast.wire.control.config import UpdateConfig, Updated, UpdateRejected
 
 pytestmark = pytest.mark.lab
 
 PATIENT_MS = 60_000  # how long a frozen node is waited for, however slow this machine is
-CCS_TOOL = "import sys; from standfast.cli.config.ccs_tool import run; sys.exit(run())"
+CCS_TOOL = "import sys; from standfast.cli.rhcs.ccs_tool import run; sys.exit(run())"
 
 
 def files(cluster: Town) -> list[str]:

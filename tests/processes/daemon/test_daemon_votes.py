@@ -7,8 +7,8 @@ from tests.processes.daemon.marked_processes import is_alive
 from tests.processes.daemon.town import Node, Town, eventually, town
 
 from standfast.node.daemon.exit_reason import ExitStatus
-from standfast.wire.config import UpdateConfig, Updated
-from standfast.wire.control import (
+from standfast.wire.control.config import UpdateConfig, Updated
+from standfast.wire.control.protocol import (
     Acknowledged,
     Answer,
     Election,

@@ -19,7 +19,7 @@ from standfast.fencing.watchdog_wait import TIMEOUTS
 from standfast.ids import NodeId
 from standfast.node.daemon.exit_reason import ExitStatus
 from standfast.node.daemon.liveness import GRACE_TIMEOUTS
-from standfast.wire.daemon import DaemonReport, GetDaemon
+from standfast.wire.control.daemon import DaemonReport, GetDaemon
 
 pytestmark = pytest.mark.lab
 

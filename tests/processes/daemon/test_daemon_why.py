@@ -11,7 +11,7 @@ from tests.processes.daemon.town import Node, eventually, town
 from standfast.cli.ledger.query_context import QueryContext
 from standfast.command_line.dispatch import dispatch_command
 from standfast.linux.control_client import send_daemon_request
-from standfast.wire.control import OperateService
+from standfast.wire.control.protocol import OperateService
 from standfast.wire.operations import Operation
 from standfast.wire.paths import paths_under
 

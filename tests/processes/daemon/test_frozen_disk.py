@@ -10,7 +10,7 @@ from threading import Thread
 import pytest
 
 from standfast.linux.disk_space import HUNG_S
-from standfast.node.daemon.disk_watch import DiskHealthMonitor
+from standfast.node.daemon.health.disk_watch import DiskHealthMonitor
 from standfast.wire.paths import paths_under
 
 

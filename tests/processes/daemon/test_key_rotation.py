@@ -7,7 +7,7 @@ import pytest
 from tests.processes.daemon.test_service_commands import STANDFAST, run
 from tests.processes.daemon.town import eventually, town
 
-from standfast.wire.maintenance import ChangeMaintenance, MaintenanceAction
+from standfast.wire.control.maintenance import ChangeMaintenance, MaintenanceAction
 
 pytestmark = pytest.mark.timeout(900)
 

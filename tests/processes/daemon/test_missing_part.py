@@ -8,8 +8,8 @@ from tests.processes.daemon.test_daemon_why import told
 from tests.processes.daemon.town import eventually, town
 
 from standfast.ids import ServiceName
-from standfast.wire.config import Updated, UpdateRejected
-from standfast.wire.control import OperateService
+from standfast.wire.control.config import Updated, UpdateRejected
+from standfast.wire.control.protocol import OperateService
 from standfast.wire.operations import Operation
 
 pytestmark = pytest.mark.lab

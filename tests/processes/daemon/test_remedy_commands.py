@@ -8,7 +8,7 @@ from tests.processes.daemon.test_daemon_parts import die, two_parts
 from tests.processes.daemon.town import Node, eventually, town
 
 from standfast.command_line.dispatch import dispatch_command
-from standfast.wire.control import LockServices, Status
+from standfast.wire.control.protocol import LockServices, Status
 
 pytestmark = pytest.mark.lab
 

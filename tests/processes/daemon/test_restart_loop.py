@@ -11,8 +11,8 @@ from tests.processes.daemon.town import eventually, town
 from standfast.ids import ServiceName
 from standfast.node.services.restart_backoff import EVENT, compute_backoff_s
 from standfast.node.tests.test_exit_status import KEEPS_EXIT_STATUS
-from standfast.wire.config import UpdateConfig, Updated
-from standfast.wire.control import OperateService, ServiceOperationResult
+from standfast.wire.control.config import UpdateConfig, Updated
+from standfast.wire.control.protocol import OperateService, ServiceOperationResult
 from standfast.wire.operations import Operation
 
 

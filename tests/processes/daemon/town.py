@@ -19,7 +19,7 @@ from tests.daemon_calls import ask
 from tests.lab_logs import report_log_files
 from tests.processes.daemon.marked_processes import is_alive, kill_marked, marked
 
-from standfast.wire.control import (
+from standfast.wire.control.protocol import (
     Answer,
     Call,
     GetHistory,

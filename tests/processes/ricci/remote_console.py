@@ -7,13 +7,13 @@ from pathlib import Path
 from typing import TypeVar
 
 from standfast.ricci.identity import load_or_create_identity
-from standfast.wire.pairing import (
+from standfast.wire.management.pairing import (
     compute_console_proof,
     compute_fingerprint,
     derive_shared_key,
     normalize_pairing_code,
 )
-from standfast.wire.ricci import (
+from standfast.wire.management.ricci import (
     PROTOCOL_NAME,
     Answer,
     Call,

@@ -15,10 +15,10 @@ from tests.processes.daemon.town import Node, eventually, town
 from tests.processes.ricci.remote_console import ALL, Link, open_tls
 
 from standfast.ricci.server import STRANGERS_MAX
-from standfast.wire.control import Acknowledged, Failure
+from standfast.wire.control.protocol import Acknowledged, Failure
 from standfast.wire.ledger import read_lines
-from standfast.wire.pairing import format_pairing_code
-from standfast.wire.ricci import (
+from standfast.wire.management.pairing import format_pairing_code
+from standfast.wire.management.ricci import (
     ClusterFiles,
     CommandExited,
     Daemon,

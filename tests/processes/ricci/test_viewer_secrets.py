@@ -10,7 +10,7 @@ from standfast.command_line.declaration import load_command
 from standfast.command_line.remote_table import REMOTE_FORMS
 from standfast.command_line.table import get_primary_name
 from standfast.ricci.commands import CommandRunner, Requester
-from standfast.wire.ricci import CommandExited, Right, RunCommand
+from standfast.wire.management.ricci import CommandExited, Right, RunCommand
 
 pytestmark = pytest.mark.lab
 

@@ -9,7 +9,7 @@ from tests.torture.recovery import NODE_RETRY_S, RECOVERY_TIMEOUT_S
 from tests.torture.trial import Trial
 
 from standfast.conf.instances import get_configured_name
-from standfast.wire.control import Status
+from standfast.wire.control.protocol import Status
 
 QUIET_OBSERVATIONS = 3
 

@@ -25,7 +25,7 @@ from tests.torture.recovery import RECOVERY_TIMEOUT_S
 from tests.torture.trial import Trial
 
 from standfast.wire.bans import list_bans
-from standfast.wire.control import Status
+from standfast.wire.control.protocol import Status
 
 COMMAND_TIMEOUT_S = 600  # some commands restart the whole cluster
 QUIET_OBSERVATIONS = 3

@@ -18,7 +18,7 @@ from tests.torture.postgresql.workload import HOME
 from tests.torture.recovery import RECOVERY_TIMEOUT_S
 
 from standfast.errors import StandfastError
-from standfast.wire.replicas import FailoverRisk
+from standfast.wire.control.replicas import FailoverRisk
 
 STORE = Path("/var/lib/standfast/store.json")
 REBUILD_WAIT_S = 40

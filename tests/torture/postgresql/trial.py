@@ -19,8 +19,8 @@ from tests.torture.trial import Trial
 
 from standfast.errors import StandfastError
 from standfast.lab.layout import CORE
-from standfast.wire.control import Status
-from standfast.wire.replicas import FailoverRisk, ReplicaStatus
+from standfast.wire.control.protocol import Status
+from standfast.wire.control.replicas import FailoverRisk, ReplicaStatus
 
 CLIENT = Path(__file__).with_name("client.py")
 MISTAKE = "# mistake"  # ends each wrong line in a configuration file

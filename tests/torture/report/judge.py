@@ -10,7 +10,7 @@ from tests.torture.judge import Event, Violation
 from tests.torture.trial import Injection, Trial
 from tests.torture.workload import map_servers
 
-from standfast.conf.structural_edits import Services
+from standfast.devtools.simulation.config.structural_edits import Services
 
 TOLERANCE_S = 2.0
 CHECK_INTERVAL_S = 32.0  # of a script, with the length of the check

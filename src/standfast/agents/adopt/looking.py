@@ -49,8 +49,8 @@ from standfast.agents.network.interfaces import (
 from standfast.agents.network.kernel_interfaces import interfaces
 from standfast.agents.servers.unit_environment import ENVIRONMENT_FILES, read_optional_env_files
 from standfast.agents.storage.disks import find_disk_if_present
-from standfast.conf.document import Document, walk
-from standfast.conf.parse import BYTES_MAX, parse_or_report
+from standfast.conf.syntax.document import Document, walk
+from standfast.conf.syntax.parse import BYTES_MAX, parse_or_report
 from standfast.linux.mount_table import list_mounts
 from standfast.wire.agent_calls import normalize_unit_name
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under

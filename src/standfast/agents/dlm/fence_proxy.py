@@ -12,8 +12,8 @@ import time
 from standfast.errors import StandfastError
 from standfast.ids import NodeId
 from standfast.linux.control_client import send_daemon_request
-from standfast.wire.control import Acknowledged, Failure
-from standfast.wire.fencing import ConfirmFenced
+from standfast.wire.control.fencing import ConfirmFenced
+from standfast.wire.control.protocol import Acknowledged, Failure
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 
 INPUT_BYTES_MAX = 4096

@@ -16,7 +16,7 @@ from standfast.agents.dlm.config_blocks import refuse_conflicting_dlm_settings, 
 from standfast.agents.programs import run_checked, run_program
 from standfast.agents.storage.mounts import find_mount_at
 from standfast.agents.systemd_ordering import UNITS
-from standfast.conf.dlm_model import Dlm, render_dlm_conf
+from standfast.conf.storage.dlm_model import Dlm, render_dlm_conf
 from standfast.linux import dlm
 from standfast.linux.dlm import DLM_CONTROLD, LVMLOCKD, find_lock_daemon, is_managed
 

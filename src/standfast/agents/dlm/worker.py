@@ -18,7 +18,7 @@ from standfast.agents.storage import gfs2, mounts, shared_volumes
 from standfast.agents.storage.disks import find_disk
 from standfast.agents.storage.unmounting import unmount
 from standfast.agents.systemd_ordering import UNITS
-from standfast.conf.dlm_model import Dlm
+from standfast.conf.storage.dlm_model import Dlm
 from standfast.decoding import UnreadableError
 from standfast.linux.dlm import DLM_CONTROLD, LVMLOCKD, is_managed
 from standfast.linux.programs import FULL_PATH

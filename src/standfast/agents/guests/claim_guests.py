@@ -14,8 +14,8 @@ from xml.etree import ElementTree
 from standfast.agents.guests.resumed_guests import RESUMED, remove_from_resume_list
 from standfast.command_line.declaration import Command, Invocation
 from standfast.command_line.dispatch import run_program
-from standfast.conf.document import Document, Element, walk
-from standfast.conf.parse import BYTES_MAX, parse_or_report
+from standfast.conf.syntax.document import Document, Element, walk
+from standfast.conf.syntax.parse import BYTES_MAX, parse_or_report
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 
 PROGRAM = "standfast claim-guests"

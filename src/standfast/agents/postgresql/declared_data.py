@@ -19,7 +19,7 @@ from standfast.agents.postgresql.instance import (
 )
 from standfast.agents.postgresql.observation import BUNDLE, read_newest_history
 from standfast.agents.postgresql.offline_server import STAGE, TARGET_SETTINGS
-from standfast.wire.replacements import DataFacts, KeptData, ReplaceData
+from standfast.wire.steps.replacements import DataFacts, KeptData, ReplaceData
 
 MEASURE_S_MAX = 150.0
 

@@ -26,9 +26,9 @@ from standfast.agents.servers.server_process import require_user
 from standfast.decoding import UnreadableError, from_json
 from standfast.linux.file_replacement import replace_file_durably
 from standfast.linux.mount_table import list_mounts
+from standfast.wire.control.replicas import get_base_identity, make_declared_identity
 from standfast.wire.paths import PREFIX_VARIABLE
 from standfast.wire.replica_agent import ORDER_VARIABLE, ReplicaOrder
-from standfast.wire.replicas import get_base_identity, make_declared_identity
 
 VERSION_MIN = 15
 JSON_BYTES_MAX = 4 * 2**20

@@ -14,8 +14,8 @@ from standfast.agents.postgresql.instance import JSON_BYTES_MAX, Instance, read_
 from standfast.agents.postgresql.slots import ALL_SLOTS, Slot
 from standfast.agents.postgresql.timelines import History, parse_history, parse_lsn
 from standfast.decoding import from_json
+from standfast.wire.control.replicas import get_base_identity
 from standfast.wire.postgresql_names import NAME_PREFIX
-from standfast.wire.replicas import get_base_identity
 
 BUNDLE = "standfast_config.json"  # in the data directory; see shared_config.py
 

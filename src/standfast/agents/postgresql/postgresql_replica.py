@@ -28,8 +28,8 @@ from standfast.agents.postgresql.conditions import DROPPED_MARK, add_service_con
 from standfast.agents.postgresql.instance import Instance, switch_user, update_file
 from standfast.agents.postgresql.liveness import check_liveness
 from standfast.agents.servers import server_process
+from standfast.wire.control.replicas import get_base_identity
 from standfast.wire.replica_agent import REPORT_PREFIX, ReplicaReport, ReplicaState
-from standfast.wire.replicas import get_base_identity
 
 RECOVERY_WAIT_S = 2.0  # a longer recovery continues after the start, so that it does not delay a failover
 QUICK_RECOVERY_BYTES = 16 * 2**20  # with more WAL to replay, the start does not wait for the recovery at all

@@ -28,8 +28,8 @@ from standfast.agents.postgresql.observation import read_newest_history
 from standfast.agents.postgresql.offline_server import LOG, STAGE, TARGET_SETTINGS
 from standfast.agents.postgresql.timelines import parse_lsn
 from standfast.linux.disk_space import SCARCE_BYTES, SCARCE_PARTS
-from standfast.wire.replacements import TABLESPACE_STAGE, DataFacts, Recovery, ReplaceData
-from standfast.wire.replicas import get_base_identity
+from standfast.wire.control.replicas import get_base_identity
+from standfast.wire.steps.replacements import TABLESPACE_STAGE, DataFacts, Recovery, ReplaceData
 
 ARCHIVE_S_MAX = 60.0  # how long to wait until the live primary has archived its latest WAL
 REPLAYED_KEPT = 4  # segments; the server reads its last record twice

@@ -16,7 +16,7 @@ from standfast.agents.postgresql import declared_data, processes, recovery, stan
 from standfast.agents.postgresql.instance import JSON_BYTES_MAX, Instance, read_text, switch_user, update_file
 from standfast.agents.postgresql.offline_server import LOG
 from standfast.decoding import UnreadableError, from_json
-from standfast.wire.replacements import CANCELED, DataAction, DataFacts, ReplaceData
+from standfast.wire.steps.replacements import CANCELED, DataAction, DataFacts, ReplaceData
 
 WAIT_S_MAX = 10.0  # how long one step waits for the background work
 

@@ -45,7 +45,7 @@ from standfast.agents.postgresql.instance import (
 )
 from standfast.agents.postgresql.offline_server import LOG, STAGE
 from standfast.decoding import UnreadableError, from_json
-from standfast.wire.replacements import DataFacts, ReplaceData
+from standfast.wire.steps.replacements import DataFacts, ReplaceData
 
 QUERY_S_MAX = 60.0
 ARCHIVE_S_MAX = 300.0

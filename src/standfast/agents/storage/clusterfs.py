@@ -9,7 +9,7 @@ from standfast.agents.storage import gfs2, mounts
 from standfast.agents.storage.disks import find_disk, find_disk_if_present, is_mount_of_disk
 from standfast.agents.storage.selffence import self_fence_or_fail
 from standfast.agents.storage.unmounting import should_keep_shared_boot_mount, unmount
-from standfast.conf.dlm_model import SharedMount
+from standfast.conf.storage.dlm_model import SharedMount
 from standfast.this_machine.dlm_state import GFS2, DlmFiles
 from standfast.wire.paths import PREFIX_VARIABLE
 

@@ -9,7 +9,7 @@ from typing import TextIO
 from standfast.agents.contract import Exit, OperationError, log_line
 from standfast.agents.storage import mounts
 from standfast.agents.storage.disks import Disk, is_mount_of_disk
-from standfast.conf.dlm_model import Dlm, SharedMount
+from standfast.conf.storage.dlm_model import Dlm, SharedMount
 from standfast.decoding import collapse_to_line
 from standfast.linux.block_device import DirectDisk, DiskError
 from standfast.linux.dlm import list_kernel_lockspaces, list_missing_requirements

@@ -8,7 +8,7 @@ from standfast.agents.contract import Exit, OperationError
 from standfast.agents.programs import run_program, summarize_failure
 from standfast.conf.build import build_services
 from standfast.conf.model import Cluster
-from standfast.conf.parse import BYTES_MAX, parse
+from standfast.conf.syntax.parse import BYTES_MAX, parse
 from standfast.errors import ConfError
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 

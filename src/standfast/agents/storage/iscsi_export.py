@@ -18,7 +18,7 @@ from standfast.agents import contract
 from standfast.agents.contract import Exit, OperationError, parameter
 from standfast.agents.storage.disks import find_disk, wait_until_disk_unused
 from standfast.agents.storage.iscsi_common import load_kernel_modules, read_cluster, report_os_errors
-from standfast.conf.iscsi import CLUSTER_INITIATORS, EXPORT, build_initiator_name, normalize_portal
+from standfast.conf.storage.iscsi import CLUSTER_INITIATORS, EXPORT, build_initiator_name, normalize_portal
 from standfast.linux import kernel_calls
 from standfast.linux.block_device import DirectDisk, DiskError, is_in_use, read_attribute
 

@@ -14,8 +14,8 @@ from standfast.agents.cluster_members import read_members
 from standfast.agents.contract import Exit, OperationError, parameter
 from standfast.agents.programs import run_checked, run_program, summarize_failure
 from standfast.agents.storage.iscsi_common import load_kernel_modules, read_cluster, report_os_errors
-from standfast.conf import iscsi
 from standfast.conf.own_node import find_own_node
+from standfast.conf.storage import iscsi
 from standfast.linux.block_device import find_multipath_map, is_in_use
 from standfast.linux.iscsi_sessions import (
     find_session,

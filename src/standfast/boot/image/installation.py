@@ -22,7 +22,7 @@ from {module} import {function}
 sys.exit({function}())
 """
 _LEFT_OUT = shutil.ignore_patterns(
-    "tests", "manual", "simulation", "__pycache__", "*.pyi", "*.c", "*.h", "*.pxd", "*.pxi"
+    "tests", "devtools", "__pycache__", "*.pyi", "*.c", "*.h", "*.pxd", "*.pxi"
 )
 
 

@@ -21,8 +21,8 @@ from standfast.boot.site.paths import boot_paths_under
 from standfast.boot.site.settings import BootNode, Site
 from standfast.command_line.dispatch import dispatch_command
 from standfast.errors import ConfError, StandfastError
-from standfast.wire.control import Election, Membership, NodeState, NodeStatus, ServiceStatus, Status
-from standfast.wire.rolling_reboot import build_start_command
+from standfast.wire.control.protocol import Election, Membership, NodeState, NodeStatus, ServiceStatus, Status
+from standfast.wire.management.rolling_reboot import build_start_command
 
 NODES = tuple(
     BootNode(name=name, macs=(f"00:0c:29:10:52:d{number}",), address=f"10.1.4.20{number}")

@@ -16,8 +16,8 @@ from standfast.cli.fencing.standfast_fence import REJOIN_S_MAX, FenceRefusedErro
 from standfast.cli.ledger.ledger_files import read_with_preceding_month
 from standfast.cli.ledger.query_context import make_query_context
 from standfast.cli.ledger.report import build_report_document
+from standfast.cli.rhcs.clustat import fetch_raw_status
 from standfast.cli.rollout.obstacles import TEST_ATTRIBUTE
-from standfast.cli.services.clustat import fetch_raw_status
 from standfast.cli.services.wait import TIMEOUT
 from standfast.command_line.declaration import Command, Invocation, Option, UsageError
 from standfast.errors import StandfastError

@@ -4,7 +4,7 @@ from msgspec import Struct
 
 from standfast.decoding import UnreadableError, from_json
 from standfast.errors import StandfastError
-from standfast.wire.forecast import ServiceForecast
+from standfast.wire.control.forecast import ServiceForecast
 
 BYTES_MAX = 32 * 1024 * 1024
 

@@ -19,11 +19,11 @@ from standfast.ledger.report import build_report
 from standfast.operations.daemon_client import describe_unexpected_response, make_daemon_client
 from standfast.operations.services.selection import resolve_node_name
 from standfast.operations.services.service_operation import fetch_planned_moves
-from standfast.wire import control
-from standfast.wire.fencing import Fenced, FenceNode, FenceRecord
-from standfast.wire.forecast import Forecasts, GetForecast, ServiceForecast
+from standfast.wire.control import protocol as control
+from standfast.wire.control.fencing import Fenced, FenceNode, FenceRecord
+from standfast.wire.control.forecast import Forecasts, GetForecast, ServiceForecast
+from standfast.wire.control.rollout import RolloutOrder
 from standfast.wire.operations import Code, Operation
-from standfast.wire.rollout import RolloutOrder
 
 POLL_S = 0.5
 ELIGIBLE_S_MAX = 60  # for promotion scores and health checks to recover from the previous step

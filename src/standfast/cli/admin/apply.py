@@ -8,16 +8,16 @@ from standfast.cli.admin.change import DRY_RUN, ChangeResult, change_config, rep
 from standfast.cli.config.plan import NEW_FILE, StopError, activate_config, print_plan, read_valid_conf
 from standfast.cli.services.wait import WAIT_OPTIONS, print_wait_outcome, wait_until_settled
 from standfast.command_line.declaration import JSON, YES, Command, Invocation, Option, UsageError
-from standfast.conf.document import Document
+from standfast.conf.checks.machine import FactCollector
 from standfast.conf.edit.refusals import make_edit_error
 from standfast.conf.edit.versions import set_config_version
 from standfast.conf.load import load_document
-from standfast.conf.machine import FactCollector
-from standfast.conf.parse import BYTES_MAX, parse
+from standfast.conf.syntax.document import Document
+from standfast.conf.syntax.parse import BYTES_MAX, parse
 from standfast.errors import StandfastError
 from standfast.linux.command_wrapper import INTERRUPTED
-from standfast.operations.configuration.active import read_running_conf
-from standfast.operations.configuration.documents import get_config_version, has_same_content
+from standfast.operations.config.active import read_running_conf
+from standfast.operations.config.documents import get_config_version, has_same_content
 from standfast.operations.daemon_client import ANSWER_S_MAX, DaemonRequestSender, make_daemon_client
 from standfast.this_machine.conf_file import read_file
 from standfast.this_machine.facts import collect_machine_facts

@@ -12,27 +12,27 @@ from msgspec.structs import replace
 from standfast.cli.config.plan import render_plan
 from standfast.cli.services.wait import WAIT_OPTIONS, WaitOutcome, print_wait_outcome, wait_until_settled
 from standfast.command_line.declaration import JSON, YES, Invocation, Option, UsageError
-from standfast.conf.document import Document
 from standfast.conf.edit.refusals import make_edit_error
 from standfast.conf.instances import get_configured_name
+from standfast.conf.syntax.document import Document
 from standfast.errors import StandfastError, UnreachableError
 from standfast.ids import ServiceName
 from standfast.linux.command_wrapper import INTERRUPTED
-from standfast.operations.configuration import active
-from standfast.operations.configuration.change import (
+from standfast.operations.config import active
+from standfast.operations.config.change import (
     UNKNOWN_OUTCOME,
     ChangeConfig,
     ConfigChange,
     Edit,
     FollowUp,
 )
-from standfast.operations.configuration.documents import (
+from standfast.operations.config.documents import (
     CONF_NAME,
 )
 from standfast.operations.daemon_client import make_daemon_client
 from standfast.operations.operation import Context
 from standfast.text import replace_unprintable
-from standfast.wire.config_plan import Plan
+from standfast.wire.control.config_plan import Plan
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 
 FILE_OPTION = Option("-f, --file <file>", "Use this file instead of the running cluster", key="conf_file")

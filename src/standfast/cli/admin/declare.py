@@ -7,7 +7,6 @@ from standfast.cli.admin.change import change_config
 from standfast.cli.admin.fence_devices import resolve_fence_agent
 from standfast.cli.admin.resources import parse_resource
 from standfast.command_line.declaration import Argument, Command, Invocation
-from standfast.conf.document import Document, Element
 from standfast.conf.edit import (
     cluster_settings,
     constraint_edits,
@@ -28,8 +27,9 @@ from standfast.conf.edit.definition import (
 from standfast.conf.edit.refusals import make_edit_error
 from standfast.conf.edit.resource_edits import add_resource
 from standfast.conf.edit.splice import edit_document, remove_child
-from standfast.conf.parse import BYTES_MAX
-from standfast.conf.service_elements import CLONE, GROUPS
+from standfast.conf.syntax.document import Document, Element
+from standfast.conf.syntax.parse import BYTES_MAX
+from standfast.conf.syntax.service_elements import CLONE, GROUPS
 from standfast.decoding import UnreadableError
 from standfast.this_machine.conf_file import read_file
 

@@ -13,19 +13,19 @@ from pathlib import Path
 from standfast.cli.admin.change import build_change_result, make_context, print_change, report_change
 from standfast.cli.services.wait import WAIT_OPTIONS
 from standfast.command_line.declaration import Command, Invocation, Option, UsageError
-from standfast.conf.document import Document
 from standfast.conf.edit.masks import mask_secrets
 from standfast.conf.edit.refusals import make_edit_error
-from standfast.conf.parse import BYTES_MAX, parse
+from standfast.conf.syntax.document import Document
+from standfast.conf.syntax.parse import BYTES_MAX, parse
 from standfast.errors import StandfastError
 from standfast.linux.command_wrapper import INTERRUPTED
 from standfast.linux.file_replacement import replace_file
 from standfast.linux.programs import run_attached
-from standfast.operations.configuration.active import read_config
-from standfast.operations.configuration.archive import open_archive
-from standfast.operations.configuration.change import ChangeConfig, ConfigChange
-from standfast.operations.configuration.documents import CONF_NAME, get_config_version
-from standfast.operations.configuration.text_edit import MergeConflictError, build_text_edit
+from standfast.operations.config.active import read_config
+from standfast.operations.config.archive import open_archive
+from standfast.operations.config.change import ChangeConfig, ConfigChange
+from standfast.operations.config.documents import CONF_NAME, get_config_version
+from standfast.operations.config.text_edit import MergeConflictError, build_text_edit
 from standfast.operations.operation import Context
 from standfast.text import join_printable_lines
 from standfast.this_machine.conf_file import read_file

@@ -20,7 +20,6 @@ from standfast.cli.config.installed_agents import (
 )
 from standfast.command_line.declaration import Argument, Command, Invocation, Option, UsageError
 from standfast.conf.build import build_cluster
-from standfast.conf.document import Document
 from standfast.conf.edit import fence_edits
 from standfast.conf.edit.element_paths import get_display_name
 from standfast.conf.edit.fence_edits import FenceDeviceSpec
@@ -28,7 +27,8 @@ from standfast.conf.edit.named_edits import list_nodes
 from standfast.conf.fencing.fence_agent_quirks import is_fabric_fencing
 from standfast.conf.fencing.probe_methods import list_probe_methods
 from standfast.conf.redact import redact_document
-from standfast.conf.values import read_integer
+from standfast.conf.syntax.document import Document
+from standfast.conf.syntax.values import read_integer
 from standfast.errors import ConfError
 
 PROGRAM = "standfast fence device"

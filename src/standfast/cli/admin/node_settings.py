@@ -12,10 +12,10 @@ from standfast.cli.admin.arguments import (
 )
 from standfast.cli.admin.change import read_config
 from standfast.command_line.declaration import Argument, Command, Invocation
-from standfast.conf.document import Document
 from standfast.conf.edit import node_settings
 from standfast.conf.edit.refusals import make_edit_error
 from standfast.conf.redact import redact_document
+from standfast.conf.syntax.document import Document
 
 PROGRAM = "standfast node healthcheck"
 _ATTRIBUTE = Argument("<attribute>", "The node attribute that receives the result")

@@ -16,7 +16,7 @@ from standfast.command_line.declaration import Argument, Command, Invocation
 from standfast.conf.edit import constraint_edits, domain_edits
 from standfast.conf.edit.element_paths import get_display_name
 from standfast.conf.edit.service_edits import require_service
-from standfast.conf.values import read_flag
+from standfast.conf.syntax.values import read_flag
 
 _CONSTRAINT = (
     SERVICE,

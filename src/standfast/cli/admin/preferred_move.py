@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from standfast.cli.services.service_state import qualify_service_name
+from standfast.cli.service_state import qualify_service_name
 from standfast.command_line.declaration import Invocation
 from standfast.ids import ServiceName
 from standfast.operations.daemon_client import (
@@ -13,8 +13,8 @@ from standfast.operations.daemon_client import (
 )
 from standfast.operations.services.service_operation import fetch_planned_moves
 from standfast.text import match_node_name
-from standfast.wire.config_plan import ServicePlan
-from standfast.wire.control import (
+from standfast.wire.control.config_plan import ServicePlan
+from standfast.wire.control.protocol import (
     GetStatus,
     Move,
     Moves,

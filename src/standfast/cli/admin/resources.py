@@ -20,14 +20,14 @@ from standfast.cli.config.installed_agents import (
     resolve_agent_name,
 )
 from standfast.command_line.declaration import Argument, Command, Invocation, Option, UsageError
-from standfast.conf.document import Document
 from standfast.conf.edit import resource_edits
 from standfast.conf.edit.element_paths import LocatedElement
 from standfast.conf.edit.refusals import make_edit_error
 from standfast.conf.edit.resource_edits import ResourceSpec
 from standfast.conf.edit.service_edits import is_service_setting, require_service
+from standfast.conf.syntax.document import Document
 from standfast.errors import ConfError
-from standfast.operations.configuration.resource_order import (
+from standfast.operations.config.resource_order import (
     DescribeAgent,
     Position,
     check_start_order_kept,

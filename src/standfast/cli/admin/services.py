@@ -20,9 +20,8 @@ from standfast.cli.admin.arguments import (
 from standfast.cli.admin.change import read_config
 from standfast.cli.admin.resources import parse_resource, refuse_service_settings
 from standfast.cli.config.installed_agents import query_agent_metadata
-from standfast.cli.services.service_state import qualify_service_name
+from standfast.cli.service_state import qualify_service_name
 from standfast.command_line.declaration import Argument, Command, Invocation, Option, UsageError
-from standfast.conf.document import Document
 from standfast.conf.edit import service_edits
 from standfast.conf.edit.element_paths import LocatedElement, iter_located_children, locate_element
 from standfast.conf.edit.named_edits import Settings
@@ -35,11 +34,12 @@ from standfast.conf.edit.resource_edits import (
 )
 from standfast.conf.instances import get_configured_name
 from standfast.conf.redact import redact_document
-from standfast.conf.service_elements import CLONE
+from standfast.conf.syntax.document import Document
+from standfast.conf.syntax.service_elements import CLONE
 from standfast.ids import ServiceName
 from standfast.operations.daemon_client import ANSWER_S_MAX, extract_status, make_daemon_client
 from standfast.operations.services.selection import find_unfreeze_command, select_services
-from standfast.wire.control import GetStatus, ServiceStatus
+from standfast.wire.control.protocol import GetStatus, ServiceStatus
 from standfast.wire.health import ServiceCondition
 
 PROGRAM = "standfast service"

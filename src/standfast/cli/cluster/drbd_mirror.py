@@ -10,7 +10,7 @@ from standfast.cli.cluster.operation import (
 )
 from standfast.command_line.declaration import Argument, Command, Invocation, Option, UsageError
 from standfast.operations.cluster.drbd_mirror import MirrorDisks
-from standfast.wire.drbd_steps import (
+from standfast.wire.steps.drbd_steps import (
     MIN_SIZES,
     NAME_PATTERN,
 )

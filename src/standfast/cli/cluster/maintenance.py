@@ -7,7 +7,7 @@ from standfast.cli.cluster.operation import CommandRun
 from standfast.cli.services.wait import WAIT_OPTIONS, WaitOutcome, print_wait_outcome, wait_until_settled
 from standfast.command_line.declaration import JSON, YES, Command, Invocation, Option
 from standfast.operations.cluster.maintenance import EnterMaintenance, LeaveMaintenance
-from standfast.wire.maintenance import (
+from standfast.wire.control.maintenance import (
     Difference,
 )
 

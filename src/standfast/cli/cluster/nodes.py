@@ -6,8 +6,8 @@ from standfast.cli.admin.fence_devices import update_fence_device
 from standfast.cli.cluster.operation import OPERATION_OPTIONS, CommandRun, run_command
 from standfast.cli.services.wait import WAIT_OPTIONS
 from standfast.command_line.declaration import Argument, Command, Invocation, Option, UsageError
-from standfast.conf.document import Document
 from standfast.conf.edit.fence_edits import FenceDeviceSpec
+from standfast.conf.syntax.document import Document
 from standfast.operations.cluster.add_node import AddNode, ReplaceNode
 from standfast.operations.cluster.context import ClusterOperation, Plan
 from standfast.operations.cluster.node_list import make_removal

@@ -23,7 +23,7 @@ from standfast.operations.cluster.transport import NodeAccess
 from standfast.operations.daemon_client import make_daemon_client
 from standfast.operations.operation import Context
 from standfast.text import replace_unprintable
-from standfast.wire.control import Status
+from standfast.wire.control.protocol import Status
 
 
 def _parse_pairing(text: str) -> tuple[str, str]:

@@ -11,7 +11,7 @@ from standfast.command_line.declaration import Argument, Command, Invocation, Op
 from standfast.conf.edit.quorum_device_edits import add_quorum_device, remove_quorum_device
 from standfast.operations.cluster.quorum_device import ChangeQuorumDevice
 from standfast.operations.cluster.shell_transport import parse_node_name
-from standfast.operations.configuration.change import Edit
+from standfast.operations.config.change import Edit
 
 _SETTINGS = ("port", "algorithm", "tls", "tie_breaker")
 

@@ -4,13 +4,13 @@ import re
 from datetime import datetime
 
 from standfast.cli.cluster.operation import OPERATION_OPTIONS, run_operation
-from standfast.cli.services.service_state import qualify_service_name
+from standfast.cli.service_state import qualify_service_name
 from standfast.command_line.declaration import Argument, Command, Invocation, Option, UsageError
 from standfast.ids import ServiceName
 from standfast.operations.cluster.replica_restore import DeclareData, RestoreDatabase
 from standfast.operations.cluster.replica_revert import ConfirmReplacement, RevertReplacement
 from standfast.operations.cluster.replica_upgrade import UpgradeDatabase
-from standfast.wire.replacements import Recovery
+from standfast.wire.steps.replacements import Recovery
 
 _SERVICE = Argument("<service>", "A replicated PostgreSQL database")
 _RESUME = "Repeat the command to resume it."

@@ -7,7 +7,7 @@ from standfast.cli.services.wait import WAIT_OPTIONS
 from standfast.command_line.declaration import Argument, Command, Invocation, Option, UsageError
 from standfast.operations.cluster.setup import SetUpCluster, WriteInitialConf
 from standfast.operations.cluster.shell_transport import parse_node_name
-from standfast.wire.node_steps import NODES_MAX
+from standfast.wire.steps.node_steps import NODES_MAX
 
 
 @Command(

@@ -6,10 +6,10 @@ from msgspec import Struct, json
 from msgspec.structs import replace
 
 from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option
-from standfast.conf.findings import render_finding
+from standfast.conf.checks.findings import render_finding
+from standfast.conf.checks.remedies import REMEDIES
 from standfast.conf.load import LoadedConfig
-from standfast.conf.remedies import REMEDIES
-from standfast.operations.configuration.archive import read_file_or_local_conf
+from standfast.operations.config.archive import read_file_or_local_conf
 from standfast.this_machine.facts import load_with_machine_facts
 from standfast.this_machine.node_settings import find_node_name
 from standfast.this_machine.required_programs import check_configured_programs

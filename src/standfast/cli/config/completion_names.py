@@ -44,8 +44,8 @@ def main(args: Invocation) -> int:
 def _fetch_from_daemon(args: Invocation) -> bytes:
     """Return the cluster.conf that the daemon serves to members of the operator groups; b"" for other users."""
     from standfast.errors import StandfastError
-    from standfast.operations.configuration.archive import open_archive
-    from standfast.wire.config import LOCAL_FILE
+    from standfast.operations.config.archive import open_archive
+    from standfast.wire.control.config import LOCAL_FILE
 
     try:
         return open_archive(args.environ, timeout_s=ANSWER_S_MAX).read(LOCAL_FILE).data

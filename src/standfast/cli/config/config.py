@@ -11,21 +11,21 @@ from msgspec import Struct, json
 
 from standfast.cli.config.plan import StopError, activate_config
 from standfast.command_line.declaration import JSON, YES, Argument, Command, Invocation, Option
-from standfast.conf.document import Document
+from standfast.conf.checks.findings import render_finding
 from standfast.conf.edit.diff import diff_configurations
 from standfast.conf.edit.versions import set_config_version
 from standfast.conf.example import EXAMPLE
-from standfast.conf.findings import render_finding
 from standfast.conf.nodes import read_config_version
-from standfast.conf.parse import parse_or_report
 from standfast.conf.redact import redact_document
-from standfast.conf.write import render_canonical_xml
+from standfast.conf.syntax.document import Document
+from standfast.conf.syntax.parse import parse_or_report
+from standfast.conf.syntax.write import render_canonical_xml
 from standfast.errors import StandfastError
-from standfast.operations.configuration.archive import ConfigArchive
+from standfast.operations.config.archive import ConfigArchive
 from standfast.operations.daemon_client import DaemonRequestSender, extract_status, make_daemon_client
 from standfast.text import replace_unprintable
-from standfast.wire.config import LOCAL_FILE
-from standfast.wire.control import GetStatus
+from standfast.wire.control.config import LOCAL_FILE
+from standfast.wire.control.protocol import GetStatus
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 
 PROGRAM = "standfast config"

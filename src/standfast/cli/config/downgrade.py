@@ -10,16 +10,16 @@ from msgspec import json
 from standfast.cli.version import print_versions
 from standfast.command_line.declaration import Argument, Command, Invocation, Option, UsageError
 from standfast.conf.load import load
-from standfast.conf.parse import BYTES_MAX
 from standfast.conf.policy_build import describe_policy_use
+from standfast.conf.syntax.parse import BYTES_MAX
 from standfast.errors import UnreachableError
 from standfast.operations.daemon_client import DaemonRequestSender, make_daemon_client
 from standfast.resources.agent_call import AGENT_DIRECTORY
 from standfast.resources.builtin import BUILTIN_AGENTS, OVERRIDABLE_TYPES
-from standfast.resources.first_release import find_unsupported_settings
-from standfast.wire.control import GetStatus, Status
+from standfast.resources.legacy.first_release import find_unsupported_settings
+from standfast.wire.control.protocol import GetStatus, Status
+from standfast.wire.control.rollout import GetRollout, RolloutStatus
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
-from standfast.wire.rollout import GetRollout, RolloutStatus
 
 PROGRAM = "standfast version"
 FIRST = "0.1.0"

@@ -2,12 +2,12 @@
 
 from collections.abc import Callable, Iterator, Sequence
 
-from standfast.conf.document import Document, walk
+from standfast.conf.checks.findings import Level, render_finding, split_new_findings
+from standfast.conf.checks.machine import MachineFacts
 from standfast.conf.edit.element_paths import find_element
-from standfast.conf.findings import Level, render_finding, split_new_findings
 from standfast.conf.load import load
-from standfast.conf.machine import MachineFacts
 from standfast.conf.redact import redact_document
+from standfast.conf.syntax.document import Document, walk
 
 LIKELY_MISTAKE_CODES = frozenset({"I52", "I58", "I60", "I70", "I79", "I80", "I81", "I82"})
 """Codes for unknown or ineffective settings. Other warnings may be resolved by the next edit."""

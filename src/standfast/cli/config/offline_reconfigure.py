@@ -10,15 +10,21 @@ from typing import TextIO
 from msgspec import Struct
 
 from standfast.cli.config.plan import NEW_FILE, StopError, read_valid_conf
-from standfast.cli.services.service_state import RUNNING_STATES
+from standfast.cli.service_state import RUNNING_STATES
 from standfast.command_line.declaration import YES, Command, Invocation
-from standfast.conf.machine import NO_MACHINE_FACTS
+from standfast.conf.checks.machine import NO_MACHINE_FACTS
 from standfast.conf.model import Cluster
 from standfast.errors import UnreachableError
 from standfast.linux.command_wrapper import INTERRUPTED
 from standfast.operations.daemon_client import DaemonRequestSender, make_daemon_client
-from standfast.wire.config import Changes, GetChanges, Reconfigure, ReconfigureInMaintenance, UpdateRejected
-from standfast.wire.control import Acknowledged, Answer, Failure, GetStatus, NodeState, Status
+from standfast.wire.control.config import (
+    Changes,
+    GetChanges,
+    Reconfigure,
+    ReconfigureInMaintenance,
+    UpdateRejected,
+)
+from standfast.wire.control.protocol import Acknowledged, Answer, Failure, GetStatus, NodeState, Status
 from standfast.wire.gfs2_journals import list_journal_warnings
 
 PROGRAM = "standfast reconfigure"

@@ -7,10 +7,10 @@ from typing import TextIO
 from msgspec import json
 
 from standfast.command_line.declaration import Argument, Invocation
+from standfast.conf.checks.machine import FactCollector
 from standfast.conf.instances import is_primary
-from standfast.conf.machine import FactCollector
 from standfast.conf.model import Cluster
-from standfast.operations.configuration.submission import (
+from standfast.operations.config.submission import (
     Rejected,
     Undetermined,
     describe_refusal,
@@ -19,8 +19,8 @@ from standfast.operations.configuration.submission import (
 from standfast.operations.daemon_client import ANSWER_S_MAX, DaemonRequestSender
 from standfast.text import replace_unprintable
 from standfast.this_machine.conf_file import read_file
-from standfast.wire.config import GetPlan
-from standfast.wire.config_plan import Plan, ServicePlan
+from standfast.wire.control.config import GetPlan
+from standfast.wire.control.config_plan import Plan, ServicePlan
 
 
 class StopError(Exception):
@@ -144,7 +144,7 @@ def _describe_downtime(each: ServicePlan) -> str:
 def read_valid_conf(file: str, see: FactCollector, err: TextIO) -> tuple[str, Cluster]:
     """Return the text and model of a valid file, and print any validation warnings."""
     from standfast.conf.load import load
-    from standfast.conf.parse import BYTES_MAX
+    from standfast.conf.syntax.parse import BYTES_MAX
 
     try:
         data = read_file(file, BYTES_MAX)

@@ -11,8 +11,8 @@ from shlex import quote
 from msgspec import Struct
 
 from standfast.cli.doctor.findings import Finding, Grade
-from standfast.conf import iscsi
 from standfast.conf.model import Cluster, ResourceElement, walk_resources
+from standfast.conf.storage import iscsi
 from standfast.decoding import UnreadableError, from_json
 from standfast.linux.block_device import find_multipath_map
 from standfast.resources.drbd_config import LINBIT_AGENT, REPLICA_AGENT, RESOURCE_PARAMETERS

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from standfast.cli.doctor.device_conflicts import is_unit_enabled
 from standfast.cli.doctor.findings import Finding, Grade
-from standfast.conf.document import Element
+from standfast.conf.syntax.document import Element
 from standfast.decoding import UnreadableError
 from standfast.linux.programs import run_program
 from standfast.resources.agent_call import AGENT_PATH

@@ -23,14 +23,14 @@ from standfast.cli.doctor.settings_checks import check_agents_environment
 from standfast.cli.doctor.shutdown_delay import find_delay_config_file
 from standfast.cli.doctor.stalls import read_longest_stall
 from standfast.cli.doctor.storage_checks import check_storage_requirements
+from standfast.conf.checks.replication_checks import map_database_directories
 from standfast.conf.corosync.ports import Port, Protocol, list_required_ports
 from standfast.conf.fencing.fence_agent_quirks import is_fence_agent
 from standfast.conf.last_usable_version import suggest_restore_command
 from standfast.conf.load import LoadedConfig
 from standfast.conf.model import Cluster
 from standfast.conf.own_node import find_own_node
-from standfast.conf.parse import BYTES_MAX
-from standfast.conf.replication_checks import map_database_directories
+from standfast.conf.syntax.parse import BYTES_MAX
 from standfast.errors import UnreachableError
 from standfast.linux.disk_space import list_required_writable_dirs, measure_disk_usage
 from standfast.linux.distribution import read_distribution
@@ -51,9 +51,9 @@ from standfast.this_machine.node_settings import (
 from standfast.this_machine.required_programs import describe_missing_programs, list_required_programs
 from standfast.this_machine.site_environment import locate_site_environment
 from standfast.this_machine.watchdog_module import MODULE_VARIABLE, find_transient_module
-from standfast.wire.control import GetStatus, Status
-from standfast.wire.daemon import DaemonReport, GetDaemon
-from standfast.wire.fencing import FenceReport, GetFencing
+from standfast.wire.control.daemon import DaemonReport, GetDaemon
+from standfast.wire.control.fencing import FenceReport, GetFencing
+from standfast.wire.control.protocol import GetStatus, Status
 from standfast.wire.paths import PREFIX_VARIABLE, VERSION_SUFFIX, list_config_versions, paths_under
 
 UNIT = "standfastd.service"

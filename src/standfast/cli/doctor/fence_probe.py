@@ -10,9 +10,9 @@ from collections.abc import Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 
 from standfast.cli.doctor.machine_checks import FenceDeviceProbe
-from standfast.conf.document import Element
 from standfast.conf.fencing.fence_option_names import normalize_option_name
-from standfast.conf.values import read_flag
+from standfast.conf.syntax.document import Element
+from standfast.conf.syntax.values import read_flag
 from standfast.errors import AgentMetadataError
 from standfast.resources.agent import AgentMetadata
 from standfast.this_machine.facts import build_search_path, describe_fence_agent, find_fence_agent

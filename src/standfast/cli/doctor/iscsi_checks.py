@@ -4,8 +4,8 @@ import shutil
 from collections.abc import Iterator
 
 from standfast.cli.doctor.findings import Finding, Grade
-from standfast.conf import iscsi
-from standfast.conf.document import Element, list_rm_elements
+from standfast.conf.storage import iscsi
+from standfast.conf.syntax.document import Element, list_rm_elements
 from standfast.linux.distribution import suggest_install
 from standfast.linux.dlm import list_missing_modules
 

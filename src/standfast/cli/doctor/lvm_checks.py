@@ -5,7 +5,7 @@ import subprocess
 from collections.abc import Iterator, Sequence
 
 from standfast.cli.doctor.findings import Finding, Grade
-from standfast.conf.document import Element
+from standfast.conf.syntax.document import Element
 from standfast.linux.programs import run_program
 from standfast.resources.drbd_config import RESOURCE_PARAMETERS
 from standfast.this_machine.volume_groups import (

@@ -18,21 +18,21 @@ from standfast.cli.doctor.settings_checks import check_settings_file
 from standfast.cli.doctor.shutdown_delay import explain_short_delay
 from standfast.cli.doctor.stalls import Stall, assess_stall
 from standfast.cli.doctor.storage_checks import check_storage_status
+from standfast.conf.checks.remedies import REMEDIES
 from standfast.conf.fencing.fence_effects import needs_sbd_daemon
 from standfast.conf.fencing.race import has_delay
 from standfast.conf.fencing.self_fencing import find_plan
 from standfast.conf.load import LoadedConfig
 from standfast.conf.model import Cluster
 from standfast.conf.own_node import find_own_node
-from standfast.conf.remedies import REMEDIES
 from standfast.linux.disk_space import FilesystemUsage
 from standfast.linux.distribution import suggest_install
 from standfast.this_machine.watchdog_module import MODULE_VARIABLE
-from standfast.wire.control import Status
-from standfast.wire.daemon import DaemonReport
-from standfast.wire.fencing import FenceReport
+from standfast.wire.control.daemon import DaemonReport
+from standfast.wire.control.fencing import FenceReport
+from standfast.wire.control.protocol import Status
 from standfast.wire.health import Check, ProblemKind, Severity
-from standfast.wire.legacy_warnings import decode_warning
+from standfast.wire.legacy.warnings import decode_warning
 from standfast.wire.storage import find_warning_item
 
 COROSYNC_MAJOR = "3"

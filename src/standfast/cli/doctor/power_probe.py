@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 
 from standfast.cli.doctor.findings import Finding, Grade
-from standfast.wire.fencing import ProbeReport
+from standfast.wire.control.fencing import ProbeReport
 
 SUBJECT = "power probe"
 

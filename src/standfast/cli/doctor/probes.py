@@ -28,12 +28,12 @@ from standfast.cli.doctor.machine_checks import (
     SecretFile,
 )
 from standfast.cli.doctor.samba_users import find_samba_problems
-from standfast.conf.document import Document, Element, walk
 from standfast.conf.host_names import list_link_names
 from standfast.conf.messaging_build import list_fence_device_elements
 from standfast.conf.model import Cluster
 from standfast.conf.own_node import find_own_node
 from standfast.conf.redact import collect_secrets
+from standfast.conf.syntax.document import Document, Element, walk
 from standfast.linux.programs import run_program
 from standfast.resources.builtin import DECLARATIONS
 from standfast.resources.drbd_config import LINBIT_AGENT

@@ -7,7 +7,7 @@ import subprocess
 from collections.abc import Collection, Iterator, Sequence
 from pathlib import Path
 
-from standfast.conf.document import Element
+from standfast.conf.syntax.document import Element
 from standfast.linux.programs import run_program
 
 DEFAULT_CONFIG = "/etc/samba/smb.conf"

@@ -6,7 +6,7 @@ from standfast.cli.doctor.device_conflicts import check_device_conflicts
 from standfast.cli.doctor.findings import Finding, Grade
 from standfast.conf.model import Cluster
 from standfast.linux import dlm
-from standfast.wire.control import Status
+from standfast.wire.control.protocol import Status
 from standfast.wire.storage import Condition, StorageKind
 from standfast.wire.storage_overview import (
     describe_locks,

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from time import localtime, strftime
 
 from standfast.text import format_table, join_printable_lines, replace_unprintable
-from standfast.wire.fencing import AgentRun, FenceRecord, FenceReport, PathReport, Proof, VictimReport
+from standfast.wire.control.fencing import AgentRun, FenceRecord, FenceReport, PathReport, Proof, VictimReport
 from standfast.wire.reason_encoding import parse_legacy_text
 from standfast.wire.reasons import ReasonCode
 

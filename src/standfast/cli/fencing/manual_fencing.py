@@ -2,13 +2,13 @@
 
 from msgspec import json
 
-from standfast.cli.fencing import fence_ack_manual, fence_node
 from standfast.cli.fencing.standfast_fence import PROGRAM, FenceRefusedError, fetch_node_fencing
+from standfast.cli.rhcs import fence_ack_manual, fence_node
 from standfast.cli.services.operation_runner import CHANGE_NOTHING
 from standfast.command_line.declaration import JSON, YES, Argument, Command, Invocation, UsageError
 from standfast.operations.daemon_client import DaemonRequestSender, describe_unexpected_response
-from standfast.wire.control import Acknowledged
-from standfast.wire.fencing import Fenced, FenceNode
+from standfast.wire.control.fencing import Fenced, FenceNode
+from standfast.wire.control.protocol import Acknowledged
 
 _PARAMETERS = (Argument("<node>"), YES, JSON)
 

@@ -7,8 +7,8 @@ from typing import TextIO
 from msgspec import Struct, json
 
 from standfast.cli.fencing import fence_text
-from standfast.cli.fencing.fence_ack_manual import prompt_for_confirmation
-from standfast.cli.fencing.fence_node import render_result
+from standfast.cli.rhcs.fence_ack_manual import prompt_for_confirmation
+from standfast.cli.rhcs.fence_node import render_result
 from standfast.command_line.declaration import JSON, YES, Argument, Command, Invocation, Option
 from standfast.errors import UnreachableError
 from standfast.operations.daemon_client import (
@@ -17,8 +17,8 @@ from standfast.operations.daemon_client import (
     make_daemon_client,
 )
 from standfast.text import describe_unknown_node, list_matching_nodes, match_node_name
-from standfast.wire import fencing
-from standfast.wire.control import Acknowledged, Call
+from standfast.wire.control import fencing
+from standfast.wire.control.protocol import Acknowledged, Call
 
 PROGRAM = "standfast fence"
 ANSWER_S_MAX = 10.0  # timeout for queries that run no fence agent

@@ -8,7 +8,7 @@ from msgspec import json
 
 from standfast.cli.ledger.ledger_files import read_back_until_enough
 from standfast.cli.ledger.query_context import QueryContext, list_recent_caveats, make_query_context
-from standfast.cli.services.service_state import qualify_service_name
+from standfast.cli.service_state import qualify_service_name
 from standfast.command_line.declaration import JSON, Command, Invocation, Option
 from standfast.conf.instances import get_configured_name
 from standfast.errors import UnreachableError
@@ -18,7 +18,7 @@ from standfast.operations.daemon_client import (
     make_daemon_client,
 )
 from standfast.text import format_table, join_printable_lines, replace_unprintable
-from standfast.wire.control import GetHistory, History, HistoryLine
+from standfast.wire.control.protocol import GetHistory, History, HistoryLine
 from standfast.wire.ledger import LedgerLine
 from standfast.wire.paths import AGENT_OUTPUT, make_failure_output_name, paths_under
 

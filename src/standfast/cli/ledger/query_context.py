@@ -14,7 +14,7 @@ from standfast.ids import ServiceName
 from standfast.ledger.service_location import list_known_nodes, list_known_services, locate_service
 from standfast.operations.daemon_client import DaemonRequestSender, extract_status
 from standfast.text import describe_unknown_node, match_node_name
-from standfast.wire.control import GetStatus, Status
+from standfast.wire.control.protocol import GetStatus, Status
 from standfast.wire.ledger import DAEMON_STARTED, DAY_MS, Gap, LedgerLine
 from standfast.wire.paths import PREFIX_VARIABLE
 

@@ -14,8 +14,8 @@ from standfast.cli.ledger.ledger_files import (
 )
 from standfast.cli.ledger.query_context import QueryContext, make_query_context
 from standfast.cli.ledger.report_text import DAY_MS, describe_event_log_gap, format_title, render_report_text
-from standfast.cli.services import clustat
-from standfast.cli.services.service_state import qualify_service_name
+from standfast.cli.rhcs import clustat
+from standfast.cli.service_state import qualify_service_name
 from standfast.cli.services.status import render_warnings_and_notes
 from standfast.cli.times import (
     TimeError,
@@ -35,10 +35,10 @@ from standfast.ledger.isolation import NO_DAEMON, cut_rows, mark_unknown, mark_u
 from standfast.ledger.report import Report, build_report, is_selected
 from standfast.ledger.timeline_rows import build_node_rows, build_rows
 from standfast.linux.control_client import parse_status
-from standfast.wire.control import Status
+from standfast.wire.control.protocol import Status
+from standfast.wire.control.status_rows import list_all_rows
 from standfast.wire.ledger import Gap, LedgerLine
-from standfast.wire.legacy_warnings import decode_worry_subjects
-from standfast.wire.status_rows import list_all_rows
+from standfast.wire.legacy.warnings import decode_worry_subjects
 
 PROGRAM = "standfast report"
 

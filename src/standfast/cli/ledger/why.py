@@ -23,7 +23,7 @@ from standfast.cli.ledger.query_context import (
     resolve_instances,
     resolve_node_name,
 )
-from standfast.cli.services.service_state import qualify_service_name
+from standfast.cli.service_state import qualify_service_name
 from standfast.cli.times import TimeError, format_local_time, index_local_times
 from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option
 from standfast.conf.instances import get_configured_name, is_copy, make_copy_name
@@ -49,10 +49,10 @@ from standfast.ledger.service_location import (
 )
 from standfast.operations.daemon_client import DaemonRequestSender, make_daemon_client
 from standfast.text import join_printable_lines, replace_unprintable
-from standfast.wire import control
+from standfast.wire.control import protocol as control
+from standfast.wire.control.why_not_elsewhere import AlternativeNode, AlternativeNodes, GetAlternativeNodes
 from standfast.wire.health import Problem, Severity
 from standfast.wire.ledger import LedgerLine
-from standfast.wire.why_not_elsewhere import AlternativeNode, AlternativeNodes, GetAlternativeNodes
 
 LINES_MAX = 2000  # as many as the daemon remembers
 NODE_EVENTS = ("member.", "fence.", "node.", "daemon.")

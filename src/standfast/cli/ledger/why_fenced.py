@@ -23,7 +23,7 @@ from standfast.text import (
     match_node_name,
     replace_unprintable,
 )
-from standfast.wire.fencing import FenceRecord, VictimReport
+from standfast.wire.control.fencing import FenceRecord, VictimReport
 from standfast.wire.ledger import Gap, LedgerLine
 
 PROGRAM = "standfast why-fenced"

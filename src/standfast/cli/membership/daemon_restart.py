@@ -7,8 +7,8 @@ from typing import TextIO
 from standfast.command_line.declaration import Command, Invocation
 from standfast.errors import UnreachableError
 from standfast.operations import daemon_client
-from standfast.wire.control import Acknowledged, Answer, Failure, GetStatus, Status
-from standfast.wire.daemon import DaemonReport, GetDaemon, RestartDaemon
+from standfast.wire.control.daemon import DaemonReport, GetDaemon, RestartDaemon
+from standfast.wire.control.protocol import Acknowledged, Answer, Failure, GetStatus, Status
 
 PROGRAM = "standfast daemon"
 ANSWER_S_MAX = 10.0  # longest wait for one answer

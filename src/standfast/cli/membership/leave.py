@@ -10,8 +10,8 @@ from standfast.operations.daemon_client import (
     extract_status,
     make_daemon_client,
 )
-from standfast.wire.control import Acknowledged, GetStatus, LeaveCluster
-from standfast.wire.quorum_loss import describe_quorum_loss
+from standfast.wire.control.protocol import Acknowledged, GetStatus, LeaveCluster
+from standfast.wire.control.quorum_loss import describe_quorum_loss
 
 
 @Command(

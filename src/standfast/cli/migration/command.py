@@ -6,10 +6,10 @@ from standfast.cli.migration import takeover
 from standfast.cli.migration.compare import build_json_comparison, render_comparison, run_comparison
 from standfast.cli.migration.source import Imported, load_import
 from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option
-from standfast.conf.findings import Finding as ConfFinding
-from standfast.conf.parse import parse_or_report
+from standfast.conf.checks.findings import Finding as ConfFinding
 from standfast.conf.redact import redact_document
-from standfast.conf.write import render_canonical_xml
+from standfast.conf.syntax.parse import parse_or_report
+from standfast.conf.syntax.write import render_canonical_xml
 from standfast.pacemaker.cib import PacemakerInputError
 from standfast.pacemaker.findings import Verdict
 from standfast.pacemaker.report import escape_control_characters, render_report

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from standfast.conf.parse import BYTES_MAX
+from standfast.conf.syntax.parse import BYTES_MAX
 from standfast.linux.programs import run_binary_program
 from standfast.pacemaker import corosync as corosync_conf
 from standfast.pacemaker.cib import Cib, PacemakerInputError

@@ -4,9 +4,9 @@ from standfast.cli.rollout import machine, obstacles
 from standfast.errors import StandfastError, UnreachableError
 from standfast.operations.daemon_client import DaemonRequestSender, extract_status
 from standfast.operations.services.standby import fetch_shutdown_blockers
-from standfast.wire.control import Answer, DrainNode, Failure, GetStatus, Moves, Status
-from standfast.wire.objections import Objection
-from standfast.wire.rollout import GetRollout, RolloutCall, RolloutOrder, RolloutStatus
+from standfast.wire.control.objections import Objection
+from standfast.wire.control.protocol import Answer, DrainNode, Failure, GetStatus, Moves, Status
+from standfast.wire.control.rollout import GetRollout, RolloutCall, RolloutOrder, RolloutStatus
 
 ANSWER_S_MAX = 60.0  # the plan of a cluster with thousands of services takes a while
 _PERMANENT_CODES = frozenset({"permission-denied", "rollout-order", "rollout-release", "node-unknown"})

@@ -8,7 +8,13 @@ from typing import TextIO
 from standfast.cli.rollout.cluster_client import ClusterClient
 from standfast.errors import UnreachableError
 from standfast.text import replace_unprintable
-from standfast.wire.rollout import RESUME_HINT, Rollout, RolloutOrder, RolloutPhase, resolve_rollout_state
+from standfast.wire.control.rollout import (
+    RESUME_HINT,
+    Rollout,
+    RolloutOrder,
+    RolloutPhase,
+    resolve_rollout_state,
+)
 
 PAUSE_S = 0.3  # polling interval
 

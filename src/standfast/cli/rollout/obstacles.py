@@ -9,14 +9,14 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from standfast.conf.instances import get_configured_name, is_primary
 from standfast.ids import ServiceName
 from standfast.operations.services.selection import SETTLED
-from standfast.wire.control import Moves, NodeState, NodeStatus, Status
+from standfast.wire.control.maintenance import MAINTENANCE_NOTE
+from standfast.wire.control.protocol import Moves, NodeState, NodeStatus, Status
+from standfast.wire.control.replicas import CopyStatus, ReplicaStatus
+from standfast.wire.control.rollout import RolloutOrder, RolloutStatus
 from standfast.wire.health import Check
-from standfast.wire.maintenance import MAINTENANCE_NOTE
 from standfast.wire.replica_agent import ConditionKind
 from standfast.wire.replica_slots import describe_lost_slots
 from standfast.wire.replica_stalls import describe_stall, list_lagging_secondaries
-from standfast.wire.replicas import CopyStatus, ReplicaStatus
-from standfast.wire.rollout import RolloutOrder, RolloutStatus
 
 TEST_ATTRIBUTE = "standfast-cluster-test"  # set on a node while it runs `standfast cluster test`
 

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from standfast.decoding import collapse_to_line
 from standfast.linux.process_table import read_start_time
-from standfast.wire.rollout import LINE_CHARS_MAX
+from standfast.wire.control.rollout import LINE_CHARS_MAX
 
 LOG = "/var/log/cluster/rollout.log"
 SHOWN_LINES_MAX = 10  # output lines per progress report

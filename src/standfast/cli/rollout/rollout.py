@@ -23,8 +23,8 @@ from standfast.errors import StandfastError, UnreachableError
 from standfast.linux.command_wrapper import INTERRUPTED
 from standfast.operations.daemon_client import make_daemon_client
 from standfast.text import replace_unprintable
-from standfast.wire.control import Status
-from standfast.wire.rollout import (
+from standfast.wire.control.protocol import Status
+from standfast.wire.control.rollout import (
     SETTLE_S,
     WAIT_S_MAX,
     BeginRollout,

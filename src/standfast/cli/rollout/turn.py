@@ -14,6 +14,7 @@ from typing import assert_never
 from msgspec.structs import replace
 
 from standfast.cli.membership import reboot
+from standfast.cli.operation_plan import describe_move
 from standfast.cli.rollout import machine, obstacles, turn_checkpoint
 from standfast.cli.rollout.cluster_client import ClusterClient
 from standfast.cli.rollout.operator_command import (
@@ -23,16 +24,13 @@ from standfast.cli.rollout.operator_command import (
     is_command_running,
     open_log,
 )
-from standfast.cli.services.operation_plan import describe_move
 from standfast.command_line.dispatch import dispatch_command
 from standfast.conf.instances import is_primary
 from standfast.errors import StandfastError, UnreachableError
 from standfast.this_machine.dlm_state import DlmFiles
-from standfast.wire.control import Move
-from standfast.wire.objections import Objection
-from standfast.wire.paths import PREFIX_VARIABLE
-from standfast.wire.replica_stalls import list_lagging_secondaries, measure_progress
-from standfast.wire.rollout import (
+from standfast.wire.control.objections import Objection
+from standfast.wire.control.protocol import Move
+from standfast.wire.control.rollout import (
     LINE_CHARS_MAX,
     ChangeRollout,
     Rollout,
@@ -40,6 +38,8 @@ from standfast.wire.rollout import (
     RolloutPhase,
     RolloutVerb,
 )
+from standfast.wire.paths import PREFIX_VARIABLE
+from standfast.wire.replica_stalls import list_lagging_secondaries, measure_progress
 
 PAUSE_S = 0.3  # polling interval
 OBJECTION_PAUSE_S = 2.0  # before resources that need this node are asked again

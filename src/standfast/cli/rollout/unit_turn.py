@@ -11,8 +11,7 @@ from standfast.cli.rollout.cluster_client import ClusterClient
 from standfast.cli.rollout.follow import follow_rollout
 from standfast.cli.rollout.turn_checkpoint import get_checkpoint_path, read_checkpoint, write_checkpoint
 from standfast.errors import StandfastError
-from standfast.wire.paths import PREFIX_VARIABLE
-from standfast.wire.rollout import (
+from standfast.wire.control.rollout import (
     BeginRollout,
     ChangeRollout,
     Rollout,
@@ -21,6 +20,7 @@ from standfast.wire.rollout import (
     RolloutPhase,
     RolloutVerb,
 )
+from standfast.wire.paths import PREFIX_VARIABLE
 
 PAUSE_S = 1.0  # polling interval while another node has its turn
 

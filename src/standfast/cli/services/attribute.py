@@ -4,10 +4,10 @@ import shlex
 
 from msgspec import json
 
-from standfast.cli.services.operation_plan import render_moves
+from standfast.cli.operation_plan import render_moves
 from standfast.cli.services.operation_runner import run_operation
 from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option, UsageError
-from standfast.conf.attribute_syntax import describe_invalid_attribute
+from standfast.conf.syntax.attribute_syntax import describe_invalid_attribute
 from standfast.errors import StandfastError
 from standfast.operations.daemon_client import (
     ANSWER_S_MAX,
@@ -17,7 +17,7 @@ from standfast.operations.daemon_client import (
 from standfast.operations.services.attributes import AttributePlan, ChangeAttribute, fetch_attributes
 from standfast.text import align_columns, match_node_name, replace_unprintable
 from standfast.wire.attributes import CLUSTER, AttributeKind
-from standfast.wire.control import GetStatus
+from standfast.wire.control.protocol import GetStatus
 
 PROGRAM = "standfast attribute"
 _NAME = Argument("<name>", "The attribute's name")

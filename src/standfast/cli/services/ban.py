@@ -2,10 +2,10 @@
 
 from msgspec import json
 
-from standfast.cli.services.operation_plan import render_moves
+from standfast.cli.operation_plan import render_moves
+from standfast.cli.service_state import qualify_service_name
 from standfast.cli.services.operation_runner import DRY_RUN, confirm_interruption, run_operation
 from standfast.cli.services.service import PROGRAM
-from standfast.cli.services.service_state import qualify_service_name
 from standfast.cli.services.status import describe_ban
 from standfast.cli.services.wait import WAIT_OPTIONS
 from standfast.cli.times import parse_duration_s

@@ -4,9 +4,9 @@ from collections.abc import Sequence
 
 from msgspec import Struct, json
 
-from standfast.cli.services.operation_plan import render_moves
+from standfast.cli.operation_plan import render_moves
+from standfast.cli.service_state import qualify_service_name
 from standfast.cli.services.operation_runner import CommandReporter, run_operation
-from standfast.cli.services.service_state import qualify_service_name
 from standfast.command_line.declaration import Invocation, UsageError
 from standfast.ids import ServiceName
 from standfast.linux.command_wrapper import INTERRUPTED
@@ -14,7 +14,7 @@ from standfast.operations.daemon_client import DaemonRequestSender
 from standfast.operations.services.control import ControlPlan, ControlResult, ControlServices
 from standfast.operations.services.service_operation import describe_failure, is_success
 from standfast.text import replace_unprintable
-from standfast.wire.bulk import BulkOutput, StepOutcome, StepState
+from standfast.wire.management.bulk import BulkOutput, StepOutcome, StepState
 from standfast.wire.operations import Operation
 
 FROM_INPUT = "-"

@@ -2,8 +2,8 @@
 
 from msgspec import json
 
+from standfast.cli.service_state import qualify_service_name
 from standfast.cli.services.operation_runner import run_operation
-from standfast.cli.services.service_state import qualify_service_name
 from standfast.command_line.declaration import JSON, YES, Argument, Command, Invocation, Option
 from standfast.errors import StandfastError
 from standfast.ids import ServiceName

@@ -5,8 +5,8 @@ The commands print the plan and then the progress. A node stays in standby until
 
 from msgspec import json
 
+from standfast.cli.operation_plan import describe_move
 from standfast.cli.services.objections import render_warnings
-from standfast.cli.services.operation_plan import describe_move
 from standfast.cli.services.operation_runner import (
     NEVER_ASKS,
     PLAN_ONLY,
@@ -18,7 +18,7 @@ from standfast.command_line.declaration import YES, Argument, Command, Invocatio
 from standfast.operations.daemon_client import DaemonRequestSender
 from standfast.operations.services.standby import SetStandby, StandbyPlan, StandbyResult
 from standfast.text import replace_unprintable
-from standfast.wire.control import Moves
+from standfast.wire.control.protocol import Moves
 
 _NODES = Argument("<node>...", "With several nodes, each service moves only once")
 _PARAMETERS = (

@@ -7,8 +7,14 @@ from msgspec import json
 from standfast.command_line.declaration import JSON, Argument, Command, Invocation
 from standfast.operations.daemon_client import DaemonRequestSender, make_daemon_client
 from standfast.text import join_printable_lines
-from standfast.wire.control import Failure
-from standfast.wire.forecast import FailureForecast, FailureKind, Forecasts, GetForecast, ServiceForecast
+from standfast.wire.control.forecast import (
+    FailureForecast,
+    FailureKind,
+    Forecasts,
+    GetForecast,
+    ServiceForecast,
+)
+from standfast.wire.control.protocol import Failure
 
 PROGRAM = "standfast forecast"
 ANSWER_S_MAX = 60.0  # a cluster with thousands of services takes a while

@@ -8,6 +8,9 @@ from io import StringIO
 
 from msgspec import json
 
+from standfast.cli.operation_plan import render_moves, show_forecast
+from standfast.cli.rhcs.clusvcadm import ProgressPrinter, format_progress, show_answer
+from standfast.cli.service_state import qualify_service_name
 from standfast.cli.services.bulk import (
     BULK_DESCRIPTION,
     FROM_INPUT,
@@ -15,10 +18,7 @@ from standfast.cli.services.bulk import (
     read_service_names,
     run_bulk_operation,
 )
-from standfast.cli.services.clusvcadm import ProgressPrinter, format_progress, show_answer
-from standfast.cli.services.operation_plan import render_moves, show_forecast
 from standfast.cli.services.operation_runner import NEVER_ASKS, PLAN_ONLY, report_interruption, run_operation
-from standfast.cli.services.service_state import qualify_service_name
 from standfast.cli.services.wait import WAIT_OPTIONS
 from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option, UsageError
 from standfast.errors import StandfastError
@@ -27,7 +27,7 @@ from standfast.operations.services.control import ControlPlan, ControlResult, Co
 from standfast.operations.services.selection import find_unfreeze_command, require_services, select_services
 from standfast.operations.services.service_operation import STATUS_S_MAX
 from standfast.text import match_node_name, replace_unprintable
-from standfast.wire.control import GetStatus, ServiceOperationResult
+from standfast.wire.control.protocol import GetStatus, ServiceOperationResult
 from standfast.wire.operations import Code, Operation
 
 PROGRAM = "standfast move"

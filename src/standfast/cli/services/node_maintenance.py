@@ -2,7 +2,7 @@
 
 from msgspec import json
 
-from standfast.cli.services.operation_plan import render_moves
+from standfast.cli.operation_plan import render_moves
 from standfast.cli.services.operation_runner import CommandReporter, confirm_interruption, run_operation
 from standfast.command_line.declaration import JSON, YES, Argument, Command, Invocation, Option
 from standfast.operations.services.node_maintenance import (

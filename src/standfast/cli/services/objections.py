@@ -1,7 +1,7 @@
 """Shows why a node cannot be spared."""
 
 from standfast.text import replace_unprintable
-from standfast.wire.objections import Objection
+from standfast.wire.control.objections import Objection
 
 
 def render_warnings(objections: tuple[Objection, ...], node: str) -> str:

@@ -4,8 +4,8 @@ from collections.abc import Iterator
 
 from msgspec import json
 
+from standfast.cli.service_state import qualify_service_name
 from standfast.cli.services.operation_runner import run_operation
-from standfast.cli.services.service_state import qualify_service_name
 from standfast.cli.times import format_local_time
 from standfast.command_line.declaration import JSON, YES, Argument, Command, Invocation, Option, UsageError
 from standfast.errors import StandfastError
@@ -23,9 +23,9 @@ from standfast.text import (
     align_columns,
     replace_unprintable,
 )
-from standfast.wire.replacements import Replacement, describe_journal
+from standfast.wire.control.replicas import ReplicaAction, ReplicaStatus
 from standfast.wire.replica_agent import ReplicaReport
-from standfast.wire.replicas import ReplicaAction, ReplicaStatus
+from standfast.wire.steps.replacements import Replacement, describe_journal
 
 PROGRAM = "standfast replica"
 _COPY = (

@@ -2,8 +2,8 @@
 
 from msgspec import json, to_builtins
 
+from standfast.cli.operation_plan import show_forecast
 from standfast.cli.services.bulk import BULK_DESCRIPTION, read_service_names, run_bulk_operation
-from standfast.cli.services.operation_plan import show_forecast
 from standfast.cli.services.operation_runner import DRY_RUN, NEVER_ASKS, report_interruption, run_operation
 from standfast.cli.services.wait import WAIT_OPTIONS
 from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option
@@ -11,7 +11,7 @@ from standfast.errors import StandfastError
 from standfast.operations.services.control import ControlPlan, ControlResult, ControlServices
 from standfast.operations.services.service_operation import ServiceAnswer, describe_failure, is_success
 from standfast.text import replace_unprintable
-from standfast.wire.control import Failure
+from standfast.wire.control.protocol import Failure
 from standfast.wire.operations import Code, Operation
 
 PROGRAM = "standfast service"

@@ -6,7 +6,7 @@ from io import StringIO
 from shlex import quote
 from typing import TextIO
 
-from standfast.cli.services import clustat
+from standfast.cli.rhcs import clustat
 from standfast.cli.services.status_watch import has_escape_sequences, watch_status
 from standfast.cli.times import format_local_time
 from standfast.command_line.declaration import Argument, Command, Invocation, Option, UsageError, load_command
@@ -14,11 +14,11 @@ from standfast.errors import StandfastError
 from standfast.linux.control_client import parse_status
 from standfast.text import join_printable_lines
 from standfast.wire.bans import Ban, list_bans
-from standfast.wire.capacity import describe_capacity
-from standfast.wire.control import PERMANENT, UNTIL_FULL_STOP, ServiceStatus, Status
-from standfast.wire.maintenance import MAINTENANCE_NOTE
+from standfast.wire.control.capacity import describe_capacity
+from standfast.wire.control.maintenance import MAINTENANCE_NOTE
+from standfast.wire.control.protocol import PERMANENT, UNTIL_FULL_STOP, ServiceStatus, Status
+from standfast.wire.control.status_rows import collect_node_attributes, list_all_rows, list_notable_rows
 from standfast.wire.node_maintenance import list_nodes_in_maintenance
-from standfast.wire.status_rows import collect_node_attributes, list_all_rows, list_notable_rows
 from standfast.wire.storage_overview import list_storage_states
 
 PROGRAM = "standfast status"

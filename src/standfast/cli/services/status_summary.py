@@ -21,11 +21,11 @@ from standfast.alerting.status_problems import assess_status
 from standfast.cli.times import format_local_time
 from standfast.text import format_bytes, format_duration, replace_unprintable
 from standfast.wire.bans import Ban
-from standfast.wire.capacity import describe_capacity
-from standfast.wire.control import NodeStatus, Status
+from standfast.wire.control.capacity import describe_capacity
+from standfast.wire.control.protocol import NodeStatus, Status
+from standfast.wire.control.status_rows import collect_node_attributes
 from standfast.wire.health import CauseKind, NodeCondition, Problem, Remedy, ServiceCondition, Severity
 from standfast.wire.replica_agent import ReplicaState
-from standfast.wire.status_rows import collect_node_attributes
 from standfast.wire.storage_overview import list_storage_states
 
 PROBLEMS_MAX = 8

@@ -5,7 +5,7 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 
-from standfast.cli.services.clustat import CLEAR_SCREEN
+from standfast.cli.rhcs.clustat import CLEAR_SCREEN
 from standfast.command_line.declaration import Invocation
 
 REFRESH_S = 1.0

@@ -9,16 +9,16 @@ from msgspec import Struct, json
 from standfast.alerting.conditions import is_caused_by
 from standfast.alerting.problem_builder import format_names
 from standfast.alerting.status_problems import assess_status
-from standfast.cli.services.service_state import qualify_service_name
+from standfast.cli.service_state import qualify_service_name
 from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option
 from standfast.errors import UnreachableError
 from standfast.operations.daemon_client import DaemonRequestSender, extract_status, make_daemon_client
 from standfast.operations.services.selection import SETTLED, require_services, select_services
 from standfast.operations.services.standby import ANSWER_S_MAX, PAUSE_S
 from standfast.text import replace_unprintable
-from standfast.wire.control import GetStatus, ServiceStatus, Status
+from standfast.wire.control.maintenance import MAINTENANCE_NOTE
+from standfast.wire.control.protocol import GetStatus, ServiceStatus, Status
 from standfast.wire.health import CauseKind, Problem, ProblemKind, Remedy, ServiceCondition
-from standfast.wire.maintenance import MAINTENANCE_NOTE
 
 DEFAULT_TIMEOUT_S = 300
 QUIET_S = (

@@ -24,7 +24,7 @@ from standfast.cli.storage.running_cluster import (
 from standfast.command_line.declaration import YES, Argument, Command, Invocation, Option, UsageError
 from standfast.conf.edit.storage_edits import add_mount, enable_feature
 from standfast.conf.model import StorageFeature
-from standfast.conf.storage_features import list_enabled_features
+from standfast.conf.storage.features import list_enabled_features
 from standfast.decoding import collapse_to_line
 from standfast.errors import StandfastError
 from standfast.linux.block_device import UNKNOWN_DATA, read_signatures, require_suitable_disk

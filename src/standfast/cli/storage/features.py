@@ -14,10 +14,10 @@ from standfast.cli.storage.running_cluster import (
     parse_text,
 )
 from standfast.command_line.declaration import YES, Argument, Command, Invocation, Option, UsageError
-from standfast.conf.document import Document, Element, list_rm_elements
 from standfast.conf.edit import storage_edits
 from standfast.conf.model import StorageFeature
-from standfast.conf.storage_features import SECTIONS, list_enabled_features
+from standfast.conf.storage.features import SECTIONS, list_enabled_features
+from standfast.conf.syntax.document import Document, Element, list_rm_elements
 from standfast.linux.block_device import Signature
 from standfast.linux.cluster_disks import raise_node_problems
 from standfast.this_machine.lockspaces import list_shared_groups

@@ -6,24 +6,24 @@ from contextlib import contextmanager
 
 from standfast.client import Client, ClientError
 from standfast.command_line.declaration import Invocation, Option
-from standfast.conf.dlm import read_dlm
-from standfast.conf.document import Document
 from standfast.conf.edit.versions import set_config_version
 from standfast.conf.model import StorageFeature
-from standfast.conf.parse import parse
+from standfast.conf.storage.dlm import read_dlm
+from standfast.conf.syntax.document import Document
+from standfast.conf.syntax.parse import parse
 from standfast.errors import StandfastError
 from standfast.linux.cluster_disks import ClusterDisks, raise_node_problems
-from standfast.operations.configuration.active import read_editable_conf
-from standfast.operations.configuration.submission import (
+from standfast.operations.config.active import read_editable_conf
+from standfast.operations.config.submission import (
     Rejected,
     Undetermined,
     describe_refusal,
     submit_config,
 )
 from standfast.operations.daemon_client import ANSWER_S_MAX, extract_status, make_daemon_client
-from standfast.wire.config import GetPlan
-from standfast.wire.config_plan import Plan
-from standfast.wire.control import GetStatus, Status
+from standfast.wire.control.config import GetPlan
+from standfast.wire.control.config_plan import Plan
+from standfast.wire.control.protocol import GetStatus, Status
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 from standfast.wire.storage import Condition, StorageItem, StorageKind
 

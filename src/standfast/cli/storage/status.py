@@ -9,7 +9,7 @@ from standfast.command_line.declaration import JSON, Command, Invocation
 from standfast.errors import UnreachableError
 from standfast.operations.daemon_client import extract_status, make_daemon_client
 from standfast.text import format_table, join_printable_lines, replace_unprintable
-from standfast.wire.control import GetStatus
+from standfast.wire.control.protocol import GetStatus
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 from standfast.wire.storage import NodeStorage, describe_kind
 from standfast.wire.storage_overview import (
@@ -75,7 +75,7 @@ def render_overview(overview: StorageOverview) -> str:
 def _inspect_local_kernel(environ: Mapping[str, str]) -> StorageOverview:
     # Imported here, because only this rare case needs the configuration parser.
     from standfast.conf.load import load
-    from standfast.conf.parse import BYTES_MAX
+    from standfast.conf.syntax.parse import BYTES_MAX
     from standfast.this_machine.conf_file import read_file
     from standfast.this_machine.lockspaces import LockspaceCollector
     from standfast.this_machine.node_settings import find_node_name

@@ -9,7 +9,7 @@ import sys
 from standfast.cli.support.node_diagnostics import collect_node_diagnostics
 from standfast.cli.support.passwords import collect_local_passwords
 from standfast.conf.redact_output import make_redactor
-from standfast.wire.support import pack_files_within
+from standfast.wire.control.support import pack_files_within
 
 WITHIN_S = 7.0  # slower items are omitted
 LOG_CHARS_MAX = 2 * 1024 * 1024  # of each log, before it is compressed and cut

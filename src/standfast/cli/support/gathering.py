@@ -12,25 +12,25 @@ from msgspec import Struct
 
 from standfast.cli.ledger import report
 from standfast.cli.ledger.ledger_files import read_with_preceding_month
-from standfast.cli.services import clustat
+from standfast.cli.rhcs import clustat
 from standfast.cli.support import node_diagnostics
 from standfast.cli.support.archive import ArchiveEntry
 from standfast.cli.support.passwords import Passwords
 from standfast.cli.support.record_copy import RecordCopyProcess
 from standfast.cli.times import format_local_time
-from standfast.conf.document import Document
-from standfast.conf.parse import BYTES_MAX, parse_or_report
 from standfast.conf.redact_output import Redactor, make_redactor, redact_json_line
+from standfast.conf.syntax.document import Document
+from standfast.conf.syntax.parse import BYTES_MAX, parse_or_report
 from standfast.decoding import UnreadableError
 from standfast.errors import UnreachableError
 from standfast.operations.daemon_client import DaemonRequestSender, extract_status, make_daemon_client
 from standfast.text import format_table
 from standfast.this_machine.conf_file import read_file
 from standfast.this_machine.node_settings import find_node_name
-from standfast.wire.control import LINE_BYTES_MAX, Failure, GetStatus, Status, decode_answer
+from standfast.wire.control.protocol import LINE_BYTES_MAX, Failure, GetStatus, Status, decode_answer
+from standfast.wire.control.support import ClusterSupportData, GatherSupport, NodeSupportData, unpack_files
 from standfast.wire.ledger import DAY_MS, Gap, LedgerLine, encode_line, make_log_file_name, read_lines
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
-from standfast.wire.support import ClusterSupportData, GatherSupport, NodeSupportData, unpack_files
 
 OTHERS_S_MAX = 90.0  # longest wait for the other nodes; the daemon itself gives up earlier
 OWN_S_MAX = 90.0  # slower local items are omitted

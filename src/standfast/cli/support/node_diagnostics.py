@@ -16,20 +16,21 @@ from msgspec import DecodeError
 
 from standfast.cli.doctor import doctor, fact_gathering
 from standfast.cli.doctor.node_checks import run_node_checks
-from standfast.cli.services import clustat, status
+from standfast.cli.rhcs import clustat
+from standfast.cli.services import status
 from standfast.cli.storage.status import fetch_overview, render_overview
 from standfast.cli.version import print_versions
-from standfast.conf.document import Document
 from standfast.conf.messaging import LOGFILE_DEFAULT
-from standfast.conf.parse import BYTES_MAX, parse_or_report
 from standfast.conf.redact_output import Redactor, may_have_secret, redact_conf_text, redact_json_line
+from standfast.conf.syntax.document import Document
+from standfast.conf.syntax.parse import BYTES_MAX, parse_or_report
 from standfast.errors import StandfastError
 from standfast.linux.programs import SYSTEM_PATH, run_program
 from standfast.operations.daemon_client import make_daemon_client
 from standfast.this_machine.conf_file import read_file
+from standfast.wire.control.support import SupportFile, take_last_lines
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 from standfast.wire.storage import StorageKind
-from standfast.wire.support import SupportFile, take_last_lines
 
 TOOL_S_MAX = 10.0  # longest run of one of corosync's programs
 PROGRESS_INTERVAL_S = 10.0  # interval between progress messages

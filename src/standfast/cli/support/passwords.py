@@ -9,10 +9,10 @@ from threading import Thread
 
 from msgspec import Struct
 
-from standfast.conf.document import Document, walk
 from standfast.conf.fencing.fence_option_names import SECRET_ENDS, normalize_option_name
-from standfast.conf.parse import BYTES_MAX, parse_or_report
 from standfast.conf.redact import collect_secrets, find_secrets_in_text
+from standfast.conf.syntax.document import Document, walk
+from standfast.conf.syntax.parse import BYTES_MAX, parse_or_report
 from standfast.linux.programs import SYSTEM_PATH, run_binary_program
 from standfast.this_machine.conf_file import read_file
 from standfast.wire.paths import PREFIX_VARIABLE, VERSION_SUFFIX, paths_under

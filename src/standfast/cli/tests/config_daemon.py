@@ -3,14 +3,21 @@
 `mood` is how it is at the moment; see MOODS.
 """
 
+from standfast.conf.checks.update import check_update
 from standfast.conf.corosync.reload import list_reload_obstacles
 from standfast.conf.load import load
 from standfast.conf.model import Cluster
-from standfast.conf.update import check_update
 from standfast.errors import UnreachableError
-from standfast.wire.config import GetConfig, GetPlan, StoredConfig, UpdateConfig, Updated, UpdateRejected
-from standfast.wire.config_plan import Plan
-from standfast.wire.control import Acknowledged, Answer, Call, Failure, GetStatus, NodeStatus, Status
+from standfast.wire.control.config import (
+    GetConfig,
+    GetPlan,
+    StoredConfig,
+    UpdateConfig,
+    Updated,
+    UpdateRejected,
+)
+from standfast.wire.control.config_plan import Plan
+from standfast.wire.control.protocol import Acknowledged, Answer, Call, Failure, GetStatus, NodeStatus, Status
 
 MOODS = {
     "absent": "nobody listens",

@@ -9,7 +9,7 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from standfast.ids import NodeId, ServiceName
-from standfast.wire.control import (
+from standfast.wire.control.protocol import (
     Answer,
     Call,
     Election,

@@ -12,8 +12,8 @@ from standfast.cli import start
 from standfast.cli.doctor.tests.well_node import REPORT
 from standfast.cli.tests.daemon_double import STATUS, serving
 from standfast.command_line.dispatch import dispatch_command
-from standfast.wire.control import Acknowledged, Answer, Failure
-from standfast.wire.daemon import DaemonReport
+from standfast.wire.control.daemon import DaemonReport
+from standfast.wire.control.protocol import Acknowledged, Answer, Failure
 
 BUSY = Failure(code="daemon-busy", text="too many clients are connected; try again when some have gone")
 CONF = '<cluster name="c" config_version="1"><clusternodes><clusternode name="n1" nodeid="1"/></clusternodes></cluster>'

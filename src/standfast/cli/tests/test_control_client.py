@@ -17,9 +17,9 @@ from standfast.linux import control_client
 from standfast.linux.control_client import get_os_error_text, send_daemon_request, stream_answer_lines
 from standfast.node.files.lock import take_lock
 from standfast.operations.daemon_client import make_daemon_client
-from standfast.wire import control
-from standfast.wire.config import UpdateConfig
-from standfast.wire.control import (
+from standfast.wire.control import protocol as control
+from standfast.wire.control.config import UpdateConfig
+from standfast.wire.control.protocol import (
     LINE_BYTES_MAX,
     Acknowledged,
     Call,

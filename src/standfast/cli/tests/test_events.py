@@ -9,7 +9,7 @@ from standfast.cli import events
 from standfast.cli.tests.daemon_double import STATUS, Reply, serving
 from standfast.errors import StandfastError
 from standfast.ids import ServiceName
-from standfast.wire.control import Call, GetStatus, OperateService, ServiceOperationResult
+from standfast.wire.control.protocol import Call, GetStatus, OperateService, ServiceOperationResult
 from standfast.wire.operations import Code, Operation
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 

@@ -5,13 +5,14 @@ import io
 import pytest
 from msgspec.structs import replace
 
-from standfast.cli.services import clusvcadm
+from standfast.cli.rhcs import clusvcadm
 from standfast.cli.tests.daemon_double import STATUS, Answers, seen, service
 from standfast.command_line.dispatch import dispatch_command
 from standfast.errors import UnreachableError
 from standfast.ids import ServiceName
 from standfast.operations.services import standby
-from standfast.wire.control import (
+from standfast.wire.control.objections import GetObjections, Objections
+from standfast.wire.control.protocol import (
     Answer,
     DrainNode,
     Failure,
@@ -22,7 +23,6 @@ from standfast.wire.control import (
     PlanOperation,
     ServiceOperationResult,
 )
-from standfast.wire.objections import GetObjections, Objections
 from standfast.wire.operations import Code, Operation
 
 HTTP = ServiceName("service:VirtualHTTP")

@@ -17,9 +17,10 @@ from pathlib import Path
 
 import pytest
 
-from standfast.cli.services.clustat import CLEAR_SCREEN
+from standfast.cli.rhcs.clustat import CLEAR_SCREEN
 from standfast.cli.tests.daemon_double import STATUS, Reply, serving
-from standfast.wire.control import (
+from standfast.wire.control.fencing import GetFencing
+from standfast.wire.control.protocol import (
     Acknowledged,
     AcknowledgeFencing,
     Call,
@@ -27,7 +28,6 @@ from standfast.wire.control import (
     OperateService,
     ServiceOperationResult,
 )
-from standfast.wire.fencing import GetFencing
 from standfast.wire.operations import Code
 
 RUN_S_MAX = 60.0  # longest run of a command here

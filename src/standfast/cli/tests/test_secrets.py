@@ -6,22 +6,16 @@ from pathlib import Path
 
 import pytest
 
-from standfast.cli.config import (
-    ccs,
-    ccs_config_dump,
-    ccs_config_validate,
-    ccs_test,
-    ccs_tool,
-    config,
-)
-from standfast.cli.config.ccs_lists import LISTINGS
+from standfast.cli.config import config
 from standfast.cli.doctor.fact_gathering import gather_facts
+from standfast.cli.rhcs import ccs, ccs_config_dump, ccs_config_validate, ccs_test, ccs_tool
+from standfast.cli.rhcs.ccs_lists import LISTINGS
 from standfast.cli.tests.config_daemon import ConfigDaemon
 from standfast.command_line.dispatch import dispatch_command
+from standfast.conf.checks.machine import NO_MACHINE_FACTS
 from standfast.conf.load import load
-from standfast.conf.machine import NO_MACHINE_FACTS
 from standfast.errors import UnreachableError
-from standfast.wire.control import Answer, Call
+from standfast.wire.control.protocol import Answer, Call
 from standfast.wire.paths import VERSION_SUFFIX, paths_under
 
 CANARY = "c4n4ry"

@@ -13,12 +13,14 @@ from msgspec import structs
 from standfast.cli import standfast, version
 from standfast.cli.ledger import history
 from standfast.cli.ledger.query_context import QueryContext
-from standfast.cli.services import clustat, status
+from standfast.cli.rhcs import clustat
+from standfast.cli.services import status
 from standfast.cli.tests.daemon_double import STATUS
 from standfast.command_line.dispatch import dispatch_command
 from standfast.errors import UnreachableError
 from standfast.operations.daemon_client import DaemonRequestSender
-from standfast.wire.control import (
+from standfast.wire.control.daemon import DaemonReport
+from standfast.wire.control.protocol import (
     Acknowledged,
     Answer,
     Call,
@@ -30,7 +32,6 @@ from standfast.wire.control import (
     Status,
     encode_answer,
 )
-from standfast.wire.daemon import DaemonReport
 
 HISTORY = History(
     (

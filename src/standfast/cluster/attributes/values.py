@@ -7,8 +7,8 @@ from standfast.cluster.state import ClusterState
 from standfast.cluster.store.durable_store import ATTRIBUTE, Store, StoredRecord, select_kind
 from standfast.conf.model import Cluster
 from standfast.ids import NodeId
-from standfast.services.promotion_score import make_replica_score_name
-from standfast.services.standby_condition import make_condition_name, make_stall_name
+from standfast.services.clones.promotion_score import make_replica_score_name
+from standfast.services.clones.standby_condition import make_condition_name, make_stall_name
 from standfast.wire.attributes import AttributeKind, NodeAttribute
 
 PlacementAttributes = Mapping[NodeId, Mapping[str, str]]

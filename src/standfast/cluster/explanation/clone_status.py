@@ -7,9 +7,9 @@ from msgspec.structs import replace
 from standfast.conf.instances import is_copy
 from standfast.conf.policy_model import Clone, Role
 from standfast.ids import ServiceName
-from standfast.services.placement import PlacementContext, Score, evaluate_nodes, get_counts
-from standfast.wire.control import CloneStatus, ServiceStatus
-from standfast.wire.status_rows import describe_running_copies
+from standfast.services.scheduler.placement import PlacementContext, Score, evaluate_nodes, get_counts
+from standfast.wire.control.protocol import CloneStatus, ServiceStatus
+from standfast.wire.control.status_rows import describe_running_copies
 
 _STATES = ("started", "failed", "starting", "recovering", "recoverable", "stopping", "stopped")
 """A clone is in the first of these states that one of its copies is in; otherwise it is disabled."""

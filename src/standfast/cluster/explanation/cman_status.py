@@ -9,9 +9,9 @@ from standfast.conf.corosync.quorum import compute_expected_votes
 from standfast.conf.model import Cluster
 from standfast.fencing.record import Fencing
 from standfast.ids import NodeId
-from standfast.ledger.legacy_text import parse_fence_agents
+from standfast.ledger.legacy.text import parse_fence_agents
 from standfast.membership.quorum import Ballot, MembersChanged, apply_quorum_event
-from standfast.wire.control import Election, Membership, NodeState
+from standfast.wire.control.protocol import Election, Membership, NodeState
 from standfast.wire.storage import StorageKind
 
 Addresses = Mapping[NodeId, tuple[str, ...]]

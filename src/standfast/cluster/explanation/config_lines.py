@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from msgspec.structs import replace
 
-from standfast.cluster.configuration.renames import find_renames, rename_instance
+from standfast.cluster.config.renames import find_renames, rename_instance
 from standfast.conf.instances import get_configured_name
 from standfast.conf.model import Cluster
 from standfast.ids import ServiceName

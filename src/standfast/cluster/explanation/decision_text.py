@@ -8,7 +8,7 @@ from standfast.cluster.proposal import Proposal
 from standfast.cluster.state import ClusterState
 from standfast.fencing.domain import BeginFencing
 from standfast.ids import NodeId
-from standfast.services import proposal as service_proposal
+from standfast.services.state import proposal as service_proposal
 from standfast.wire.operations import Code
 
 DecisionText = tuple[str, str]

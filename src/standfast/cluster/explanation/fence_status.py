@@ -7,8 +7,8 @@ from standfast.cluster.explanation.status_warnings import (
     list_unresolved_device_failures,
 )
 from standfast.cluster.explanation.victim_text import describe_victim
+from standfast.cluster.fencing.power_probe import build_probe_reports
 from standfast.cluster.participant import Participant
-from standfast.cluster.power_probe import build_probe_reports
 from standfast.cluster.replication.replica import get_coordinator, has_epoch_begun
 from standfast.cluster.state import ClusterState, MemberStatus
 from standfast.conf.fencing.fence_option_names import GIVES_BACK
@@ -20,7 +20,7 @@ from standfast.fencing.device_checks import (
 )
 from standfast.fencing.record import Fencing
 from standfast.ids import NodeId
-from standfast.wire.fencing import (
+from standfast.wire.control.fencing import (
     FencePath,
     FenceRecord,
     FenceReport,

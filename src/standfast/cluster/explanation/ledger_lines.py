@@ -24,17 +24,17 @@ from standfast.conf.instances import get_configured_name
 from standfast.conf.policy_model import Constraint
 from standfast.ids import NodeId, ServiceName
 from standfast.ledger.line_fields import extract_stop_reason
-from standfast.services import proposal as service_proposal
-from standfast.services.constraints import describe_target
 from standfast.services.dependencies import (
     Dependency,
     build_dependency_graph,
     is_available,
     iter_dependencies,
 )
-from standfast.services.operator_advice import explain_failed_service
-from standfast.services.proposal import get_parent_request
-from standfast.services.record import Goal, Intent, ServiceRecord, ServiceState, get_migration_target
+from standfast.services.scheduler.constraints import describe_target
+from standfast.services.scheduler.operator_advice import explain_failed_service
+from standfast.services.state import proposal as service_proposal
+from standfast.services.state.proposal import get_parent_request
+from standfast.services.state.record import Goal, Intent, ServiceRecord, ServiceState, get_migration_target
 from standfast.wire.ledger import Cause, CauseKind, LedgerLine, RejectedNode
 from standfast.wire.operations import Code
 from standfast.wire.reason_encoding import encode_reason

@@ -10,9 +10,9 @@ from standfast.cluster.participant_events import Event, InventoryCompleted, Stal
 from standfast.cluster.replication.replica import Identity, Session
 from standfast.conf.corosync.timers import DetectionDelay
 from standfast.ids import BootId, ServiceName
-from standfast.services.record import ServiceState
-from standfast.services.sorted_records import find_changed_records
-from standfast.services.work import Phase
+from standfast.services.state.record import ServiceState
+from standfast.services.state.sorted_records import find_changed_records
+from standfast.services.work.reconcile import Phase
 from standfast.wire.health import AgentFailure
 from standfast.wire.ledger import (
     DAEMON_STARTED,

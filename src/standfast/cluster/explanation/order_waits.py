@@ -3,15 +3,15 @@
 from collections.abc import Iterable
 from itertools import islice
 
-from standfast.cluster.service_order import ClusterOrder
+from standfast.cluster.services.service_order import ClusterOrder
 from standfast.cluster.state import ClusterState
-from standfast.services.coordinator_decisions import decide_next_step
 from standfast.services.dependencies import iter_dependencies
-from standfast.services.operator_advice import format_service_command
-from standfast.services.proposal import Start
-from standfast.services.record import ServiceRecord, ServiceState
-from standfast.services.scheduler_context import SchedulerContext
-from standfast.services.start_order import find_awaited_start
+from standfast.services.scheduler.coordinator_decisions import decide_next_step
+from standfast.services.scheduler.operator_advice import format_service_command
+from standfast.services.scheduler.scheduler_context import SchedulerContext
+from standfast.services.scheduler.start_order import find_awaited_start
+from standfast.services.state.proposal import Start
+from standfast.services.state.record import ServiceRecord, ServiceState
 
 NAMES_SHOWN = 3
 

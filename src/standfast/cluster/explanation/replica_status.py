@@ -8,9 +8,9 @@ from standfast.cluster.replicas.promotion_rule import has_enough_standbys, has_f
 from standfast.cluster.replicas.replica_set import DataCopy, ReplicaSet, ReplicationRecord
 from standfast.cluster.state import ClusterState
 from standfast.conf.policy_model import ReplicationPolicy
+from standfast.wire.control.replicas import CopyStatus, FailoverRisk, ReplicaStatus
 from standfast.wire.replica_agent import ReplicaReport, ReplicaState
 from standfast.wire.replica_slots import list_lost_slots
-from standfast.wire.replicas import CopyStatus, FailoverRisk, ReplicaStatus
 
 _NO_RECORD = ReplicationRecord(primary=DataCopy("", ""))
 

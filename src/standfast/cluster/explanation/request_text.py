@@ -20,11 +20,11 @@ from standfast.cluster.state import (
     OverrideRequest,
     VotesRequest,
 )
-from standfast.services.proposal import ServiceRequest
+from standfast.services.state.proposal import ServiceRequest
+from standfast.wire.control.maintenance import MaintenanceAction
+from standfast.wire.control.replicas import ACTION_VERBS
 from standfast.wire.ledger import RequestKind
-from standfast.wire.maintenance import MaintenanceAction
 from standfast.wire.operations import Operation
-from standfast.wire.replicas import ACTION_VERBS
 
 
 def get_request_subject(request: OperatorRequest, state: ClusterState) -> str:

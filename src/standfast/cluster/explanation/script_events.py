@@ -7,9 +7,9 @@ from msgspec import Struct
 from standfast.cluster.state import ClusterState
 from standfast.conf.instances import get_configured_name
 from standfast.conf.model import EventScript
-from standfast.conf.values import read_flag
+from standfast.conf.syntax.values import read_flag
 from standfast.ids import BootId, NodeId, ServiceName
-from standfast.services.sorted_records import find_changed_records
+from standfast.services.state.sorted_records import find_changed_records
 
 
 class NodeScriptEvent(Struct, frozen=True, kw_only=True, tag="node"):

@@ -4,13 +4,13 @@ from standfast.alerting.legacy_failures import find_failure_cause
 from standfast.cluster.replication.releases import AGENT_FAILURE_SINCE
 from standfast.cluster.state import ClusterState
 from standfast.conf.instances import is_copy, is_primary, make_primary_name
-from standfast.services.coordinator_decisions import decide_next_step
-from standfast.services.operator_advice import explain_blocked_start
-from standfast.services.placement import find_unmet_dependency
-from standfast.services.primaries import find_promotion_obstacle
-from standfast.services.proposal import Start
-from standfast.services.record import Goal, ServiceRecord, ServiceState
-from standfast.services.scheduler_context import SchedulerContext
+from standfast.services.clones.primaries import find_promotion_obstacle
+from standfast.services.scheduler.coordinator_decisions import decide_next_step
+from standfast.services.scheduler.operator_advice import explain_blocked_start
+from standfast.services.scheduler.placement import find_unmet_dependency
+from standfast.services.scheduler.scheduler_context import SchedulerContext
+from standfast.services.state.proposal import Start
+from standfast.services.state.record import Goal, ServiceRecord, ServiceState
 from standfast.wire.health import AgentFailure, Cause, CauseKind
 from standfast.wire.reasons import Reason, ReasonCode
 

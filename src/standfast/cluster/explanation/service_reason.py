@@ -10,11 +10,10 @@ from standfast.cluster.state import ClusterState
 from standfast.cluster.store.fencing_limit import find_caused_fencing
 from standfast.conf.instances import get_configured_name, is_primary
 from standfast.ids import ServiceName
-from standfast.services.handover import Handovers
+from standfast.services.clones.notify_barrier import describe_barrier_wait
+from standfast.services.clones.primaries import find_promotion_obstacle
 from standfast.services.identity_cache import cache_by_identity
-from standfast.services.notify_barrier import describe_barrier_wait
-from standfast.services.on_fail import is_left_untouched
-from standfast.services.operator_advice import (
+from standfast.services.scheduler.operator_advice import (
     explain_blocked_start,
     explain_failed_service,
     format_cleanup_command,
@@ -22,11 +21,12 @@ from standfast.services.operator_advice import (
     format_unfreeze_command,
     suggest_stop_confirmation,
 )
-from standfast.services.primaries import find_promotion_obstacle
-from standfast.services.record import ServiceRecord, ServiceState
-from standfast.services.scheduler_context import SchedulerContext
-from standfast.services.targets import is_stuck
-from standfast.services.waiting import Explanation, assess_stopped_service
+from standfast.services.scheduler.scheduler_context import SchedulerContext
+from standfast.services.scheduler.targets import is_stuck
+from standfast.services.scheduler.waiting import Explanation, assess_stopped_service
+from standfast.services.state.handover import Handovers
+from standfast.services.state.on_fail import is_left_untouched
+from standfast.services.state.record import ServiceRecord, ServiceState
 from standfast.wire.health import WarningFields
 from standfast.wire.reasons import ReasonCode
 from standfast.wire.remedy_names import rename_commands

@@ -10,17 +10,17 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.cluster.attributes.values import build_placement_attributes
-from standfast.cluster.scheduler_input import build_scheduler_context
+from standfast.cluster.services.scheduler_input import build_scheduler_context
 from standfast.cluster.state import ClusterState
 from standfast.conf.instances import get_configured_name, is_primary, make_copy_name
 from standfast.ids import ServiceName
 from standfast.services.clones.copy_set import CopySet
+from standfast.services.clones.primaries import find_promotion_obstacle
 from standfast.services.dependencies import build_dependency_graph
-from standfast.services.placement import find_unmet_dependency, rank_candidate_nodes
-from standfast.services.primaries import find_promotion_obstacle
-from standfast.services.record import ServiceRecord, ServiceState
-from standfast.services.scheduler_context import SchedulerContext
-from standfast.services.sorted_records import find_changed_records
+from standfast.services.scheduler.placement import find_unmet_dependency, rank_candidate_nodes
+from standfast.services.scheduler.scheduler_context import SchedulerContext
+from standfast.services.state.record import ServiceRecord, ServiceState
+from standfast.services.state.sorted_records import find_changed_records
 from standfast.wire.ledger import WAIT_BEGAN, WAIT_ENDED, Cause, CauseKind, LedgerLine, WaitKind
 from standfast.wire.reasons import ReasonCode
 

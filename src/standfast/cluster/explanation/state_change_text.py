@@ -16,11 +16,11 @@ from standfast.cluster.replication.replica import Session
 from standfast.cluster.state import ClusterState, MemberStatus
 from standfast.fencing.device_checks import describe_failing_devices
 from standfast.fencing.domain import Victim
-from standfast.services.proposal import StartStopFinished
-from standfast.services.record import Flag, ServiceRecord, ServiceState, get_migration_target
-from standfast.services.sorted_records import find_changed_records, find_incremental_changes
-from standfast.wire.fencing import Result
-from standfast.wire.maintenance import NOT_FENCED
+from standfast.services.state.proposal import StartStopFinished
+from standfast.services.state.record import Flag, ServiceRecord, ServiceState, get_migration_target
+from standfast.services.state.sorted_records import find_changed_records, find_incremental_changes
+from standfast.wire.control.fencing import Result
+from standfast.wire.control.maintenance import NOT_FENCED
 from standfast.wire.reasons import NO_REASON, Reason
 
 _TRANSITION_EVENTS = frozenset(

@@ -31,8 +31,8 @@ from standfast.cluster.maintenance.local_mode import get_maintenance
 from standfast.cluster.participant import Participant
 from standfast.cluster.replication.feature_level import Requirement, find_required_feature_level
 from standfast.cluster.replication.replica import get_coordinator, has_epoch_begun
-from standfast.cluster.rollout_state import format_drained_note_suffix
-from standfast.cluster.scheduler_input import build_scheduler_context
+from standfast.cluster.rollout.rollout_state import format_drained_note_suffix
+from standfast.cluster.services.scheduler_input import build_scheduler_context
 from standfast.cluster.state import ClusterState, MemberStatus
 from standfast.cluster.store.durable_store import DRAIN, FREEZE
 from standfast.cluster.store.stored_services import (
@@ -43,16 +43,16 @@ from standfast.cluster.store.stored_services import (
 from standfast.conf.model import Cluster
 from standfast.fencing.device_checks import filter_current_reports
 from standfast.ids import NodeId
-from standfast.services.claims import NO_USAGE
 from standfast.services.clones.copy_set import CopySet
 from standfast.services.clones.rolling_change import explain_stalled_change
-from standfast.services.handover import may_run_removed_resources
-from standfast.services.placement import get_counts
-from standfast.services.record import ServiceRecord, get_migration_target
-from standfast.services.recovery import list_counted_restarts
-from standfast.services.scheduler_context import SchedulerContext
-from standfast.wire.capacity import CapacityUsage
-from standfast.wire.control import CloneStatus, NodeStatus, ServiceStatus, Status
+from standfast.services.scheduler.claims import NO_USAGE
+from standfast.services.scheduler.placement import get_counts
+from standfast.services.scheduler.scheduler_context import SchedulerContext
+from standfast.services.state.handover import may_run_removed_resources
+from standfast.services.state.record import ServiceRecord, get_migration_target
+from standfast.services.state.recovery import list_counted_restarts
+from standfast.wire.control.capacity import CapacityUsage
+from standfast.wire.control.protocol import CloneStatus, NodeStatus, ServiceStatus, Status
 from standfast.wire.health import FencingPhase, FencingProgress, Problem, WarningFields
 
 

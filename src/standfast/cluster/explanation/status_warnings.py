@@ -13,19 +13,19 @@ from standfast.cluster.explanation.service_reason import describe_handover_wait
 from standfast.cluster.health_entries import Remark
 from standfast.cluster.participant import Participant
 from standfast.cluster.replication.replica import Session
-from standfast.cluster.rollout_state import list_rollout_warnings
+from standfast.cluster.rollout.rollout_state import list_rollout_warnings
 from standfast.cluster.state import ClusterState
+from standfast.conf.checks.resource_conflicts import find_resource_conflicts
 from standfast.conf.fencing.fence_agent_quirks import MANUAL, agent_name
 from standfast.conf.instances import get_configured_name
 from standfast.conf.model import Cluster
-from standfast.conf.resource_conflicts import find_resource_conflicts
 from standfast.conf.resource_identity import describe_exclusive_identifier
 from standfast.fencing.device_checks import CheckReport, describe_failing_devices
 from standfast.fencing.device_failures import DeviceFailure, find_unresolved_failures
 from standfast.ids import NodeId, ServiceName
 from standfast.services.identity_cache import cache_by_identity
-from standfast.services.record import ServiceState
-from standfast.services.repeated_failures import FAIL_COUNT_EXPIRY_S, FailCount
+from standfast.services.state.record import ServiceState
+from standfast.services.state.repeated_failures import FAIL_COUNT_EXPIRY_S, FailCount
 from standfast.wire.health import Check, HealthWarning, Problem, ProblemKind, Severity, WarningFields
 from standfast.wire.storage import NodeStorage
 from standfast.wire.storage_overview import group_storage_items, list_disk_mismatches

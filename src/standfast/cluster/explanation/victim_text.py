@@ -1,13 +1,13 @@
 """Describes a victim for operators: the progress of fencing, the services that wait for it, and the remedy."""
 
-from standfast.cluster.fence_delays import compute_startup_grace_s
+from standfast.cluster.fencing.fence_delays import compute_startup_grace_s
 from standfast.cluster.membership import list_services_awaiting_fencing
 from standfast.cluster.state import ClusterState
 from standfast.fencing.domain import Victim
 from standfast.fencing.requested_fencing import find_running_fence_request
 from standfast.ids import NodeId
+from standfast.wire.control.maintenance import NOT_FENCED, describe_omitted_node
 from standfast.wire.health import FencingPhase, FencingProgress
-from standfast.wire.maintenance import NOT_FENCED, describe_omitted_node
 from standfast.wire.remedy_names import rename_commands
 
 SERVICES_MAX = 4  # more waiting services are counted instead of named

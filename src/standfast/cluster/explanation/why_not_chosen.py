@@ -9,14 +9,14 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.cluster.proposal import Proposal
-from standfast.cluster.scheduler_input import build_scheduler_context
+from standfast.cluster.services.scheduler_input import build_scheduler_context
 from standfast.cluster.state import ClusterState, MemberStatus
 from standfast.conf.model import Service
 from standfast.ids import NodeId, ServiceName
-from standfast.services import placement
-from standfast.services.proposal import Migrate, Start
-from standfast.services.record import Intent, ServiceRecord, ServiceState, get_drain_target
-from standfast.services.scheduler_context import SchedulerContext
+from standfast.services.scheduler import placement
+from standfast.services.scheduler.scheduler_context import SchedulerContext
+from standfast.services.state.proposal import Migrate, Start
+from standfast.services.state.record import Intent, ServiceRecord, ServiceState, get_drain_target
 from standfast.wire.ledger import RejectedNode
 
 

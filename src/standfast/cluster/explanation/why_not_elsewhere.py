@@ -5,17 +5,16 @@ The reasons come from the placement functions that the coordinator uses.
 
 from standfast.cluster.explanation.status import describe_fenced_node
 from standfast.cluster.explanation.why_not_chosen import describe_node_unavailability
-from standfast.cluster.scheduler_input import build_scheduler_context
+from standfast.cluster.services.scheduler_input import build_scheduler_context
 from standfast.cluster.state import ClusterState
 from standfast.conf.model import Service
 from standfast.ids import NodeId, ServiceName
-from standfast.services.failed_nodes import has_failed_attempt
-from standfast.services.operator_advice import (
+from standfast.services.scheduler.operator_advice import (
     explain_blocked_start,
     format_cleanup_command,
     format_unfreeze_command,
 )
-from standfast.services.placement import (
+from standfast.services.scheduler.placement import (
     Score,
     compute_occupancy,
     describe_verdict,
@@ -26,11 +25,12 @@ from standfast.services.placement import (
     find_unmet_dependency,
     list_preferred_nodes,
 )
-from standfast.services.record import ServiceRecord, ServiceState, get_migration_target
-from standfast.services.scheduler_context import SchedulerContext
-from standfast.services.waiting import explain_stopped_service
+from standfast.services.scheduler.scheduler_context import SchedulerContext
+from standfast.services.scheduler.waiting import explain_stopped_service
+from standfast.services.state.failed_nodes import has_failed_attempt
+from standfast.services.state.record import ServiceRecord, ServiceState, get_migration_target
+from standfast.wire.control.why_not_elsewhere import AlternativeNode
 from standfast.wire.remedy_names import rename_commands
-from standfast.wire.why_not_elsewhere import AlternativeNode
 
 
 def explain_other_nodes(state: ClusterState, name: ServiceName, now_ms: int) -> tuple[AlternativeNode, ...]:

@@ -6,7 +6,7 @@ from standfast.cluster.attributes.facts import write_attribute
 from standfast.cluster.attributes.values import list_attributes, list_lasting_attributes
 from standfast.cluster.state import ClusterState
 from standfast.conf.model import Cluster
-from standfast.services.promotion_score import index_score_attributes
+from standfast.services.clones.promotion_score import index_score_attributes
 from standfast.wire.attributes import NodeAttribute
 
 

@@ -5,7 +5,7 @@ from itertools import islice
 
 from msgspec.structs import replace
 
-from standfast.cluster.configuration.renames import Renames, find_renames, rename_instance
+from standfast.cluster.config.renames import Renames, find_renames, rename_instance
 from standfast.cluster.explanation.service_reason import advise_on_failed_stop, describe_handover_wait
 from standfast.cluster.forecast.decision_plan import plan_decisions
 from standfast.cluster.forecast.planned_actions import (
@@ -15,20 +15,20 @@ from standfast.cluster.forecast.planned_actions import (
     group_by_service,
 )
 from standfast.cluster.forecast.request_forecast import RequestForecast
-from standfast.cluster.scheduler_input import build_scheduler_context
+from standfast.cluster.services.scheduler_input import build_scheduler_context
 from standfast.cluster.state import ClusterState
 from standfast.conf.instances import get_configured_name, get_copy_node, is_copy
 from standfast.ids import ServiceName
 from standfast.services.clones.copy_set import CopySet
 from standfast.services.clones.rolling_change import is_change_pending, list_awaited_copies
 from standfast.services.dependencies import build_dependency_graph, iter_dependencies
-from standfast.services.handover import Handovers
 from standfast.services.instance_index import index_instances
-from standfast.services.operator_advice import format_service_command
-from standfast.services.record import ServiceRecord, ServiceState, is_guest
-from standfast.services.sorted_records import find_by_name
-from standfast.services.targets import is_stuck
-from standfast.wire.config_plan import ROLLING_ORDER, Dependent, Plan, ServicePlan
+from standfast.services.scheduler.operator_advice import format_service_command
+from standfast.services.scheduler.targets import is_stuck
+from standfast.services.state.handover import Handovers
+from standfast.services.state.record import ServiceRecord, ServiceState, is_guest
+from standfast.services.state.sorted_records import find_by_name
+from standfast.wire.control.config_plan import ROLLING_ORDER, Dependent, Plan, ServicePlan
 from standfast.wire.reasons import ReasonCode
 
 NAMES_SHOWN = 5  # the most service names listed in one sentence

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from standfast.cluster.configuration.renames import find_renames
+from standfast.cluster.config.renames import find_renames
 from standfast.cluster.replication.releases import NODE_REMOVAL_SINCE
 from standfast.cluster.state import ClusterState
 from standfast.cluster.store.decision_subjects import describe_service_decision, find_record_service
@@ -10,8 +10,8 @@ from standfast.cluster.store.durable_store import ENABLED
 from standfast.conf.instances import get_configured_name
 from standfast.conf.model import Cluster
 from standfast.ids import ServiceName
-from standfast.services.record import is_guest
-from standfast.wire.config_plan import DecisionPlan
+from standfast.services.state.record import is_guest
+from standfast.wire.control.config_plan import DecisionPlan
 
 
 def plan_decisions(state: ClusterState, new: Cluster) -> Iterator[DecisionPlan]:

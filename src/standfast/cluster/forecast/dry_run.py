@@ -27,20 +27,21 @@ from standfast.cluster.proposal import Proposal
 from standfast.cluster.reconcile import reconcile
 from standfast.cluster.reconciliation import Permission
 from standfast.cluster.replication.replica import Identity
-from standfast.cluster.scheduler_input import SchedulerContextCache, update_context_cache
-from standfast.cluster.services_to_reconcile import ServiceComparison, compare_services
+from standfast.cluster.services.scheduler_input import SchedulerContextCache, update_context_cache
+from standfast.cluster.services.services_to_reconcile import ServiceComparison, compare_services
 from standfast.cluster.state import ClusterState, Member, MemberStatus, OperatorRequest
 from standfast.cluster.store.stored_services import record_services
 from standfast.conf.instances import is_copy, is_primary
 from standfast.fencing.domain import StartAttempt
 from standfast.ids import NodeId, ServiceName
 from standfast.resources.delta import remove_resources
-from standfast.services.coordinator_decisions import MIN_BATCH_SIZE
-from standfast.services.proposal import KeepPlacement, ServiceFact, Start
-from standfast.services.record import ServiceState, get_migration_target
-from standfast.services.sorted_records import replace_subset, select_by_names
-from standfast.services.targets import is_stuck
-from standfast.services.tasks import (
+from standfast.services.scheduler.coordinator_decisions import MIN_BATCH_SIZE
+from standfast.services.scheduler.targets import is_stuck
+from standfast.services.state.proposal import KeepPlacement, ServiceFact, Start
+from standfast.services.state.record import ServiceState, get_migration_target
+from standfast.services.state.sorted_records import replace_subset, select_by_names
+from standfast.services.work.reconcile import Phase, ServiceWork
+from standfast.services.work.tasks import (
     ChangeService,
     InitializeService,
     NotifyCopy,
@@ -49,7 +50,6 @@ from standfast.services.tasks import (
     ServiceTask,
     StartService,
 )
-from standfast.services.work import Phase, ServiceWork
 
 ROUNDS_MAX = 10_000  # rounds over all nodes; a cluster that needs more never settles
 BATCH = 100  # services are processed in batches of this size, to avoid copying all records for each one

@@ -8,13 +8,13 @@ from collections.abc import Collection, Iterator
 from msgspec.structs import replace
 
 from standfast.cluster.explanation.service_reason import explain_service_state
-from standfast.cluster.fence_race_history import has_fence_priority
+from standfast.cluster.fencing.fence_race_history import has_fence_priority
+from standfast.cluster.fencing.power_probe import plan_member_probe
 from standfast.cluster.forecast import storage_forecast
 from standfast.cluster.forecast.dry_run import DryRunCluster
 from standfast.cluster.forecast.fence_forecast import FencingForecast, forecast_fencing
 from standfast.cluster.forecast.redundancy import find_nodes_with_warning, has_device_votes, would_keep_quorum
-from standfast.cluster.power_probe import plan_member_probe
-from standfast.cluster.scheduler_input import build_scheduler_context
+from standfast.cluster.services.scheduler_input import build_scheduler_context
 from standfast.cluster.state import ClusterState, MemberStatus
 from standfast.conf.fencing.fence_option_names import normalize_option_name
 from standfast.conf.fencing.race import has_delay
@@ -28,10 +28,10 @@ from standfast.ids import NodeId, ServiceName
 from standfast.membership.disk_election import rank_partition
 from standfast.membership.quorum_after_failure import would_be_quorate
 from standfast.services.dependencies import iter_dependencies
-from standfast.services.placement import get_counts
-from standfast.services.record import ServiceRecord, ServiceState
-from standfast.services.scheduler_context import SchedulerContext
-from standfast.wire.forecast import FailureForecast, FailureKind, Forecasts, ServiceForecast
+from standfast.services.scheduler.placement import get_counts
+from standfast.services.scheduler.scheduler_context import SchedulerContext
+from standfast.services.state.record import ServiceRecord, ServiceState
+from standfast.wire.control.forecast import FailureForecast, FailureKind, Forecasts, ServiceForecast
 from standfast.wire.health import Check
 from standfast.wire.quorum_disk import StatusBlock
 

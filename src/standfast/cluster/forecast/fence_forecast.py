@@ -16,7 +16,7 @@ from standfast.fencing.device_failures import find_unresolved_failures
 from standfast.fencing.watchdog_wait import AGENT as WATCHDOG
 from standfast.fencing.watchdog_wait import compute_watchdog_wait_s
 from standfast.ids import NodeId
-from standfast.wire.fencing import Proof
+from standfast.wire.control.fencing import Proof
 
 
 class FencingForecast(Struct, frozen=True, kw_only=True):

@@ -8,9 +8,9 @@ from standfast.cluster.maintenance.differences import SurveyComparison
 from standfast.cluster.maintenance.requests import end_maintenance
 from standfast.cluster.node_work import put_service_work, record_check_failure
 from standfast.cluster.state import ClusterState, Member
-from standfast.services.record import ServiceState
-from standfast.services.work import Phase, ServiceWork
-from standfast.wire.maintenance import MaintenancePlan
+from standfast.services.state.record import ServiceState
+from standfast.services.work.reconcile import Phase, ServiceWork
+from standfast.wire.control.maintenance import MaintenancePlan
 from standfast.wire.reasons import ReasonCode
 
 

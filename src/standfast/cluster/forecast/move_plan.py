@@ -20,12 +20,12 @@ from standfast.cluster.replicas.switchover import predict_slot_loss
 from standfast.cluster.state import ClusterState, DrainRequest, MemberStatus
 from standfast.conf.instances import get_configured_name, is_copy, is_primary
 from standfast.ids import NodeId, ServiceName
-from standfast.services.proposal import ServiceRequest
-from standfast.services.record import RUNNING_STATES, ServiceRecord, ServiceState
-from standfast.services.sorted_records import select_by_prefix
-from standfast.services.targets import is_stuck
+from standfast.services.scheduler.targets import is_stuck
+from standfast.services.state.proposal import ServiceRequest
+from standfast.services.state.record import RUNNING_STATES, ServiceRecord, ServiceState
+from standfast.services.state.sorted_records import select_by_prefix
 from standfast.wire.bans import list_bans
-from standfast.wire.control import Move, Moves, PlanAttributes
+from standfast.wire.control.protocol import Move, Moves, PlanAttributes
 from standfast.wire.reasons import ReasonCode
 
 MoveCause = DrainRequest | tuple[DrainRequest, ...] | ServiceRequest | PlanAttributes

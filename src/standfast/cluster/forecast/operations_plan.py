@@ -7,8 +7,8 @@ from standfast.cluster.forecast.move_plan import describe_moves
 from standfast.cluster.state import ClusterState
 from standfast.conf.instances import is_copy, make_primary_name
 from standfast.ids import NodeId, ServiceName
-from standfast.services.proposal import ServiceRequest
-from standfast.wire.control import OperationsPlan, SkippedService
+from standfast.services.state.proposal import ServiceRequest
+from standfast.wire.control.protocol import OperationsPlan, SkippedService
 from standfast.wire.operations import RESULTS, Code, Operation
 
 _MOVES = (Operation.RELOCATE, Operation.MIGRATE)

@@ -15,15 +15,15 @@ from standfast.cluster.entry import Inventory, Joiner, Snapshot
 from standfast.cluster.forecast.assumed_attributes import list_assumed_attributes
 from standfast.cluster.forecast.dry_run import ROUNDS_MAX, DryRunCluster
 from standfast.cluster.replication.initial_state import create_initial_state
-from standfast.cluster.scheduler_input import build_scheduler_context
+from standfast.cluster.services.scheduler_input import build_scheduler_context
 from standfast.cluster.state import PROTOCOL_VERSION, ClusterState, Drained
 from standfast.conf.model import Cluster, FenceDaemon
 from standfast.ids import BootId, Incarnation, NodeId, ServiceName
 from standfast.membership.quorum import Ballot, MembersChanged, apply_quorum_event
 from standfast.membership.quorum_after_failure import would_be_quorate
 from standfast.membership.votes import build_vote_table
-from standfast.services.occupancy import Occupancy
-from standfast.services.placement import (
+from standfast.services.scheduler.occupancy import Occupancy
+from standfast.services.scheduler.placement import (
     PlacementContext,
     PlacementReason,
     Score,
@@ -35,9 +35,9 @@ from standfast.services.placement import (
     find_unmet_dependency,
     rank_candidate_nodes,
 )
-from standfast.services.record import Flag, ServiceRecord, ServiceState
-from standfast.services.scheduler_context import SchedulerContext
-from standfast.services.waiting import explain_stopped_service
+from standfast.services.scheduler.scheduler_context import SchedulerContext
+from standfast.services.scheduler.waiting import explain_stopped_service
+from standfast.services.state.record import Flag, ServiceRecord, ServiceState
 from standfast.wire.attributes import NodeAttribute
 
 NO_FENCE_DELAYS = FenceDaemon(post_join_delay_s=0, post_fail_delay_s=0)

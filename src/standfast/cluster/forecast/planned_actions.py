@@ -9,8 +9,14 @@ from msgspec import Struct
 from standfast.ids import NodeId, ServiceName
 from standfast.resources.delta import compare_trees
 from standfast.resources.resource import ResourceKey, ResourceNode, iter_subtree
-from standfast.services.record import ServiceRecord
-from standfast.services.tasks import ChangeService, MigrateService, ReleaseService, StartService, StopService
+from standfast.services.state.record import ServiceRecord
+from standfast.services.work.tasks import (
+    ChangeService,
+    MigrateService,
+    ReleaseService,
+    StartService,
+    StopService,
+)
 from standfast.wire.reasons import ReasonCode
 
 RESOURCES_CHANGED = "its resource definitions have changed"

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from standfast.cluster import decide as policy
 from standfast.cluster.entry import Decision, Hello, Open, Resync
-from standfast.cluster.fence_delays import apply_new_fence_delays
+from standfast.cluster.fencing.fence_delays import apply_new_fence_delays
 from standfast.cluster.participant_events import EntryDelivered, ViewChanged
 from standfast.cluster.proposal import Proposal, Tick
 from standfast.cluster.recording import RecordedEvent, RecordedSnapshot, ReplayStep
@@ -21,7 +21,7 @@ from standfast.conf.policy_model import Constraint
 from standfast.ids import NodeId, ServiceName
 from standfast.membership.quorum import Ballot, MembersChanged, apply_quorum_event
 from standfast.membership.votes import VoteTable, allows_minority_quorum, build_vote_table
-from standfast.services.proposal import Answer, FinishOperation
+from standfast.services.state.proposal import Answer, FinishOperation
 
 DECIDING_MS_MAX = 5_000  # a decision that is not delivered within this time is assumed to be lost
 

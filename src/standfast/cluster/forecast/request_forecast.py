@@ -6,13 +6,13 @@ from functools import reduce
 from msgspec import Struct
 
 from standfast.cluster.attributes.facts import write_attribute
-from standfast.cluster.configuration.plan_staleness import compute_plan_fingerprint
+from standfast.cluster.config.plan_staleness import compute_plan_fingerprint
 from standfast.cluster.forecast.assumed_attributes import assume_new_attributes
 from standfast.cluster.forecast.dry_run import DryRunCluster
 from standfast.cluster.forecast.planned_actions import PlannedAction, Trees
 from standfast.cluster.state import ClusterState, ConfigRequest, OperatorRequest
 from standfast.ids import ServiceName
-from standfast.services.record import ServiceRecord
+from standfast.services.state.record import ServiceRecord
 from standfast.wire.attributes import NodeAttribute
 from standfast.wire.operations import Code
 

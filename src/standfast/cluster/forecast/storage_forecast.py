@@ -4,11 +4,11 @@ from collections.abc import Collection, Iterator
 
 from msgspec.structs import replace
 
-from standfast.cluster.fence_lease import overlaps_every_quorum
+from standfast.cluster.fencing.fence_lease import overlaps_every_quorum
 from standfast.cluster.state import ClusterState
 from standfast.conf.fencing.self_fencing import count_required_reads, find_plan, is_self_fencing
 from standfast.ids import NodeId
-from standfast.wire.forecast import FailureForecast, FailureKind
+from standfast.wire.control.forecast import FailureForecast, FailureKind
 from standfast.wire.storage import Condition, StorageItem, StorageKind
 
 _DLM_KINDS = frozenset({StorageKind.LOCKSPACE, StorageKind.VOLUME_GROUP, StorageKind.GFS2})

@@ -10,7 +10,7 @@ from standfast.cluster.replication.releases import LOCKS_SINCE
 from standfast.cluster.state import ClusterState, MemberStatus, is_epoch_durable
 from standfast.cluster.store.store_replication import is_store_durable
 from standfast.ids import NodeId
-from standfast.wire.control import Failure
+from standfast.wire.control.protocol import Failure
 
 LEAVING = "this node is leaving the cluster"
 

@@ -22,7 +22,7 @@ from standfast.cluster.replication.replica import find_common_protocol, has_epoc
 from standfast.cluster.state import ClusterState, TokenBlock
 from standfast.cluster.store.store_replication import is_store_durable
 from standfast.ids import NodeId
-from standfast.wire.control import Failure
+from standfast.wire.control.protocol import Failure
 
 CLAIMS_MAX = 256  # holders and waiters per node
 LEASE_MS = 100  # after a round trip through the log, the master takes free locks without one for this long

@@ -16,16 +16,16 @@ from standfast.conf.model import Cluster
 from standfast.conf.policy_model import OnFail
 from standfast.ids import NodeId, ServiceName
 from standfast.services.instance_index import index_instances
-from standfast.services.on_fail import apply_on_fail
-from standfast.services.proposal import StatusCheckFailed, Stop
-from standfast.services.record import Goal, Intent, ServiceRecord, ServiceState, add_possible_host
-from standfast.services.transitions import (
+from standfast.services.state.on_fail import apply_on_fail
+from standfast.services.state.proposal import StatusCheckFailed, Stop
+from standfast.services.state.record import Goal, Intent, ServiceRecord, ServiceState, add_possible_host
+from standfast.services.state.transitions import (
     apply_service_proposal,
     apply_service_report,
     update_state_dependent_fields,
 )
+from standfast.wire.control.maintenance import Difference, DifferenceKind, describe_omitted_node
 from standfast.wire.health import AgentFailure
-from standfast.wire.maintenance import Difference, DifferenceKind, describe_omitted_node
 from standfast.wire.reasons import ReasonCode
 
 _ADOPTABLE = (ServiceState.STARTED, ServiceState.STOPPED, ServiceState.RECOVERING)

@@ -14,9 +14,9 @@ from standfast.conf.instances import get_configured_name, is_primary
 from standfast.conf.policy_model import OnFail
 from standfast.ids import ServiceName
 from standfast.services.instance_index import index_instances
-from standfast.services.proposal import Answer, ServiceRequest, answer_request
-from standfast.services.record import ServiceRecord, ServiceState
-from standfast.services.sorted_records import select_by_prefix
+from standfast.services.state.proposal import Answer, ServiceRequest, answer_request
+from standfast.services.state.record import ServiceRecord, ServiceState
+from standfast.services.state.sorted_records import select_by_prefix
 from standfast.wire.operations import Code, Operation
 from standfast.wire.reasons import Reason, ReasonCode
 

@@ -7,10 +7,10 @@ from standfast.cluster.maintenance.freeze_requests import FreezeScope, find_refu
 from standfast.cluster.state import ClusterState, finish_request
 from standfast.cluster.store.stored_services import record_request
 from standfast.conf.instances import get_configured_name, is_primary
-from standfast.services.requests import build_freeze
-from standfast.services.sorted_records import upsert_record
-from standfast.services.transitions import apply_service_proposal
-from standfast.wire.maintenance import describe_exit_obstacle
+from standfast.services.scheduler.requests import build_freeze
+from standfast.services.state.sorted_records import upsert_record
+from standfast.services.state.transitions import apply_service_proposal
+from standfast.wire.control.maintenance import describe_exit_obstacle
 from standfast.wire.operations import Code
 from standfast.wire.reasons import ReasonCode
 

@@ -9,13 +9,13 @@ from standfast.cluster.participant_effects import ResumeServices, SuspendService
 from standfast.cluster.replication.releases import SUSPENSION_SINCE
 from standfast.cluster.replication.replica import Identity, Session, find_common_protocol
 from standfast.cluster.state import ClusterState
+from standfast.conf.checks.stack_restart import describe_stack_dependency
 from standfast.conf.fencing.self_fencing import is_fenced_by_watchdog
 from standfast.conf.instances import get_configured_name, is_primary, make_copy_name
-from standfast.conf.stack_restart import describe_stack_dependency
 from standfast.ids import ServiceName
-from standfast.services.record import ServiceState
-from standfast.services.work import Phase
-from standfast.wire.maintenance import Maintenance
+from standfast.services.state.record import ServiceState
+from standfast.services.work.reconcile import Phase
+from standfast.wire.control.maintenance import Maintenance
 
 _IDLE = (Phase.STOPPED, Phase.RUNNING, Phase.UNCLEAN, Phase.BROKEN)
 

@@ -30,14 +30,14 @@ from standfast.cluster.state import (
 )
 from standfast.cluster.store.durable_store import MAINTENANCE, Store, StoredRecord, decode_value, get_record
 from standfast.cluster.store.store_replication import write_record
+from standfast.conf.checks.stack_restart import describe_stack_dependency
 from standfast.conf.fencing.self_fencing import is_fenced_by_watchdog
 from standfast.conf.model import Cluster
-from standfast.conf.stack_restart import describe_stack_dependency
 from standfast.ids import NodeId, ServiceName
-from standfast.services.proposal import ServiceRequest
-from standfast.services.record import ServiceState, is_guest
-from standfast.services.restart_needed import resolve_definitions
-from standfast.wire.maintenance import Maintenance, MaintenanceAction, describe_exit_obstacle
+from standfast.services.state.proposal import ServiceRequest
+from standfast.services.state.record import ServiceState, is_guest
+from standfast.services.state.restart_needed import resolve_definitions
+from standfast.wire.control.maintenance import Maintenance, MaintenanceAction, describe_exit_obstacle
 from standfast.wire.operations import Code
 from standfast.wire.reasons import ReasonCode
 

@@ -14,7 +14,7 @@ from standfast.cluster.state import (
     finish_request,
 )
 from standfast.ids import NodeId
-from standfast.services.proposal import ServiceRequest
+from standfast.services.state.proposal import ServiceRequest
 from standfast.wire.operations import Code
 from standfast.wire.reasons import ReasonCode
 

@@ -9,8 +9,8 @@ from standfast.cluster.replication.releases import REPLICA_CONDITIONS_SINCE
 from standfast.cluster.state import ClusterState
 from standfast.conf.policy_model import ReplicationPolicy
 from standfast.ids import NodeId, ServiceName
-from standfast.services.standby_condition import StandbyCondition
-from standfast.wire.objections import Objection
+from standfast.services.clones.standby_condition import StandbyCondition
+from standfast.wire.control.objections import Objection
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 from standfast.wire.replica_agent import ReplicaState
 from standfast.wire.replica_stalls import describe_stall

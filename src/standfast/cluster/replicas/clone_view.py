@@ -6,13 +6,13 @@ from msgspec import Struct
 
 from standfast.cluster.replicas.replica_set import ReplicaSet
 from standfast.cluster.state import ClusterState
+from standfast.conf.checks.replication_checks import list_replica_nodes, list_resource_types
 from standfast.conf.instances import make_copy_name, make_primary_name
 from standfast.conf.model import Cluster
 from standfast.conf.policy_model import Replication
-from standfast.conf.replication_checks import list_replica_nodes, list_resource_types
 from standfast.ids import ServiceName
 from standfast.services.identity_cache import cache_by_identity
-from standfast.services.record import ServiceRecord, ServiceState
+from standfast.services.state.record import ServiceRecord, ServiceState
 from standfast.wire.replica_agent import ReplicaReport
 
 

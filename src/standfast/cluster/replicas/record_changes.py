@@ -11,8 +11,8 @@ from msgspec.structs import replace
 from standfast.cluster.replicas.promotion_rule import Reports, contains_log, has_final_position
 from standfast.cluster.replicas.replica_set import DataCopy, ReplicaReported, ReplicationRecord
 from standfast.conf.policy_model import Replication, ReplicationPolicy
+from standfast.wire.control.replicas import Promotion
 from standfast.wire.replica_agent import ReplicaReport, ReplicaState
-from standfast.wire.replicas import Promotion
 
 PROMOTIONS_MAX = 16  # in a record's history
 SUPERSEDED_MAX = 16  # a copy that has missed more declarations needs a manual reseed

@@ -4,9 +4,9 @@ from msgspec import Struct
 
 from standfast.cluster.store.durable_store import RecordVersion
 from standfast.ids import NodeId, ServiceName
+from standfast.wire.control.replicas import ChangeReplica, Promotion
 from standfast.wire.reasons import NO_REASON, Reason
 from standfast.wire.replica_agent import ReplicaReport
-from standfast.wire.replicas import ChangeReplica, Promotion
 
 
 class DataCopy(Struct, frozen=True, order=True):

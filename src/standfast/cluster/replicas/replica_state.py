@@ -34,7 +34,7 @@ from standfast.cluster.store.durable_store import REPLICATION, StoredRecord
 from standfast.cluster.store.store_replication import is_store_durable, write_record
 from standfast.conf.policy_model import ReplicationPolicy
 from standfast.ids import NodeId
-from standfast.services.record import Goal
+from standfast.services.state.record import Goal
 from standfast.wire.reasons import NO_REASON, ReasonCode
 from standfast.wire.replica_agent import ReplicaState
 

@@ -9,10 +9,10 @@ from standfast.cluster.replicas.replica_set import DataCopy, ReplicaRequest, Rep
 from standfast.cluster.replicas.stored_record import may_write_record, put_replica_set, store_record
 from standfast.cluster.state import ClusterState, finish_request
 from standfast.ids import ServiceName
+from standfast.wire.control.replicas import ChangeReplica, ReplicaAction, get_base_identity
 from standfast.wire.operations import Code
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 from standfast.wire.replica_agent import ReplicaState
-from standfast.wire.replicas import ChangeReplica, ReplicaAction, get_base_identity
 
 
 def apply_replica_request(state: ClusterState, request: ReplicaRequest) -> ClusterState:

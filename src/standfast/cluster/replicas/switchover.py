@@ -3,7 +3,7 @@
 from standfast.cluster.replicas.clone_view import CloneView
 from standfast.cluster.state import ClusterState
 from standfast.ids import ServiceName
-from standfast.services.record import Goal, ServiceRecord, ServiceState
+from standfast.services.state.record import Goal, ServiceRecord, ServiceState
 from standfast.wire.reasons import Reason, ReasonCode
 from standfast.wire.replica_slots import describe_lost_slots
 

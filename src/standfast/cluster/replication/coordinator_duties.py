@@ -14,7 +14,7 @@ from standfast.cluster.replication.replica import (
     update_checkpoint_digest,
 )
 from standfast.cluster.replication.view_opening import create_founding_snapshot, create_open_entry_on_timeout
-from standfast.cluster.scheduler_input import update_context_cache
+from standfast.cluster.services.scheduler_input import update_context_cache
 
 
 def run_coordinator_step(session: Session, local_ms: int, wall_s: int) -> tuple[Session, tuple[Entry, ...]]:

@@ -46,13 +46,13 @@ from standfast.conf.instances import get_configured_name
 from standfast.conf.model import Cluster
 from standfast.conf.policy_build import describe_policy_use
 from standfast.ids import ServiceName
-from standfast.services.handover import Handovers
 from standfast.services.instance_index import (
     index_instances,
 )
-from standfast.services.proposal import ServiceRequest
+from standfast.services.state.handover import Handovers
+from standfast.services.state.proposal import ServiceRequest
+from standfast.wire.control.replicas import get_base_identity
 from standfast.wire.operations import Operation
-from standfast.wire.replicas import get_base_identity
 
 
 class Requirement(Struct, frozen=True, order=True):

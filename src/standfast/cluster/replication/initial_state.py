@@ -8,11 +8,11 @@ from standfast.conf.model import Cluster
 from standfast.fencing import domain as fencing
 from standfast.ids import NodeId
 from standfast.membership.quorum import Ballot, MembersChanged, apply_quorum_event
-from standfast.services.handover import EARLIEST_VERSION
 from standfast.services.instance_index import (
     index_instances,
 )
-from standfast.services.record import ServiceRecord, ServiceState
+from standfast.services.state.handover import EARLIEST_VERSION
+from standfast.services.state.record import ServiceRecord, ServiceState
 from standfast.wire.reasons import ReasonCode
 
 

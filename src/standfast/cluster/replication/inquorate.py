@@ -14,7 +14,7 @@ from standfast.cluster.state import ExpectedRequest, Outcome
 from standfast.cluster.vote_requests import apply_vote_change, decide_vote_request
 from standfast.ids import NodeId
 from standfast.membership.quorum import MembersChanged, apply_quorum_event
-from standfast.services.proposal import Answer
+from standfast.services.state.proposal import Answer
 from standfast.wire.operations import Code
 
 

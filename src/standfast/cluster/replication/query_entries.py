@@ -4,7 +4,7 @@ from msgspec import Struct
 
 from standfast.cluster.replication.ledger_sharing_entries import LedgerSharingEntry
 from standfast.ids import Incarnation, NodeId
-from standfast.wire.objections import GetObjections, Objections
+from standfast.wire.control.objections import GetObjections, Objections
 from standfast.wire.storage_inspection import InspectStorage, StorageFacts
 
 PeerQuestion = GetObjections | InspectStorage

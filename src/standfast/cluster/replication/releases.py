@@ -12,10 +12,10 @@ from typing import Any, TypeVar
 from msgspec import NODEFAULT, Struct, json, to_builtins
 from msgspec.structs import FieldInfo, fields, replace
 
+from standfast.wire.control.replicas import ChangeReplica
 from standfast.wire.operations import Operation
 from standfast.wire.reason_encoding import encode_reason, parse_legacy_text, to_legacy_text
 from standfast.wire.reasons import Reason
-from standfast.wire.replicas import ChangeReplica
 
 # The protocol version that introduced each behaviour.
 CONFIG_OFFER_SINCE = 2  # a node that starts late offers its newer configuration

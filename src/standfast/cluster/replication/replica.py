@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from standfast.cluster.entry import Checkpoint, Entry, Hello, Joiner, Lineage
 from standfast.cluster.replication.epoch import Epoch
 from standfast.cluster.replication.feature_level import find_required_feature_level, find_stored_feature_level
-from standfast.cluster.scheduler_input import SchedulerContextCache
+from standfast.cluster.services.scheduler_input import SchedulerContextCache
 from standfast.cluster.state import (
     PROTOCOL_VERSION,
     ClusterState,

@@ -13,14 +13,19 @@ from standfast.conf.instances import get_configured_name, is_primary, make_copy_
 from standfast.conf.model import Cluster
 from standfast.conf.policy_model import Clone
 from standfast.ids import NodeId, ServiceName
-from standfast.services.clone_plan import CloneAction
+from standfast.services.clones.clone_plan import CloneAction
+from standfast.services.clones.notify_barrier import (
+    CloneSnapshot,
+    NotifyBarrier,
+    advance_barrier,
+    get_due_action,
+)
 from standfast.services.identity_cache import cache_by_identity
-from standfast.services.notify_barrier import CloneSnapshot, NotifyBarrier, advance_barrier, get_due_action
-from standfast.services.operator_advice import format_clusvcadm_command
-from standfast.services.proposal import Stop
-from standfast.services.record import Goal, Intent, ServiceRecord, ServiceState
-from standfast.services.sorted_records import find_incremental_changes, upsert_record
-from standfast.services.transitions import apply_service_proposal
+from standfast.services.scheduler.operator_advice import format_clusvcadm_command
+from standfast.services.state.proposal import Stop
+from standfast.services.state.record import Goal, Intent, ServiceRecord, ServiceState
+from standfast.services.state.sorted_records import find_incremental_changes, upsert_record
+from standfast.services.state.transitions import apply_service_proposal
 from standfast.wire.reasons import Reason, ReasonCode
 
 _Arguments = ParamSpec("_Arguments")

@@ -11,12 +11,12 @@ from standfast.cluster.roles.role_state import find_barrier, find_copy
 from standfast.cluster.state import ClusterState, Member
 from standfast.conf.instances import is_primary, make_copy_name
 from standfast.ids import NodeId
-from standfast.services.clone_plan import ClonePlan
-from standfast.services.notify_barrier import BarrierStage, get_due_action
-from standfast.services.proposal import ServiceFact, ServiceMissing
-from standfast.services.record import ServiceRecord, ServiceState
-from standfast.services.tasks import NotifyCopy, ServiceTask, StartService, StopService
-from standfast.services.work import Phase
+from standfast.services.clones.clone_plan import ClonePlan
+from standfast.services.clones.notify_barrier import BarrierStage, get_due_action
+from standfast.services.state.proposal import ServiceFact, ServiceMissing
+from standfast.services.state.record import ServiceRecord, ServiceState
+from standfast.services.work.reconcile import Phase
+from standfast.services.work.tasks import NotifyCopy, ServiceTask, StartService, StopService
 
 _Wanted = ServiceTask | ServiceFact | BarrierFact | None
 

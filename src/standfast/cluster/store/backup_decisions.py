@@ -7,7 +7,7 @@ records were cleared by the removal and not by an operator.
 from msgspec import Struct
 from msgspec.structs import replace
 
-from standfast.cluster.configuration.renames import find_renames
+from standfast.cluster.config.renames import find_renames
 from standfast.cluster.store.decision_subjects import (
     describe_service_decision,
     find_record_node,

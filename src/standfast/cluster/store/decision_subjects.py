@@ -2,13 +2,13 @@
 
 from msgspec.structs import replace
 
-from standfast.cluster.configuration.renames import Renames, rename_instance
+from standfast.cluster.config.renames import Renames, rename_instance
 from standfast.cluster.store.durable_store import ATTRIBUTE, FREEZE, NODE, SERVICE, StoredRecord
 from standfast.conf.instances import get_copy_node
 from standfast.ids import ServiceName
 from standfast.wire.attributes import NodeAttribute
 from standfast.wire.bans import list_bans, make_ban_name
-from standfast.wire.replacements import find_journal_service, make_journal_name
+from standfast.wire.steps.replacements import find_journal_service, make_journal_name
 
 
 def find_record_node(record: StoredRecord) -> str:

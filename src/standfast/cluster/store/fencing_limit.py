@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from msgspec import Struct, json
 from msgspec.structs import replace
 
-from standfast.cluster.configuration.renames import find_renames
+from standfast.cluster.config.renames import find_renames
 from standfast.cluster.replication.releases import CONFIRMED_STOP_SINCE
 from standfast.cluster.state import ClusterState
 from standfast.cluster.store.durable_store import (
@@ -22,15 +22,15 @@ from standfast.cluster.store.durable_store import (
 from standfast.cluster.store.store_replication import write_record_if_changed
 from standfast.conf.instances import get_configured_name
 from standfast.conf.model import ResourceElement
-from standfast.conf.values import read_flag
+from standfast.conf.syntax.values import read_flag
 from standfast.ids import NodeId, ServiceName
-from standfast.services.definition_changes import compare_definitions
 from standfast.services.instance_index import resolve_instance_definitions
-from standfast.services.on_fail import is_left_untouched
-from standfast.services.proposal import ServiceRequest
-from standfast.services.record import ServiceRecord, ServiceState
-from standfast.services.restart_needed import resolve_definitions
-from standfast.services.sorted_records import select_by_prefix, upsert_record
+from standfast.services.state.definition_changes import compare_definitions
+from standfast.services.state.on_fail import is_left_untouched
+from standfast.services.state.proposal import ServiceRequest
+from standfast.services.state.record import ServiceRecord, ServiceState
+from standfast.services.state.restart_needed import resolve_definitions
+from standfast.services.state.sorted_records import select_by_prefix, upsert_record
 from standfast.wire.operations import Code, Operation
 from standfast.wire.reasons import ReasonCode
 

@@ -11,8 +11,8 @@ from enum import Enum, auto
 from msgspec import Struct
 
 from standfast.conf.model import Cluster
-from standfast.services import lasting_values as lasting
-from standfast.services.record import ServiceRecord
+from standfast.services.state import lasting_values as lasting
+from standfast.services.state.record import ServiceRecord
 
 
 class Unit(Enum):

@@ -5,7 +5,7 @@ A RENAME record links both names until the old one is gone from the disks and th
 
 from msgspec.structs import replace
 
-from standfast.cluster.configuration.renames import Renames, rename_instance
+from standfast.cluster.config.renames import Renames, rename_instance
 from standfast.cluster.maintenance.withdrawal import RENAME_REQUEST_PREFIX
 from standfast.cluster.replication.releases import NODE_REMOVAL_SINCE
 from standfast.cluster.state import ClusterState
@@ -16,9 +16,9 @@ from standfast.cluster.store.stored_fields import restore_fields
 from standfast.cluster.store.stored_services import record_request
 from standfast.conf.instances import get_configured_name
 from standfast.ids import ServiceName
-from standfast.services.proposal import ServiceRequest
-from standfast.services.record import ServiceState
-from standfast.services.targets import has_failed_in_place
+from standfast.services.scheduler.targets import has_failed_in_place
+from standfast.services.state.proposal import ServiceRequest
+from standfast.services.state.record import ServiceState
 from standfast.wire.operations import Operation
 from standfast.wire.reasons import ReasonCode
 

@@ -17,9 +17,9 @@ from standfast.cluster.store.durable_store import (
 from standfast.cluster.store.stored_decisions import merge_current_records
 from standfast.cluster.store.stored_nodes import UNKNOWN_ID, StoredNode, build_node_record, index_stored_nodes
 from standfast.conf.model import Cluster
-from standfast.services.restart_needed import find_redefined_services, resolve_definitions
-from standfast.wire.maintenance import Maintenance
-from standfast.wire.restore_steps import CompareStores, StoreComparison
+from standfast.services.state.restart_needed import find_redefined_services, resolve_definitions
+from standfast.wire.control.maintenance import Maintenance
+from standfast.wire.steps.restore_steps import CompareStores, StoreComparison
 
 
 def compare_stores(step: CompareStores, backup: Cluster, current: Cluster | None) -> StoreComparison:

@@ -9,6 +9,7 @@ from standfast.cluster.participant_effects import AnswerRequest, Effect, WriteSt
 from standfast.cluster.participant_events import StoreWritten
 from standfast.cluster.replication.releases import STORE_SINCE
 from standfast.cluster.replication.replica import Session, find_common_protocol
+from standfast.cluster.services.unreported_failures import Failures
 from standfast.cluster.state import ClusterState, OperatorRequest, Outcome, is_epoch_durable
 from standfast.cluster.store.durable_store import (
     ABSENT,
@@ -23,9 +24,8 @@ from standfast.cluster.store.renamed_services import list_unfinished_renames
 from standfast.cluster.store.store_replication import StorePersisted, is_store_durable
 from standfast.cluster.store.stored_decisions import should_store_request
 from standfast.cluster.store.stored_fields import add_failure
-from standfast.cluster.unreported_failures import Failures
 from standfast.decoding import collapse_to_line
-from standfast.services.proposal import ServiceRequest
+from standfast.services.state.proposal import ServiceRequest
 from standfast.wire.operations import Code
 from standfast.wire.reasons import ReasonCode
 

@@ -15,7 +15,7 @@ from standfast.cluster.entry import Hello, Joiner
 from standfast.cluster.maintenance.requests import restore_maintenance
 from standfast.cluster.membership import reevaluate_placement
 from standfast.cluster.replication.releases import STORE_SINCE
-from standfast.cluster.rollout_drain import find_node_drained_by_rollout
+from standfast.cluster.rollout.rollout_drain import find_node_drained_by_rollout
 from standfast.cluster.state import (
     ClusterState,
     Drained,
@@ -55,10 +55,10 @@ from standfast.cluster.store.stored_nodes import list_added_nodes, record_nodes,
 from standfast.conf.model import Cluster
 from standfast.ids import NodeId
 from standfast.membership.quorum import Ballot, is_durable_majority
-from standfast.services.proposal import ServiceRequest
-from standfast.wire.maintenance import MaintenanceAction
+from standfast.services.state.proposal import ServiceRequest
+from standfast.wire.control.maintenance import MaintenanceAction
+from standfast.wire.control.rollout import Rollout
 from standfast.wire.operations import Code
-from standfast.wire.rollout import Rollout
 
 
 def record_changes(before: ClusterState, state: ClusterState) -> ClusterState:

@@ -25,11 +25,11 @@ from standfast.cluster.store.field_lifetimes import LIFETIMES, Stored, Unit
 from standfast.cluster.store.store_replication import write_record_if_changed
 from standfast.conf.model import Cluster
 from standfast.ids import NodeId, ServiceName
-from standfast.services import transitions
 from standfast.services.instance_index import resolve_instance_definitions
-from standfast.services.record import Goal, Intent, ServiceRecord, ServiceState
-from standfast.services.sorted_records import find_changed_records, upsert_record
-from standfast.services.targets import has_failed_in_place
+from standfast.services.scheduler.targets import has_failed_in_place
+from standfast.services.state import transitions
+from standfast.services.state.record import Goal, Intent, ServiceRecord, ServiceState
+from standfast.services.state.sorted_records import find_changed_records, upsert_record
 from standfast.wire.health import AgentFailure
 from standfast.wire.reason_encoding import decode_reason_hook, encode_reason
 from standfast.wire.reasons import ReasonCode

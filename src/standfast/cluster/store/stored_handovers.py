@@ -12,8 +12,8 @@ from msgspec.structs import replace
 from standfast.cluster.state import ClusterState, digest_document
 from standfast.cluster.store.durable_store import HANDOVERS, StoredRecord, decode_value, get_record
 from standfast.ids import ServiceName
-from standfast.services.handover import EARLIEST_VERSION, may_run_removed_resources
-from standfast.services.record import ServiceRecord
+from standfast.services.state.handover import EARLIEST_VERSION, may_run_removed_resources
+from standfast.services.state.record import ServiceRecord
 
 
 class HandoverVersions(Struct, frozen=True, kw_only=True):

@@ -10,11 +10,11 @@ from itertools import chain, count
 from msgspec import Struct, json
 from msgspec.structs import replace
 
-from standfast.cluster.dlm_use import may_hold_dlm_locks
 from standfast.cluster.entry import Hello, Joiner
 from standfast.cluster.membership import remove_departed_node
 from standfast.cluster.replication.releases import NODE_REMOVAL_SINCE
 from standfast.cluster.state import ClusterState, MemberStatus
+from standfast.cluster.storage.dlm_use import may_hold_dlm_locks
 from standfast.cluster.store.decision_subjects import find_record_node
 from standfast.cluster.store.durable_store import (
     DRAIN,

@@ -30,11 +30,11 @@ from standfast.services.identity_cache import cache_by_identity
 from standfast.services.instance_index import (
     index_instances,
 )
-from standfast.services.proposal import ServiceRequest
-from standfast.services.record import Flag, Goal, ServiceRecord, ServiceState
-from standfast.services.sorted_records import find_changed_records, upsert_record
-from standfast.services.targets import Targets, index_targets
-from standfast.wire.control import PERMANENT, UNTIL_FULL_STOP
+from standfast.services.scheduler.targets import Targets, index_targets
+from standfast.services.state.proposal import ServiceRequest
+from standfast.services.state.record import Flag, Goal, ServiceRecord, ServiceState
+from standfast.services.state.sorted_records import find_changed_records, upsert_record
+from standfast.wire.control.protocol import PERMANENT, UNTIL_FULL_STOP
 from standfast.wire.operations import Operation
 from standfast.wire.reasons import ReasonCode
 

@@ -5,7 +5,7 @@ from tests.effort import calls_in
 from standfast.cluster import participant as core
 from standfast.cluster.tests.cluster_story import ClusterStory
 from standfast.ids import NodeId
-from standfast.services.record import ServiceState
+from standfast.services.state.record import ServiceState
 
 
 def calls_of_chain(length: int) -> int:

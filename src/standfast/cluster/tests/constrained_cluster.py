@@ -3,7 +3,7 @@
 from standfast.cluster.explanation.service_reason import explain_service_state
 from standfast.cluster.explanation.why_not_elsewhere import explain_other_nodes
 from standfast.cluster.participant_events import AttributeSubmitted, RequestSubmitted
-from standfast.cluster.scheduler_input import build_scheduler_context
+from standfast.cluster.services.scheduler_input import build_scheduler_context
 from standfast.cluster.state import ConfigRequest
 from standfast.cluster.tests.cluster_story import ClusterStory
 from standfast.cluster.tests.story_world import state_of

@@ -10,7 +10,7 @@ from standfast.cluster.tests.story_machine import BROKEN, HALF, RUNNING, Machine
 from standfast.cluster.tests.story_network import StoryNetwork
 from standfast.conf.instances import get_configured_name, is_copy, is_primary
 from standfast.ids import NodeId, ServiceName
-from standfast.services.tasks import (
+from standfast.services.work.tasks import (
     AbortWork,
     ChangeService,
     InitializeService,

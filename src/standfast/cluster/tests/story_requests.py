@@ -22,8 +22,8 @@ from standfast.cluster.tests.story_configs import nodeid_of, updated
 from standfast.cluster.tests.story_world import StoryWorld, state_of
 from standfast.conf.model import Cluster, StorageFeature
 from standfast.ids import NodeId, ServiceName
-from standfast.services.proposal import ServiceRequest
-from standfast.wire.maintenance import MaintenanceAction
+from standfast.services.state.proposal import ServiceRequest
+from standfast.wire.control.maintenance import MaintenanceAction
 from standfast.wire.operations import Operation
 
 OPERATIONS = {

@@ -7,7 +7,7 @@ from standfast.cluster.replication import replica as log
 from standfast.cluster.state import MemberStatus
 from standfast.fencing.domain import BeginFencing
 from standfast.ids import NodeId
-from standfast.services.proposal import (
+from standfast.services.state.proposal import (
     Answer,
     FinishOperation,
     ForgetService,

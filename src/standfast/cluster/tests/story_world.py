@@ -4,7 +4,7 @@ from collections.abc import Callable
 
 from msgspec.structs import replace
 
-from standfast.cluster.configuration.startup_offer import is_transient_rejection
+from standfast.cluster.config.startup_offer import is_transient_rejection
 from standfast.cluster.entry import decode, encode
 from standfast.cluster.participant_effects import (
     AnswerRequest,

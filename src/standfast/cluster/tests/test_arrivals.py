@@ -9,10 +9,10 @@ from standfast.cluster.reconcile import reconcile
 from standfast.cluster.reconciliation import Permission
 from standfast.cluster.tests.cluster_story import ClusterStory
 from standfast.ids import NodeId, ServiceName
-from standfast.services import transitions
-from standfast.services.proposal import Migrate
-from standfast.services.record import Goal, Intent
-from standfast.services.tasks import ProbeService
+from standfast.services.state import transitions
+from standfast.services.state.proposal import Migrate
+from standfast.services.state.record import Goal, Intent
+from standfast.services.work.tasks import ProbeService
 
 GUEST = ServiceName("vm:g")
 ALONE = Permission(begun=True, may_act=False, must_stop="no quorum", evicted=False)

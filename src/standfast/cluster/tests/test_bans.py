@@ -7,9 +7,9 @@ from standfast.cluster.participant_events import AttributeSubmitted
 from standfast.cluster.tests.constrained_cluster import ConstrainedCluster
 from standfast.cluster.tests.story_world import state_of
 from standfast.cluster.tests.test_roles import Database
-from standfast.conf.attribute_syntax import describe_invalid_attribute
+from standfast.conf.syntax.attribute_syntax import describe_invalid_attribute
 from standfast.wire.bans import Ban, build_ban_write, list_bans
-from standfast.wire.control import PlanAttributes
+from standfast.wire.control.protocol import PlanAttributes
 
 
 def change_ban(world, service, node, *, is_cleared=False):

@@ -4,8 +4,8 @@ import pytest
 
 from standfast.cluster.store.fencing_limit import RECOVERED_AFTER_S, find_caused_fencing
 from standfast.cluster.tests.constrained_cluster import ConstrainedCluster
-from standfast.services.record import ServiceState
-from standfast.services.tasks import StopService
+from standfast.services.state.record import ServiceState
+from standfast.services.work.tasks import StopService
 
 WEB = "service:web"
 DOMAIN = (

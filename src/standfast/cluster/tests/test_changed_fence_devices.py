@@ -7,7 +7,7 @@ from standfast.cluster.participant_events import DevicesChecked, RequestSubmitte
 from standfast.cluster.state import ConfigRequest
 from standfast.cluster.tests.constrained_cluster import ConstrainedCluster
 from standfast.fencing.device_checks import CheckReport
-from standfast.wire.fencing import FencePath, Proof
+from standfast.wire.control.fencing import FencePath, Proof
 
 
 def report_check(cluster, version, proof=Proof.PROVEN):

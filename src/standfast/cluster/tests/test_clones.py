@@ -6,7 +6,7 @@ import pytest
 
 from standfast.cluster.explanation.service_reason import explain_service_state
 from standfast.cluster.participant_events import RequestSubmitted
-from standfast.cluster.scheduler_input import build_scheduler_context
+from standfast.cluster.services.scheduler_input import build_scheduler_context
 from standfast.cluster.state import ClusterState, ConfigRequest
 from standfast.cluster.tests.cluster_story import ClusterStory
 from standfast.cluster.tests.story_world import state_of

@@ -14,7 +14,7 @@ from standfast.cluster.tests.cluster_story import ClusterStory
 from standfast.cluster.tests.story_machine import Machine
 from standfast.cluster.tests.story_world import state_of
 from standfast.ids import NodeId
-from standfast.services.record import ServiceState
+from standfast.services.state.record import ServiceState
 
 pytestmark = pytest.mark.timeout(600)  # thousands of steps, on a machine that may be busy
 

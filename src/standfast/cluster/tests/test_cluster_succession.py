@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from standfast.cluster.tests.cluster_story import ClusterStory
 from standfast.cluster.tests.story_machine import RUNNING
 from standfast.ids import NodeId, ServiceName
-from standfast.services.record import ServiceState
+from standfast.services.state.record import ServiceState
 
 WEB = ServiceName("web")
 SETTING = """

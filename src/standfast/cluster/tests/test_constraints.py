@@ -5,8 +5,8 @@ import pytest
 from standfast.cluster.apply import apply_decision
 from standfast.cluster.entry import Decision
 from standfast.cluster.tests.constrained_cluster import ConstrainedCluster
-from standfast.services.proposal import Start
-from standfast.services.record import Goal, Intent
+from standfast.services.state.proposal import Start
+from standfast.services.state.record import Goal, Intent
 from standfast.wire.reasons import NO_REASON
 
 WITH_DB, WITHOUT_DB = '<colocate service="db"/>', '<separate service="db"/>'

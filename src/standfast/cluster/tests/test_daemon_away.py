@@ -11,7 +11,7 @@ from standfast.conf.model import Cluster, ClusterNode, ResourceElement, Resource
 from standfast.ids import BootId, Incarnation, NodeId, ServiceName
 from standfast.membership.quorum import Ballot
 from standfast.membership.votes import build_vote_table
-from standfast.services.record import ServiceRecord, ServiceState
+from standfast.services.state.record import ServiceRecord, ServiceState
 
 ALL = tuple(NodeId(n) for n in (1, 2, 3))
 TWO = NodeId(2)

@@ -21,10 +21,10 @@ from standfast.cluster.store.stored_decisions import (
 from standfast.cluster.tests.constrained_cluster import ConstrainedCluster
 from standfast.conf.model import FenceDaemon
 from standfast.conf.resource_identity import identify_resource
-from standfast.services.handover import Handovers
-from standfast.services.targets import is_stuck
-from standfast.wire.maintenance import Maintenance
-from standfast.wire.rollout import Rollout, RolloutOrder
+from standfast.services.scheduler.targets import is_stuck
+from standfast.services.state.handover import Handovers
+from standfast.wire.control.maintenance import Maintenance
+from standfast.wire.control.rollout import Rollout, RolloutOrder
 
 NODES = tuple(
     f'<attribute name="id" value="{n}"/><attribute name="master-db" value="{9 - n}"/>' for n in (1, 2, 3)

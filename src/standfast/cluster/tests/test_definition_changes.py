@@ -3,19 +3,19 @@
 import pytest
 from msgspec.structs import replace
 
-from standfast.cluster.configuration.update_policy import propose_config_step
+from standfast.cluster.config.update_policy import propose_config_step
 from standfast.cluster.forecast.request_forecast import forecast_request
 from standfast.cluster.state import ConfigRequest
 from standfast.cluster.tests.constrained_cluster import EMPTY_NODES, ConstrainedCluster, load_config
-from standfast.conf.grammar import SHAPES
 from standfast.conf.service_attributes import SERVICE_ATTRIBUTES
+from standfast.conf.syntax.grammar import SHAPES
 from standfast.resources.agent import Action
 from standfast.resources.builtin import BUILTIN_AGENTS
 from standfast.resources.delta import compare_trees
 from standfast.resources.tree import build_trees
-from standfast.services.definition_changes import compare_definitions
-from standfast.services.restart_needed import POLICY_ATTRIBUTES
-from standfast.services.tasks import ChangeService, StartService, StopService
+from standfast.services.state.definition_changes import compare_definitions
+from standfast.services.state.restart_needed import POLICY_ATTRIBUTES
+from standfast.services.work.tasks import ChangeService, StartService, StopService
 
 COPY = "copy:db@node1"
 COPIES = [f"copy:db@node{n}" for n in (1, 2, 3)]

@@ -6,7 +6,7 @@ from standfast.cluster.explanation.state_change_text import list_log_events_sinc
 from standfast.cluster.tests.cluster_story import ClusterStory
 from standfast.fencing.device_checks import CheckReport
 from standfast.ids import NodeId
-from standfast.wire.fencing import FencePath, Proof
+from standfast.wire.control.fencing import FencePath, Proof
 
 DEAD = FencePath(
     victim=NodeId(3), method="power", device="pdu", agent="fence_apc", proof=Proof.FAILED, text="no answer"

@@ -8,7 +8,7 @@ import pytest
 @pytest.mark.parametrize(
     ("path", "source"),
     [
-        ("cluster/rollout_state.py", 'or "it was stopped"'),
+        ("cluster/rollout/rollout_state.py", 'or "it was stopped"'),
         ("cluster/apply.py", 'request.text or "failed"'),
         ("fencing/results.py", 'or "failed"'),
         ("cluster/state.py", 'f"node {nodeid}"'),

@@ -17,7 +17,7 @@ from standfast.cluster.store.durable_store import (
 )
 from standfast.cluster.tests.cluster_story import ClusterStory
 from standfast.cluster.tests.story_world import state_of
-from standfast.wire.control import PERMANENT, UNTIL_FULL_STOP
+from standfast.wire.control.protocol import PERMANENT, UNTIL_FULL_STOP
 
 TWO, THREE = ("nodes 1 2", "two_node"), "nodes 1 2 3"
 

@@ -21,7 +21,7 @@ from standfast.cluster.state import (
 from standfast.cluster.tests.test_late_entries import state_after
 from standfast.fencing.domain import RETRY_MS
 from standfast.ids import Incarnation, NodeId, ServiceName
-from standfast.services.proposal import ServiceRequest
+from standfast.services.state.proposal import ServiceRequest
 from standfast.wire.reasons import NO_REASON
 
 COUNTS = ("index", "epoch", "now_ms")

@@ -11,8 +11,8 @@ from standfast.fencing.device_checks import CheckReport
 from standfast.ids import NodeId
 from standfast.membership.quorum import Ballot, MembersChanged, apply_quorum_event
 from standfast.membership.votes import build_vote_table
-from standfast.wire.fencing import FencePath, Proof
-from standfast.wire.forecast import FailureForecast, FailureKind
+from standfast.wire.control.fencing import FencePath, Proof
+from standfast.wire.control.forecast import FailureForecast, FailureKind
 
 TWO = NodeId(2)
 

@@ -10,7 +10,7 @@ from standfast.cluster.store.durable_store import FIELDS, StoredRecord
 from standfast.cluster.store.field_lifetimes import LIFETIMES, Stored, Unit
 from standfast.cluster.store.stored_fields import encode_fields, restore_fields
 from standfast.cluster.tests.constrained_cluster import ConstrainedCluster
-from standfast.services.record import Goal, Intent, ServiceRecord, ServiceState
+from standfast.services.state.record import Goal, Intent, ServiceRecord, ServiceState
 from standfast.wire.health import AgentFailure
 from standfast.wire.reasons import ReasonCode
 

@@ -6,7 +6,7 @@ from msgspec.structs import replace
 from standfast.cluster.explanation.service_cause import find_service_cause
 from standfast.cluster.explanation.service_reason import explain_service_state
 from standfast.cluster.replication.initial_state import create_service_records
-from standfast.cluster.scheduler_input import build_scheduler_context
+from standfast.cluster.services.scheduler_input import build_scheduler_context
 from standfast.cluster.tests.cluster_story import ClusterStory
 from standfast.ids import NodeId
 from standfast.wire.health import CauseKind

@@ -38,7 +38,7 @@ from standfast.cluster.tests.cluster_story import ClusterStory
 from standfast.cluster.tests.story_configs import plain_node
 from standfast.fencing.domain import BeginFencing
 from standfast.ids import Incarnation, NodeId, ServiceName
-from standfast.services.proposal import (
+from standfast.services.state.proposal import (
     Answer,
     FinishOperation,
     ForgetService,
@@ -49,7 +49,7 @@ from standfast.services.proposal import (
     StartStopFinished,
     Stop,
 )
-from standfast.services.record import Goal, Intent
+from standfast.services.state.record import Goal, Intent
 from standfast.wire.operations import Code, Operation
 from standfast.wire.reasons import NO_REASON
 

@@ -5,7 +5,7 @@ from msgspec.structs import replace
 
 from standfast.cluster import membership
 from standfast.cluster.apply import enqueue_operator_request
-from standfast.cluster.configuration.update_policy import propose_config_step
+from standfast.cluster.config.update_policy import propose_config_step
 from standfast.cluster.entry import Request
 from standfast.cluster.explanation.state_change_text import list_pending_fence_events
 from standfast.cluster.maintenance import requests
@@ -17,10 +17,10 @@ from standfast.cluster.replication.replica import Identity, Session
 from standfast.cluster.state import HaltRequest, MaintenanceRequest
 from standfast.cluster.store.store_replication import write_record
 from standfast.cluster.tests.constrained_cluster import ConstrainedCluster
-from standfast.conf.dlm_model import Dlm
 from standfast.conf.model import FenceMethod, FenceStep
-from standfast.services.record import ServiceState
-from standfast.wire.maintenance import MaintenanceAction
+from standfast.conf.storage.dlm_model import Dlm
+from standfast.services.state.record import ServiceState
+from standfast.wire.control.maintenance import MaintenanceAction
 from standfast.wire.reasons import NO_REASON
 
 WEB = ("service:web",)

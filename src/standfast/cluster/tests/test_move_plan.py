@@ -6,8 +6,8 @@ from standfast.cluster.forecast.move_plan import forecast_moves
 from standfast.cluster.state import DrainRequest
 from standfast.cluster.tests.test_request_forecast import ONE, known_after
 from standfast.ids import NodeId, ServiceName
-from standfast.services.proposal import ServiceRequest
-from standfast.wire.control import Move, Moves
+from standfast.services.state.proposal import ServiceRequest
+from standfast.wire.control.protocol import Move, Moves
 from standfast.wire.operations import Operation
 
 

@@ -43,10 +43,10 @@ from standfast.cluster.tests.story_configs import plain_node, plain_service, wit
 from standfast.conf.model import Cluster
 from standfast.ids import BootId, Incarnation, NodeId, ServiceName
 from standfast.membership.view import View
-from standfast.services.proposal import PartiallyStopped
-from standfast.services.record import Flag, ServiceRecord
-from standfast.services.tasks import InitializeService
-from standfast.services.work import Phase
+from standfast.services.state.proposal import PartiallyStopped
+from standfast.services.state.record import Flag, ServiceRecord
+from standfast.services.work.reconcile import Phase
+from standfast.services.work.tasks import InitializeService
 
 ONE, TWO = NodeId(1), NodeId(2)
 WEB = ServiceName("web")

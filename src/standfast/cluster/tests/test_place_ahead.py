@@ -17,11 +17,11 @@ from standfast.conf.model import (
     Service,
 )
 from standfast.ids import NodeId, ServiceName
-from standfast.services import coordinator_decisions
-from standfast.services.placement import PlacementContext, Score
-from standfast.services.proposal import Start
-from standfast.services.record import ServiceRecord
-from standfast.services.scheduler_context import SchedulerContext
+from standfast.services.scheduler import coordinator_decisions
+from standfast.services.scheduler.placement import PlacementContext, Score
+from standfast.services.scheduler.scheduler_context import SchedulerContext
+from standfast.services.state.proposal import Start
+from standfast.services.state.record import ServiceRecord
 
 NODES = tuple(NodeId(n) for n in (1, 2, 3))
 NAMES = {n: f"node{n}" for n in NODES}

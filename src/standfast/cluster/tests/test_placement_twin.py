@@ -4,12 +4,12 @@ from random import Random
 
 import pytest
 
-from standfast.cluster.scheduler_input import update_context_cache
+from standfast.cluster.services.scheduler_input import update_context_cache
 from standfast.cluster.tests.constrained_cluster import ConstrainedCluster, load_config
 from standfast.cluster.tests.placement_twin import NODES, Twin
-from standfast.services.coordinator_decisions import decide_next_step
-from standfast.services.placement import rank_candidate_nodes
-from standfast.services.record import ServiceState
+from standfast.services.scheduler.coordinator_decisions import decide_next_step
+from standfast.services.scheduler.placement import rank_candidate_nodes
+from standfast.services.state.record import ServiceState
 
 
 class Comparison:

@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from standfast.cluster.fence_race_history import (
+from standfast.cluster.fencing.fence_race_history import (
     FenceRaceHistories,
     record_responding_router,
     record_startup_fence_attempt,

@@ -16,7 +16,7 @@ from standfast.cluster.membership import negotiate_protocol
 from standfast.cluster.proposal import Tick
 from standfast.cluster.state import digest
 from standfast.cluster.tests.test_late_entries import state_after
-from standfast.wire.legacy_reasons import ARGUMENT_PATTERNS, LEGACY_TEXTS
+from standfast.wire.legacy.reasons import ARGUMENT_PATTERNS, LEGACY_TEXTS
 from standfast.wire.reason_encoding import decode_reason, encode_reason, parse_legacy_text, to_legacy_text
 from standfast.wire.reasons import NESTED_ARGUMENTS, Reason, ReasonCode
 

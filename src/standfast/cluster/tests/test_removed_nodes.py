@@ -10,7 +10,7 @@ from standfast.cluster.participant_events import AttributeSubmitted
 from standfast.cluster.tests.constrained_cluster import ConstrainedCluster
 from standfast.wire.attributes import AttributeKind, NodeAttribute
 from standfast.wire.bans import Ban, build_ban_write
-from standfast.wire.maintenance import describe_exit_obstacle
+from standfast.wire.control.maintenance import describe_exit_obstacle
 
 WEB = '<service name="web"/>'
 CRASH = ("daemon 1 dies", "daemon 2 dies", "daemon 3 dies")

@@ -3,14 +3,14 @@
 import pytest
 
 from standfast.cluster.attributes.values import list_attributes
-from standfast.cluster.configuration.renames import find_renames
+from standfast.cluster.config.renames import find_renames
 from standfast.cluster.forecast.config_plan import build_config_plan
 from standfast.cluster.forecast.request_forecast import forecast_request
 from standfast.cluster.participant_events import AttributeSubmitted, RequestSubmitted
 from standfast.cluster.state import ConfigRequest, HaltRequest
 from standfast.cluster.tests.constrained_cluster import EMPTY_NODES, ConstrainedCluster, load_config
 from standfast.wire.bans import Ban, build_ban_write, list_bans
-from standfast.wire.replacements import Replacement, ReplacementKind, build_journal_write
+from standfast.wire.steps.replacements import Replacement, ReplacementKind, build_journal_write
 
 
 def service(name, *addresses, settings=""):

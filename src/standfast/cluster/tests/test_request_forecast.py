@@ -14,8 +14,8 @@ from standfast.ids import NodeId, ServiceName
 from standfast.resources.builtin import BUILTIN_AGENTS
 from standfast.resources.resource import ResourceNode
 from standfast.resources.tree import build_trees
-from standfast.services.record import ServiceState
-from standfast.wire.config_plan import Plan, ServicePlan
+from standfast.services.state.record import ServiceState
+from standfast.wire.control.config_plan import Plan, ServicePlan
 
 ONE = NodeId(1)
 

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from standfast.cluster.explanation.service_reason import explain_service_state
 from standfast.cluster.explanation.why_not_elsewhere import explain_other_nodes
-from standfast.cluster.fence_race_history import has_fence_priority
+from standfast.cluster.fencing.fence_race_history import has_fence_priority
 from standfast.cluster.forecast.move_plan import forecast_moves
 from standfast.cluster.leaving import describe_frozen_service
 from standfast.cluster.participant_events import (
@@ -17,18 +17,18 @@ from standfast.cluster.participant_events import (
     RequestSubmitted,
 )
 from standfast.cluster.roles.role_state import is_check_suspended
-from standfast.cluster.scheduler_input import build_scheduler_context
+from standfast.cluster.services.scheduler_input import build_scheduler_context
 from standfast.cluster.state import ConfigRequest, DrainRequest
 from standfast.cluster.tests.cluster_story import ClusterStory
 from standfast.cluster.tests.story_configs import with_services
 from standfast.cluster.tests.story_world import state_of
 from standfast.conf.model import ResourceElement, Service
 from standfast.conf.policy_model import Clone, Constraint, Relation, Role
-from standfast.services.clone_plan import ClonePlan
-from standfast.services.primaries import find_promotion_obstacle
-from standfast.services.promotion_score import INFINITY, compute_promotion_scores
-from standfast.services.proposal import ServiceRequest
-from standfast.services.tasks import NotifyCopy, StartService, StopService
+from standfast.services.clones.clone_plan import ClonePlan
+from standfast.services.clones.primaries import find_promotion_obstacle
+from standfast.services.clones.promotion_score import INFINITY, compute_promotion_scores
+from standfast.services.state.proposal import ServiceRequest
+from standfast.services.work.tasks import NotifyCopy, StartService, StopService
 from standfast.wire.attributes import NodeAttribute
 from standfast.wire.health import AgentFailure
 from standfast.wire.operations import Operation

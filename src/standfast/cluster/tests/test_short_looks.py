@@ -4,12 +4,12 @@ however many there are."""
 import pytest
 from hypothesis import HealthCheck, given, settings
 
-from standfast.cluster.scheduler_input import update_context_cache
-from standfast.cluster.services_to_reconcile import compare_services
+from standfast.cluster.services.scheduler_input import update_context_cache
+from standfast.cluster.services.services_to_reconcile import compare_services
 from standfast.cluster.tests.chain_effort import calls_of_chain
 from standfast.cluster.tests.story_machine import Machine
 from standfast.cluster.tests.test_cluster_lives import THREE, Life, ended_well, lives
-from standfast.services import coordinator_decisions
+from standfast.services.scheduler import coordinator_decisions
 
 pytestmark = pytest.mark.timeout(600)  # thousands of steps, on a machine that may be busy
 

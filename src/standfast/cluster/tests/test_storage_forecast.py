@@ -9,7 +9,7 @@ from standfast.cluster.state import ClusterState
 from standfast.cluster.tests.test_failure_forecast import of_kind, with_device
 from standfast.cluster.tests.test_request_forecast import ONE, known_after
 from standfast.conf.model import FenceMethod, FenceStep
-from standfast.wire.forecast import FailureKind
+from standfast.wire.control.forecast import FailureKind
 from standfast.wire.storage import StorageItem
 
 IMPORT = StorageItem(kind="iscsi", name="san", condition="ok", devices=("/dev/sdb",))

@@ -15,10 +15,10 @@ from standfast.cluster.tests.constrained_cluster import ConstrainedCluster
 from standfast.cluster.tests.story_machine import HALF, RUNNING
 from standfast.cluster.tests.test_constraints import CPU, define, list_nodes
 from standfast.cluster.tests.test_roles import Database, start_slowly
-from standfast.services.claims import get_claimed_nodes
-from standfast.services.proposal import ServiceRequest
-from standfast.services.record import ServiceState
-from standfast.services.sorted_records import upsert_record
+from standfast.services.scheduler.claims import get_claimed_nodes
+from standfast.services.state.proposal import ServiceRequest
+from standfast.services.state.record import ServiceState
+from standfast.services.state.sorted_records import upsert_record
 from standfast.wire.operations import Operation
 from standfast.wire.reasons import ReasonCode
 

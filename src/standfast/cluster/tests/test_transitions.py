@@ -3,7 +3,7 @@
 from standfast.cluster.explanation.status import build_cluster_status
 from standfast.cluster.tests.cluster_story import ClusterStory
 from standfast.ids import NodeId
-from standfast.wire.control import ServiceStatus
+from standfast.wire.control.protocol import ServiceStatus
 
 WALL_S = 1_000_000  # the story's clocks begin then
 

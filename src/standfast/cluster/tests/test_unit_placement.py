@@ -15,9 +15,9 @@ from standfast.cluster.tests.test_constraints import (
     define,
     list_nodes,
 )
-from standfast.services.proposal import ServiceRequest
+from standfast.services.state.proposal import ServiceRequest
 from standfast.wire.bans import Ban, build_ban_write
-from standfast.wire.control import PlanAttributes
+from standfast.wire.control.protocol import PlanAttributes
 from standfast.wire.operations import Operation
 
 ON_PRIMARY = '<colocate service="db" role="primary"/><after service="db" role="primary"/>'

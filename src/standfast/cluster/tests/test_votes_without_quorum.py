@@ -7,7 +7,7 @@ from standfast.cluster.proposal import SetExpected, Tick
 from standfast.cluster.state import ExpectedRequest
 from standfast.cluster.tests.cluster_story import ClusterStory
 from standfast.ids import NodeId
-from standfast.services.proposal import Answer
+from standfast.services.state.proposal import Answer
 from standfast.wire.operations import Code
 from standfast.wire.reasons import NO_REASON
 

@@ -7,8 +7,8 @@ from standfast.cluster.explanation.why_not_elsewhere import explain_other_nodes
 from standfast.cluster.replication.initial_state import create_service_records
 from standfast.cluster.tests.test_request_forecast import known_after
 from standfast.ids import NodeId, ServiceName
-from standfast.services.record import ServiceState
-from standfast.services.sorted_records import upsert_record
+from standfast.services.state.record import ServiceState
+from standfast.services.state.sorted_records import upsert_record
 
 WEB = ServiceName("web")
 AS_GOOD = "it is as suitable as node2, and a running service stays where it is"

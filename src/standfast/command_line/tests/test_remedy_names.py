@@ -20,15 +20,15 @@ from standfast.wire.remedy_names import rename_commands
 
 ROOT = Path(standfast.__file__).parent
 EXEMPT_PATHS = {
-    "the RHCS programs": (
-        "command_line/rhcs.py cli/config/ccs cli/membership/cman_ cli/services/clu cli/fencing/fence_tool.py ricci/old/"
-    ),
+    "the RHCS programs": "command_line/rhcs.py cli/rhcs/c cli/rhcs/fence_tool.py ricci/old/",
     "the names themselves": "command_line/table.py command_line/remote_table.py wire/remedy_names.py conf/redact_output.py",
     "it recognizes commands in other texts": "ledger/instance_names.py",
-    "command lines for nodes that may run an earlier release": "lab/ boot/running_nodes.py",
-    "stored texts": "wire/legacy_reasons.py node/control/caller_identity.py ricci/takeover_files.py wire/takeover_steps.py",
+    "command lines for an earlier release": "lab/ devtools/demos/ devtools/emulated/ boot/running_nodes.py",
+    "stored texts": (
+        "wire/legacy/reasons.py node/control/caller_identity.py steps/takeover_files.py wire/steps/takeover_steps.py"
+    ),
 }
-REPLICATED_PATHS = ("cluster/maintenance/", "conf/fencing/reservations.py", "wire/maintenance.py")
+REPLICATED_PATHS = ("cluster/maintenance/", "conf/fencing/reservations.py", "wire/control/maintenance.py")
 """Their texts cannot be reworded, and are displayed through `rename_commands`."""
 
 EXEMPT_PHRASES = {

@@ -13,7 +13,7 @@ from standfast.command_line.remote_access import (
 )
 from standfast.command_line.remote_table import REMOTE_FORMS
 from standfast.command_line.table import get_canonical_name, get_primary_name, list_forms, list_subcommands
-from standfast.wire.ricci import Right
+from standfast.wire.management.ricci import Right
 
 REMOTE_COMMANDS = sorted({name for name, _ in REMOTE_FORMS})
 

@@ -9,6 +9,7 @@ from collections.abc import Iterator, Sequence
 from hashlib import blake2b
 from ipaddress import ip_address
 
+from standfast.conf.checks.findings import render_finding
 from standfast.conf.corosync.node_addresses import Addresses, check_addresses
 from standfast.conf.corosync.ports import list_link_ports
 from standfast.conf.corosync.quorum import compute_expected_votes
@@ -18,7 +19,6 @@ from standfast.conf.corosync.timers import (
     list_link_settings,
     tune_timers,
 )
-from standfast.conf.findings import render_finding
 from standfast.conf.messaging import LOGFILE_DEFAULT, LinkSettings, Log, QuorumDevice, QuorumDisk
 from standfast.conf.model import Cluster
 from standfast.errors import ConfError

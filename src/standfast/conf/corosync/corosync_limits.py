@@ -9,11 +9,10 @@ import re
 from collections.abc import Iterator
 
 from standfast.conf.build import PAIR_JOIN_S
+from standfast.conf.checks.findings import Finding, SourcePosition, error, warning
+from standfast.conf.checks.grammar_checks import report_ignored_setting
+from standfast.conf.checks.settings_without_effect import PARTLY_IMPLEMENTED
 from standfast.conf.corosync.timers import PONGS, compute_ping_timers
-from standfast.conf.document import Element
-from standfast.conf.findings import Finding, SourcePosition, error, warning
-from standfast.conf.grammar import COROSYNC_TIMER_MS_MIN, INTERFACE_GENERATED, TOTEM_GONE
-from standfast.conf.grammar_checks import report_ignored_setting
 from standfast.conf.messaging import PORT_DEFAULT
 from standfast.conf.messaging_build import (
     SUBSYSTEMS,
@@ -28,8 +27,9 @@ from standfast.conf.messaging_build import (
     read_text_attribute,
     read_totem,
 )
-from standfast.conf.settings_without_effect import PARTLY_IMPLEMENTED
-from standfast.conf.values import read_flag
+from standfast.conf.syntax.document import Element
+from standfast.conf.syntax.grammar import COROSYNC_TIMER_MS_MIN, INTERFACE_GENERATED, TOTEM_GONE
+from standfast.conf.syntax.values import read_flag
 
 RETRANSMITS_DEFAULT = 4  # of corosync
 PORT_MAX = 65535

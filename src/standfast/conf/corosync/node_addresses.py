@@ -8,13 +8,13 @@ Source: corosync.conf(5), ip_version and "ADDRESS RESOLUTION".
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from ipaddress import IPv4Address, IPv6Address, ip_address, ip_interface
 
-from standfast.conf.document import BLANKS, Element
-from standfast.conf.findings import NOWHERE, Finding, SourcePosition, error, warning
+from standfast.conf.checks.findings import NOWHERE, Finding, SourcePosition, error, warning
+from standfast.conf.checks.machine import MachineFacts
 from standfast.conf.host_names import list_link_names
-from standfast.conf.machine import MachineFacts
 from standfast.conf.messaging_build import list_node_elements
 from standfast.conf.model import Cluster, walk_resources
 from standfast.conf.resource_identity import find_virtual_ip
+from standfast.conf.syntax.document import BLANKS, Element
 from standfast.ids import NodeId
 
 Addresses = Mapping[NodeId, tuple[str, ...]]

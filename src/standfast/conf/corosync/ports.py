@@ -7,8 +7,8 @@ from enum import StrEnum
 
 from msgspec import Struct
 
-from standfast.conf import dlm_model
 from standfast.conf.model import Cluster
+from standfast.conf.storage import dlm_model
 
 
 class Protocol(StrEnum):

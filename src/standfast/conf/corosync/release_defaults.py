@@ -7,7 +7,6 @@ All members of a cluster must use the same values.
 
 from msgspec.structs import replace
 
-from standfast.conf.document import Element
 from standfast.conf.messaging import Totem
 from standfast.conf.messaging_build import (
     LEGACY_TOKEN_MS,
@@ -19,6 +18,7 @@ from standfast.conf.messaging_build import (
     read_totem,
 )
 from standfast.conf.model import Cluster
+from standfast.conf.syntax.document import Element
 
 
 def apply_first_release_defaults(cluster: Cluster, root: Element) -> Cluster:

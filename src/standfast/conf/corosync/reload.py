@@ -11,11 +11,11 @@ from msgspec import Struct, structs
 from standfast.conf.corosync.ports import list_link_ports
 from standfast.conf.corosync.quorum import compute_expected_votes, compute_quorum
 from standfast.conf.corosync.timers import tune_timers
-from standfast.conf.dlm_model import list_incompatible_changes
 from standfast.conf.host_names import list_link_names
 from standfast.conf.messaging import QuorumDevice, Totem
 from standfast.conf.messaging_build import add_token_hold_default
 from standfast.conf.model import Cluster, ClusterNode
+from standfast.conf.storage.dlm_model import list_incompatible_changes
 from standfast.ids import NodeId
 
 

@@ -5,9 +5,8 @@ Source: votequorum(5); corosync-qdevice(8).
 
 from collections.abc import Iterator
 
-from standfast.conf.document import Element
-from standfast.conf.findings import Finding, error, warning
-from standfast.conf.grammar_checks import report_ignored_setting
+from standfast.conf.checks.findings import Finding, error, warning
+from standfast.conf.checks.grammar_checks import report_ignored_setting
 from standfast.conf.messaging import Algorithm, Tls
 from standfast.conf.messaging_build import (
     find_quorum_device,
@@ -18,7 +17,8 @@ from standfast.conf.messaging_build import (
     read_text_attribute,
 )
 from standfast.conf.nodes import read_node_votes
-from standfast.conf.values import read_integer
+from standfast.conf.syntax.document import Element
+from standfast.conf.syntax.values import read_integer
 
 MODELS = ("disk", "net")
 

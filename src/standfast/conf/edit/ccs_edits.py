@@ -6,7 +6,8 @@ A rejected edit raises ConfError, with the code `bad-value` if an argument is in
 from collections.abc import Callable, Sequence
 from itertools import takewhile
 
-from standfast.conf.document import Document, Element
+from standfast.conf.checks.findings import NOWHERE
+from standfast.conf.checks.machine import NO_MACHINE_FACTS, MachineFacts
 from standfast.conf.edit.ccs_tool_edits import AddNodeOptions, add_node, parse_key_value_arguments
 from standfast.conf.edit.domain_edits import PRIORITY_MAX
 from standfast.conf.edit.element_paths import find_element, find_named_child
@@ -25,12 +26,11 @@ from standfast.conf.edit.splice import (
 from standfast.conf.fencing.fence_agent_quirks import agent_name, needs_unfencing
 from standfast.conf.fencing.fence_option_names import ACTION_KEYS
 from standfast.conf.fencing.fence_option_names import normalize_option_name as canonical_key
-from standfast.conf.findings import NOWHERE
-from standfast.conf.machine import NO_MACHINE_FACTS, MachineFacts
 from standfast.conf.model import Arguments
 from standfast.conf.nodes import VOTES_MAX, check_cluster_name, is_multicast, read_config_version
-from standfast.conf.values import read_integer
-from standfast.conf.write import render_canonical_xml
+from standfast.conf.syntax.document import Document, Element
+from standfast.conf.syntax.values import read_integer
+from standfast.conf.syntax.write import render_canonical_xml
 from standfast.errors import ConfError
 
 Edit = Callable[[Document, Sequence[str]], Document]

@@ -3,7 +3,6 @@
 import re
 from collections.abc import Sequence
 
-from standfast.conf.document import Document, Element
 from standfast.conf.edit.ccs_edits import Edit, make_bad_value_error
 from standfast.conf.edit.ccs_tool_edits import parse_key_value_arguments
 from standfast.conf.edit.element_paths import find_element, find_named_child
@@ -14,7 +13,8 @@ from standfast.conf.edit.splice import (
     remove_child,
     replace_attributes,
 )
-from standfast.conf.service_elements import CLONE
+from standfast.conf.syntax.document import Document, Element
+from standfast.conf.syntax.service_elements import CLONE
 
 _STEP = re.compile(r"([A-Za-z_][\w.-]*)(?:\[([0-9]{1,4})\])?")
 

@@ -4,7 +4,6 @@ from collections.abc import Sequence
 
 from msgspec import Struct
 
-from standfast.conf.document import BLANKS, Comment, Document, Element
 from standfast.conf.edit import splice
 from standfast.conf.edit.element_paths import find_named_child
 from standfast.conf.edit.fence_edits import define_fence_device
@@ -25,6 +24,7 @@ from standfast.conf.nodes import (
     NODEID_MAX,
     is_multicast,
 )
+from standfast.conf.syntax.document import BLANKS, Comment, Document, Element
 
 
 class AddNodeOptions(Struct, frozen=True, kw_only=True):

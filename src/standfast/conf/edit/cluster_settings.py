@@ -4,15 +4,15 @@ from collections.abc import Collection, Iterator
 
 from msgspec import Struct
 
-from standfast.conf.document import Document
 from standfast.conf.edit import named_edits as named
 from standfast.conf.edit.named_edits import MissingElementError, Settings
 from standfast.conf.edit.nested_settings import Step, find_nested, remove_nested, set_nested_attribute
 from standfast.conf.edit.refusals import make_edit_error
-from standfast.conf.grammar import LOGGING, SHAPES
 from standfast.conf.service_attributes import SERVICE_ATTRIBUTES
-from standfast.conf.service_elements import GROUPS
-from standfast.conf.storage_features import SECTIONS as STORAGE_SECTIONS
+from standfast.conf.storage.features import SECTIONS as STORAGE_SECTIONS
+from standfast.conf.syntax.document import Document
+from standfast.conf.syntax.grammar import LOGGING, SHAPES
+from standfast.conf.syntax.service_elements import GROUPS
 
 MAIN_SECTIONS = ("totem", "cman", "fence_daemon", "rm", "logging")
 """The sections whose name may be omitted from a key."""

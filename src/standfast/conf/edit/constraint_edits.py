@@ -5,7 +5,6 @@ from collections.abc import Iterator
 from msgspec import Struct
 from msgspec.structs import replace
 
-from standfast.conf.document import Document
 from standfast.conf.edit import named_edits as named
 from standfast.conf.edit.domain_edits import read_location, write_location
 from standfast.conf.edit.element_edits import remove_element
@@ -15,6 +14,7 @@ from standfast.conf.edit.refusals import make_edit_error
 from standfast.conf.edit.resource_edits import find_definition
 from standfast.conf.edit.service_edits import list_services, require_service
 from standfast.conf.service_attributes import parse_dependency
+from standfast.conf.syntax.document import Document
 
 SERVICE_KINDS = ("colocate", "separate", "after")
 KINDS = ("prefer", "require", *SERVICE_KINDS)

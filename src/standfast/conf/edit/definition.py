@@ -4,7 +4,7 @@ from typing import Annotated, Literal
 
 from msgspec import Meta, Struct
 
-from standfast.conf.parse import BYTES_MAX
+from standfast.conf.syntax.parse import BYTES_MAX
 from standfast.decoding import from_json
 
 # Fractions must be strings, because YAML would turn a version such as 2.10 into 2.1.

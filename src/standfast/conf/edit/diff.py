@@ -7,11 +7,11 @@ from collections import Counter
 from collections.abc import Iterator, Mapping
 from typing import TypeVar
 
-from standfast.conf.document import Document, Element
-from standfast.conf.parse import Outline
 from standfast.conf.redact import HIDDEN, is_secret, redact_value
-from standfast.conf.service_elements import CLONE, GROUPS, RULE_ELEMENTS
-from standfast.conf.values import read_flag
+from standfast.conf.syntax.document import Document, Element
+from standfast.conf.syntax.parse import Outline
+from standfast.conf.syntax.service_elements import CLONE, GROUPS, RULE_ELEMENTS
+from standfast.conf.syntax.values import read_flag
 
 _NAMES = (
     "name",

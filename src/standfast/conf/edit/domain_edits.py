@@ -4,14 +4,14 @@ from collections.abc import Sequence
 
 from msgspec import Struct
 
-from standfast.conf.document import Document, Element
 from standfast.conf.edit import named_edits as named
 from standfast.conf.edit.element_edits import remove_element
 from standfast.conf.edit.element_paths import LocatedElement, get_display_name, locate_element
 from standfast.conf.edit.named_edits import Settings
 from standfast.conf.edit.references import find_references
 from standfast.conf.edit.refusals import check_name, make_edit_error
-from standfast.conf.values import read_flag, read_integer
+from standfast.conf.syntax.document import Document, Element
+from standfast.conf.syntax.values import read_flag, read_integer
 
 PRIORITY_MAX = 100
 _PATH = ("rm", "failoverdomains", "failoverdomain")

@@ -5,7 +5,6 @@ from enum import StrEnum
 
 from msgspec.structs import replace
 
-from standfast.conf.document import Document, Element
 from standfast.conf.edit.element_paths import (
     EditConflictError,
     LocatedElement,
@@ -25,7 +24,8 @@ from standfast.conf.edit.splice import (
 )
 from standfast.conf.redact import is_secret, redact_value
 from standfast.conf.resource_manager import SECTIONS
-from standfast.conf.service_elements import CLONE, GROUPS, RULE_ELEMENTS, list_service_elements
+from standfast.conf.syntax.document import Document, Element
+from standfast.conf.syntax.service_elements import CLONE, GROUPS, RULE_ELEMENTS, list_service_elements
 
 FILE = "cluster.conf"
 TOPS = frozenset({*GROUPS, "rm", "resources", "clusternode", "fence", "method", "unfence"})

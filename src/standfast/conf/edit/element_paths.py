@@ -8,8 +8,8 @@ from collections.abc import Iterator
 
 from msgspec import Struct
 
-from standfast.conf.document import Document, Element
-from standfast.conf.service_elements import CLONE, RULE_ELEMENTS
+from standfast.conf.syntax.document import Document, Element
+from standfast.conf.syntax.service_elements import CLONE, RULE_ELEMENTS
 from standfast.errors import ConfError
 
 _NAMES = ("name", "ref", "address", "addr", "linknumber", "subsys")

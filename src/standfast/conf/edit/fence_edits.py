@@ -5,7 +5,6 @@ from collections.abc import Mapping, Sequence
 from msgspec import Struct
 from msgspec.structs import replace
 
-from standfast.conf.document import Document, Element
 from standfast.conf.edit import named_edits as named
 from standfast.conf.edit.element_edits import move_element_to, remove_element
 from standfast.conf.edit.element_paths import (
@@ -20,6 +19,7 @@ from standfast.conf.edit.refusals import check_name, make_edit_error
 from standfast.conf.edit.splice import append_at_path, edit_document
 from standfast.conf.fencing.fence_option_names import ACTION_KEYS, SECRET_ENDS, normalize_option_name
 from standfast.conf.model import Arguments
+from standfast.conf.syntax.document import Document, Element
 
 _PATH = ("fencedevices", "fencedevice")
 _UNFENCE = "unfence."

@@ -1,12 +1,12 @@
 """Edits the redundant links between nodes."""
 
-from standfast.conf.document import Document
 from standfast.conf.edit import named_edits as named
 from standfast.conf.edit.element_edits import remove_element
 from standfast.conf.edit.element_paths import LocatedElement, get_display_name
 from standfast.conf.edit.named_edits import MissingElementError, Settings
 from standfast.conf.edit.refusals import make_edit_error
-from standfast.conf.grammar import SHAPES
+from standfast.conf.syntax.document import Document
+from standfast.conf.syntax.grammar import SHAPES
 
 LINK_SETTINGS = frozenset(key for key in SHAPES["totem/interface"].attributes if key.startswith("knet_"))
 

@@ -6,11 +6,11 @@ Layout and comments stay as they are. Pure.
 import re
 from collections.abc import Iterator
 
-from standfast.conf.document import Document, Element
+from standfast.conf.checks.findings import Finding
 from standfast.conf.edit.splice import Splice, apply_splices, set_attribute
-from standfast.conf.findings import Finding
-from standfast.conf.parse import parse_or_report
 from standfast.conf.redact import HIDDEN, redact_arguments, redact_text
+from standfast.conf.syntax.document import Document, Element
+from standfast.conf.syntax.parse import parse_or_report
 from standfast.errors import ConfError
 
 _COMMENT = re.compile(r"<!--.*?-->", re.DOTALL)

@@ -9,11 +9,11 @@ from itertools import pairwise
 
 from msgspec import Struct
 
-from standfast.conf.document import Comment, Document, Element, Text, walk
 from standfast.conf.edit import splice
 from standfast.conf.edit.element_paths import LocatedElement, iter_located_children, locate_element
 from standfast.conf.edit.references import describe_element
 from standfast.conf.redact import HIDDEN, is_secret, redact_value
+from standfast.conf.syntax.document import Comment, Document, Element, Text, walk
 
 VERSION = "config_version"  # of the file as a whole; each side has raised it, or not
 

@@ -2,7 +2,6 @@
 
 from collections.abc import Iterable, Mapping
 
-from standfast.conf.document import Document, Element
 from standfast.conf.edit.element_edits import add_element, set_attributes
 from standfast.conf.edit.element_paths import (
     LocatedElement,
@@ -13,6 +12,7 @@ from standfast.conf.edit.element_paths import (
 from standfast.conf.edit.references import describe_element
 from standfast.conf.edit.refusals import check_xml_characters, make_edit_error
 from standfast.conf.spelling import did_you_mean
+from standfast.conf.syntax.document import Document, Element
 from standfast.errors import ConfError
 from standfast.text import describe_unknown_node, list_matching_nodes, match_node_name
 

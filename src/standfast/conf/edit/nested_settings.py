@@ -4,11 +4,11 @@ from collections.abc import Sequence
 
 from msgspec import Struct
 
-from standfast.conf.document import Document, Element
 from standfast.conf.edit import named_edits as named
 from standfast.conf.edit.element_edits import remove_element
 from standfast.conf.edit.element_paths import LocatedElement
 from standfast.conf.edit.refusals import XML_NAME, make_edit_error
+from standfast.conf.syntax.document import Document, Element
 
 
 class Step(Struct, frozen=True):

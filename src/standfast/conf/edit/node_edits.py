@@ -2,13 +2,12 @@
 
 from collections.abc import Iterator, Sequence
 
-from standfast.conf.document import Comment, Document, Element
+from standfast.conf.checks.findings import NOWHERE
 from standfast.conf.edit import splice
 from standfast.conf.edit.element_paths import find_named_child
 from standfast.conf.edit.refusals import check_name, check_xml_characters, make_edit_error
 from standfast.conf.edit.splice import edit_document
 from standfast.conf.edit.versions import check_editable
-from standfast.conf.findings import NOWHERE
 from standfast.conf.model import Arguments
 from standfast.conf.nodes import (
     NODE_NAME_BYTES_MAX,
@@ -17,9 +16,10 @@ from standfast.conf.nodes import (
     check_cluster_name,
     read_node_votes,
 )
-from standfast.conf.parse import parse
-from standfast.conf.values import read_flag, read_integer
-from standfast.conf.write import render_canonical_xml
+from standfast.conf.syntax.document import Comment, Document, Element
+from standfast.conf.syntax.parse import parse
+from standfast.conf.syntax.values import read_flag, read_integer
+from standfast.conf.syntax.write import render_canonical_xml
 
 NODES_MAX = 128  # of a new cluster
 

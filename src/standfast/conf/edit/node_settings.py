@@ -1,14 +1,14 @@
 """Changes the settings of a node, and the health checks that every node runs."""
 
-from standfast.conf.document import Document
 from standfast.conf.edit import named_edits as named
 from standfast.conf.edit.element_paths import LocatedElement, get_display_name
 from standfast.conf.edit.named_edits import MissingElementError, Settings
 from standfast.conf.edit.nested_settings import Step, remove_nested, set_nested_attribute
 from standfast.conf.edit.refusals import check_name, make_edit_error
 from standfast.conf.edit.service_edits import list_services
-from standfast.conf.grammar import SHAPES
 from standfast.conf.policy_build import CHECK_KINDS
+from standfast.conf.syntax.document import Document
+from standfast.conf.syntax.grammar import SHAPES
 
 _NODE_KEYS = tuple(SHAPES["clusternodes/clusternode"].attributes)
 _CHECKS = ("rm", "healthchecks", "healthcheck")

@@ -2,11 +2,11 @@
 
 from collections.abc import Sequence
 
-from standfast.conf.document import Document
 from standfast.conf.edit.constraint_edits import ConstraintSpec, add_constraint
 from standfast.conf.edit.named_edits import Settings
 from standfast.conf.edit.resource_edits import ResourceSpec
 from standfast.conf.edit.service_edits import create_service
+from standfast.conf.syntax.document import Document
 
 AGENT = "postgresql-replica"
 _RULES = {  # the kind and settings of each constraint, by the suffix of the service's name

@@ -2,13 +2,13 @@
 
 from collections.abc import Mapping
 
-from standfast.conf.document import Document
 from standfast.conf.edit.node_edits import PAIR
 from standfast.conf.edit.refusals import make_edit_error
 from standfast.conf.edit.splice import edit_document, remove_child
 from standfast.conf.edit.storage_edits import change_section
 from standfast.conf.messaging_build import find_quorum_device, list_node_elements
 from standfast.conf.nodes import read_node_votes
+from standfast.conf.syntax.document import Document
 
 
 def add_quorum_device(document: Document, attributes: Mapping[str, str]) -> Document:

@@ -7,10 +7,10 @@ from collections.abc import Iterator, Mapping
 
 from msgspec import Struct
 
-from standfast.conf.document import Document, Element
 from standfast.conf.edit.element_paths import LocatedElement, get_display_name, iter_descendants
 from standfast.conf.service_attributes import parse_dependency
-from standfast.conf.service_elements import CLONE, GROUPS, RULE_ELEMENTS
+from standfast.conf.syntax.document import Document, Element
+from standfast.conf.syntax.service_elements import CLONE, GROUPS, RULE_ELEMENTS
 
 _KINDS = {"fencedevice": "fence device", "failoverdomain": "failover domain", "clusternode": "node"}
 _SHOWN = frozenset({"clusternode", "failoverdomain", "method", "unfence", *GROUPS})

@@ -2,7 +2,7 @@
 
 import re
 
-from standfast.conf.document import BLANKS
+from standfast.conf.syntax.document import BLANKS
 from standfast.errors import ConfError
 
 XML_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_.-]*")

@@ -2,7 +2,6 @@
 
 from msgspec import Struct
 
-from standfast.conf.document import Document, Element
 from standfast.conf.edit import named_edits as named
 from standfast.conf.edit.element_edits import move_element_to, remove_element, share_resource
 from standfast.conf.edit.element_paths import (
@@ -14,9 +13,10 @@ from standfast.conf.edit.element_paths import (
 from standfast.conf.edit.named_edits import MissingElementError, Settings
 from standfast.conf.edit.references import find_references
 from standfast.conf.edit.refusals import make_edit_error
-from standfast.conf.service_elements import RULE_ELEMENTS
 from standfast.conf.spelling import did_you_mean
-from standfast.conf.values import parse_duration_s
+from standfast.conf.syntax.document import Document, Element
+from standfast.conf.syntax.service_elements import RULE_ELEMENTS
+from standfast.conf.syntax.values import parse_duration_s
 
 _ACTIONS = (
     "monitor",

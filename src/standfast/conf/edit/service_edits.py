@@ -2,7 +2,6 @@
 
 from collections.abc import Sequence
 
-from standfast.conf.document import Document, Element
 from standfast.conf.edit import named_edits as named
 from standfast.conf.edit.domain_edits import remove_unused_private_domain, rename_private_domain
 from standfast.conf.edit.element_edits import move_element_to, remove_element
@@ -23,9 +22,10 @@ from standfast.conf.edit.splice import (
     edit_document,
     unwrap_element,
 )
-from standfast.conf.grammar import SHAPES
 from standfast.conf.service_attributes import SERVICE_ATTRIBUTES
-from standfast.conf.service_elements import CLONE, GROUPS
+from standfast.conf.syntax.document import Document, Element
+from standfast.conf.syntax.grammar import SHAPES
+from standfast.conf.syntax.service_elements import CLONE, GROUPS
 
 _DEMAND = "demand."
 

@@ -1,6 +1,6 @@
 """Edits the text of cluster.conf in place, preserving its layout and comments.
 
-A document remembers where each element stands in the text it was read from (conf/source_positions.py). An edit becomes a few
+A document remembers where each element stands in its source text (conf/syntax/source_positions.py). An edit becomes a few
 splices of that text: whatever lies outside them is kept, character by character. Only a new element is laid out by us, in
 canonical style but with the indentation and the line ends that the file uses; so a canonical file stays canonical.
 
@@ -11,10 +11,10 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from msgspec import Struct
 
-from standfast.conf.document import BLANKS, LINE_END, Comment, Document, Element, ElementSpan, walk
 from standfast.conf.model import Arguments
-from standfast.conf.parse import parse
-from standfast.conf.write import UNIT, escape_value, render_xml_node
+from standfast.conf.syntax.document import BLANKS, LINE_END, Comment, Document, Element, ElementSpan, walk
+from standfast.conf.syntax.parse import parse
+from standfast.conf.syntax.write import UNIT, escape_value, render_xml_node
 
 _COMMENT_BEGINS, _COMMENT_ENDS = "<!--", "-->"
 

@@ -2,15 +2,15 @@
 
 from collections.abc import Mapping
 
-from standfast.conf.dlm import needs_sctp
-from standfast.conf.document import Document, Element
 from standfast.conf.edit.node_edits import PAIR
 from standfast.conf.edit.refusals import make_edit_error
 from standfast.conf.edit.splice import append_at_path, append_child, change_attributes, edit_document
 from standfast.conf.messaging_build import find_quorum_device, list_node_elements
 from standfast.conf.model import StorageFeature
 from standfast.conf.nodes import read_node_votes
-from standfast.conf.storage_features import SECTIONS, find_enabled_section
+from standfast.conf.storage.dlm import needs_sctp
+from standfast.conf.storage.features import SECTIONS, find_enabled_section
+from standfast.conf.syntax.document import Document, Element
 
 
 def enable_feature(document: Document, feature: StorageFeature) -> Document:

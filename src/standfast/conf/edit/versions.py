@@ -2,10 +2,10 @@
 
 from msgspec.structs import replace
 
-from standfast.conf.document import BLANKS, Document
 from standfast.conf.edit.refusals import make_edit_error
 from standfast.conf.edit.splice import apply_splices, edit_document, set_attribute
 from standfast.conf.nodes import CONFIG_VERSION_MAX, read_config_version
+from standfast.conf.syntax.document import BLANKS, Document
 
 _SINGLE_SECTIONS = ("clusternodes", "fencedevices", "rm")  # an edit searches only the first of each
 

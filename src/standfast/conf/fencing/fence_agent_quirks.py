@@ -5,8 +5,8 @@ Source: each agent's `validate-all`.
 
 from collections.abc import Collection, Mapping
 
+from standfast.conf.checks.machine import MachineFacts
 from standfast.conf.fencing.fence_effects import FABRIC_AGENTS
-from standfast.conf.machine import MachineFacts
 
 PREFIX = "fence_"
 """The file name prefix of fence agents. No other program is run as an agent."""

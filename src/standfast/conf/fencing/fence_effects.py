@@ -9,7 +9,7 @@ from msgspec import Struct
 
 from standfast.conf.fencing.fence_option_names import normalize_option_name
 from standfast.conf.model import Cluster, FenceStep
-from standfast.conf.values import read_flag
+from standfast.conf.syntax.values import read_flag
 
 
 class OffProof(Enum):

@@ -5,12 +5,12 @@ from ipaddress import ip_address
 
 from msgspec import Struct
 
-from standfast.conf.document import BLANKS, Element
+from standfast.conf.checks.findings import Finding, error, warning
 from standfast.conf.fencing import fence_option_names
 from standfast.conf.fencing.fence_agent_quirks import BMC_AGENTS, REQUIRED_OPTIONS, agent_name
-from standfast.conf.findings import Finding, error, warning
 from standfast.conf.messaging_build import list_fence_device_elements, list_node_elements, read_text_attribute
-from standfast.conf.values import read_flag
+from standfast.conf.syntax.document import BLANKS, Element
+from standfast.conf.syntax.values import read_flag
 
 _OLDER = {"ip": "ipaddr", "plug": "port", "username": "login", "password": "passwd", "domain": "port"}
 _WAYS = """auth cipher cmd_prompt command_prompt community delay exec identity_file inet4_only inet6_only lanplus login

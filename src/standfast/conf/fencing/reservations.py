@@ -8,14 +8,14 @@ in fence-agents 4.12.1: fence_scsi (generate_key, get_node_id, set_status), fenc
 from collections.abc import Iterator, Mapping
 from hashlib import md5
 
-from standfast.conf.document import Element
+from standfast.conf.checks.findings import Finding, error, warning
 from standfast.conf.fencing.fence_agent_quirks import agent_name
 from standfast.conf.fencing.fence_option_names import normalize_option_name
 from standfast.conf.fencing.outlets import list_device_uses
 from standfast.conf.fencing.self_fencing import DISK_AGENT
-from standfast.conf.findings import Finding, error, warning
 from standfast.conf.messaging_build import list_node_elements, read_quorum_disk
 from standfast.conf.model import Cluster
+from standfast.conf.syntax.document import Element
 
 _SCSI, _MPATH = "fence_scsi", "fence_mpath"
 

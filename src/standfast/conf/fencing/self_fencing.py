@@ -10,14 +10,14 @@ from hashlib import blake2b
 
 from msgspec import Struct, json
 
+from standfast.conf.checks.findings import Finding, error, warning
 from standfast.conf.corosync.timers import compute_detection_delay, forbid_tuning
-from standfast.conf.document import Element
 from standfast.conf.fencing.fence_agent_quirks import WATCHDOG
-from standfast.conf.findings import Finding, error, warning
 from standfast.conf.messaging import Algorithm
 from standfast.conf.messaging_build import list_fence_device_elements
 from standfast.conf.model import Arguments, Cluster, ClusterNode, FenceStep
-from standfast.conf.values import read_flag, read_integer
+from standfast.conf.syntax.document import Element
+from standfast.conf.syntax.values import read_flag, read_integer
 
 DISK_AGENT = "fence_disk"
 DISKS_MAX = 3

@@ -2,7 +2,7 @@
 
 from hypothesis import strategies as st
 
-from standfast.conf.document import Comment, Document, Element, Instruction, Text
+from standfast.conf.syntax.document import Comment, Document, Element, Instruction, Text
 
 Bare = tuple[object, ...]
 

@@ -6,12 +6,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from standfast.conf.document import Document
 from standfast.conf.edit.versions import increment_config_version
 from standfast.conf.load import load
-from standfast.conf.parse import BYTES_MAX, parse_or_report
 from standfast.conf.redact import redact_document
-from standfast.conf.write import render_canonical_xml
+from standfast.conf.syntax.document import Document
+from standfast.conf.syntax.parse import BYTES_MAX, parse_or_report
+from standfast.conf.syntax.write import render_canonical_xml
 from standfast.errors import ConfError
 
 FOUNDING = (Path(__file__).resolve().parents[4] / "tests/golden/conf/E2.xml").read_bytes()

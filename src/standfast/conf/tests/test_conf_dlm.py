@@ -4,11 +4,11 @@ import pytest
 
 from standfast.conf.corosync.ports import list_required_ports
 from standfast.conf.corosync.reload import list_reload_obstacles
-from standfast.conf.dlm_model import SharedMount, render_dlm_conf
 from standfast.conf.edit.storage_edits import enable_feature
 from standfast.conf.load import load
 from standfast.conf.model import Cluster, StorageFeature
-from standfast.conf.parse import parse
+from standfast.conf.storage.dlm_model import SharedMount, render_dlm_conf
+from standfast.conf.syntax.parse import parse
 
 MOUNT = '<mount device="/dev/vg/a" mountpoint="/srv/a"/>'
 

@@ -2,8 +2,8 @@
 
 import pytest
 
+from standfast.conf.checks.machine import MachineFacts
 from standfast.conf.load import load
-from standfast.conf.machine import MachineFacts
 
 MACHINE = MachineFacts(
     hostname="a.example.com",

@@ -5,8 +5,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from standfast.conf.model import DomainMember, FenceDaemon, FenceMethod, FenceStep, Recovery, ResourceElement
+from standfast.conf.syntax.values import read_exclusive_rank, read_flag, read_integer
 from standfast.conf.tests.conf_texts import NODES, TWO, cluster, lines, loaded, node, rm
-from standfast.conf.values import read_exclusive_rank, read_flag, read_integer
 from standfast.ids import NodeId
 
 

@@ -4,8 +4,8 @@ import pytest
 
 from standfast.conf.load import LoadedConfig, load
 from standfast.conf.model import FenceDaemon
-from standfast.conf.parse import validate_against_schema
-from standfast.conf.schema import render_schema
+from standfast.conf.syntax.parse import validate_against_schema
+from standfast.conf.syntax.schema import render_schema
 
 FENCE = '<fence><method name="m"><device name="d"/></method></fence>'
 DEVICE = '<fencedevices><fencedevice name="d" agent="{agent}"/></fencedevices>'

@@ -2,10 +2,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from standfast.conf.document import Comment, Element, Instruction, Text, walk
-from standfast.conf.findings import Finding, SourcePosition
+from standfast.conf.checks.findings import Finding, SourcePosition
 from standfast.conf.load import load
-from standfast.conf.parse import BYTES_MAX, DEPTH_MAX, parse, parse_or_report, parse_without_services
+from standfast.conf.syntax.document import Comment, Element, Instruction, Text, walk
+from standfast.conf.syntax.parse import BYTES_MAX, DEPTH_MAX, parse, parse_or_report, parse_without_services
 from standfast.errors import ConfError
 
 FRAGMENTS = st.sampled_from(

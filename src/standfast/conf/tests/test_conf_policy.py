@@ -5,10 +5,8 @@ import random
 
 import pytest
 
-from standfast.conf.document import walk
 from standfast.conf.edit.diff import diff_configurations
 from standfast.conf.load import load
-from standfast.conf.parse import parse, validate_against_schema
 from standfast.conf.policy_model import (
     AttributeRule,
     Clone,
@@ -19,7 +17,9 @@ from standfast.conf.policy_model import (
     Relation,
     Role,
 )
-from standfast.conf.schema import render_schema
+from standfast.conf.syntax.document import walk
+from standfast.conf.syntax.parse import parse, validate_against_schema
+from standfast.conf.syntax.schema import render_schema
 from standfast.conf.tests.conf_texts import EXAMPLES, cluster, lines, loaded, node
 
 SAMPLE = (EXAMPLES / "policy/shop.xml").read_text()

@@ -1,7 +1,7 @@
 import pytest
 
-from standfast.conf.parse import parse
-from standfast.conf.query import query
+from standfast.conf.syntax.parse import parse
+from standfast.conf.syntax.query import query
 from standfast.errors import ConfError
 
 DOCUMENT = parse(

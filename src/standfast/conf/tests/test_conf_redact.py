@@ -2,9 +2,8 @@ from xml.sax.saxutils import quoteattr
 
 import pytest
 
-from standfast.conf.document import Comment, Element, Text
-from standfast.conf.findings import NOWHERE, SourcePosition, warning
-from standfast.conf.parse import parse
+from standfast.conf.checks.findings import NOWHERE, SourcePosition, warning
+from standfast.conf.checks.semantic_checks import check_secrets
 from standfast.conf.redact import (
     collect_secrets,
     contains_secret,
@@ -16,8 +15,9 @@ from standfast.conf.redact import (
     redact_text,
     redact_value,
 )
-from standfast.conf.semantic_checks import check_secrets
-from standfast.conf.write import render_canonical_xml
+from standfast.conf.syntax.document import Comment, Element, Text
+from standfast.conf.syntax.parse import parse
+from standfast.conf.syntax.write import render_canonical_xml
 
 SECRET = [
     "passwd",

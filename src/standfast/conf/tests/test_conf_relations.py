@@ -5,8 +5,8 @@ from functools import partial
 import pytest
 from tests.effort import calls_in
 
+from standfast.conf.checks.machine import MachineFacts
 from standfast.conf.load import load
-from standfast.conf.machine import MachineFacts
 
 MACHINE = MachineFacts(
     forbidden={"ip": frozenset({"nfsexport"})},

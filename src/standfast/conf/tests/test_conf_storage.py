@@ -2,8 +2,8 @@
 
 import pytest
 
+from standfast.conf.checks.machine import MachineFacts
 from standfast.conf.load import load
-from standfast.conf.machine import MachineFacts
 
 MACHINE = MachineFacts(disks={"/dev/sdb1": "2065", "LABEL=pages": "2065", "/dev/sdc1": "2081"})
 

@@ -1,7 +1,7 @@
 import pytest
 
+from standfast.conf.checks.update import check_update
 from standfast.conf.model import Cluster, ClusterNode
-from standfast.conf.update import check_update
 from standfast.ids import NodeId
 
 

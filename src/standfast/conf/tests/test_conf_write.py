@@ -3,10 +3,10 @@ from pathlib import Path
 import pytest
 from hypothesis import given
 
-from standfast.conf.document import Document
-from standfast.conf.parse import parse
+from standfast.conf.syntax.document import Document
+from standfast.conf.syntax.parse import parse
+from standfast.conf.syntax.write import render_canonical_xml
 from standfast.conf.tests.conf_documents import DOCUMENTS, bare_document
-from standfast.conf.write import render_canonical_xml
 
 EXAMPLES = Path(__file__).resolve().parents[4] / "tests/golden/conf"
 

@@ -2,10 +2,10 @@
 
 import pytest
 
-from standfast.conf.document import Document
 from standfast.conf.events import explain_ignored_event, read_event_scripts
 from standfast.conf.model import EventScript
-from standfast.conf.parse import parse_or_report
+from standfast.conf.syntax.document import Document
+from standfast.conf.syntax.parse import parse_or_report
 
 
 def events(*elements: str) -> tuple[tuple[EventScript, ...], list[str | None]]:

@@ -6,11 +6,11 @@ stands below the table; ELSEWHERE says which rows no file can show, and where th
 
 import pytest
 
+from standfast.conf.checks.update import check_update, format_stale_version_error
 from standfast.conf.corosync.node_addresses import check_addresses
 from standfast.conf.load import load
 from standfast.conf.model import Cluster
 from standfast.conf.own_node import find_own_node
-from standfast.conf.update import check_update, format_stale_version_error
 from standfast.ids import NodeId
 
 FENCE = '<fence><method name="m"><device name="d"/></method></fence>'

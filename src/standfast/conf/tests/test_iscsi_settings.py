@@ -4,8 +4,8 @@ import pytest
 from hypothesis import given, seed
 from hypothesis import strategies as st
 
-from standfast.conf.iscsi import build_initiator_name, check_value, normalize_portal
 from standfast.conf.load import LoadedConfig, load
+from standfast.conf.storage.iscsi import build_initiator_name, check_value, normalize_portal
 
 DISK = 'portal="10.0.0.9" target="iqn.2005-03.com.example:a"'
 OTHER = DISK.replace(":a", ":b")

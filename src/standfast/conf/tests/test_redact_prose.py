@@ -5,14 +5,14 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec import json
 
-from standfast.conf.document import Document
-from standfast.conf.parse import parse_or_report
 from standfast.conf.redact_output import (
     list_secret_encodings,
     make_redactor,
     redact_conf_text,
     redact_json_line,
 )
+from standfast.conf.syntax.document import Document
+from standfast.conf.syntax.parse import parse_or_report
 
 SECRET = """g3h"e<i>m & 'x' ü"""
 

@@ -9,9 +9,9 @@ from standfast.conf.corosync.release_defaults import (
 )
 from standfast.conf.corosync.reload import describe_reloadable_changes
 from standfast.conf.corosync.timers import compute_effective_token_ms, forbid_tuning
-from standfast.conf.document import Element
 from standfast.conf.load import load
 from standfast.conf.model import Cluster
+from standfast.conf.syntax.document import Element
 
 CONF = """<cluster name="c" config_version="1">{totem}<clusternodes>
 <clusternode name="a" nodeid="1"/><clusternode name="b" nodeid="2"/><clusternode name="c" nodeid="3"/>

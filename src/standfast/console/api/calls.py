@@ -11,7 +11,7 @@ from standfast.console.permissions import AccessRequirement
 from standfast.console.store.records import pin_released_name
 from standfast.console.web.endpoint import Endpoint, EndpointDocumentation, QueryParameter
 from standfast.console.web.request_context import RequestContext
-from standfast.wire.ricci import Right
+from standfast.wire.management.ricci import Right
 
 Handler = TypeVar("Handler", bound=Callable[..., Awaitable[object]])
 

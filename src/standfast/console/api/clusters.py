@@ -18,9 +18,9 @@ from standfast.console.work.commands import build_dry_run
 from standfast.console.work.task import Task
 from standfast.console.work.task_access import mask_arguments
 from standfast.ids import ServiceName
-from standfast.wire.control import ServiceStatus
+from standfast.wire.control.protocol import ServiceStatus
 from standfast.wire.health import Problem, ServiceCondition
-from standfast.wire.ricci import Right
+from standfast.wire.management.ricci import Right
 from standfast.wire.storage_overview import StorageOverview, build_storage_overview
 
 ENDPOINTS = EndpointRegistry()

@@ -9,7 +9,7 @@ from standfast.console.cluster_picture import ClusterPicture
 from standfast.console.permissions import AccessRequirement
 from standfast.console.web.endpoint import Endpoint, EndpointDocumentation
 from standfast.console.web.request_context import RequestContext
-from standfast.wire.ricci import Right
+from standfast.wire.management.ricci import Right
 
 
 def render_metrics(clusters: Iterable[ClusterPicture]) -> str:

@@ -8,7 +8,7 @@ from standfast.console.web.events import stream_task_events
 from standfast.console.web.request_context import RequestContext
 from standfast.console.web.task_cancellation import cancel_requested_task
 from standfast.console.work.task import OutputChunk, Task
-from standfast.wire.ricci import Right
+from standfast.wire.management.ricci import Right
 
 ENDPOINTS = EndpointRegistry()
 

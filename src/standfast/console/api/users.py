@@ -12,7 +12,7 @@ from standfast.console.store.records import pin_released_name
 from standfast.console.web import operations
 from standfast.console.web.endpoint import QueryParameter
 from standfast.console.web.request_context import RequestContext
-from standfast.wire.ricci import Right
+from standfast.wire.management.ricci import Right
 
 ENDPOINTS = EndpointRegistry()
 _BEFORE = QueryParameter("before", "Return only entries with a lower number, to get the next page.")

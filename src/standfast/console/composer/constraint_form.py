@@ -8,12 +8,12 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from standfast.conf.document import Document
 from standfast.conf.edit.constraint_edits import SERVICE_KINDS, ConstraintSpec, add_constraint
 from standfast.conf.edit.named_edits import update_element
 from standfast.conf.edit.service_edits import list_services
-from standfast.conf.grammar import SHAPES
-from standfast.conf.values import read_flag
+from standfast.conf.syntax.document import Document
+from standfast.conf.syntax.grammar import SHAPES
+from standfast.conf.syntax.values import read_flag
 from standfast.console.composer.constraint_list import (
     DEPEND,
     ConstraintRow,

@@ -7,7 +7,6 @@ from collections.abc import Iterator
 
 from msgspec import Struct
 
-from standfast.conf.document import Document
 from standfast.conf.edit.constraint_edits import KINDS, ConstraintSpec, remove_constraint
 from standfast.conf.edit.domain_edits import list_domains, make_private_domain_name, read_location
 from standfast.conf.edit.element_edits import remove_element
@@ -21,7 +20,8 @@ from standfast.conf.edit.named_edits import update_element
 from standfast.conf.edit.resource_edits import find_definition
 from standfast.conf.edit.service_edits import list_services
 from standfast.conf.service_attributes import parse_dependency
-from standfast.conf.values import read_flag
+from standfast.conf.syntax.document import Document
+from standfast.conf.syntax.values import read_flag
 
 DEPEND = "depend"
 _VERBS = {"colocate": "runs with", "separate": "runs apart from", "after": "starts after"}

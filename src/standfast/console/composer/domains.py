@@ -7,7 +7,6 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from msgspec import Struct
 
-from standfast.conf.document import Document, Element
 from standfast.conf.edit.domain_edits import PRIORITY_MAX, set_domain_members
 from standfast.conf.edit.element_paths import (
     get_display_name,
@@ -15,7 +14,8 @@ from standfast.conf.edit.element_paths import (
 from standfast.conf.edit.resource_edits import find_definition
 from standfast.conf.edit.service_edits import list_services
 from standfast.conf.edit.splice import change_attributes, edit_document
-from standfast.conf.values import read_integer
+from standfast.conf.syntax.document import Document, Element
+from standfast.conf.syntax.values import read_integer
 from standfast.console.composer.fields import FLAG, Control, Field, FieldMessage, populate_fields
 
 KIND = "failoverdomain"

@@ -7,11 +7,11 @@ from collections.abc import Iterator
 
 from msgspec.structs import replace
 
-from standfast.conf.document import Document, Element
+from standfast.conf.checks.machine import NO_MACHINE_FACTS
 from standfast.conf.edit.element_paths import get_display_name
 from standfast.conf.fencing.fence_agent_quirks import REQUIRED_OPTIONS, is_fabric_fencing, needs_unfencing
 from standfast.conf.fencing.fence_option_names import ACTION_KEYS, PLUG_KEYS, normalize_option_name
-from standfast.conf.machine import NO_MACHINE_FACTS
+from standfast.conf.syntax.document import Document, Element
 from standfast.console.composer.fields import Field, populate_fields
 from standfast.console.composer.resource_forms import NUMBERS, list_parameter_choices
 from standfast.resources.agent import AgentMetadata

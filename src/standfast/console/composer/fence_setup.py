@@ -8,12 +8,12 @@ from collections.abc import Iterator, Sequence
 from msgspec import Struct
 from msgspec.structs import replace
 
-from standfast.conf.document import Document, Element
 from standfast.conf.edit import fence_edits
 from standfast.conf.edit.element_paths import LocatedElement, get_display_name
 from standfast.conf.edit.named_edits import list_nodes
 from standfast.conf.fencing.fence_agent_quirks import BMC_AGENTS, MANUAL, PREFIX, WATCHDOG, agent_name
 from standfast.conf.fencing.fence_option_names import PLUG_KEYS
+from standfast.conf.syntax.document import Document, Element
 from standfast.console.composer.fence_forms import (
     build_fence_device_form,
     build_fence_instance_form,

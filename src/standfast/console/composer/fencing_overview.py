@@ -7,7 +7,6 @@ from collections.abc import Iterator
 
 from msgspec import Struct
 
-from standfast.conf.document import Document
 from standfast.conf.edit.element_edits import MoveDirection, list_move_directions
 from standfast.conf.edit.element_paths import (
     LocatedElement,
@@ -17,6 +16,7 @@ from standfast.conf.edit.element_paths import (
 )
 from standfast.conf.edit.references import map_fence_device_users
 from standfast.conf.redact import redact_arguments
+from standfast.conf.syntax.document import Document
 
 
 class FenceDeviceRow(Struct, frozen=True, kw_only=True):

@@ -5,9 +5,9 @@ Pure.
 
 from collections.abc import Iterable, Iterator, Mapping
 
-from standfast.conf.document import Document
+from standfast.conf.checks.findings import Finding, Level, SourcePosition
 from standfast.conf.edit.element_paths import iter_descendants
-from standfast.conf.findings import Finding, Level, SourcePosition
+from standfast.conf.syntax.document import Document
 from standfast.console.composer.fields import FieldMessage
 
 

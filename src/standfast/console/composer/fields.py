@@ -9,12 +9,12 @@ from enum import StrEnum
 from msgspec import Struct
 from msgspec.structs import replace
 
-from standfast.conf.document import BLANKS, Element
 from standfast.conf.edit.refusals import check_xml_characters
-from standfast.conf.grammar import AttributeSchema, AttributeType
 from standfast.conf.redact import HIDDEN, is_secret, redact_value
 from standfast.conf.spelling import did_you_mean
-from standfast.conf.values import read_flag, read_integer
+from standfast.conf.syntax.document import BLANKS, Element
+from standfast.conf.syntax.grammar import AttributeSchema, AttributeType
+from standfast.conf.syntax.values import read_flag, read_integer
 from standfast.console.composer.labels import make_label
 from standfast.errors import ConfError
 

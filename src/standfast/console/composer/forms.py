@@ -9,15 +9,15 @@ from collections.abc import Iterator, Mapping
 from msgspec import Struct
 from msgspec.structs import replace
 
-from standfast.conf.document import Document, Element
 from standfast.conf.edit.element_edits import add_element, set_attributes
 from standfast.conf.edit.element_paths import get_display_name, iter_located_children, locate_element
 from standfast.conf.edit.fence_edits import add_unfencing
 from standfast.conf.edit.named_edits import list_located
 from standfast.conf.edit.references import describe_element
 from standfast.conf.edit.resource_edits import set_resource
-from standfast.conf.service_elements import CLONE, GROUPS, RULE_ELEMENTS
-from standfast.conf.values import parse_duration_s
+from standfast.conf.syntax.document import Document, Element
+from standfast.conf.syntax.service_elements import CLONE, GROUPS, RULE_ELEMENTS
+from standfast.conf.syntax.values import parse_duration_s
 from standfast.console.composer.domains import (
     KIND as DOMAIN,
 )

@@ -7,9 +7,9 @@ from collections.abc import Callable, Iterable
 
 from msgspec import Struct
 
-from standfast.conf.document import Document
 from standfast.conf.edit.element_paths import get_display_name
 from standfast.conf.edit.named_edits import list_nodes
+from standfast.conf.syntax.document import Document
 from standfast.console.composer.fields import Control, Field, FieldMessage, FormSubmission
 
 

@@ -8,12 +8,12 @@ from collections.abc import Iterator
 from msgspec import Struct
 from msgspec.structs import replace
 
-from standfast.conf.document import Document, Element
+from standfast.conf.checks.settings_without_effect import OBSOLETE, UNIMPLEMENTED
 from standfast.conf.edit.element_paths import LocatedElement, get_display_name, iter_located_children
-from standfast.conf.grammar import SHAPES, get_grammar_key
 from standfast.conf.redact import redact_arguments
-from standfast.conf.service_elements import CLONE, GROUPS, RULE_ELEMENTS
-from standfast.conf.settings_without_effect import OBSOLETE, UNIMPLEMENTED
+from standfast.conf.syntax.document import Document, Element
+from standfast.conf.syntax.grammar import SHAPES, get_grammar_key
+from standfast.conf.syntax.service_elements import CLONE, GROUPS, RULE_ELEMENTS
 from standfast.console.composer.element_help import POLICY_ELEMENTS
 from standfast.console.composer.fields import Field, build_field_from_rule, populate_fields
 from standfast.console.composer.settings import find_section

@@ -7,12 +7,12 @@ from collections.abc import Iterable, Iterator
 
 from msgspec.structs import replace
 
-from standfast.conf.document import Document, Element
 from standfast.conf.edit.element_paths import get_display_name
-from standfast.conf.grammar import TEXT
 from standfast.conf.resource_manager import SERVICE as SERVICE_SHAPE
 from standfast.conf.service_attributes import NO_EFFECT
-from standfast.conf.service_elements import GROUPS, list_service_elements
+from standfast.conf.syntax.document import Document, Element
+from standfast.conf.syntax.grammar import TEXT
+from standfast.conf.syntax.service_elements import GROUPS, list_service_elements
 from standfast.console.composer.fields import FLAG, Choice, Field, build_field_from_rule, populate_fields
 from standfast.resources.agent import AgentMetadata, Parameter
 from standfast.resources.builtin import BUILTIN_AGENTS

@@ -8,14 +8,14 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from standfast.conf.document import Document, Element
 from standfast.conf.edit.domain_edits import make_private_domain_name, read_location, write_location
 from standfast.conf.edit.element_paths import LocatedElement, get_display_name, locate_element
 from standfast.conf.edit.named_edits import update_element
 from standfast.conf.edit.resource_edits import find_definition, list_resources
 from standfast.conf.edit.service_edits import require_service
 from standfast.conf.edit.splice import append_child, edit_document
-from standfast.conf.service_elements import CLONE
+from standfast.conf.syntax.document import Document, Element
+from standfast.conf.syntax.service_elements import CLONE
 from standfast.console.composer.fields import Field, FieldMessage, FormSubmission
 from standfast.console.composer.guided_form import GuidedForm
 from standfast.console.composer.labels import make_label

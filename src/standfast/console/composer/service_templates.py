@@ -8,7 +8,6 @@ from ipaddress import ip_interface
 
 from msgspec.structs import replace
 
-from standfast.conf.document import Document
 from standfast.conf.edit import postgresql_edits
 from standfast.conf.edit.domain_edits import list_domains
 from standfast.conf.edit.element_paths import get_display_name
@@ -16,6 +15,7 @@ from standfast.conf.edit.resource_edits import ResourceSpec, add_resource
 from standfast.conf.edit.service_edits import create_service, list_services, require_service
 from standfast.conf.edit.storage_edits import add_mount, enable_feature
 from standfast.conf.model import StorageFeature
+from standfast.conf.syntax.document import Document
 from standfast.console.composer.fields import FLAG, Control, Field, FieldMessage, FormSubmission
 from standfast.console.composer.guided_form import GuidedForm, build_nodes_field
 from standfast.this_machine.parameter_rules import find_invalid_values

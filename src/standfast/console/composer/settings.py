@@ -9,10 +9,10 @@ from enum import StrEnum
 from msgspec import Struct
 from msgspec.structs import replace
 
-from standfast.conf.document import Document
+from standfast.conf.checks.settings_without_effect import OBSOLETE, UNIMPLEMENTED
 from standfast.conf.edit.element_edits import add_element, remove_element, set_attributes
-from standfast.conf.grammar import SHAPES, AttributeSchema, AttributeType, get_grammar_key
-from standfast.conf.settings_without_effect import OBSOLETE, UNIMPLEMENTED
+from standfast.conf.syntax.document import Document
+from standfast.conf.syntax.grammar import SHAPES, AttributeSchema, AttributeType, get_grammar_key
 from standfast.console.composer.fields import Field, build_field_from_rule, populate_fields
 
 

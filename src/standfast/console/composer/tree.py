@@ -5,7 +5,6 @@ Pure.
 
 from msgspec import Struct
 
-from standfast.conf.document import Document
 from standfast.conf.edit.element_edits import MoveDirection, list_move_directions
 from standfast.conf.edit.element_paths import (
     LocatedElement,
@@ -14,7 +13,8 @@ from standfast.conf.edit.element_paths import (
     locate_element,
 )
 from standfast.conf.redact import redact_arguments
-from standfast.conf.service_elements import CLONE, GROUPS, RULE_ELEMENTS
+from standfast.conf.syntax.document import Document
+from standfast.conf.syntax.service_elements import CLONE, GROUPS, RULE_ELEMENTS
 from standfast.console.composer.resource_forms import ACTION
 from standfast.console.composer.validation import build_resource_trees
 from standfast.resources.builtin import BUILTIN_AGENTS

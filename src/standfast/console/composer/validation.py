@@ -5,10 +5,10 @@ Pure.
 
 from collections.abc import Iterator, Mapping
 
-from standfast.conf.document import Document
-from standfast.conf.findings import Finding, Level, SourcePosition, error, split_new_findings
+from standfast.conf.checks.findings import Finding, Level, SourcePosition, error, split_new_findings
+from standfast.conf.checks.validate import ValidationResult, validate
 from standfast.conf.model import ResourceElement, ResourceManager
-from standfast.conf.validate import ValidationResult, validate
+from standfast.conf.syntax.document import Document
 from standfast.resources.agent import AgentMetadata, Parameter
 from standfast.resources.builtin import NON_OVERRIDABLE_AGENTS
 from standfast.resources.resource import ServiceTrees

@@ -20,7 +20,7 @@ from standfast.console.work.commands import CommandRunner, Requester, build_comm
 from standfast.console.work.task import Task, TaskState
 from standfast.console.work.tasks import RunningTask, TaskManager, TaskOutcome
 from standfast.decoding import collapse_to_line
-from standfast.wire.ricci import Right
+from standfast.wire.management.ricci import Right
 
 COMMENT_CHARS_MAX = 200
 KEPT_MAX = 200  # per cluster; nodes archive fewer versions

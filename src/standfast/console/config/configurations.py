@@ -7,15 +7,15 @@ from msgspec.structs import asdict, replace
 
 from standfast.cluster.replication.feature_level import Requirement, find_config_feature_level
 from standfast.cluster.state import PROTOCOL_VERSION
-from standfast.conf.document import Document
+from standfast.conf.checks.findings import Finding, Level, render_finding, split_new_findings
+from standfast.conf.checks.update import REFUSED_IN_EDITS
+from standfast.conf.checks.validate import validate
 from standfast.conf.edit.diff import diff_configurations
 from standfast.conf.edit.masks import mask_secrets
 from standfast.conf.edit.versions import set_config_version
-from standfast.conf.findings import Finding, Level, render_finding, split_new_findings
-from standfast.conf.parse import parse_or_report
 from standfast.conf.redact import redact_document
-from standfast.conf.update import REFUSED_IN_EDITS
-from standfast.conf.validate import validate
+from standfast.conf.syntax.document import Document
+from standfast.conf.syntax.parse import parse_or_report
 from standfast.console.config.drafts import parse_draft_text, restore_request_secrets
 from standfast.console.config.node_checks import NodeChecker
 from standfast.console.config.review import assign_findings, list_edited_services, parse_findings
@@ -24,9 +24,9 @@ from standfast.console.nodes.clusters import ClusterRegistry
 from standfast.console.store.records import pin_released_name
 from standfast.console.work.commands import CommandRunner, Requester
 from standfast.decoding import UnreadableError, from_json
-from standfast.operations.configuration.documents import get_config_version
-from standfast.wire.config_plan import Plan
-from standfast.wire.ricci import ClusterFiles, ReadFiles
+from standfast.operations.config.documents import get_config_version
+from standfast.wire.control.config_plan import Plan
+from standfast.wire.management.ricci import ClusterFiles, ReadFiles
 
 FILE = "cluster.conf"
 ANSWER_S = 90.0  # a plan may take a minute

@@ -10,10 +10,10 @@ from hashlib import sha256
 from msgspec import Struct
 from msgspec.structs import replace
 
-from standfast.conf.document import Document
+from standfast.conf.checks.findings import Finding, render_finding
 from standfast.conf.edit.masks import mask_secrets, restore_secrets
-from standfast.conf.findings import Finding, render_finding
-from standfast.conf.parse import parse_or_report
+from standfast.conf.syntax.document import Document
+from standfast.conf.syntax.parse import parse_or_report
 from standfast.console.http_errors import RequestError
 from standfast.console.store.database import Database
 from standfast.console.store.records import Records, pin_released_name

@@ -7,7 +7,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.cli.config.check import FindingJsonRow
-from standfast.conf.findings import Finding, SourcePosition, warning
+from standfast.conf.checks.findings import Finding, SourcePosition, warning
 from standfast.console.config.review import MISSING_PROGRAM
 from standfast.console.http_errors import RequestError
 from standfast.console.work.commands import CommandRunner, Requester

@@ -11,9 +11,9 @@ from itertools import islice
 
 from msgspec import Struct
 
-from standfast.conf.document import Document, Element, walk
-from standfast.conf.findings import NOWHERE, Finding, Level, SourcePosition
-from standfast.conf.service_elements import iter_services_with_clones, service_name
+from standfast.conf.checks.findings import NOWHERE, Finding, Level, SourcePosition
+from standfast.conf.syntax.document import Document, Element, walk
+from standfast.conf.syntax.service_elements import iter_services_with_clones, service_name
 
 CONTEXT_LINES = 3
 DIFF_ROWS_MAX = 2000

@@ -8,8 +8,8 @@ from standfast.console.http_errors import NodeError
 from standfast.console.nodes.connection import ClientIdentity, collect_command_output, connect
 from standfast.console.nodes.pairing import PairedNode
 from standfast.operations.cluster.transport import CommandOutput, NodeCommand
-from standfast.wire import ricci
-from standfast.wire.node_steps import MESSAGE_BYTES_MAX
+from standfast.wire.management import ricci
+from standfast.wire.steps.node_steps import MESSAGE_BYTES_MAX
 
 ANSWER_S_MAX = 60.0
 SILENCE_S_MAX = 3600.0  # of a command without a timeout, such as one that waits for services to stop

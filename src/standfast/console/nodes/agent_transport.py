@@ -15,8 +15,8 @@ from standfast.console.http_errors import NodeError
 from standfast.console.nodes.agent_client import AgentClient
 from standfast.console.nodes.legacy_steps import run_legacy_step
 from standfast.operations.cluster.transport import CommandOutput, NodeCommand
-from standfast.wire import node_steps
-from standfast.wire.ricci import ClusterFiles
+from standfast.wire.management.ricci import ClusterFiles
+from standfast.wire.steps import node_steps
 
 T = TypeVar("T")
 

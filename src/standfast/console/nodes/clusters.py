@@ -19,8 +19,8 @@ from standfast.console.nodes.unassigned_nodes import UnassignedNodes
 from standfast.console.status_source import NodeObservation
 from standfast.console.store.database import Database
 from standfast.console.store.records import Records
-from standfast.wire.fencing import FenceReport
-from standfast.wire.ricci import NodeReport
+from standfast.wire.control.fencing import FenceReport
+from standfast.wire.management.ricci import NodeReport
 
 
 class Cluster(Struct, frozen=True, kw_only=True):

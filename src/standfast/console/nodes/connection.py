@@ -14,9 +14,9 @@ from msgspec import Struct
 from standfast.console.http_errors import NodeError
 from standfast.console.store.records import pin_released_name
 from standfast.decoding import UnreadableError, collapse_to_line
-from standfast.wire import ricci
-from standfast.wire.control import Acknowledged, Failure
-from standfast.wire.pairing import compute_fingerprint, format_fingerprint
+from standfast.wire.control.protocol import Acknowledged, Failure
+from standfast.wire.management import ricci
+from standfast.wire.management.pairing import compute_fingerprint, format_fingerprint
 
 CONNECT_S = 5.0
 ANSWER_BYTES_MAX = 8 * 1024 * 1024  # a cluster.conf, with room for its escapes

@@ -10,7 +10,7 @@ from standfast.console.http_errors import NodeError
 from standfast.console.nodes.connection import AgentAddress, ClientIdentity, connect
 from standfast.console.nodes.pairing import PairedNode
 from standfast.console.status_source import NodeObservation
-from standfast.wire.ricci import HEARTBEAT_S, REPORT_BYTES_MAX, NodeReport, SubscribeToReports
+from standfast.wire.management.ricci import HEARTBEAT_S, REPORT_BYTES_MAX, NodeReport, SubscribeToReports
 
 SILENCE_S = 4 * HEARTBEAT_S  # then the connection counts as broken
 WAIT_S_MIN = 1.0  # before a node is tried again; doubled each time

@@ -12,9 +12,10 @@ from standfast.conf.load import load
 from standfast.console.http_errors import NodeError
 from standfast.console.nodes.agent_client import ALL_RIGHTS, AgentClient
 from standfast.operations.cluster.transport import NodeCommand
-from standfast.wire import node_steps, ricci
-from standfast.wire.control import Acknowledged
-from standfast.wire.node_steps import NodeFacts, NodeFiles, StepResult, compute_key_digest
+from standfast.wire.control.protocol import Acknowledged
+from standfast.wire.management import ricci
+from standfast.wire.steps import node_steps
+from standfast.wire.steps.node_steps import NodeFacts, NodeFiles, StepResult, compute_key_digest
 
 _WARNINGS_ONLY = 1  # an exit status of "standfast check"
 

@@ -6,8 +6,8 @@ from msgspec import Struct
 
 from standfast.console.http_errors import NodeError, RequestError
 from standfast.console.nodes.connection import AgentAddress, ClientIdentity, NodeConnection, connect
-from standfast.wire import pairing
-from standfast.wire.ricci import PORT, Pair, Paired, Unpair
+from standfast.wire.management import pairing
+from standfast.wire.management.ricci import PORT, Pair, Paired, Unpair
 
 PAIR_S = 20.0  # a node delays its response after wrong codes
 

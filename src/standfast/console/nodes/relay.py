@@ -19,9 +19,9 @@ from standfast.console.nodes.pairing import PairedNode, pair
 from standfast.decoding import UnreadableError
 from standfast.errors import StandfastError
 from standfast.node.files.files import read_typed_json, replace_file_durably
-from standfast.wire import ricci
-from standfast.wire.node_steps import CONNECTION_FAILED, PEERS_DIRECTORY
+from standfast.wire.management import ricci
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
+from standfast.wire.steps.node_steps import CONNECTION_FAILED, PEERS_DIRECTORY
 
 RECORD_BYTES_MAX = 4096
 SILENCE_S_MAX = 3600.0

@@ -10,23 +10,23 @@ from pathlib import Path
 
 from standfast.cluster.replication.releases import MAINTENANCE_SINCE
 from standfast.conf.corosync.reload import list_reload_obstacles
-from standfast.conf.document import Document
 from standfast.conf.edit.refusals import make_edit_error
 from standfast.conf.edit.versions import increment_config_version
 from standfast.conf.load import load_cluster
 from standfast.conf.model import Cluster
-from standfast.conf.parse import parse
+from standfast.conf.syntax.document import Document
+from standfast.conf.syntax.parse import parse
 from standfast.console.nodes.agent_transport import AgentTransport
 from standfast.errors import RefusedError, StandfastError, UnreachableError
 from standfast.operations.cluster.transport import STEP_S_MAX, NodeAccess
-from standfast.operations.configuration.active import STORE_S_MAX
-from standfast.operations.configuration.change import Edit
-from standfast.operations.configuration.documents import CONF_NAME, get_config_version
+from standfast.operations.config.active import STORE_S_MAX
+from standfast.operations.config.change import Edit
+from standfast.operations.config.documents import CONF_NAME, get_config_version
 from standfast.operations.daemon_client import ANSWER_S_MAX, extract_status
 from standfast.wire.attributes import SetAttribute
-from standfast.wire.config import Changes, GetChanges, Reconfigure
-from standfast.wire.control import Acknowledged, Answer, Call, GetStatus, Status
-from standfast.wire.node_steps import AskDaemon, Inspect, NodeFacts, RelayedCall
+from standfast.wire.control.config import Changes, GetChanges, Reconfigure
+from standfast.wire.control.protocol import Acknowledged, Answer, Call, GetStatus, Status
+from standfast.wire.steps.node_steps import AskDaemon, Inspect, NodeFacts, RelayedCall
 
 POLL_S = 0.2
 

@@ -12,7 +12,7 @@ from standfast.console.nodes.follower import check_report_limits
 from standfast.console.nodes.pairing import PairedNode, pair, unpair
 from standfast.console.store.database import Database
 from standfast.console.store.records import Records, pin_released_name
-from standfast.wire.ricci import NodeReport, SubscribeToReports
+from standfast.wire.management.ricci import NodeReport, SubscribeToReports
 
 REPORT_S = 15.0
 GOODBYE_S = 8.0

@@ -20,10 +20,10 @@ from standfast.console.work.boot_servers import BootServerPicture
 from standfast.console.work.task import TaskState
 from standfast.ids import ServiceName
 from standfast.ledger.instance_names import replace_instance_names
-from standfast.wire.control import NodeStatus, ServiceStatus
-from standfast.wire.fencing import Proof
+from standfast.wire.control.fencing import Proof
+from standfast.wire.control.protocol import NodeStatus, ServiceStatus
 from standfast.wire.health import CauseKind, NodeCondition, Problem, ServiceCondition, Severity
-from standfast.wire.ricci import Daemon
+from standfast.wire.management.ricci import Daemon
 from standfast.wire.storage import Condition
 
 SILENT_MS = 6_000  # older data is shown as stale

@@ -4,16 +4,16 @@ import asyncio
 
 from msgspec.structs import replace
 
-from standfast.conf.findings import Finding
-from standfast.conf.parse import parse_or_report
+from standfast.conf.checks.findings import Finding
+from standfast.conf.checks.validate import validate
 from standfast.conf.redact import HIDDEN
-from standfast.conf.validate import validate
+from standfast.conf.syntax.parse import parse_or_report
 from standfast.console.cluster_picture import ClusterPicture
 from standfast.console.pages.config_outline import ConfigOutline, build_config_outline
 from standfast.console.pages.node_queries import run_json_query, run_read_only_command
 from standfast.console.web.request_context import RequestContext
 from standfast.console.work.query_cache import CachedResult, QueryError
-from standfast.wire.forecast import Forecasts
+from standfast.wire.control.forecast import Forecasts
 
 
 def get_config_outline(visit: RequestContext, cluster: ClusterPicture) -> CachedResult[ConfigOutline]:

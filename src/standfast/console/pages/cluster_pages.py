@@ -9,10 +9,10 @@ from standfast.alerting.service_summary import summarize_services
 from standfast.conf.instances import get_configured_name
 from standfast.console.cluster_picture import ClusterPicture, NodePicture
 from standfast.console.http_errors import NodeError, NotFoundError
+from standfast.console.pages.actions.consequences import build_plan_effects
 from standfast.console.pages.badges import SILENT_MS, get_service_badge
 from standfast.console.pages.cached_queries import get_config_outline, get_node_forecast
 from standfast.console.pages.config_outline import ConfigOutline
-from standfast.console.pages.consequences import build_plan_effects
 from standfast.console.pages.diagram import build_diagram
 from standfast.console.pages.page_rendering import get_requested_cluster, list_visible_clusters, render_page
 from standfast.console.pages.paging import select_page
@@ -32,11 +32,11 @@ from standfast.console.permissions import AccessRequirement
 from standfast.console.web.request_context import RequestContext
 from standfast.console.work.query_cache import CachedResult
 from standfast.ids import ServiceName
-from standfast.wire.capacity import describe_capacity
-from standfast.wire.control import ServiceStatus
-from standfast.wire.forecast import FailureKind
+from standfast.wire.control.capacity import describe_capacity
+from standfast.wire.control.forecast import FailureKind
+from standfast.wire.control.protocol import ServiceStatus
+from standfast.wire.control.status_rows import collect_node_attributes
 from standfast.wire.health import Problem, ProblemKind
-from standfast.wire.status_rows import collect_node_attributes
 from standfast.wire.storage import DISK_KINDS, StorageKind
 from standfast.wire.storage_overview import StorageOverview, build_storage_overview
 

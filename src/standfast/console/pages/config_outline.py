@@ -6,9 +6,9 @@ Pure.
 from msgspec import Struct
 
 from standfast.conf.corosync.ports import list_link_ports
-from standfast.conf.document import Document
 from standfast.conf.model import Cluster, Service, walk_resources
 from standfast.conf.policy_model import AttributeRule, Constraint, OrderMode, Relation
+from standfast.conf.syntax.document import Document
 
 
 class ServiceOutline(Struct, frozen=True, kw_only=True):

@@ -11,8 +11,8 @@ from math import inf
 from msgspec import Struct
 
 from standfast.alerting.problem_builder import shorten_service_name
+from standfast.conf.checks.rule_graph import describe_rule
 from standfast.conf.policy_model import AttributeRule, Constraint, OrderMode
-from standfast.conf.rule_graph import describe_rule
 from standfast.console.pages.badges import make_natural_key
 from standfast.console.pages.config_outline import ConfigOutline
 

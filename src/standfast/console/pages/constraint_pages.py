@@ -3,12 +3,12 @@
 from starlette.responses import Response
 
 from standfast.console.composer.constraint_list import list_constraints, list_domain_rows
-from standfast.console.pages.ban_actions import map_ban_actions
+from standfast.console.pages.actions.ban_actions import map_ban_actions
 from standfast.console.pages.cached_queries import get_config_outline
 from standfast.console.pages.config_outline import ConfigOutline
-from standfast.console.pages.config_view import get_config_view
 from standfast.console.pages.constraint_graph import GRAPHS_PER_PAGE, group_related_services, lay_out_graph
-from standfast.console.pages.editing import CONSTRAINTS, is_offline, render_editable_page
+from standfast.console.pages.editor.config_view import get_config_view
+from standfast.console.pages.editor.editing import CONSTRAINTS, is_offline, render_editable_page
 from standfast.console.pages.page_rendering import get_requested_cluster
 from standfast.console.pages.paging import select_page
 from standfast.console.pages.service_table import PAGE_SIZE, list_service_entries

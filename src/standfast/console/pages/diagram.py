@@ -12,12 +12,12 @@ from standfast.alerting.problem_builder import shorten_service_name
 from standfast.console.cluster_picture import ClusterPicture, NodePicture
 from standfast.console.pages import badges
 from standfast.text import format_bytes
-from standfast.wire.control import ServiceStatus
-from standfast.wire.forecast import FailureForecast, ServiceForecast
+from standfast.wire.control.forecast import FailureForecast, ServiceForecast
+from standfast.wire.control.protocol import ServiceStatus
+from standfast.wire.control.replicas import CopyStatus
 from standfast.wire.health import ServiceCondition
-from standfast.wire.legacy_warnings import decode_warning
+from standfast.wire.legacy.warnings import decode_warning
 from standfast.wire.replica_agent import ReplicaState
-from standfast.wire.replicas import CopyStatus
 
 SERVICES_MAX = 7  # in each list of a card; the rest are counted
 SERVICES_MAX_OF_MANY = 3

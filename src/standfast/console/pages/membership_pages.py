@@ -5,7 +5,7 @@ from starlette.responses import Response
 from standfast.console.cluster_picture import ClusterPicture
 from standfast.console.http_errors import ConflictError, RequestError
 from standfast.console.nodes.pairing import parse_address
-from standfast.console.pages.actions import describe_quorum_impact
+from standfast.console.pages.actions.cluster_actions import describe_quorum_impact
 from standfast.console.pages.badges import find_node_status
 from standfast.console.pages.cluster_pages import get_requested_node
 from standfast.console.pages.node_queries import predict_consequences
@@ -13,7 +13,7 @@ from standfast.console.pages.page_rendering import get_requested_cluster, render
 from standfast.console.pages.template_functions import cluster_url, node_url
 from standfast.console.web.request_context import RequestContext
 from standfast.console.work.job import JobAction
-from standfast.wire.ricci import Daemon, Right
+from standfast.wire.management.ricci import Daemon, Right
 
 NODES_MAX = 16  # in the form
 _LEAVES_TWO_NODE_MODE = (

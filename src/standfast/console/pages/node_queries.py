@@ -6,7 +6,7 @@ from typing import TypeVar
 from msgspec import Struct
 
 from standfast.console.http_errors import RequestError
-from standfast.console.pages.consequences import PredictedEffects, parse_dry_run_output
+from standfast.console.pages.actions.consequences import PredictedEffects, parse_dry_run_output
 from standfast.console.web.request_context import RequestContext
 from standfast.decoding import UnreadableError, from_json
 

@@ -13,16 +13,16 @@ from standfast.console.config.drafts import parse_draft_text
 from standfast.console.http_errors import RequestError
 from standfast.console.pages.badges import get_resource_badge
 from standfast.console.pages.cluster_pages import get_requested_node, get_requested_service
-from standfast.console.pages.fencing_sequence import FencingExplanation, list_fencing_steps
+from standfast.console.pages.fencing.fencing_sequence import FencingExplanation, list_fencing_steps
 from standfast.console.pages.node_queries import predict_consequences, run_json_query, run_read_only_command
 from standfast.console.pages.page_rendering import get_requested_cluster, render_cluster_tab
 from standfast.console.pages.paging import select_page
 from standfast.console.pages.timeline import SPANS, TimelineReport, build_chart, prepare_report
 from standfast.console.pages.timeline_events import EVENTS_PER_PAGE, list_events
 from standfast.console.web.request_context import RequestContext
-from standfast.ledger.legacy_text import strip_placement_choice
+from standfast.ledger.legacy.text import strip_placement_choice
 from standfast.text import format_duration
-from standfast.wire.control import History
+from standfast.wire.control.protocol import History
 
 LOG_LINES = 200
 DOCTOR_S = 60.0  # some checks wait for timeouts

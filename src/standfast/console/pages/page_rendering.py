@@ -11,13 +11,13 @@ from starlette.responses import Response
 
 from standfast.console.cluster_picture import ClusterPicture
 from standfast.console.http_errors import NodeError, RequestError
-from standfast.console.pages.config_view import get_config_view
+from standfast.console.pages.editor.config_view import get_config_view
 from standfast.console.pages.template_functions import TEMPLATE_GLOBALS
 from standfast.console.permissions import AccessRequirement
 from standfast.console.web.endpoint import RequestHandler
 from standfast.console.web.events import build_event_stream
 from standfast.console.web.request_context import RequestContext
-from standfast.wire.ricci import Right
+from standfast.wire.management.ricci import Right
 
 WHOLE = "base.html"
 FOLLOWED = "base.html, and followed"  # the full page, with live updates

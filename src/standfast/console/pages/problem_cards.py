@@ -8,9 +8,13 @@ from collections.abc import Collection, Iterable, Mapping
 from msgspec.structs import replace
 
 from standfast.console.cluster_picture import ClusterPicture
-from standfast.console.pages.action import Action
-from standfast.console.pages.actions import list_cluster_actions, list_fencing_actions, list_node_actions
-from standfast.console.pages.service_actions import list_service_actions
+from standfast.console.pages.actions.action import Action
+from standfast.console.pages.actions.cluster_actions import (
+    list_cluster_actions,
+    list_fencing_actions,
+    list_node_actions,
+)
+from standfast.console.pages.actions.service_actions import list_service_actions
 from standfast.wire.health import Problem, ProblemKind, RemedyOperation, Severity
 
 SHOWN_MAX = 3  # further problems are folded, so that the rest of the page stays in view

@@ -6,23 +6,19 @@ from functools import wraps
 from starlette.responses import Response
 
 from standfast.console.pages import (
-    account_pages,
-    action_pages,
     alert_pages,
     audit_pages,
     boot_server_pages,
     cluster_pages,
     constraint_pages,
-    editor_routes,
-    fence_setup_pages,
-    fencing_pages,
-    guided_pages,
-    login_pages,
     membership_pages,
     node_query_pages,
     service_export,
-    two_factor_pages,
 )
+from standfast.console.pages.accounts import account_pages, login_pages, two_factor_pages
+from standfast.console.pages.actions import action_pages
+from standfast.console.pages.editor import editor_routes, guided_pages
+from standfast.console.pages.fencing import fence_setup_pages, fencing_pages
 from standfast.console.pages.page_rendering import (
     make_full_page_handler,
     make_live_update_handler,
@@ -31,7 +27,7 @@ from standfast.console.permissions import AccessRequirement
 from standfast.console.web import operations
 from standfast.console.web.endpoint import Endpoint, RequestHandler
 from standfast.console.web.request_context import RequestContext
-from standfast.wire.ricci import Right
+from standfast.wire.management.ricci import Right
 
 ONE = "/clusters/{cluster}"
 _ADMIN = AccessRequirement.ADMINISTRATOR

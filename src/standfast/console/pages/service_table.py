@@ -12,7 +12,7 @@ from standfast.alerting.service_summary import ServiceSummary, summarize_service
 from standfast.console.cluster_picture import ClusterPicture
 from standfast.console.pages import badges
 from standfast.console.pages.config_outline import ConfigOutline, ServiceOutline
-from standfast.wire.control import ServiceStatus
+from standfast.wire.control.protocol import ServiceStatus
 
 PAGE_SIZE = 50
 WORDS_MAX = 20  # of a search; further ones are ignored

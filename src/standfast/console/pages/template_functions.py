@@ -15,16 +15,19 @@ from standfast.alerting.service_summary import ServiceSummary, count_running_ser
 from standfast.cli.fencing.fence_text import HOW
 from standfast.cli.times import LOCAL_TIME
 from standfast.console.cluster_picture import ClusterPicture, NodePicture
-from standfast.console.pages import actions, badges
-from standfast.console.pages.action import Action, format_equivalent_command, supports_protocol
-from standfast.console.pages.bulk_actions import (
+from standfast.console.pages import badges
+from standfast.console.pages.actions import cluster_actions as actions
+from standfast.console.pages.actions.action import Action, format_equivalent_command, supports_protocol
+from standfast.console.pages.actions.bulk_actions import (
     BULK_NODE_ACTIONS,
     BULK_SERVICE_ACTIONS,
 )
-from standfast.console.pages.clone_actions import list_clone_actions, list_copy_actions
-from standfast.console.pages.consequences import summarize_interruptions
+from standfast.console.pages.actions.clone_actions import list_clone_actions, list_copy_actions
+from standfast.console.pages.actions.consequences import summarize_interruptions
+from standfast.console.pages.actions.service_actions import list_service_actions
+from standfast.console.pages.actions.storage_actions import list_storage_actions
 from standfast.console.pages.diagram import truncate_text
-from standfast.console.pages.fence_table import fence_rows, list_recent_fencings, summarize_fencing
+from standfast.console.pages.fencing.fence_table import fence_rows, list_recent_fencings, summarize_fencing
 from standfast.console.pages.paging import build_query_url
 from standfast.console.pages.problem_cards import (
     SHOWN_MAX,
@@ -34,13 +37,11 @@ from standfast.console.pages.problem_cards import (
     pair_problems,
     select_problems,
 )
-from standfast.console.pages.service_actions import list_service_actions
 from standfast.console.pages.service_table import find_copy
-from standfast.console.pages.storage_actions import list_storage_actions
 from standfast.text import format_bytes
 from standfast.wire.health import Problem, Severity
+from standfast.wire.management.ricci import Daemon, Right
 from standfast.wire.remedy_names import PRIMARY_NAMES_SINCE
-from standfast.wire.ricci import Daemon, Right
 from standfast.wire.storage import describe_kind
 from standfast.wire.storage_overview import describe_locks, describe_properties
 

@@ -21,7 +21,7 @@ from standfast.ledger.isolation import cut_rows, mark_unknown_without_quorum
 from standfast.ledger.report import Report
 from standfast.ledger.timeline_rows import TimelineRow
 from standfast.text import format_duration
-from standfast.wire.control import Status
+from standfast.wire.control.protocol import Status
 
 HUES = 8  # of nodes, by their names; the style sheet has as many
 SPANS = (("6h", "6 hours"), ("24h", "24 hours"), ("7d", "7 days"), ("30d", "30 days"))

@@ -18,7 +18,7 @@ from standfast.ids import ServiceName
 from standfast.ledger.absences import Absence
 from standfast.ledger.incidents import merge_repeated_outages
 from standfast.ledger.isolation import NO_QUORUM, get_known_end_ms
-from standfast.ledger.legacy_report import complete_action, is_caused_by
+from standfast.ledger.legacy.report import complete_action, is_caused_by
 from standfast.ledger.outage_shares import OutageShare
 from standfast.ledger.report import (
     UNRECORDED_FENCING,

@@ -9,7 +9,7 @@ from standfast.console.pages.tests.visitor import Visitor
 from standfast.console.status_source import SILENT_MS, NodeObservation
 from standfast.monitoring.daemon_poll import PollResult
 from standfast.monitoring.tests.looks import look, lose_node, service
-from standfast.wire.ricci import NodeReport
+from standfast.wire.management.ricci import NodeReport
 
 HEALTHY = look(service("service:db", owner="vapp2"), service("service:web"))
 

@@ -9,9 +9,9 @@ from standfast.console.cluster_picture import ClusterPicture
 from standfast.console.cluster_view import build_cluster_status_view
 from standfast.console.status_source import NodeObservation
 from standfast.ids import NodeId, ServiceName
-from standfast.wire.control import Election, Membership, NodeState, NodeStatus, ServiceStatus, Status
+from standfast.wire.control.protocol import Election, Membership, NodeState, NodeStatus, ServiceStatus, Status
 from standfast.wire.health import Severity
-from standfast.wire.ricci import Daemon, NodeReport
+from standfast.wire.management.ricci import Daemon, NodeReport
 
 NOW_MS = 1_800_000_000_000
 

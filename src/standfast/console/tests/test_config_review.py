@@ -3,7 +3,7 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from standfast.conf.findings import (
+from standfast.conf.checks.findings import (
     NOWHERE,
     SourcePosition,
     error,

@@ -16,7 +16,7 @@ from standfast.console.permissions import ROLES, AccessRequirement, Grants, add_
 from standfast.console.serving import ROUTES
 from standfast.console.web.endpoint import Endpoint
 from standfast.console.web.request_context import RequestContext
-from standfast.wire.ricci import Right
+from standfast.wire.management.ricci import Right
 
 
 class Scope(Struct):

@@ -8,7 +8,7 @@ from starlette.responses import Response
 
 from standfast.console.permissions import AccessRequirement
 from standfast.console.web.request_context import RequestContext
-from standfast.wire.ricci import Right
+from standfast.wire.management.ricci import Right
 
 RequestHandler = Callable[[RequestContext], Awaitable[Response]]
 

@@ -12,7 +12,7 @@ from starlette.responses import Response, StreamingResponse
 from standfast.console.http_errors import RequestError
 from standfast.console.web.request_context import RequestContext
 from standfast.console.work.task import OutputChunk, Task
-from standfast.wire.ricci import Right
+from standfast.wire.management.ricci import Right
 
 GATHER_S = 0.2  # changes within this time are sent together
 PAUSE_S = 5.0  # interval for keepalives and permission checks

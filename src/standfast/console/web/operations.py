@@ -4,7 +4,7 @@ from standfast.console.accounts.tokens import Token
 from standfast.console.http_errors import ConflictError, ForbiddenError, RequestError
 from standfast.console.permissions import Grants, describe_grants
 from standfast.console.web.request_context import RequestContext, get_cookie_name
-from standfast.wire.ricci import Right
+from standfast.wire.management.ricci import Right
 
 
 async def add_user(

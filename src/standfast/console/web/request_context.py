@@ -20,7 +20,7 @@ from standfast.console.work.commands import Requester
 from standfast.console.work.task import OutputChunk, Task
 from standfast.console.work.task_access import can_read_output
 from standfast.decoding import UnreadableError, from_json
-from standfast.wire.ricci import Right
+from standfast.wire.management.ricci import Right
 
 _BEARER = "bearer "
 

@@ -2,7 +2,7 @@
 
 from standfast.console.web.request_context import RequestContext
 from standfast.console.work.task import Task
-from standfast.wire.ricci import Right
+from standfast.wire.management.ricci import Right
 
 
 async def cancel_requested_task(visit: RequestContext) -> Task:

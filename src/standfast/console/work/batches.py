@@ -24,10 +24,10 @@ from standfast.console.work.tasks import (
 )
 from standfast.decoding import UnreadableError
 from standfast.errors import StandfastError
-from standfast.wire import rolling_reboot
-from standfast.wire.control import Status
-from standfast.wire.ricci import Daemon
-from standfast.wire.rollout import RESUME_HINT, Rollout, resolve_rollout_state
+from standfast.wire.control.protocol import Status
+from standfast.wire.control.rollout import RESUME_HINT, Rollout, resolve_rollout_state
+from standfast.wire.management import rolling_reboot
+from standfast.wire.management.ricci import Daemon
 
 RETURN_S_MAX = 1800.0  # timeout for a rebooted node to rejoin; large machines boot slowly
 LOOK_S = 2.0

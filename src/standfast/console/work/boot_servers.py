@@ -16,7 +16,7 @@ from standfast.console.store.database import Database
 from standfast.console.store.records import Records
 from standfast.console.work.commands import Requester, build_command_call
 from standfast.decoding import UnreadableError, collapse_to_line, from_json
-from standfast.wire.ricci import Right
+from standfast.wire.management.ricci import Right
 
 EVERY_S = 20.0
 ANSWER_S = 15.0

@@ -17,7 +17,7 @@ from standfast.console.store.records import Records
 from standfast.console.work.commands import CommandRunner, Requester
 from standfast.decoding import UnreadableError, from_json
 from standfast.ledger.report import Fencing, Outage
-from standfast.wire.ricci import Right
+from standfast.wire.management.ricci import Right
 
 INTERVAL_MS = 20_000  # minimum time between two reports of a cluster
 OVERLAP_MS = 10 * 60_000  # consecutive reports overlap, because nodes can learn of an event late

@@ -11,8 +11,8 @@ from standfast.console.nodes.clusters import ClusterRegistry
 from standfast.console.work.commands import CommandRunner, Requester
 from standfast.console.work.tasks import TaskManager
 from standfast.decoding import UnreadableError, from_json
-from standfast.wire.fencing import FenceReport
-from standfast.wire.ricci import Right
+from standfast.wire.control.fencing import FenceReport
+from standfast.wire.management.ricci import Right
 
 EVERY_MS = 5 * 60 * 1000
 AGAIN_MS = (

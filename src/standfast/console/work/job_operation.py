@@ -24,7 +24,7 @@ from standfast.operations.cluster.remove_node import RemoveNode
 from standfast.operations.cluster.setup import SetUpCluster
 from standfast.operations.cluster.start_stop import StartCluster, StopCluster
 from standfast.operations.cluster.transport import CommandOutput, NodeAccess, NodeCommand
-from standfast.wire import node_steps
+from standfast.wire.steps import node_steps
 
 JOIN_S_MAX = 300
 

@@ -9,7 +9,7 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from standfast.conf.edit.node_edits import delete_node, find_node, render_initial_conf
-from standfast.conf.parse import parse
+from standfast.conf.syntax.parse import parse
 from standfast.console.accounts.users import Users
 from standfast.console.http_errors import ConflictError, NodeError, NotFoundError, RequestError
 from standfast.console.nodes.agent_client import AgentClient
@@ -24,8 +24,8 @@ from standfast.console.work.job_operation import publish_step, run_job_operation
 from standfast.console.work.task import Step, Task, TaskState
 from standfast.console.work.tasks import DONE, RunningTask, TaskManager, TaskOutcome, Work
 from standfast.errors import ConfError, StandfastError
-from standfast.wire import ricci
-from standfast.wire.node_steps import LIVE_CHANGE_MARKER, NODES_MAX
+from standfast.wire.management import ricci
+from standfast.wire.steps.node_steps import LIVE_CHANGE_MARKER, NODES_MAX
 
 
 class JobRunner:

@@ -12,7 +12,7 @@ from standfast.console.work.commands import CommandRunner, Requester, build_comm
 from standfast.console.work.task import Step, Task, TaskState
 from standfast.console.work.tasks import RunningTask, TaskManager, TaskOutcome, summarize_steps
 from standfast.decoding import UnreadableError, from_json
-from standfast.wire.bulk import BulkOutput, StepState
+from standfast.wire.management.bulk import BulkOutput, StepState
 
 _TASK_STATES = {
     StepState.PENDING: None,

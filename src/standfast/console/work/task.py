@@ -5,7 +5,7 @@ from enum import StrEnum
 from msgspec import Struct
 
 from standfast.console.store.records import pin_released_name
-from standfast.wire.ricci import Right
+from standfast.wire.management.ricci import Right
 
 
 class TaskState(StrEnum):

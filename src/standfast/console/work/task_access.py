@@ -11,7 +11,7 @@ from standfast.command_line.remote_access import ARGUMENT_BYTES_MAX, ARGUMENTS_M
 from standfast.command_line.table import list_subcommands
 from standfast.conf.redact import HIDDEN, is_secret, redact_value
 from standfast.console.work.task import Task
-from standfast.wire.ricci import Right
+from standfast.wire.management.ricci import Right
 
 
 def can_read_output(task: Task, rights: frozenset[Right]) -> bool:

@@ -18,7 +18,7 @@ from standfast.console.store.database import Database, StoreError
 from standfast.console.store.records import Records
 from standfast.console.work.task import OutputChunk, Step, Task, TaskState
 from standfast.decoding import collapse_to_line, from_json
-from standfast.wire.ricci import Right
+from standfast.wire.management.ricci import Right
 
 RUNNING_MAX = 64
 TITLE_CHARS_MAX = 300

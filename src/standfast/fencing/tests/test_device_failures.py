@@ -4,7 +4,7 @@ from standfast.conf.model import ClusterNode, FenceMethod, FenceStep
 from standfast.fencing.device_checks import CheckReport
 from standfast.fencing.device_failures import DeviceFailure, find_unresolved_failures, update_device_failures
 from standfast.ids import NodeId
-from standfast.wire.fencing import AgentRun, FencePath, Proof, Result
+from standfast.wire.control.fencing import AgentRun, FencePath, Proof, Result
 
 ONE, TWO = NodeId(1), NodeId(2)
 STEP = FenceStep(device="pdu", agent="fence_apc", arguments=())

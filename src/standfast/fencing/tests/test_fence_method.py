@@ -3,10 +3,10 @@
 import pytest
 from msgspec.structs import replace
 
-from standfast.conf.document import Document
 from standfast.conf.messaging import Messaging, Totem
 from standfast.conf.model import Cluster, ClusterNode, FenceMethod, FenceStep
-from standfast.conf.parse import parse
+from standfast.conf.syntax.document import Document
+from standfast.conf.syntax.parse import parse
 from standfast.fencing.arguments import (
     RUN_S_MAX,
     RUN_S_MIN,

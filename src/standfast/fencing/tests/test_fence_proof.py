@@ -14,7 +14,7 @@ from standfast.fencing.device_checks import (
     is_report_complete,
 )
 from standfast.ids import NodeId
-from standfast.wire.fencing import FencePath, Proof
+from standfast.wire.control.fencing import FencePath, Proof
 
 ONE, TWO = NodeId(1), NodeId(2)
 

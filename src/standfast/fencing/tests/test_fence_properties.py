@@ -19,7 +19,7 @@ from standfast.fencing.device_checks import (
 )
 from standfast.fencing.domain import AttemptId, BeginFencing, CancelAttempt, FenceDomain, StartAttempt
 from standfast.ids import BootId, Incarnation, NodeId
-from standfast.wire.fencing import AgentRun, FencePath, Proof, Result
+from standfast.wire.control.fencing import AgentRun, FencePath, Proof, Result
 from standfast.wire.reason_encoding import decode_reason_hook, encode_reason
 from standfast.wire.reasons import ReasonCode
 

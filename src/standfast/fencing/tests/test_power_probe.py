@@ -10,7 +10,7 @@ from standfast.fencing.power_probe import (
     compute_suspicion_ms,
     plan_power_probe,
 )
-from standfast.wire.fencing import FencePath, Proof
+from standfast.wire.control.fencing import FencePath, Proof
 
 DEVICES = {
     "bmc": 'agent="fence_ipmilan" ip="10.0.0.1"',

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from standfast.conf.parse import parse
+from standfast.conf.syntax.parse import parse
 from standfast.errors import ConfError, StandfastError
 from standfast.lab.cluster import LabOptions, build_lab_layout
 from standfast.lab.layout import (

@@ -4,8 +4,8 @@ from msgspec.structs import replace
 
 from standfast.ids import NodeId, ServiceName
 from standfast.monitoring.daemon_poll import PollResult
-from standfast.wire.control import Election, Membership, NodeState, NodeStatus, ServiceStatus, Status
-from standfast.wire.ricci import Daemon
+from standfast.wire.control.protocol import Election, Membership, NodeState, NodeStatus, ServiceStatus, Status
+from standfast.wire.management.ricci import Daemon
 
 DEAD = PollResult(daemon=Daemon.DOWN, because="the daemon is not running")
 

@@ -9,8 +9,8 @@ import pytest
 
 from standfast.command_line.dispatch import dispatch_command
 from standfast.monitoring.alert_commands import add_receiver, remove_receiver
-from standfast.wire.node_steps import ALERTS_FILE
 from standfast.wire.paths import PREFIX_VARIABLE
+from standfast.wire.steps.node_steps import ALERTS_FILE
 
 FIRST, SECOND = {"url": "https://a.example/s3cret"}, {"url": 'https://b.example/"\\', "format": "teams"}
 HOOK = f"# chat\n[[hook]]\nurl = '{FIRST['url']}'"

@@ -21,11 +21,11 @@ from standfast.monitoring.ledger_summary_cache import (
 from standfast.monitoring.metrics import render_node_metrics
 from standfast.monitoring.snmp_objects import ROOT, build_mib_objects
 from standfast.monitoring.tests.looks import DEAD, look, lose_node, service
-from standfast.wire.fencing import FencePath, FenceReport, PathReport, Proof
+from standfast.wire.control.fencing import FencePath, FenceReport, PathReport, Proof
+from standfast.wire.control.monitoring import Link, Monitoring
 from standfast.wire.ledger import DAY_MS, encode_line, make_log_file_name
-from standfast.wire.monitoring import Link, Monitoring
+from standfast.wire.management.ricci import Daemon, NodeReport
 from standfast.wire.paths import paths_under
-from standfast.wire.ricci import Daemon, NodeReport
 
 SERVICES = service("service:db"), service("service:web", "stopped", None)
 LINKS = Monitoring(

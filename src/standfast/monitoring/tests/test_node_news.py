@@ -12,9 +12,9 @@ from standfast.ledger.tests.nights import START_MS, night
 from standfast.monitoring.daemon_poll import PollResult
 from standfast.monitoring.node_notifications import NodeAlertState, list_occurrences, update_alert_state
 from standfast.monitoring.tests.looks import DEAD, look, lose_node, service
+from standfast.wire.control.monitoring import Link, Monitoring
 from standfast.wire.health import Severity
 from standfast.wire.ledger import Cause, CauseKind
-from standfast.wire.monitoring import Link, Monitoring
 
 STOPPED, STARTED = service("service:web", "stopped", None), service("service:web")
 

@@ -9,7 +9,7 @@ from standfast.monitoring.daemon_poll import PollResult
 from standfast.monitoring.snmp_objects import ROOT, build_mib_objects
 from standfast.monitoring.snmp_program import VALUE_BYTES_MAX, MibTree, answer_requests
 from standfast.monitoring.tests.looks import DEAD, look, service
-from standfast.wire.monitoring import ConfiguredService, Monitoring
+from standfast.wire.control.monitoring import ConfiguredService, Monitoring
 
 TOP = ".1.3.6.1.4.1.2312.8"
 WEB = Monitoring(links=(), services=(ConfiguredService(ServiceName("service:web"), autostart=False),))

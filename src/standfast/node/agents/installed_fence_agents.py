@@ -11,11 +11,11 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
+from standfast.conf.checks.findings import Finding
 from standfast.conf.fencing.fence_agent_quirks import PREFIX, is_fence_agent
 from standfast.conf.fencing.self_fencing import DISK_AGENT, is_self_fencing
-from standfast.conf.findings import Finding
 from standfast.conf.model import FenceStep
-from standfast.conf.parse import parse_or_report
+from standfast.conf.syntax.parse import parse_or_report
 from standfast.engine.corosync.blocking import call_in_thread_with_timeout
 from standfast.fencing.metadata import AgentMetadata, read_agent_metadata
 from standfast.linux.programs import SYSTEM_PATH

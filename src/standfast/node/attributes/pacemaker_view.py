@@ -13,7 +13,7 @@ from standfast.conf.instances import make_copy_name, make_primary_name
 from standfast.conf.model import ClusterNode, Service
 from standfast.ids import NodeId
 from standfast.resources.ocf_agents import list_ocf_resources
-from standfast.services.record import ServiceState
+from standfast.services.state.record import ServiceState
 from standfast.wire.attributes import CLUSTER, AttributeKind, NodeAttribute
 
 VERSION = "2.1.7"  # the Pacemaker release whose command syntax is emulated

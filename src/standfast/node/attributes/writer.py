@@ -15,7 +15,7 @@ from standfast.cluster.replication.feature_level import Requirement, describe_un
 from standfast.cluster.replication.releases import CLONES_SINCE
 from standfast.cluster.replication.replica import get_coordinator
 from standfast.cluster.store.store_replication import is_store_durable
-from standfast.conf.attribute_syntax import describe_invalid_attribute
+from standfast.conf.syntax.attribute_syntax import describe_invalid_attribute
 from standfast.errors import RefusedError
 from standfast.node.files.attribute_file import SavedAttributes, read_saved_attributes, save_attributes
 from standfast.node.files.node_paths import NodePaths

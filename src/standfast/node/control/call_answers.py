@@ -3,7 +3,7 @@
 from standfast.cluster.state import (
     Outcome,
 )
-from standfast.wire import control
+from standfast.wire.control import protocol as control
 from standfast.wire.operations import Code
 
 

@@ -17,12 +17,12 @@ from standfast.node.control.peer_credentials import (
     AccessLevel,
     OperatorGroups,
 )
-from standfast.wire.config import UpdateRejected
-from standfast.wire.control import Answer, Call, Failure, Progress, ServiceOperationResult
-from standfast.wire.fencing import Fenced
+from standfast.wire.control.config import UpdateRejected
+from standfast.wire.control.fencing import Fenced
+from standfast.wire.control.protocol import Answer, Call, Failure, Progress, ServiceOperationResult
+from standfast.wire.control.rollout import RolloutStatus
 from standfast.wire.ledger import CALL_FAILED, CALL_RECEIVED, LedgerLine, Requester
 from standfast.wire.operations import RESULTS, Code
-from standfast.wire.rollout import RolloutStatus
 
 TEXT_CHARS_MAX = 500  # of each field that a caller can influence
 

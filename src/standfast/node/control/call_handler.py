@@ -40,8 +40,8 @@ from standfast.node.control.status_line import find_view_change_start_ms
 from standfast.node.control.status_watch import StatusLongPollHandler
 from standfast.node.control.support_handler import SupportHandler
 from standfast.node.files.event_history import NodeHistory
-from standfast.wire import control
-from standfast.wire.config import (
+from standfast.wire.control import protocol as control
+from standfast.wire.control.config import (
     CheckConfig,
     GetChanges,
     GetConfig,
@@ -50,17 +50,17 @@ from standfast.wire.config import (
     StopCluster,
     UpdateConfig,
 )
-from standfast.wire.daemon import GetDaemon, RestartDaemon, SetDebug
-from standfast.wire.fencing import CheckFencing, ConfirmFenced, FenceNode, GetFencing
-from standfast.wire.forecast import GetForecast
-from standfast.wire.maintenance import ChangeMaintenance
-from standfast.wire.monitoring import GetMonitoring
-from standfast.wire.objections import GetObjections
-from standfast.wire.replicas import ChangeReplica
-from standfast.wire.rollout import BeginRollout, ChangeRollout, GetRollout
+from standfast.wire.control.daemon import GetDaemon, RestartDaemon, SetDebug
+from standfast.wire.control.fencing import CheckFencing, ConfirmFenced, FenceNode, GetFencing
+from standfast.wire.control.forecast import GetForecast
+from standfast.wire.control.maintenance import ChangeMaintenance
+from standfast.wire.control.monitoring import GetMonitoring
+from standfast.wire.control.objections import GetObjections
+from standfast.wire.control.replicas import ChangeReplica
+from standfast.wire.control.rollout import BeginRollout, ChangeRollout, GetRollout
+from standfast.wire.control.support import GatherSupport
+from standfast.wire.control.why_not_elsewhere import GetAlternativeNodes
 from standfast.wire.storage_inspection import InspectStorage
-from standfast.wire.support import GatherSupport
-from standfast.wire.why_not_elsewhere import GetAlternativeNodes
 
 
 class CallHandler:

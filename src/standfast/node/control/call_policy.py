@@ -13,20 +13,22 @@ from standfast.conf.instances import get_configured_name
 from standfast.ids import NodeId
 from standfast.node.control.node_lookup import find_node
 from standfast.node.control.peer_credentials import AccessLevel
-from standfast.services.record import ServiceRecord
+from standfast.services.state.record import ServiceRecord
 from standfast.text import format_duration
-from standfast.wire import attributes, config, control, daemon, fencing, locks, rollout
+from standfast.wire import attributes
 from standfast.wire.bans import Ban, list_bans
-from standfast.wire.forecast import GetForecast
+from standfast.wire.control import config, daemon, fencing, locks, rollout
+from standfast.wire.control import protocol as control
+from standfast.wire.control.forecast import GetForecast
+from standfast.wire.control.maintenance import ChangeMaintenance, MaintenanceAction
+from standfast.wire.control.monitoring import GetMonitoring
+from standfast.wire.control.objections import GetObjections
+from standfast.wire.control.replicas import ACTION_VERBS, ChangeReplica
+from standfast.wire.control.support import GatherSupport
+from standfast.wire.control.why_not_elsewhere import GetAlternativeNodes
 from standfast.wire.ledger import RequestKind
-from standfast.wire.maintenance import ChangeMaintenance, MaintenanceAction
-from standfast.wire.monitoring import GetMonitoring
 from standfast.wire.node_maintenance import MAINTENANCE_ATTRIBUTE
-from standfast.wire.objections import GetObjections
-from standfast.wire.replicas import ACTION_VERBS, ChangeReplica
 from standfast.wire.storage_inspection import InspectStorage
-from standfast.wire.support import GatherSupport
-from standfast.wire.why_not_elsewhere import GetAlternativeNodes
 
 
 class Change(Struct, frozen=True):

@@ -13,11 +13,11 @@ from msgspec.structs import replace
 from standfast.command_line.table import get_module_name
 from standfast.conf.redact_output import make_redactor
 from standfast.decoding import collapse_to_line
-from standfast.ledger.legacy_text import parse_requester
+from standfast.ledger.legacy.text import parse_requester
 from standfast.linux.process_table import read_process_stat
 from standfast.node.control.peer_credentials import PeerCredentials
+from standfast.wire.control.rollout import PROGRAM as ROLLOUT_WORKER
 from standfast.wire.ledger import Requester
-from standfast.wire.rollout import PROGRAM as ROLLOUT_WORKER
 
 COMMAND_CHARS_MAX = 200
 BYTES_MAX = 128 * 1024  # read limit for a process's command line and environment

@@ -4,13 +4,13 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from standfast.conf.document import Document
-from standfast.conf.parse import BYTES_MAX, parse_or_report
 from standfast.conf.redact import redact_document
-from standfast.conf.write import render_canonical_xml
+from standfast.conf.syntax.document import Document
+from standfast.conf.syntax.parse import BYTES_MAX, parse_or_report
+from standfast.conf.syntax.write import render_canonical_xml
 from standfast.this_machine.conf_file import list_archived_versions, read_file
-from standfast.wire.config import LOCAL_FILE, StoredConfig
-from standfast.wire.control import Failure
+from standfast.wire.control.config import LOCAL_FILE, StoredConfig
+from standfast.wire.control.protocol import Failure
 from standfast.wire.paths import VERSION_SUFFIX
 
 

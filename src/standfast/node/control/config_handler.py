@@ -13,6 +13,8 @@ from standfast.cluster.replication.packed_entries import get_message_size_limit,
 from standfast.cluster.replication.releases import HEALTH_SINCE, PACKED_SINCE
 from standfast.cluster.replication.replica import find_common_protocol
 from standfast.cluster.state import ConfigRequest, HaltRequest, Outcome
+from standfast.conf.checks.resource_conflicts import list_added_conflicts
+from standfast.conf.checks.update import check_update, format_stale_version_error
 from standfast.conf.corosync.reload import (
     describe_reloadable_changes,
     explain_why_corosync_is_needed,
@@ -21,8 +23,6 @@ from standfast.conf.corosync.reload import (
 )
 from standfast.conf.load import LoadedConfig
 from standfast.conf.model import Cluster
-from standfast.conf.resource_conflicts import list_added_conflicts
-from standfast.conf.update import check_update, format_stale_version_error
 from standfast.ids import NodeId
 from standfast.node.agents.discovery import format_validator_version
 from standfast.node.agreed_timers import adapt_config_to_oldest_release, get_effective_config
@@ -34,8 +34,8 @@ from standfast.node.corosync.live_reload import CorosyncReloader
 from standfast.node.event_loop_yielding import run_in_thread_if_large_input
 from standfast.node.files.boot_server_copy import BootServerConfigSync
 from standfast.resources.resource import ServiceTrees
-from standfast.wire import config
-from standfast.wire.control import Answer, Failure, Progress
+from standfast.wire.control import config
+from standfast.wire.control.protocol import Answer, Failure, Progress
 from standfast.wire.operations import FULL_STOP_SINCE, Code
 
 CONFIG_SHARE = 4  # a configuration may fill a quarter of a message: the state also holds the active one

@@ -11,19 +11,19 @@ from standfast.cluster.forecast.request_forecast import forecast_request
 from standfast.cluster.replication.releases import POLICY_SINCE
 from standfast.cluster.state import ClusterState, ConfigRequest
 from standfast.conf.corosync.reload import describe_reloadable_changes
-from standfast.conf.document import Document
 from standfast.conf.edit.diff import diff_configurations
 from standfast.conf.instances import get_configured_name, is_primary, list_instances
 from standfast.conf.model import Cluster
-from standfast.conf.parse import parse_or_report
+from standfast.conf.syntax.document import Document
+from standfast.conf.syntax.parse import parse_or_report
 from standfast.ids import NodeId, ServiceName
 from standfast.node.agreed_timers import get_effective_config
-from standfast.resources.legacy_reconfig import restrict_reconfig
+from standfast.resources.legacy.reconfig import restrict_reconfig
 from standfast.resources.order import stop_order
 from standfast.resources.resource import Finding, ServiceTrees, describe_missing_resources
 from standfast.resources.stop_rule_text import describe_stop_timeouts
-from standfast.services.on_fail import is_fenced_on_failed_stop
-from standfast.wire.config_plan import Plan, ServicePlan
+from standfast.services.state.on_fail import is_fenced_on_failed_stop
+from standfast.wire.control.config_plan import Plan, ServicePlan
 from standfast.wire.gfs2_journals import list_journal_warnings
 from standfast.wire.health import Check
 

@@ -21,10 +21,10 @@ from standfast.node.descriptor_reserve import DescriptorReserve
 from standfast.node.files.log import FailureStreak
 from standfast.node.listener import BackoffListener
 from standfast.node.stall_detection import read_boottime_ms
-from standfast.wire import control
 from standfast.wire.attributes import AttributeCall
+from standfast.wire.control import protocol as control
+from standfast.wire.control.locks import ApplicationCall
 from standfast.wire.ledger import Requester
-from standfast.wire.locks import ApplicationCall
 
 CLIENTS_MAX = 256  # concurrent connections, not counting streams, which have their own limits
 READ_ONLY_CLIENTS_MAX = 192  # concurrent connections of read-only users

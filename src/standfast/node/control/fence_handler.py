@@ -5,7 +5,6 @@ import time
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 
-from standfast.cluster.dlm_use import describe_recovery_obstacle
 from standfast.cluster.explanation.fence_status import build_fence_report
 from standfast.cluster.membership import get_incarnation
 from standfast.cluster.participant import Participant, compute_permission
@@ -18,6 +17,7 @@ from standfast.cluster.state import (
     OperatorRequest,
     Outcome,
 )
+from standfast.cluster.storage.dlm_use import describe_recovery_obstacle
 from standfast.conf.fencing.self_fencing import is_self_fencing
 from standfast.conf.model import ClusterNode
 from standfast.fencing.watchdog_wait import add_watchdog_arguments, is_being_fenced
@@ -29,8 +29,8 @@ from standfast.node.control.status_line import is_active_member
 from standfast.node.fencing.devices import FenceDeviceController, FenceOperationResult
 from standfast.node.fencing.fencelog import FenceLog
 from standfast.node.files.event_history import NodeHistory
-from standfast.wire import fencing
-from standfast.wire.control import Acknowledged, Failure, Progress
+from standfast.wire.control import fencing
+from standfast.wire.control.protocol import Acknowledged, Failure, Progress
 from standfast.wire.operations import Code
 from standfast.wire.reasons import Reason, ReasonCode
 

@@ -19,9 +19,9 @@ from standfast.engine.votequorum_info import VoteCount
 from standfast.node.agreed_timers import get_effective_config
 from standfast.node.control.control_socket import ReplyCallback
 from standfast.node.control.node_lookup import build_unknown_node_failure, find_node
-from standfast.services.proposal import ServiceRequest
-from standfast.wire.control import Answer, Failure, Moves
-from standfast.wire.maintenance import MAINTENANCE_NOTE
+from standfast.services.state.proposal import ServiceRequest
+from standfast.wire.control.maintenance import MAINTENANCE_NOTE
+from standfast.wire.control.protocol import Answer, Failure, Moves
 
 Plan = TypeVar("Plan")
 

@@ -17,10 +17,10 @@ from standfast.node.control.control_socket import ReplyCallback
 from standfast.node.control.node_lookup import build_unknown_node_failure, find_node
 from standfast.node.control.operator_requests import PendingRequests
 from standfast.node.files.event_history import NodeHistory
-from standfast.wire import control
-from standfast.wire.daemon import DaemonReport
+from standfast.wire.control import protocol as control
+from standfast.wire.control.daemon import DaemonReport
+from standfast.wire.control.locks import LockSummary
 from standfast.wire.health import WarningFields
-from standfast.wire.locks import LockSummary
 
 
 class DaemonContext(Protocol):

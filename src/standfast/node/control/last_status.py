@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from standfast.node.event_loop_yielding import compute_aligned_delay_s
 from standfast.node.files.files import remove_file, replace_file
-from standfast.wire.control import Status, encode_answer
+from standfast.wire.control.protocol import Status, encode_answer
 
 PAUSE_S = 2.0  # base interval between updates, and so the precision of the file's age
 SERVICES_PER_PAUSE = 250  # each such number of services adds one base interval, to limit CPU use

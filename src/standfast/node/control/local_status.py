@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from standfast.engine.votequorum_info import VoteCount
 from standfast.ids import ServiceName
 from standfast.node.services.resource_warnings import combine_warnings
-from standfast.wire.control import Status
+from standfast.wire.control.protocol import Status
 from standfast.wire.health import WarningFields
 
 

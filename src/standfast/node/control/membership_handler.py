@@ -15,7 +15,7 @@ from standfast.cluster.state import (
     OverrideRequest,
     VotesRequest,
 )
-from standfast.conf.stack_restart import describe_stack_dependency
+from standfast.conf.checks.stack_restart import describe_stack_dependency
 from standfast.membership.quorum import MemberRemoved, apply_quorum_event
 from standfast.node.control.call_answers import (
     build_acknowledgement,
@@ -27,8 +27,8 @@ from standfast.node.control.call_answers import (
 from standfast.node.control.control_socket import ReplyCallback
 from standfast.node.control.handler_context import HandlerContext
 from standfast.node.control.operator_requests import OutcomeCallback
-from standfast.services.work import Phase, may_run_locally
-from standfast.wire import control
+from standfast.services.work.reconcile import Phase, may_run_locally
+from standfast.wire.control import protocol as control
 from standfast.wire.operations import Code
 from standfast.wire.reasons import ReasonCode
 

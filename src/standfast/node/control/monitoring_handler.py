@@ -13,7 +13,7 @@ from standfast.engine.corosync.corosync_settings import read_link_statistics
 from standfast.errors import StandfastError
 from standfast.ids import NodeId
 from standfast.node.control.control_socket import ReplyCallback
-from standfast.wire.monitoring import ConfiguredService, Link, Monitoring
+from standfast.wire.control.monitoring import ConfiguredService, Link, Monitoring
 
 FRESH_S = 1.0  # cache lifetime of corosync's link statistics
 WAIT_S_MAX = 0.5  # timeout for corosync, after which the answer omits the links

@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from standfast.conf.model import ClusterNode
 from standfast.ids import NodeId
 from standfast.text import describe_unknown_node, match_node_name
-from standfast.wire.control import Failure
+from standfast.wire.control.protocol import Failure
 
 
 def find_node(named: Iterable[tuple[str, NodeId]], wanted: str) -> NodeId | None:

@@ -19,7 +19,7 @@ from standfast.node.control.call_gate import Caller, CallGate
 from standfast.node.control.control_socket import HandleCall
 from standfast.node.control.peer_credentials import AccessLevel
 from standfast.node.files.event_history import NodeHistory
-from standfast.wire.control import AcknowledgeFencing, Answer, Failure, Progress
+from standfast.wire.control.protocol import AcknowledgeFencing, Answer, Failure, Progress
 from standfast.wire.ledger import Requester
 
 DEFAULT_PATH = "/run/cluster/fenced_override"

@@ -13,7 +13,7 @@ from standfast.cluster.replication.releases import PEER_QUESTIONS_SINCE
 from standfast.ids import NodeId
 from standfast.node.control.control_socket import ReplyCallback
 from standfast.node.control.storage_inspector import StorageInspector
-from standfast.wire.objections import NODE_S_MAX, GetObjections, Objection, Objections
+from standfast.wire.control.objections import NODE_S_MAX, GetObjections, Objection, Objections
 from standfast.wire.storage_inspection import StorageFacts
 
 

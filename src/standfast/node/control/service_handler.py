@@ -30,12 +30,12 @@ from standfast.node.control.call_answers import (
 from standfast.node.control.control_socket import ReplyCallback
 from standfast.node.control.forecaster import Forecaster
 from standfast.node.control.handler_context import HandlerContext
-from standfast.services.proposal import ServiceRequest
-from standfast.wire import control
-from standfast.wire.maintenance import ChangeMaintenance, MaintenanceAction
+from standfast.services.state.proposal import ServiceRequest
+from standfast.wire.control import protocol as control
+from standfast.wire.control.maintenance import ChangeMaintenance, MaintenanceAction
+from standfast.wire.control.replicas import ChangeReplica, ReplicaAction
+from standfast.wire.control.why_not_elsewhere import AlternativeNodes
 from standfast.wire.operations import Code
-from standfast.wire.replicas import ChangeReplica, ReplicaAction
-from standfast.wire.why_not_elsewhere import AlternativeNodes
 
 SERVICE_CHARS_MAX = 255  # limit on a requested service name, which the cluster's answer repeats
 

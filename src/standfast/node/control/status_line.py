@@ -10,7 +10,7 @@ from standfast.cluster.state import ClusterState, MemberStatus
 from standfast.cluster.store.durable_store import FREEZE, get_record
 from standfast.conf.fencing.self_fencing import find_plan
 from standfast.ids import ServiceName
-from standfast.services.work import count_locally_active, may_run_locally
+from standfast.services.work.reconcile import count_locally_active, may_run_locally
 
 
 def format_status_line(node: Participant) -> str:

@@ -12,7 +12,7 @@ from msgspec import Struct, json
 from msgspec.structs import replace
 
 from standfast.node.control.control_socket import ReplyCallback
-from standfast.wire.control import AwaitStatus, GetStatus, Status, StatusUpdate
+from standfast.wire.control.protocol import AwaitStatus, GetStatus, Status, StatusUpdate
 
 WITHIN_S_MAX = 30.0  # maximum duration of a long poll
 WAITING_MAX = 64  # beyond this number of clients, the oldest one is answered early

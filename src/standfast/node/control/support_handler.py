@@ -11,8 +11,8 @@ from standfast.cluster.replication.releases import SUPPORT_SINCE
 from standfast.cluster.replication.replica import Session
 from standfast.ids import NodeId
 from standfast.node.control.control_socket import ReplyCallback
-from standfast.wire import support
-from standfast.wire.control import LINE_BYTES_MAX, Failure, Progress
+from standfast.wire.control import support
+from standfast.wire.control.protocol import LINE_BYTES_MAX, Failure, Progress
 
 # Timeout for the next chunk from any node; unfinished nodes then count as failed.
 SILENCE_S_MAX = 20.0

@@ -14,7 +14,7 @@ from standfast.cluster.replication.query_entries import SupportPage, SupportRequ
 from standfast.linux.kernel_calls import create_memfd
 from standfast.node.agents.output import extract_last_line
 from standfast.node.agents.process import ChildProcess, terminate_group
-from standfast.wire.support import PART_BYTES_MAX, PROGRAM, WORD_CHARS_MAX
+from standfast.wire.control.support import PART_BYTES_MAX, PROGRAM, WORD_CHARS_MAX
 
 PIECE_CHARS = 32 * 1024
 GATHER_S_MAX = 15.0  # timeout for the collector process, which also limits its own run time

@@ -40,11 +40,8 @@ from standfast.node.control.status_line import (
     is_leaving,
     needs_watchdog,
 )
-from standfast.node.daemon.application_api import ApplicationApi
 from standfast.node.daemon.attribute_subsystem import AttributeSubsystem
 from standfast.node.daemon.corosync_subsystem import CorosyncSubsystem, describe_unreachable_nodes
-from standfast.node.daemon.dlm_subsystem import DlmSubsystem
-from standfast.node.daemon.drift_watch import ConfigDriftMonitor
 from standfast.node.daemon.effect_executor import EffectExecutor
 from standfast.node.daemon.event_log_subsystem import EventLogSubsystem
 from standfast.node.daemon.exit_reason import (
@@ -58,22 +55,25 @@ from standfast.node.daemon.exit_reason import (
     is_planned_exit,
 )
 from standfast.node.daemon.exit_sequence import ExitSequence
-from standfast.node.daemon.fence_subsystem import FenceSubsystem
-from standfast.node.daemon.health_subsystem import HealthSubsystem
-from standfast.node.daemon.iscsi_imports import IscsiImporter
-from standfast.node.daemon.link_and_mount_watch import LinkAndMountWatch
-from standfast.node.daemon.lock_subsystem import LockSubsystem
+from standfast.node.daemon.fencing.fence_subsystem import FenceSubsystem
+from standfast.node.daemon.fencing.self_fencing_subsystem import SelfFencingSubsystem
+from standfast.node.daemon.health.drift_watch import ConfigDriftMonitor
+from standfast.node.daemon.health.health_subsystem import HealthSubsystem
+from standfast.node.daemon.health.link_and_mount_watch import LinkAndMountWatch
+from standfast.node.daemon.locks.application_api import ApplicationApi
+from standfast.node.daemon.locks.lock_subsystem import LockSubsystem
 from standfast.node.daemon.manager_switch import RgmanagerStartStopHandler
 from standfast.node.daemon.participant_loop import EventDispatcher
 from standfast.node.daemon.receiver import EngineReceiver
 from standfast.node.daemon.rollout_subsystem import RolloutSubsystem
 from standfast.node.daemon.runtime import DaemonRuntime
-from standfast.node.daemon.self_fencing_subsystem import SelfFencingSubsystem
 from standfast.node.daemon.sender import EngineSender
 from standfast.node.daemon.service_subsystem import ServiceSubsystem
 from standfast.node.daemon.shutdown_inhibitor import ShutdownInhibitor
 from standfast.node.daemon.signals import TerminationSignalHandler
 from standfast.node.daemon.startup_inputs import StartupInputs, build_helper_environment
+from standfast.node.daemon.storage.dlm_subsystem import DlmSubsystem
+from standfast.node.daemon.storage.iscsi_imports import IscsiImporter
 from standfast.node.daemon.support_subsystem import SupportSubsystem
 from standfast.node.daemon.watchdog_keeper import StateMachineCallbacks, WatchdogKeeper
 from standfast.node.descriptor_reserve import DescriptorReserve
@@ -89,10 +89,10 @@ from standfast.node.services.event_scripts import EventScriptRunner
 from standfast.node.services.gate import AgentCallGate
 from standfast.node.services.objections import collect_shutdown_blockers
 from standfast.node.stall_detection import StallDetector
-from standfast.wire.control import Answer, Failure, SwitchManager
-from standfast.wire.daemon import DaemonReport
+from standfast.wire.control.daemon import DaemonReport
+from standfast.wire.control.locks import LockSummary
+from standfast.wire.control.protocol import Answer, Failure, SwitchManager
 from standfast.wire.health import WarningFields
-from standfast.wire.locks import LockSummary
 
 ANSWERS_S_MAX = 1.0  # how long clients may take to read their answers at exit
 

@@ -34,7 +34,7 @@ from standfast.wire.attributes import (
     SetAttribute,
 )
 from standfast.wire.bans import list_bans
-from standfast.wire.control import Acknowledged, Answer, Failure
+from standfast.wire.control.protocol import Acknowledged, Answer, Failure
 from standfast.wire.health import Check, WarningFields
 
 CONFIRM_S_MAX = 10.0

@@ -10,8 +10,8 @@ from contextlib import suppress
 from msgspec.structs import replace
 
 from standfast.cluster import participant_effects, participant_events
-from standfast.cluster.configuration.staging import find_config_request
-from standfast.cluster.configuration.startup_offer import is_transient_rejection
+from standfast.cluster.config.staging import find_config_request
+from standfast.cluster.config.startup_offer import is_transient_rejection
 from standfast.cluster.entry import Entry, Request, Snapshot
 from standfast.cluster.replication.epoch import Epoch
 from standfast.cluster.replication.feature_level import describe_unsupported_config
@@ -27,8 +27,8 @@ from standfast.node.agreed_timers import adapt_config_to_oldest_release
 from standfast.node.control.call_handler import CallHandler
 from standfast.node.corosync.live_reload import CorosyncReloader
 from standfast.node.daemon.exit_reason import Killed, Left, Refused, Restarting
+from standfast.node.daemon.fencing.self_fencing_subsystem import SelfFencingSubsystem
 from standfast.node.daemon.runtime import DaemonRuntime
-from standfast.node.daemon.self_fencing_subsystem import SelfFencingSubsystem
 from standfast.node.daemon.service_subsystem import ServiceSubsystem
 from standfast.node.fencing.attempts import FenceAttemptRunner
 from standfast.node.files.addressbook import NodeAddressCache
@@ -40,12 +40,12 @@ from standfast.node.files.store_files import write_persistent_store, write_volat
 from standfast.node.ledger.event_log_writer import summarize_config_changes
 from standfast.node.services.trees import ServiceDefinitions
 from standfast.node.stall_detection import read_boottime_ms
-from standfast.services.handover import diff_service_resources
 from standfast.services.instance_index import (
     resolve_instance_definitions,
 )
-from standfast.wire.config import Updated, UpdateRejected
-from standfast.wire.control import Answer
+from standfast.services.state.handover import diff_service_resources
+from standfast.wire.control.config import Updated, UpdateRejected
+from standfast.wire.control.protocol import Answer
 
 MARGIN_S = 5.0  # for delivering the staging result; a late result fails the update
 

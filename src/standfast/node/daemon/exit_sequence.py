@@ -15,7 +15,7 @@ from standfast.node.agents.running_agents import KILL_ALL_S_MAX, kill_services
 from standfast.node.control.call_handler import CallHandler
 from standfast.node.corosync.live_reload import CorosyncReloader
 from standfast.node.daemon import exit_reason as exits
-from standfast.node.daemon.lock_subsystem import LockSubsystem
+from standfast.node.daemon.locks.lock_subsystem import LockSubsystem
 from standfast.node.daemon.participant_loop import EventDispatcher
 from standfast.node.daemon.sender import EngineSender
 from standfast.node.daemon.watchdog_keeper import WatchdogKeeper
@@ -25,7 +25,7 @@ from standfast.node.files.node_paths import build_node_paths
 from standfast.node.files.store_files import remove_volatile_store
 from standfast.node.services.all_services import LocalServiceManager
 from standfast.this_machine.dlm_state import DlmFiles
-from standfast.wire.control import Acknowledged, Failure
+from standfast.wire.control.protocol import Acknowledged, Failure
 
 FLUSH_S_MAX = 5.0  # timeout for flushing queued messages to the engine
 LEAVE_S_MAX = 10.0  # timeout for leaving the engine's membership

@@ -8,7 +8,7 @@ from standfast.cluster.leaving import find_manager_stop_obstacle
 from standfast.cluster.participant_events import ManagerSwitched
 from standfast.cluster.replication.releases import MANAGER_SINCE
 from standfast.node.daemon.participant_loop import EventDispatcher
-from standfast.wire.control import Acknowledged, Answer, Failure, SwitchManager
+from standfast.wire.control.protocol import Acknowledged, Answer, Failure, SwitchManager
 
 logger = logging.getLogger(__name__)
 

@@ -12,7 +12,7 @@ from msgspec import json
 from standfast.engine.corosync.blocking import call_in_thread_with_timeout
 from standfast.errors import StandfastError
 from standfast.linux.systemd import START_S_MAX, find_systemd
-from standfast.node.daemon.health_probes import ProbeContext
+from standfast.node.daemon.health.health_probes import ProbeContext
 from standfast.node.daemon.runtime import DaemonRuntime
 from standfast.node.files.files import remove_file, replace_file
 from standfast.node.quorum_disk.run_files import SETTINGS_FILE, STATE_FILE, Settings, State, read_run_file

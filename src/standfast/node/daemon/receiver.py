@@ -9,7 +9,7 @@ from standfast.cluster.replication.packed_entries import unpack_entry
 from standfast.decoding import UnreadableError
 from standfast.engine.contract import Engine, EngineEvent, Message, Notice, Quorum
 from standfast.membership.view import View
-from standfast.node.daemon.lock_subsystem import LockSubsystem
+from standfast.node.daemon.locks.lock_subsystem import LockSubsystem
 from standfast.node.daemon.runtime import DaemonRuntime
 
 logger = logging.getLogger(__name__)

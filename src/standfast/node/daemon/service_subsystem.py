@@ -19,7 +19,7 @@ from standfast.cluster.participant_effects import (
 )
 from standfast.cluster.participant_events import Event
 from standfast.cluster.roles.role_state import is_check_suspended
-from standfast.cluster.start_permission import may_start_resources
+from standfast.cluster.services.start_permission import may_start_resources
 from standfast.cluster.store.fencing_limit import find_caused_fencing
 from standfast.ids import ServiceName
 from standfast.node.agents.discovery import AgentDiscovery
@@ -36,7 +36,7 @@ from standfast.node.services.runner_context import RecordEventCallback
 from standfast.node.services.trees import ServiceDefinitions, TreeStore
 from standfast.node.services.unitwatch import SystemdUnitMonitor, get_systemd_unit
 from standfast.node.services.walker import ResourceTreeWalker
-from standfast.services import tasks as service_tasks
+from standfast.services.work import tasks as service_tasks
 
 
 class ServiceSubsystem:

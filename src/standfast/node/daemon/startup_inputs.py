@@ -10,12 +10,12 @@ from msgspec.structs import replace
 
 from standfast.cluster.replication.replica import Identity
 from standfast.cluster.state import PROTOCOL_VERSION, ConfigRequest
-from standfast.conf.findings import NOWHERE, fatal, render_finding
+from standfast.conf.checks.findings import NOWHERE, fatal, render_finding
 from standfast.conf.load import load
 from standfast.conf.model import Cluster, ClusterNode
 from standfast.conf.own_node import require_own_node
-from standfast.conf.parse import BYTES_MAX
 from standfast.conf.redact import collect_secrets
+from standfast.conf.syntax.parse import BYTES_MAX
 from standfast.errors import ConfError
 from standfast.ids import BootId, Incarnation
 from standfast.linux.programs import SYSTEM_PATH

@@ -13,7 +13,7 @@ from standfast.fencing.watchdog_wait import add_watchdog_arguments
 from standfast.ids import NodeId
 from standfast.node.fencing.devices import FenceDeviceController, FenceOperationResult, LoggedDeviceResults
 from standfast.node.fencing.rejoin_wait import PeerRejoinWait, create_rejoin_wait
-from standfast.wire.fencing import AgentRun, Result
+from standfast.wire.control.fencing import AgentRun, Result
 
 WaitForBootingNode = Callable[[NodeId, asyncio.Future[None]], Awaitable[None]]
 DecideFenceRace = Callable[[ClusterNode, int, asyncio.Future[None]], Awaitable[RaceDecision | None]]

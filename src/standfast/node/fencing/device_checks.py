@@ -23,7 +23,7 @@ from standfast.fencing.unverified import explain_unverified
 from standfast.fencing.watchdog_wait import add_watchdog_arguments
 from standfast.ids import NodeId
 from standfast.node.fencing.devices import FenceDeviceController
-from standfast.wire.fencing import FencePath, Proof
+from standfast.wire.control.fencing import FencePath, Proof
 
 FIRST_S = 60.0  # delay before a node's first automatic check; the devices are busy during startup
 ASK_MS_MAX = 30_000  # timeout of one query

@@ -32,7 +32,7 @@ from standfast.node.agents.password_sources import resolve_passwords
 from standfast.node.fencing.sbd_disks import SbdDisks
 from standfast.node.fencing.scsi_reservations import find_unreserved_disk
 from standfast.node.services.gate import AgentCallGate
-from standfast.wire.fencing import AgentRun, Result
+from standfast.wire.control.fencing import AgentRun, Result
 
 METHODS_MAX = 8  # methods of one node that are tried
 LIST_MS_MAX = 10_000  # longest wait for a device's list of plugs before a victim is fenced

@@ -15,7 +15,7 @@ from standfast.fencing.record import Fencing
 from standfast.ids import NodeId
 from standfast.linux.file_replacement import replace_file
 from standfast.node.files.files import read_file_tail
-from standfast.wire.fencing import FenceRecord
+from standfast.wire.control.fencing import FenceRecord
 from standfast.wire.reasons import ReasonCode
 
 RECORDS_MAX = 500  # fencings retained; the file is compacted when it holds twice as many

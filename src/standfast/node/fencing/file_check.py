@@ -7,13 +7,13 @@ from pathlib import Path
 from msgspec import json
 
 from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option
-from standfast.conf.findings import Level
+from standfast.conf.checks.findings import Level
 from standfast.conf.load import load
 from standfast.conf.model import ClusterNode
-from standfast.conf.parse import BYTES_MAX
+from standfast.conf.syntax.parse import BYTES_MAX
 from standfast.decoding import collapse_to_line
 from standfast.node.fencing.standalone_devices import check_inactive_device, open_fence_devices
-from standfast.wire.fencing import NodeFencePath, Proof
+from standfast.wire.control.fencing import NodeFencePath, Proof
 from standfast.wire.paths import PREFIX_VARIABLE
 
 FAILED, UNUSABLE = 1, 2

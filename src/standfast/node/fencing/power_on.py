@@ -15,7 +15,7 @@ from standfast.ids import NodeId
 from standfast.node.fencing.devices import FenceDeviceController
 from standfast.node.fencing.fencelog import FenceLog
 from standfast.node.files.event_history import NodeHistory
-from standfast.wire.fencing import FenceRecord
+from standfast.wire.control.fencing import FenceRecord
 
 AGE_S_MAX = 300  # of a fencing whose power-on is resumed; later, somebody may be working on the machine
 

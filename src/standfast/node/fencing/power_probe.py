@@ -11,7 +11,7 @@ from functools import partial
 
 from msgspec import Struct
 
-from standfast.cluster.power_probe import plan_member_probe
+from standfast.cluster.fencing.power_probe import plan_member_probe
 from standfast.cluster.state import ClusterState
 from standfast.conf.corosync.ports import list_link_ports
 from standfast.conf.corosync.timers import compute_detection_delay, compute_effective_token_ms, tune_timers

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from msgspec import json
 
-from standfast.cluster.fence_race_history import (
+from standfast.cluster.fencing.fence_race_history import (
     FenceRaceHistories,
     find_two_node_peer,
     has_fence_priority,

@@ -17,7 +17,7 @@ from standfast.node.agents.installed_fence_agents import FenceAgentCatalog, buil
 from standfast.node.fencing.device_checks import explain_why_fence_may_fail, query_device
 from standfast.node.fencing.devices import FenceDeviceController
 from standfast.node.services.gate import AgentCallGate
-from standfast.wire.fencing import FencePath, Proof
+from standfast.wire.control.fencing import FencePath, Proof
 
 
 @asynccontextmanager

@@ -8,7 +8,7 @@ import asyncio
 from collections.abc import Callable
 from functools import partial
 
-from standfast.cluster.fence_delays import compute_startup_grace_s
+from standfast.cluster.fencing.fence_delays import compute_startup_grace_s
 from standfast.cluster.state import ClusterState
 from standfast.conf.corosync.ports import list_link_ports
 from standfast.conf.model import Cluster

@@ -7,7 +7,7 @@ from standfast.cluster.replication.replica import Session
 from standfast.conf.model import ClusterNode
 from standfast.node.fencing.devices import FenceOperationResult
 from standfast.node.services.runner_context import RecordEventCallback
-from standfast.services.record import get_migration_target
+from standfast.services.state.record import get_migration_target
 
 TRIES = 3
 PAUSE_S = 3.0  # delay between attempts

@@ -6,8 +6,8 @@ A proposed configuration is first staged in the same directory, so activating it
 import stat
 from pathlib import Path
 
-from standfast.conf.findings import Finding
-from standfast.conf.parse import parse_or_report
+from standfast.conf.checks.findings import Finding
+from standfast.conf.syntax.parse import parse_or_report
 from standfast.node.files.files import read_file, remove_file
 from standfast.this_machine.conf_file import MODE_MAX, NO_SPACE, install_file, write_new_file
 

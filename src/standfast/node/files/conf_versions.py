@@ -10,7 +10,7 @@ from hashlib import blake2b
 from pathlib import Path
 
 from standfast.conf.last_usable_version import suggest_restore_command
-from standfast.conf.parse import BYTES_MAX
+from standfast.conf.syntax.parse import BYTES_MAX
 from standfast.node.files.cluster_conf import parse_config_version
 from standfast.node.files.files import read_file, remove_file, replace_file_durably
 from standfast.this_machine.conf_file import MODE_MAX

@@ -40,7 +40,7 @@ from standfast.decoding import UnreadableError
 from standfast.ids import BootId
 from standfast.node.files import files
 from standfast.node.files.node_paths import NodePaths
-from standfast.wire.rollout import Rollout
+from standfast.wire.control.rollout import Rollout
 
 logger = logging.getLogger(__name__)
 

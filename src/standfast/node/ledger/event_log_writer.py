@@ -15,7 +15,7 @@ from standfast.cluster.replication.replica import Identity, Session
 from standfast.cluster.state import ClusterState
 from standfast.conf.corosync.timers import DetectionDelay, compute_view_delay
 from standfast.conf.edit.diff import diff_outlines
-from standfast.conf.parse import read_outline
+from standfast.conf.syntax.parse import read_outline
 from standfast.decoding import collapse_to_line
 from standfast.ids import ServiceName
 from standfast.node.agreed_timers import get_effective_config

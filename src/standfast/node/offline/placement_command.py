@@ -9,15 +9,15 @@ from msgspec import json
 from standfast.cluster.forecast.placement_forecast import Placement, forecast_placement
 from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option
 from standfast.command_line.dispatch import run_program
-from standfast.conf.attribute_syntax import describe_invalid_attribute
-from standfast.conf.document import exclude_actions, list_rm_elements
-from standfast.conf.findings import Level
+from standfast.conf.checks.findings import Level
 from standfast.conf.instances import get_configured_name, is_primary, list_instances, make_copy_name
 from standfast.conf.load import load
 from standfast.conf.model import Cluster
-from standfast.conf.parse import BYTES_MAX
+from standfast.conf.syntax.attribute_syntax import describe_invalid_attribute
+from standfast.conf.syntax.document import exclude_actions, list_rm_elements
+from standfast.conf.syntax.parse import BYTES_MAX
 from standfast.ids import NodeId, ServiceName
-from standfast.services.placement import Score
+from standfast.services.scheduler.placement import Score
 from standfast.text import describe_unknown_node, match_node_name
 from standfast.this_machine.facts import describe_resource_agents
 from standfast.this_machine.start_obstacles import Obstacle, find_start_obstacles

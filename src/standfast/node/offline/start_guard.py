@@ -6,14 +6,14 @@ from pathlib import Path
 from standfast.conf.instances import get_configured_name
 from standfast.conf.load import load_services
 from standfast.conf.model import Cluster
-from standfast.conf.parse import BYTES_MAX
 from standfast.conf.resource_identity import Identifier
+from standfast.conf.syntax.parse import BYTES_MAX
 from standfast.ids import ServiceName
 from standfast.resources.agent import Agents
 from standfast.resources.identity import identify_resolved_resource
 from standfast.resources.resource import ResourceNode, iter_subtree
 from standfast.resources.tree import build_trees
-from standfast.wire.control import ServiceStatus, Status
+from standfast.wire.control.protocol import ServiceStatus, Status
 from standfast.wire.paths import VERSION_SUFFIX, Paths
 
 

@@ -31,7 +31,7 @@ from standfast.resources.delta import compare_trees
 from standfast.resources.resource import ResourceKey, ResourceNode, Tree, get_startable_root
 from standfast.services.dependencies import DependencyGraph, build_dependency_graph, list_removed_edges
 from standfast.services.instance_index import index_instances
-from standfast.services.startup_action import StartupAction, choose_startup_action, find_known_stopped
+from standfast.services.work.startup_action import StartupAction, choose_startup_action, find_known_stopped
 from standfast.wire.health import WarningFields
 
 Probe = asyncio.Task[tuple[bool | None, str]]

@@ -5,8 +5,8 @@ from collections.abc import Iterable, Sequence
 from standfast.conf.model import Arguments
 from standfast.resources.agent_call import AgentOperation, find_action
 from standfast.resources.resource import ResourceNode
-from standfast.services.clone_plan import ClonePlan
-from standfast.services.tasks import NotifyCopy
+from standfast.services.clones.clone_plan import ClonePlan
+from standfast.services.work.tasks import NotifyCopy
 
 
 def build_clone_environment(

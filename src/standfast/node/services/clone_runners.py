@@ -23,8 +23,8 @@ from standfast.resources.delta import Delta
 from standfast.resources.resource import ResourceNode
 from standfast.resources.roles import begin_clone_walk, list_promotable
 from standfast.resources.walk import Walk, WalkKind, WalkTransition, make_step
-from standfast.services.clone_plan import CloneAction, ClonePlan
-from standfast.services.tasks import NotifyCopy
+from standfast.services.clones.clone_plan import CloneAction, ClonePlan
+from standfast.services.work.tasks import NotifyCopy
 from standfast.wire.replica_agent import ReplicaOrder, ReplicaReport
 
 CHECK_GRACE_S = 20.0  # how long a promotion or notification waits for a round of status checks

@@ -13,7 +13,7 @@ from standfast.resources.builtin_storage import DRBD
 from standfast.resources.drbd_config import LINBIT_AGENT, RESOURCE_PARAMETERS
 from standfast.resources.resource import ResourceNode, iter_subtree
 from standfast.resources.walk import RunAgent
-from standfast.wire.objections import AGENTS_S_MAX, Objection
+from standfast.wire.control.objections import AGENTS_S_MAX, Objection
 
 OBJECTIONS_MAX = 100  # the answer has to fit into one log entry
 _ACTION = agent_call.AgentOperation.CAN_SPARE

@@ -43,8 +43,8 @@ from standfast.resources.walk import (
     begin_walk,
     make_step,
 )
-from standfast.services.clone_plan import ClonePlan
-from standfast.services.record import is_guest
+from standfast.services.clones.clone_plan import ClonePlan
+from standfast.services.state.record import is_guest
 from standfast.wire.health import AgentFailure
 from standfast.wire.ledger import PARTS_RUN, PARTS_STOP
 

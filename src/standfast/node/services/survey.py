@@ -19,7 +19,7 @@ from standfast.resources.failure_scope import find_independent_subtrees
 from standfast.resources.resource import ResourceKey, ResourceNode, iter_subtree
 from standfast.resources.roles import list_promotable
 from standfast.resources.walk import make_step
-from standfast.services.record import is_guest
+from standfast.services.state.record import is_guest
 from standfast.wire.health import AgentFailure
 
 

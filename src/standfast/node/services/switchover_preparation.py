@@ -11,7 +11,7 @@ from standfast.cluster.participant import Participant, compute_permission
 from standfast.cluster.replicas.clone_view import CloneView
 from standfast.cluster.replicas.orders import build_order
 from standfast.cluster.replication.releases import REPLICA_CONDITIONS_SINCE
-from standfast.cluster.service_order import get_dependency_graph
+from standfast.cluster.services.service_order import get_dependency_graph
 from standfast.cluster.state import ClusterState
 from standfast.conf.instances import make_primary_name
 from standfast.ids import ServiceName

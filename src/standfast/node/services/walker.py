@@ -43,8 +43,8 @@ from standfast.resources.walk import (
     make_shallowest_check,
     make_step,
 )
-from standfast.services.clone_plan import ClonePlan
-from standfast.services.tasks import NotifyCopy
+from standfast.services.clones.clone_plan import ClonePlan
+from standfast.services.work.tasks import NotifyCopy
 from standfast.this_machine.site_environment import locate_site_environment
 from standfast.wire.agent_calls import (
     ADDRESSES_VARIABLE,

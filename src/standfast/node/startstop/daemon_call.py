@@ -14,7 +14,15 @@ from standfast.node.agents.running_agents import find_recorded_process
 from standfast.node.files.lock import ProcessHandle
 from standfast.node.files.node_paths import NodePaths
 from standfast.node.startstop.steps import StepRunner
-from standfast.wire.control import Acknowledged, Answer, Call, Failure, GetStatus, Status, SwitchManager
+from standfast.wire.control.protocol import (
+    Acknowledged,
+    Answer,
+    Call,
+    Failure,
+    GetStatus,
+    Status,
+    SwitchManager,
+)
 
 # Startup timeout; on corosync the daemon first waits 1.5 token timeouts for other nodes.
 DAEMON_READY_S_MAX = 120.0

@@ -28,10 +28,14 @@ from standfast.node.services.trees import TreeStore
 from standfast.node.startstop import daemon_call
 from standfast.node.startstop.steps import Step, StepRunner, hold_start_stop_lock, run_steps
 from standfast.this_machine.dlm_state import DlmFiles
-from standfast.wire import control
-from standfast.wire.objections import CALL_S_MAX, GetObjections, Objections
+from standfast.wire.control import protocol as control
+from standfast.wire.control.objections import CALL_S_MAX, GetObjections, Objections
+from standfast.wire.control.quorum_loss import (
+    describe_quorum_loss,
+    leaving_breaks_quorum,
+    list_remaining_members,
+)
 from standfast.wire.paths import PREFIX_VARIABLE
-from standfast.wire.quorum_loss import describe_quorum_loss, leaving_breaks_quorum, list_remaining_members
 
 PROGRAM = "standfast down"
 BOOT_ID_VARIABLE = "STANDFAST_BOOT_ID"

@@ -8,7 +8,7 @@ from standfast.node.files.node_paths import NodePaths
 from standfast.node.startstop.daemon_call import fetch_daemon_status
 from standfast.node.startstop.steps import Step, StepRunner
 from standfast.this_machine.dlm_state import DlmFiles
-from standfast.wire.control import NodeState, NodeStatus, Status
+from standfast.wire.control.protocol import NodeState, NodeStatus, Status
 
 POLL_S = 0.1  # polling interval for the daemon's status
 AWAY_S_MAX = 10.0  # how long a restarting daemon may be unreachable

@@ -34,7 +34,7 @@ from standfast.node.startstop.launcher import launch_corosync, launch_daemon
 from standfast.node.startstop.preparation import CorosyncPreparation, choose_engine
 from standfast.node.startstop.steps import StepRunner, hold_start_stop_lock
 from standfast.this_machine.node_settings import DEFAULTS, NAME_VARIABLE, read_setting
-from standfast.wire.maintenance import Maintenance
+from standfast.wire.control.maintenance import Maintenance
 from standfast.wire.paths import SEQUENCER_VARIABLE
 
 _REFUSED = "3"  # the exit status of a daemon that refuses to run

@@ -26,8 +26,8 @@ from standfast.node.files.node_paths import NodePaths
 from standfast.node.startstop.daemon_call import call_daemon, find_lock_holder
 from standfast.node.watchdog import WATCHDOG_VARIABLE
 from standfast.this_machine.node_settings import DEFAULTS, NAME_VARIABLE, read_setting
-from standfast.wire.control import Acknowledged, GetStatus, Status
-from standfast.wire.daemon import DaemonReport, GetDaemon, RestartDaemon
+from standfast.wire.control.daemon import DaemonReport, GetDaemon, RestartDaemon
+from standfast.wire.control.protocol import Acknowledged, GetStatus, Status
 
 ANSWER_S_MAX = 10.0  # timeout for each answer from the other daemon
 RETRY_S = 0.2  # retry interval while the other daemon is starting or has a service operation in progress

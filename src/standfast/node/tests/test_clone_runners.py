@@ -11,8 +11,8 @@ from tests import awaited
 from standfast.cluster.participant_events import CheckFailed, InventoryCompleted, NotifyEnded, WorkEnded
 from standfast.conf.load import load
 from standfast.node.tests.test_runner_safety import open_host
-from standfast.services.clone_plan import CloneAction, ClonePlan
-from standfast.services.tasks import NotifyCopy
+from standfast.services.clones.clone_plan import CloneAction, ClonePlan
+from standfast.services.work.tasks import NotifyCopy
 
 AGENT = Path(awaited.__file__).with_name("stateful_agent.sh")
 COPY, PRIMARY = "copy:db@n", "primary2:db"

@@ -19,7 +19,7 @@ from standfast.node.agents.installed_fence_agents import FenceAgentCatalog, buil
 from standfast.node.fencing.devices import FenceDeviceController, FenceOperationResult
 from standfast.node.services.gate import AgentCallGate
 from standfast.this_machine.site_environment import locate_site_environment
-from standfast.wire.fencing import Result
+from standfast.wire.control.fencing import Result
 
 WAIT_S_MAX = 60.0
 

@@ -16,9 +16,9 @@ from standfast.conf.load import load
 from standfast.ids import NodeId, ServiceName
 from standfast.node.control.config_handler import check_config_size
 from standfast.node.files.event_history import LINES_MAX, NodeHistory
-from standfast.services.record import ServiceRecord, ServiceState
-from standfast.services.work import Phase, ServiceWork
-from standfast.wire.control import LINE_BYTES_MAX, History, HistoryLine, decode_answer, encode_answer
+from standfast.services.state.record import ServiceRecord, ServiceState
+from standfast.services.work.reconcile import Phase, ServiceWork
+from standfast.wire.control.protocol import LINE_BYTES_MAX, History, HistoryLine, decode_answer, encode_answer
 from standfast.wire.operations import Code
 from standfast.wire.reasons import ReasonCode
 

@@ -18,7 +18,7 @@ from standfast.node.startstop.joining import format_service_summary, format_vote
 from standfast.node.startstop.launcher import build_daemon_environment, read_log_tail
 from standfast.node.startstop.preparation import choose_engine
 from standfast.node.startstop.steps import hold_start_stop_lock
-from standfast.wire.control import Election, NodeStatus, ServiceStatus, Status
+from standfast.wire.control.protocol import Election, NodeStatus, ServiceStatus, Status
 
 OURS = "# Written by Standfast from version 3 of cluster.conf; edit that file instead.\ntotem {\n}\n"
 

@@ -3,10 +3,10 @@
 from msgspec import Struct
 from msgspec.structs import replace
 
-from standfast.conf.document import Document
 from standfast.conf.edit.node_edits import append_node, find_node
 from standfast.conf.edit.refusals import make_edit_error
 from standfast.conf.load import load_cluster
+from standfast.conf.syntax.document import Document
 from standfast.errors import StandfastError
 from standfast.operations.cluster import node_list, preflight, provisioning
 from standfast.operations.cluster.context import (
@@ -17,13 +17,13 @@ from standfast.operations.cluster.context import (
     undo_on_failure,
 )
 from standfast.operations.cluster.node_list import NodeListChange, Restart, RunningCluster
-from standfast.operations.configuration.change import Edit
-from standfast.operations.configuration.documents import CONF_NAME
+from standfast.operations.config.change import Edit
+from standfast.operations.config.documents import CONF_NAME
 from standfast.operations.services.attributes import write_attribute
 from standfast.resources.data_attributes import is_data_attribute
 from standfast.wire.attributes import AttributeKind, NodeAttribute
 from standfast.wire.bans import BAN_PREFIX
-from standfast.wire.node_steps import NodeFacts, NodeFiles, compute_key_digest
+from standfast.wire.steps.node_steps import NodeFacts, NodeFiles, compute_key_digest
 
 
 class JoinPlan(ClusterPlan, frozen=True, kw_only=True):

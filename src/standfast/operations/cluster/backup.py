@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from standfast.conf.edit.versions import set_config_version
 from standfast.conf.load import load_cluster
-from standfast.conf.parse import parse
+from standfast.conf.syntax.parse import parse
 from standfast.errors import StandfastError
 from standfast.operations.cluster import preflight, provisioning, restored_state
 from standfast.operations.cluster.backup_archive import BYTES_MAX, decode_backup, encode_backup
@@ -20,10 +20,10 @@ from standfast.operations.cluster.context import (
     describe_action,
 )
 from standfast.operations.cluster.start_stop import inspect_cluster
-from standfast.operations.configuration.documents import render_redacted_diff
+from standfast.operations.config.documents import render_redacted_diff
 from standfast.this_machine.conf_file import read_file
 from standfast.this_machine.new_file import check_destination, write_new_file
-from standfast.wire.node_steps import NodeFiles
+from standfast.wire.steps.node_steps import NodeFiles
 
 
 class BackupPlan(ClusterPlan, frozen=True, kw_only=True):

@@ -7,7 +7,13 @@ import zlib
 from pathlib import PurePosixPath
 
 from standfast.errors import StandfastError
-from standfast.wire.node_steps import FILES_BYTES_MAX, MESSAGE_BYTES_MAX, NodeFiles, SiteFile, is_site_path
+from standfast.wire.steps.node_steps import (
+    FILES_BYTES_MAX,
+    MESSAGE_BYTES_MAX,
+    NodeFiles,
+    SiteFile,
+    is_site_path,
+)
 
 BYTES_MAX = MESSAGE_BYTES_MAX  # compressed or not
 _CONF, _KEY, _DECISIONS = "etc/cluster/cluster.conf", "etc/cluster/authkey", "var/lib/standfast/store.json"

@@ -4,18 +4,18 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Protocol
 
-from standfast.conf.document import Document
 from standfast.conf.load import load_cluster
 from standfast.conf.model import Cluster
-from standfast.conf.parse import BYTES_MAX
+from standfast.conf.syntax.document import Document
+from standfast.conf.syntax.parse import BYTES_MAX
 from standfast.errors import ConfError
-from standfast.operations.configuration.active import get_node_paths, read_config
-from standfast.operations.configuration.change import ChangeConfig, ConfigChange, Edit
+from standfast.operations.config.active import get_node_paths, read_config
+from standfast.operations.config.change import ChangeConfig, ConfigChange, Edit
 from standfast.operations.operation import Context
 from standfast.this_machine.conf_file import read_file
 from standfast.this_machine.node_settings import find_node_name
-from standfast.wire.control import Status
-from standfast.wire.node_steps import LIVE_CHANGE_MARKER
+from standfast.wire.control.protocol import Status
+from standfast.wire.steps.node_steps import LIVE_CHANGE_MARKER
 
 
 class Coordinator(Protocol):

@@ -5,7 +5,7 @@ from msgspec import Struct
 from standfast.errors import StandfastError, UnreachableError
 from standfast.operations.cluster import preflight, start_stop
 from standfast.operations.cluster.context import ClusterContext, ClusterPlan, ClusterResult, describe_action
-from standfast.wire.node_steps import RemoveFiles
+from standfast.wire.steps.node_steps import RemoveFiles
 
 _COPIES_NOTE = (
     "\nCopies of the configuration, with its passwords, remain in /etc/cluster/cluster.conf.old and "

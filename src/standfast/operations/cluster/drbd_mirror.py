@@ -6,17 +6,17 @@ from collections.abc import Mapping
 
 from msgspec import Struct
 
-from standfast.conf.document import Document
 from standfast.conf.edit.constraint_edits import ConstraintSpec, add_constraint
 from standfast.conf.edit.resource_edits import ResourceSpec
 from standfast.conf.edit.service_edits import create_service, list_services
+from standfast.conf.syntax.document import Document
 from standfast.errors import StandfastError
 from standfast.operations.cluster.context import ClusterContext, ClusterPlan, ClusterResult, undo_on_failure
 from standfast.operations.cluster.replica_progress import fetch_service_status, wait_for_standbys
-from standfast.operations.configuration.change import ChangeConfig, Edit
+from standfast.operations.config.change import ChangeConfig, Edit
 from standfast.resources.drbd_config import REPLICA_AGENT
-from standfast.wire.control import NodeStatus
-from standfast.wire.drbd_steps import (
+from standfast.wire.control.protocol import NodeStatus
+from standfast.wire.steps.drbd_steps import (
     FIRST_PORT,
     CreateMirror,
     InspectMirrorDisk,

@@ -12,18 +12,18 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import BinaryIO
 
+from standfast.conf.checks.stack_restart import describe_stack_dependency
 from standfast.conf.load import load_cluster
 from standfast.conf.model import Cluster
-from standfast.conf.stack_restart import describe_stack_dependency
 from standfast.errors import RefusedError, StandfastError, UnreachableError
 from standfast.operations.cluster.context import ClusterContext
 from standfast.operations.cluster.maintenance import LeaveMaintenance, enter_maintenance, fetch_status
 from standfast.operations.cluster.transport import NodeAccess
-from standfast.operations.configuration.submission import describe_refusal
-from standfast.wire import node_steps
-from standfast.wire.config import ReconfigureInMaintenance, UpdateRejected
-from standfast.wire.control import Acknowledged, Status
-from standfast.wire.maintenance import DifferenceKind
+from standfast.operations.config.submission import describe_refusal
+from standfast.wire.control.config import ReconfigureInMaintenance, UpdateRejected
+from standfast.wire.control.maintenance import DifferenceKind
+from standfast.wire.control.protocol import Acknowledged, Status
+from standfast.wire.steps import node_steps
 
 JOIN_S_MAX = 300.0
 POLL_S = 0.5

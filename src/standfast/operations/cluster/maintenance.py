@@ -9,14 +9,14 @@ from standfast.errors import StandfastError
 from standfast.operations.daemon_client import describe_unexpected_response, extract_status
 from standfast.operations.operation import Context
 from standfast.text import replace_unprintable
-from standfast.wire.control import Acknowledged, Answer, Failure, GetStatus, Status
-from standfast.wire.legacy_warnings import decode_fields
-from standfast.wire.maintenance import (
+from standfast.wire.control.maintenance import (
     ChangeMaintenance,
     MaintenanceAction,
     MaintenancePlan,
     describe_exit_obstacle,
 )
+from standfast.wire.control.protocol import Acknowledged, Answer, Failure, GetStatus, Status
+from standfast.wire.legacy.warnings import decode_fields
 from standfast.wire.remedy_names import rename_commands
 
 STATUS_S_MAX = 30.0

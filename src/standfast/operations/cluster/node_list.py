@@ -5,24 +5,24 @@ from enum import StrEnum
 from msgspec import Struct
 from msgspec.structs import replace
 
-from standfast.conf.document import Document
 from standfast.conf.edit.node_edits import delete_node, find_node
 from standfast.conf.edit.refusals import make_edit_error
 from standfast.conf.edit.versions import increment_config_version
 from standfast.conf.load import load_cluster
 from standfast.conf.spelling import did_you_mean
+from standfast.conf.syntax.document import Document
 from standfast.errors import NotQuorateError, RefusedError
 from standfast.operations.cluster import preflight, provisioning
 from standfast.operations.cluster.context import ClusterContext, describe_action
 from standfast.operations.cluster.live_change import apply_with_stack_restart, check_stack_restart
 from standfast.operations.cluster.maintenance import fetch_status
-from standfast.operations.configuration.change import Edit
-from standfast.operations.configuration.documents import CONF_NAME, render_redacted_diff
-from standfast.operations.configuration.submission import describe_refusal
+from standfast.operations.config.change import Edit
+from standfast.operations.config.documents import CONF_NAME, render_redacted_diff
+from standfast.operations.config.submission import describe_refusal
 from standfast.operations.daemon_client import ANSWER_S_MAX
-from standfast.wire.config import Changes, GetChanges, Reconfigure, ReconfigureInMaintenance
-from standfast.wire.control import Acknowledged, Status
-from standfast.wire.node_steps import NodeFiles
+from standfast.wire.control.config import Changes, GetChanges, Reconfigure, ReconfigureInMaintenance
+from standfast.wire.control.protocol import Acknowledged, Status
+from standfast.wire.steps.node_steps import NodeFiles
 
 
 class Restart(StrEnum):

@@ -9,10 +9,10 @@ from contextlib import suppress
 from msgspec import Struct
 from msgspec.structs import replace
 
-from standfast.conf.document import Document
 from standfast.conf.edit import postgresql_edits
 from standfast.conf.edit.resource_edits import list_resources, set_resource
 from standfast.conf.edit.service_edits import clone_service, list_services
+from standfast.conf.syntax.document import Document
 from standfast.errors import StandfastError
 from standfast.operations.cluster.context import (
     ClusterContext,
@@ -24,11 +24,11 @@ from standfast.operations.cluster.context import (
 from standfast.operations.cluster.coordinator import LocalCoordinator
 from standfast.operations.cluster.postgresql_standbys import Takeover, choose_policy, plan_takeover
 from standfast.operations.cluster.replica_progress import fetch_service_status, wait_for_standbys
-from standfast.operations.configuration.change import ChangeConfig, ConfigChange, Edit
+from standfast.operations.config.change import ChangeConfig, ConfigChange, Edit
 from standfast.operations.daemon_client import ANSWER_S_MAX
-from standfast.wire.config import GetPlan
-from standfast.wire.config_plan import Plan
-from standfast.wire.postgresql_steps import (
+from standfast.wire.control.config import GetPlan
+from standfast.wire.control.config_plan import Plan
+from standfast.wire.steps.postgresql_steps import (
     CheckPostgresqlTarget,
     InspectPostgresql,
     NodeSetup,

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from standfast.errors import StandfastError
 from standfast.operations.cluster.context import describe_action
 from standfast.wire.postgresql_names import NAME_PREFIX, derive_standby_name
-from standfast.wire.postgresql_steps import (
+from standfast.wire.steps.postgresql_steps import (
     REPLICATION_SETTINGS,
     NodeSetup,
     PostgresqlServer,

@@ -5,8 +5,8 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from standfast.errors import StandfastError
 from standfast.operations.cluster.context import ClusterContext
-from standfast.wire.control import NodeStatus, Status
-from standfast.wire.node_steps import Inspect, NodeFacts, ProbeLinks
+from standfast.wire.control.protocol import NodeStatus, Status
+from standfast.wire.steps.node_steps import Inspect, NodeFacts, ProbeLinks
 
 CLOCK_WARNING_S = 2
 CLOCK_OFFSET_S_MAX = 300

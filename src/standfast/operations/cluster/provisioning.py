@@ -7,8 +7,8 @@ from contextlib import contextmanager, suppress
 from standfast.errors import StandfastError
 from standfast.operations.cluster.context import ClusterContext, undo_on_failure
 from standfast.operations.cluster.preflight import Facts, find_node_status, inspect_nodes
-from standfast.wire.control import Status
-from standfast.wire.node_steps import (
+from standfast.wire.control.protocol import Status
+from standfast.wire.steps.node_steps import (
     ALERTS_FILE,
     ExportFiles,
     InstallAlerts,

@@ -13,7 +13,7 @@ from standfast.decoding import collapse_to_line
 from standfast.errors import StandfastError
 from standfast.linux.programs import run_program
 from standfast.operations.cluster.shell_transport import ShellTransport
-from standfast.wire.node_steps import CERTIFICATE_FILES
+from standfast.wire.steps.node_steps import CERTIFICATE_FILES
 
 _DATABASE = "/etc/corosync/qnetd/nssdb"
 _START = f"""

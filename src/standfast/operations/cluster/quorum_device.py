@@ -10,10 +10,10 @@ from standfast.operations.cluster.context import ClusterContext
 from standfast.operations.cluster.maintenance import fetch_status
 from standfast.operations.cluster.quorum_certificates import issue_certificate, start_quorum_server
 from standfast.operations.cluster.shell_transport import ShellTransport
-from standfast.operations.configuration.change import ChangeConfig, ConfigChange, Edit
-from standfast.operations.configuration.documents import CONF_NAME
-from standfast.wire import node_steps
-from standfast.wire.control import Status
+from standfast.operations.config.change import ChangeConfig, ConfigChange, Edit
+from standfast.operations.config.documents import CONF_NAME
+from standfast.wire.control.protocol import Status
+from standfast.wire.steps import node_steps
 
 VOTE_S_MAX = 90.0
 

@@ -17,11 +17,11 @@ from standfast.operations.cluster.context import (
     undo_on_failure,
 )
 from standfast.operations.cluster.node_list import NodeListChange, Restart, RunningCluster
-from standfast.operations.configuration.change import Edit
-from standfast.wire.control import NodeStatus, Status
+from standfast.operations.config.change import Edit
+from standfast.wire.control.protocol import NodeStatus, Status
 from standfast.wire.node_maintenance import list_maintenance_marks
-from standfast.wire.node_steps import RemoveFiles, compute_key_digest
 from standfast.wire.reasons import ReasonCode
+from standfast.wire.steps.node_steps import RemoveFiles, compute_key_digest
 
 
 class RemovalPlan(ClusterPlan, frozen=True, kw_only=True):

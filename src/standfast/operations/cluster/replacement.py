@@ -11,28 +11,29 @@ from collections.abc import Callable, Mapping, Sequence
 from msgspec import Struct
 from msgspec.structs import replace
 
-from standfast.conf.document import Document
 from standfast.conf.edit.element_paths import LocatedElement
 from standfast.conf.edit.postgresql_edits import AGENT
 from standfast.conf.edit.resource_edits import find_definition, list_resources, set_resource
 from standfast.conf.edit.service_edits import list_services
 from standfast.conf.instances import get_configured_name
+from standfast.conf.syntax.document import Document
 from standfast.errors import StandfastError, UnreachableError
 from standfast.ids import ServiceName
 from standfast.operations.cluster.context import ClusterContext, ClusterPlan
 from standfast.operations.cluster.coordinator import LocalCoordinator
 from standfast.operations.cluster.live_change import await_status
 from standfast.operations.cluster.replica_progress import fetch_service_status, wait_for_standbys
-from standfast.operations.configuration.change import Edit
+from standfast.operations.config.change import Edit
 from standfast.operations.daemon_client import ANSWER_S_MAX, describe_unexpected_response
 from standfast.operations.services.attributes import write_attribute
 from standfast.operations.services.replicas import fetch_replicated_clones
 from standfast.operations.services.service_operation import ServiceOperation, describe_failure, is_success
 from standfast.text import match_node_name
-from standfast.wire.control import Acknowledged, Status
+from standfast.wire.control.protocol import Acknowledged, Status
+from standfast.wire.control.replicas import REPLACEMENT_SINCE, ChangeReplica, ReplicaAction, ReplicaStatus
 from standfast.wire.operations import Operation
 from standfast.wire.reasons import ReasonCode
-from standfast.wire.replacements import (
+from standfast.wire.steps.replacements import (
     CANCELED,
     REPLACED_MAX,
     DataAction,
@@ -44,7 +45,6 @@ from standfast.wire.replacements import (
     describe_journal,
     find_journal,
 )
-from standfast.wire.replicas import REPLACEMENT_SINCE, ChangeReplica, ReplicaAction, ReplicaStatus
 
 STOP_S_MAX = 300.0
 

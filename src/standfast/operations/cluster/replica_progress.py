@@ -6,10 +6,10 @@ from collections.abc import Sequence
 from standfast.errors import StandfastError
 from standfast.operations.cluster.context import ClusterContext
 from standfast.operations.cluster.maintenance import fetch_status
-from standfast.wire.control import Status
+from standfast.wire.control.protocol import Status
+from standfast.wire.control.replicas import CopyStatus, FailoverRisk
 from standfast.wire.replica_agent import ReplicaState
 from standfast.wire.replica_stalls import describe_stall, list_lagging_secondaries, measure_progress
-from standfast.wire.replicas import CopyStatus, FailoverRisk
 
 STALL_S_MAX = 300.0  # longest wait without a change, unless a seed is running
 PROBLEM_GRACE_S = 10.0  # a secondary cannot log in until the new primary has created the replication role

@@ -12,7 +12,8 @@ from standfast.ids import ServiceName
 from standfast.operations.cluster import replacement
 from standfast.operations.cluster.context import ClusterContext, ClusterResult
 from standfast.operations.cluster.replacement import Database, ReplacementPlan
-from standfast.wire.replacements import (
+from standfast.wire.control.replicas import get_base_identity, make_declared_identity
+from standfast.wire.steps.replacements import (
     TABLESPACE_STAGE,
     DataAction,
     DataFacts,
@@ -21,7 +22,6 @@ from standfast.wire.replacements import (
     Replacement,
     ReplacementKind,
 )
-from standfast.wire.replicas import get_base_identity, make_declared_identity
 
 _GOALS = {
     "": "the command's target, or the end of the archive",

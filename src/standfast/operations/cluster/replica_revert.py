@@ -8,8 +8,8 @@ from standfast.ids import ServiceName
 from standfast.operations.cluster import replacement
 from standfast.operations.cluster.context import ClusterContext, ClusterPlan, ClusterResult
 from standfast.operations.cluster.replacement import Database, ReplacementPlan
-from standfast.wire.replacements import DataAction, ReplaceData, Replacement, ReplacementKind
-from standfast.wire.replicas import get_base_identity, make_declared_identity
+from standfast.wire.control.replicas import get_base_identity, make_declared_identity
+from standfast.wire.steps.replacements import DataAction, ReplaceData, Replacement, ReplacementKind
 
 
 class RevertReplacement(Struct, frozen=True, kw_only=True):

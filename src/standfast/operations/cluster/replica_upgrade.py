@@ -12,8 +12,8 @@ from standfast.ids import ServiceName
 from standfast.operations.cluster import replacement
 from standfast.operations.cluster.context import ClusterContext, ClusterResult
 from standfast.operations.cluster.replacement import Database, ReplacementPlan
-from standfast.operations.configuration.change import ChangeConfig
-from standfast.wire.replacements import DataAction, DataFacts, ReplaceData, Replacement, ReplacementKind
+from standfast.operations.config.change import ChangeConfig
+from standfast.wire.steps.replacements import DataAction, DataFacts, ReplaceData, Replacement, ReplacementKind
 
 
 class UpgradeDatabase(Struct, frozen=True, kw_only=True):

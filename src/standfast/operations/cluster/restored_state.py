@@ -9,8 +9,8 @@ from standfast.conf.load import load_cluster
 from standfast.errors import StandfastError
 from standfast.operations.cluster import preflight, provisioning
 from standfast.operations.cluster.context import ClusterContext, describe_action
-from standfast.wire.node_steps import NodeFiles, RemoveFiles, compute_key_digest
-from standfast.wire.restore_steps import CompareStores, ExportStore, MergeStore, StoreComparison
+from standfast.wire.steps.node_steps import NodeFiles, RemoveFiles, compute_key_digest
+from standfast.wire.steps.restore_steps import CompareStores, ExportStore, MergeStore, StoreComparison
 
 
 class StateRestore(Struct, frozen=True, kw_only=True):

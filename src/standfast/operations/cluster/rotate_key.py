@@ -19,9 +19,9 @@ from standfast.operations.cluster.live_change import (
     hold_maintenance,
 )
 from standfast.operations.cluster.maintenance import fetch_status, send_request
-from standfast.wire import node_steps
-from standfast.wire.control import Status
-from standfast.wire.maintenance import ChangeMaintenance, MaintenanceAction
+from standfast.wire.control.maintenance import ChangeMaintenance, MaintenanceAction
+from standfast.wire.control.protocol import Status
+from standfast.wire.steps import node_steps
 
 REJOIN_S_MAX = 30.0
 

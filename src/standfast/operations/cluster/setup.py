@@ -17,9 +17,9 @@ from standfast.operations.cluster.context import (
     describe_action,
     undo_on_failure,
 )
-from standfast.operations.configuration.active import read_config
+from standfast.operations.config.active import read_config
 from standfast.this_machine.new_file import check_destination, write_new_file
-from standfast.wire.node_steps import KEY_BYTES, NodeFiles, compute_key_digest
+from standfast.wire.steps.node_steps import KEY_BYTES, NodeFiles, compute_key_digest
 
 
 class SetupPlan(ClusterPlan, frozen=True, kw_only=True):

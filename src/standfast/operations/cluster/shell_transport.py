@@ -21,8 +21,8 @@ from standfast.decoding import collapse_to_line
 from standfast.errors import StandfastError, UnreachableError
 from standfast.operations.cluster.transport import STEP_S_MAX, CommandOutput, NodeCommand
 from standfast.this_machine.node_settings import find_node_name
-from standfast.wire import node_steps
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
+from standfast.wire.steps import node_steps
 
 CONNECT_S = 15
 _RELAY = (sys.executable, "-I", "-m", "standfast.console.nodes.relay")

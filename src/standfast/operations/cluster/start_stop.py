@@ -10,11 +10,11 @@ from standfast.conf.model import Cluster
 from standfast.errors import UnreachableError
 from standfast.operations.cluster import preflight, provisioning
 from standfast.operations.cluster.context import ClusterContext, ClusterPlan, ClusterResult, describe_action
-from standfast.wire.control import Status
+from standfast.wire.control.protocol import Status
 from standfast.wire.node_maintenance import list_nodes_in_maintenance
-from standfast.wire.node_steps import StopAllMembers
 from standfast.wire.operations import FULL_STOP_SINCE
 from standfast.wire.reasons import ReasonCode
+from standfast.wire.steps.node_steps import StopAllMembers
 
 
 class StartPlan(ClusterPlan, frozen=True, kw_only=True):

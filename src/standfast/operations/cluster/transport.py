@@ -12,7 +12,7 @@ from msgspec import Struct, json
 
 from standfast.decoding import UnreadableError, collapse_to_line
 from standfast.errors import StandfastError, UnreachableError
-from standfast.wire import node_steps
+from standfast.wire.steps import node_steps
 
 T = TypeVar("T")
 

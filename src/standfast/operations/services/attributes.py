@@ -12,7 +12,7 @@ from standfast.operations.daemon_client import (
 from standfast.operations.operation import Context
 from standfast.text import describe_unknown_node, match_node_name
 from standfast.wire.attributes import CLUSTER, AttributeKind, NodeAttribute, SetAttribute
-from standfast.wire.control import Acknowledged, GetStatus, Move, Moves, PlanAttributes
+from standfast.wire.control.protocol import Acknowledged, GetStatus, Move, Moves, PlanAttributes
 
 ANSWER_S_MAX = 30.0
 

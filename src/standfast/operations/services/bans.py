@@ -11,8 +11,8 @@ from standfast.operations.services.attributes import ANSWER_S_MAX, forecast_writ
 from standfast.operations.services.selection import require_services, resolve_node_name, select_services
 from standfast.wire.attributes import NodeAttribute
 from standfast.wire.bans import Ban, build_ban_write, list_bans
-from standfast.wire.control import GetStatus, Move, Status
-from standfast.wire.maintenance import MAINTENANCE_NOTE
+from standfast.wire.control.maintenance import MAINTENANCE_NOTE
+from standfast.wire.control.protocol import GetStatus, Move, Status
 
 
 class NodeRequiredError(StandfastError):

@@ -19,7 +19,7 @@ from standfast.operations.services.service_operation import (
     describe_failure,
     is_success,
 )
-from standfast.wire.control import (
+from standfast.wire.control.protocol import (
     PERMANENT,
     Failure,
     GetStatus,

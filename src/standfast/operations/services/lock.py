@@ -6,7 +6,7 @@ from standfast.errors import StandfastError
 from standfast.operations.daemon_client import extract_status, request_change
 from standfast.operations.operation import Context
 from standfast.operations.services.service_operation import STATUS_S_MAX
-from standfast.wire.control import GetStatus, LockServices
+from standfast.wire.control.protocol import GetStatus, LockServices
 
 
 def fetch_service_lock(context: Context) -> bool:

@@ -19,8 +19,8 @@ from standfast.operations.services.selection import resolve_node_name
 from standfast.operations.services.service_operation import STATUS_S_MAX, describe_failure, is_success
 from standfast.operations.services.standby import SetStandby
 from standfast.wire.attributes import NodeAttribute
-from standfast.wire.control import PERMANENT, GetStatus, Move, ServiceStatus, Status
-from standfast.wire.maintenance import MAINTENANCE_NOTE
+from standfast.wire.control.maintenance import MAINTENANCE_NOTE
+from standfast.wire.control.protocol import PERMANENT, GetStatus, Move, ServiceStatus, Status
 from standfast.wire.node_maintenance import MaintenanceMark, build_maintenance_write, list_maintenance_marks
 from standfast.wire.operations import Operation
 

@@ -14,11 +14,11 @@ from standfast.operations.daemon_client import (
 )
 from standfast.operations.operation import Context
 from standfast.text import describe_unknown_node, list_matching_nodes, match_node_name
-from standfast.wire.control import Acknowledged, GetStatus
+from standfast.wire.control.protocol import Acknowledged, GetStatus
+from standfast.wire.control.replicas import ChangeReplica, ReplicaAction, ReplicaStatus
 from standfast.wire.reasons import ReasonCode
-from standfast.wire.replacements import Replacement, find_journal
 from standfast.wire.replica_agent import ReplicaReport, ReplicaState
-from standfast.wire.replicas import ChangeReplica, ReplicaAction, ReplicaStatus
+from standfast.wire.steps.replacements import Replacement, find_journal
 
 ANSWER_S_MAX = 30.0
 RESEED_S_MAX = 30.0  # how long to wait for the agent to begin a reseed

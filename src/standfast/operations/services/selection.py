@@ -7,7 +7,7 @@ from standfast.conf.spelling import did_you_mean
 from standfast.errors import StandfastError
 from standfast.ids import ServiceName
 from standfast.text import describe_unknown_node, match_node_name
-from standfast.wire.control import ServiceStatus, Status
+from standfast.wire.control.protocol import ServiceStatus, Status
 from standfast.wire.node_maintenance import list_nodes_in_maintenance
 
 SETTLED = ("started", "stopped", "disabled", "failed")

@@ -10,7 +10,7 @@ from standfast.operations.daemon_client import (
     make_mismatch_error,
 )
 from standfast.operations.operation import Context
-from standfast.wire.control import (
+from standfast.wire.control.protocol import (
     Failure,
     Moves,
     OperatePermanently,

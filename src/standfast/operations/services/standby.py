@@ -15,8 +15,16 @@ from standfast.operations.daemon_client import (
 from standfast.operations.operation import Context
 from standfast.operations.services.selection import SETTLED
 from standfast.text import match_node_name
-from standfast.wire.control import DrainNode, DrainNodes, GetStatus, Move, Moves, ServiceStatus, Status
-from standfast.wire.objections import CALL_S_MAX, GetObjections, Objection, Objections
+from standfast.wire.control.objections import CALL_S_MAX, GetObjections, Objection, Objections
+from standfast.wire.control.protocol import (
+    DrainNode,
+    DrainNodes,
+    GetStatus,
+    Move,
+    Moves,
+    ServiceStatus,
+    Status,
+)
 
 ANSWER_S_MAX = 10.0  # timeout for a plan or a status query
 PAUSE_S = 0.2  # polling interval

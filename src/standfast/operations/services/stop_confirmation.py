@@ -9,7 +9,7 @@ from standfast.operations.operation import Context
 from standfast.operations.services.selection import require_services, resolve_node_name, select_services
 from standfast.operations.services.service_operation import STATUS_S_MAX, ServiceOperation, describe_failure
 from standfast.text import replace_unprintable
-from standfast.wire.control import Failure, GetStatus
+from standfast.wire.control.protocol import Failure, GetStatus
 from standfast.wire.operations import CONFIRMATION_SINCE, Code, Operation
 
 

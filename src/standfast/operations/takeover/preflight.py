@@ -18,8 +18,8 @@ from standfast.pacemaker.findings import Finding, Verdict
 from standfast.pacemaker.sysconfig import SBD_SETTINGS
 from standfast.pacemaker.translate import Translation, translate
 from standfast.resources.drbd_config import HANDLER_SUBCOMMAND
-from standfast.wire.node_steps import KEY_BYTES
-from standfast.wire.takeover_steps import Journal, PacemakerFacts, Stage, TakeoverFacts
+from standfast.wire.steps.node_steps import KEY_BYTES
+from standfast.wire.steps.takeover_steps import Journal, PacemakerFacts, Stage, TakeoverFacts
 
 REFUSAL = "the cluster cannot be taken over, so nothing was changed"
 _TRANSFERRED = re.compile(

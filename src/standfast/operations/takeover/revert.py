@@ -21,8 +21,14 @@ from standfast.operations.takeover.session import (
 from standfast.pacemaker import handover
 from standfast.pacemaker.cib import Cib
 from standfast.wire.bans import list_bans
-from standfast.wire.node_steps import NodeFacts
-from standfast.wire.takeover_steps import MAINTENANCE_PURPOSE, Journal, PacemakerEdit, PacemakerFacts, Stage
+from standfast.wire.steps.node_steps import NodeFacts
+from standfast.wire.steps.takeover_steps import (
+    MAINTENANCE_PURPOSE,
+    Journal,
+    PacemakerEdit,
+    PacemakerFacts,
+    Stage,
+)
 
 POLL_S = 2.0
 _REFUSAL = "the cluster cannot be handed back, so nothing was changed"

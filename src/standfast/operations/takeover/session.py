@@ -13,10 +13,10 @@ from standfast.operations.cluster.context import ClusterContext, ClusterPlan
 from standfast.pacemaker.cib import Cib
 from standfast.pacemaker.parse import parse_cib
 from standfast.this_machine.node_settings import find_node_name
-from standfast.wire import takeover_steps
-from standfast.wire.node_steps import NodeFacts
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
-from standfast.wire.takeover_steps import Journal, PacemakerEdit, PacemakerFacts, Stage, TakeoverFacts
+from standfast.wire.steps import takeover_steps
+from standfast.wire.steps.node_steps import NodeFacts
+from standfast.wire.steps.takeover_steps import Journal, PacemakerEdit, PacemakerFacts, Stage, TakeoverFacts
 
 TAKEOVER, REVERT = (
     "standfast cluster import pacemaker --takeover",

@@ -23,9 +23,9 @@ from standfast.pacemaker import handover
 from standfast.pacemaker.findings import Scope
 from standfast.pacemaker.translate import Translation
 from standfast.wire.attributes import AttributeKind, SetAttribute
-from standfast.wire.control import Acknowledged
-from standfast.wire.maintenance import ChangeMaintenance, MaintenanceAction, MaintenancePlan
-from standfast.wire.takeover_steps import CIB_FILE, Handover, PacemakerEdit, Stage
+from standfast.wire.control.maintenance import ChangeMaintenance, MaintenanceAction, MaintenancePlan
+from standfast.wire.control.protocol import Acknowledged
+from standfast.wire.steps.takeover_steps import CIB_FILE, Handover, PacemakerEdit, Stage
 
 _CONSEQUENCE = "replaces Pacemaker. Resources keep running, but there is no failover until the last step"
 

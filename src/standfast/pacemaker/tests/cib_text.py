@@ -1,9 +1,9 @@
 """Builds small CIBs for the constructs that pcs cannot write, or that would need a file each."""
 
-from standfast.conf.document import walk
 from standfast.conf.load import load
-from standfast.conf.parse import parse
-from standfast.conf.write import render_xml_node
+from standfast.conf.syntax.document import walk
+from standfast.conf.syntax.parse import parse
+from standfast.conf.syntax.write import render_xml_node
 from standfast.pacemaker.corosync import parse_corosync_conf
 from standfast.pacemaker.findings import Verdict
 from standfast.pacemaker.parse import parse_cib

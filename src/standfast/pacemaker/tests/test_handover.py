@@ -8,9 +8,9 @@ from standfast.pacemaker import handover
 from standfast.pacemaker.parse import parse_cib
 from standfast.pacemaker.translate import translate
 from standfast.wire.attributes import AttributeKind, NodeAttribute
-from standfast.wire.control import NodeStatus, ServiceStatus, Status
-from standfast.wire.maintenance import Difference, DifferenceKind, MaintenancePlan
-from standfast.wire.takeover_steps import Journal, Place, PlannedOperation, Stage
+from standfast.wire.control.maintenance import Difference, DifferenceKind, MaintenancePlan
+from standfast.wire.control.protocol import NodeStatus, ServiceStatus, Status
+from standfast.wire.steps.takeover_steps import Journal, Place, PlannedOperation, Stage
 
 DURABLE = AttributeKind.DURABLE
 CIB = """<cib validate-with="pacemaker-3.9" have-quorum="1"><configuration><crm_config/>

@@ -4,7 +4,7 @@ import time
 
 import pytest
 
-from standfast.conf.parse import BYTES_MAX
+from standfast.conf.syntax.parse import BYTES_MAX
 from standfast.pacemaker.cib import INFINITY, ActiveResource, PacemakerInputError, Role, flatten_settings
 from standfast.pacemaker.corosync import parse_corosync_conf
 from standfast.pacemaker.parse import parse_cib

@@ -7,9 +7,9 @@ from pathlib import Path
 from hypothesis import given
 from hypothesis import strategies as st
 
-from standfast.conf.document import walk
-from standfast.conf.parse import parse
-from standfast.conf.write import escape_value
+from standfast.conf.syntax.document import walk
+from standfast.conf.syntax.parse import parse
+from standfast.conf.syntax.write import escape_value
 from standfast.pacemaker.cib import PacemakerInputError
 from standfast.pacemaker.findings import Verdict
 from standfast.pacemaker.report import render_report

@@ -8,12 +8,12 @@ import time
 from functools import partial
 from pathlib import Path
 
-from standfast.conf.document import Document, Element
-from standfast.conf.findings import Level
+from standfast.conf.checks.findings import Level
 from standfast.conf.load import load
 from standfast.conf.nodes import read_config_version
-from standfast.conf.parse import BYTES_MAX
-from standfast.conf.write import render_canonical_xml
+from standfast.conf.syntax.document import Document, Element
+from standfast.conf.syntax.parse import BYTES_MAX
+from standfast.conf.syntax.write import render_canonical_xml
 from standfast.decoding import UnreadableError
 from standfast.linux.systemd import DAEMON_UNIT
 from standfast.node.files.cluster_conf import write_config
@@ -24,7 +24,7 @@ from standfast.ricci.old.machine import Machine, query_cluster_status, run_check
 from standfast.ricci.old.service_commands import ServiceAction, build_action_commands, find_service
 from standfast.ricci.old.status_document import status_document
 from standfast.ricci.old.xml_reader import parse
-from standfast.wire.status_rows import list_all_rows
+from standfast.wire.control.status_rows import list_all_rows
 
 QUORUM_S = 45  # a node that starts alone waits so long for quorum, as cman did
 NO_NODES = "I14"  # a finding that a new cluster begins with: ccs --createcluster writes it so

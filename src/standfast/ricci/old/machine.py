@@ -21,7 +21,7 @@ from standfast.node.control.caller_identity import ASKED_BY_VARIABLE
 from standfast.ricci.commands import UNIT_VARIABLES
 from standfast.ricci.daemon import ask_daemon
 from standfast.ricci.old.call import FunctionError
-from standfast.wire.control import LINE_BYTES_MAX, GetStatus, Status
+from standfast.wire.control.protocol import LINE_BYTES_MAX, GetStatus, Status
 from standfast.wire.paths import PREFIX_VARIABLE, Paths, paths_under
 
 WORDS_CHARS_MAX = 1000  # length limit for a failed command's message

@@ -17,8 +17,8 @@ from standfast.ricci.old.reboot_rpm_modules import reboot_module, rpm_module
 from standfast.ricci.old.service_module import ServiceModule
 from standfast.ricci.pairing_code import ActivePairingCode
 from standfast.ricci.session import AgentContext
-from standfast.wire.control import Failure
-from standfast.wire.pairing import derive_shared_key, is_valid_proof, normalize_pairing_code
+from standfast.wire.control.protocol import Failure
+from standfast.wire.management.pairing import derive_shared_key, is_valid_proof, normalize_pairing_code
 
 ASKED_S = 30.0  # timeout for a request on the status port
 LIBVIRT = Path("/run/libvirt/libvirt-sock")  # with it, the node can run virtual machines

@@ -6,7 +6,7 @@ Pure.
 from collections.abc import Iterable
 from enum import StrEnum
 
-from standfast.wire.control import ServiceStatus
+from standfast.wire.control.protocol import ServiceStatus
 
 Commands = tuple[tuple[str, ...], ...]
 

@@ -5,11 +5,11 @@ Pure. The same document answers on port 16851 and to ricci's `status`.
 
 from collections.abc import Iterator
 
-from standfast.conf.values import read_flag
+from standfast.conf.syntax.values import read_flag
 from standfast.ricci.old.document import Tag, format_boolean
 from standfast.ricci.old.service_commands import find_service
-from standfast.wire.control import NodeStatus, ServiceStatus, Status
-from standfast.wire.status_rows import list_all_rows
+from standfast.wire.control.protocol import NodeStatus, ServiceStatus, Status
+from standfast.wire.control.status_rows import list_all_rows
 
 CLUSTER_VERSION = "6"  # of the suite whose functions are here: RHEL 6
 RUNNING = frozenset({"starting", "started", "migrating", "checking"})

@@ -10,9 +10,9 @@ from standfast.node.files.lock import take_lock
 from standfast.node.files.node_paths import NodePaths, build_node_paths
 from standfast.node.startstop.daemon_call import find_lock_holder
 from standfast.ricci.cluster_files import install_cluster_files, read_files
-from standfast.ricci.node_files import remove_files
+from standfast.steps.node_files import remove_files
+from standfast.wire.management.ricci import FoundCluster, Right
 from standfast.wire.paths import paths_under
-from standfast.wire.ricci import FoundCluster, Right
 
 CONF = """<cluster name="c" config_version="1"><cman{}/>
 <clusternodes><clusternode name="a" nodeid="1"/></clusternodes></cluster>

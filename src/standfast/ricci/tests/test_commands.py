@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from standfast.ricci.commands import CommandRunner, RefusedCommandError, Requester, RunningCommand
-from standfast.wire.ricci import CommandExited, Output, Right, RunCommand
+from standfast.wire.management.ricci import CommandExited, Output, Right, RunCommand
 
 ANNA = Requester("anna", "", "10.1.4.5")
 CONF = '<cluster name="c" config_version="1"><clusternodes><clusternode name="a" nodeid="1"/></clusternodes></cluster>\n'

@@ -17,7 +17,7 @@ from standfast.ricci.pairing_code import (
     record_wrong_attempt,
 )
 from standfast.ricci.paths import RicciPaths, build_ricci_paths
-from standfast.wire.pairing import derive_shared_key, format_fingerprint, normalize_pairing_code
+from standfast.wire.management.pairing import derive_shared_key, format_fingerprint, normalize_pairing_code
 
 
 @pytest.fixture(name="place")

@@ -6,9 +6,9 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from standfast.ids import NodeId
-from standfast.ricci.local_node import LocalNode
 from standfast.ricci.watch import NodeStatusWatcher
-from standfast.wire.control import (
+from standfast.steps.local_node import LocalNode
+from standfast.wire.control.protocol import (
     Answer,
     AwaitStatus,
     Call,
@@ -18,7 +18,7 @@ from standfast.wire.control import (
     decode_call,
     encode_answer,
 )
-from standfast.wire.ricci import Daemon, NodeReport
+from standfast.wire.management.ricci import Daemon, NodeReport
 
 STATUS = Status(
     cluster="c",

@@ -7,13 +7,13 @@ from standfast.conf.instances import get_configured_name
 from standfast.conf.model import Service
 from standfast.conf.policy_model import Role
 from standfast.ids import NodeId, ServiceName
-from standfast.services.handover import Handovers
-from standfast.services.placement import NodeVerdict, Score, evaluate_nodes, get_counts
-from standfast.services.proposal import ServiceProposal, ServiceRequest, Start
-from standfast.services.record import Goal, ServiceRecord, ServiceState
-from standfast.services.scheduler_context import SchedulerContext
-from standfast.services.sorted_records import select_by_prefix
-from standfast.services.standby_condition import make_condition_name, make_stall_name
+from standfast.services.clones.standby_condition import make_condition_name, make_stall_name
+from standfast.services.scheduler.placement import NodeVerdict, Score, evaluate_nodes, get_counts
+from standfast.services.scheduler.scheduler_context import SchedulerContext
+from standfast.services.state.handover import Handovers
+from standfast.services.state.proposal import ServiceProposal, ServiceRequest, Start
+from standfast.services.state.record import Goal, ServiceRecord, ServiceState
+from standfast.services.state.sorted_records import select_by_prefix
 
 Decide = Callable[[ServiceRecord, Service, ServiceRequest | None, SchedulerContext], ServiceProposal | None]
 """Returns the next proposal for an instance, given the first request that is queued for it."""

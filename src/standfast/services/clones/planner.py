@@ -9,8 +9,9 @@ from msgspec.structs import replace
 from standfast.conf.model import Service
 from standfast.services.clones.copy_set import CopySet, Decide, rank_node
 from standfast.services.clones.rolling_change import explain_pending_change, is_change_pending
-from standfast.services.placement import Score
-from standfast.services.proposal import (
+from standfast.services.scheduler.placement import Score
+from standfast.services.scheduler.scheduler_context import SchedulerContext
+from standfast.services.state.proposal import (
     Answer,
     FinishOperation,
     KeepPlacement,
@@ -20,9 +21,8 @@ from standfast.services.proposal import (
     Stop,
     answer_request,
 )
-from standfast.services.record import Goal, Intent, ServiceRecord, ServiceState
-from standfast.services.recovery import abandon_start
-from standfast.services.scheduler_context import SchedulerContext
+from standfast.services.state.record import Goal, Intent, ServiceRecord, ServiceState
+from standfast.services.state.recovery import abandon_start
 from standfast.wire.operations import Code, Operation
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 

@@ -12,8 +12,8 @@ from standfast.conf.instances import get_configured_name, is_copy
 from standfast.ids import NodeId, ServiceName
 from standfast.services.clones.copy_set import CopySet, Decide
 from standfast.services.clones.planner import can_be_enabled
-from standfast.services.operator_advice import format_clusvcadm_command
-from standfast.services.placement import (
+from standfast.services.scheduler.operator_advice import format_clusvcadm_command
+from standfast.services.scheduler.placement import (
     Score,
     compute_occupancy,
     describe_verdict,
@@ -21,7 +21,9 @@ from standfast.services.placement import (
     get_counts,
     is_dependency_met,
 )
-from standfast.services.proposal import (
+from standfast.services.scheduler.requests import START_OPERATIONS
+from standfast.services.scheduler.scheduler_context import SchedulerContext
+from standfast.services.state.proposal import (
     AddSteps,
     Answer,
     FinishOperation,
@@ -30,9 +32,7 @@ from standfast.services.proposal import (
     answer_request,
     make_step_id,
 )
-from standfast.services.record import ServiceRecord, ServiceState
-from standfast.services.requests import START_OPERATIONS
-from standfast.services.scheduler_context import SchedulerContext
+from standfast.services.state.record import ServiceRecord, ServiceState
 from standfast.wire.operations import Code, Operation
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 

@@ -2,11 +2,11 @@
 
 from standfast.conf.instances import get_configured_name
 from standfast.services.clones.copy_set import CopySet, Decide
-from standfast.services.operator_advice import format_service_command
-from standfast.services.proposal import ChangeCopy, Stop
-from standfast.services.record import Goal, Intent, ServiceRecord, ServiceState
-from standfast.services.sorted_records import select_by_prefix
-from standfast.services.transitions import is_restarting_for_change
+from standfast.services.scheduler.operator_advice import format_service_command
+from standfast.services.state.proposal import ChangeCopy, Stop
+from standfast.services.state.record import Goal, Intent, ServiceRecord, ServiceState
+from standfast.services.state.sorted_records import select_by_prefix
+from standfast.services.state.transitions import is_restarting_for_change
 from standfast.wire.operations import Operation
 from standfast.wire.reasons import ReasonCode
 

@@ -24,9 +24,11 @@ from tests.stories import words
 
 from standfast.conf.model import FailoverDomain, Service
 from standfast.ids import NodeId, ServiceName
-from standfast.services import coordinator_decisions, transitions
-from standfast.services.placement import PlacementContext
-from standfast.services.proposal import (
+from standfast.services.scheduler import coordinator_decisions
+from standfast.services.scheduler.placement import PlacementContext
+from standfast.services.scheduler.scheduler_context import SchedulerContext
+from standfast.services.state import transitions
+from standfast.services.state.proposal import (
     Answer,
     FinishOperation,
     Freeze,
@@ -35,13 +37,17 @@ from standfast.services.proposal import (
     ServiceRequest,
     Stop,
 )
-from standfast.services.record import ServiceRecord, ServiceState, add_possible_host, get_migration_target
-from standfast.services.scheduler_context import SchedulerContext
-from standfast.services.tasks import ServiceTask
+from standfast.services.state.record import (
+    ServiceRecord,
+    ServiceState,
+    add_possible_host,
+    get_migration_target,
+)
 from standfast.services.tests.story_agents import StoryAgents
 from standfast.services.tests.story_services import failover_domain, nodeid_of, plain_service
 from standfast.services.tests.story_telling import decided, line_of, reported
-from standfast.services.work import Phase, ServiceWork, reconcile_service
+from standfast.services.work.reconcile import Phase, ServiceWork, reconcile_service
+from standfast.services.work.tasks import ServiceTask
 from standfast.wire.operations import Code, Operation
 from standfast.wire.reasons import ReasonCode
 

@@ -9,8 +9,8 @@ from msgspec.structs import replace
 
 from standfast.conf.model import FailoverDomain, Service
 from standfast.ids import NodeId, ServiceName
-from standfast.services.placement import PlacementContext
-from standfast.services.record import RUNNING_STATES, ServiceRecord, ServiceState
+from standfast.services.scheduler.placement import PlacementContext
+from standfast.services.state.record import RUNNING_STATES, ServiceRecord, ServiceState
 
 
 def priority_of(domain: FailoverDomain, name: str) -> int | None:

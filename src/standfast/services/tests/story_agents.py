@@ -5,7 +5,8 @@ from typing import assert_never
 from msgspec.structs import replace
 
 from standfast.ids import NodeId, ServiceName
-from standfast.services.tasks import (
+from standfast.services.work.reconcile import Phase, ServiceWork
+from standfast.services.work.tasks import (
     AbortWork,
     ChangeService,
     MigrateService,
@@ -16,7 +17,6 @@ from standfast.services.tasks import (
     StartService,
     StopService,
 )
-from standfast.services.work import Phase, ServiceWork
 
 
 class StoryAgents:

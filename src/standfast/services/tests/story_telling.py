@@ -2,7 +2,7 @@
 
 from typing import assert_never
 
-from standfast.services.proposal import (
+from standfast.services.state.proposal import (
     Answer,
     CleanupFailed,
     ConfirmedStopped,
@@ -25,7 +25,7 @@ from standfast.services.proposal import (
     StatusCheckFailed,
     Stop,
 )
-from standfast.services.record import Flag, ServiceRecord, ServiceState
+from standfast.services.state.record import Flag, ServiceRecord, ServiceState
 
 
 def line_of(record: ServiceRecord) -> str:

@@ -6,11 +6,11 @@ import pytest
 from msgspec.structs import replace
 
 from standfast.conf.model import Cluster, ResourceElement, ResourceManager, Service
-from standfast.conf.structural_edits import apply_random_service_edits
+from standfast.devtools.simulation.config.structural_edits import apply_random_service_edits
 from standfast.resources.builtin import BUILTIN_AGENTS
 from standfast.resources.delta import Delta, compare_trees
 from standfast.resources.tree import build_trees
-from standfast.services.definition_changes import compare_definitions
+from standfast.services.state.definition_changes import compare_definitions
 
 SETTINGS = {
     "script": {"file": ("/a", "/b"), "__independent_subtree": ("0", "1")},

@@ -3,7 +3,7 @@
 import pytest
 
 from standfast.ids import ServiceName
-from standfast.services.startup_action import StartupAction, choose_startup_action, find_known_stopped
+from standfast.services.work.startup_action import StartupAction, choose_startup_action, find_known_stopped
 
 WEB, DB = ServiceName("service:web"), ServiceName("service:db")
 

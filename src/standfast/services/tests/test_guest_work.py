@@ -4,9 +4,10 @@ import pytest
 from msgspec.structs import replace
 
 from standfast.ids import NodeId, ServiceName
-from standfast.services.proposal import ConfirmedStopped, FoundRunning, ServiceFact, StartStopFinished
-from standfast.services.record import Goal, Intent, ServiceRecord, ServiceState
-from standfast.services.tasks import (
+from standfast.services.state.proposal import ConfirmedStopped, FoundRunning, ServiceFact, StartStopFinished
+from standfast.services.state.record import Goal, Intent, ServiceRecord, ServiceState
+from standfast.services.work.reconcile import Phase, ServiceWork, reconcile_service
+from standfast.services.work.tasks import (
     AbortWork,
     MigrateService,
     ProbeService,
@@ -14,7 +15,6 @@ from standfast.services.tasks import (
     ServiceTask,
     StopService,
 )
-from standfast.services.work import Phase, ServiceWork, reconcile_service
 
 GUEST = ServiceName("vm:guest1")
 ME, OTHER = NodeId(1), NodeId(2)

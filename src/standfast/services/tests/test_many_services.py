@@ -7,11 +7,12 @@ from tests.effort import calls_in
 
 from standfast.conf.model import ResourceElement, Service
 from standfast.ids import NodeId, ServiceName
-from standfast.services import coordinator_decisions, transitions
-from standfast.services.placement import PlacementContext
-from standfast.services.proposal import Start
-from standfast.services.record import ServiceRecord
-from standfast.services.scheduler_context import SchedulerContext
+from standfast.services.scheduler import coordinator_decisions
+from standfast.services.scheduler.placement import PlacementContext
+from standfast.services.scheduler.scheduler_context import SchedulerContext
+from standfast.services.state import transitions
+from standfast.services.state.proposal import Start
+from standfast.services.state.record import ServiceRecord
 
 NODES = (NodeId(1), NodeId(2), NodeId(3))
 

@@ -4,8 +4,8 @@ import pytest
 
 from standfast.conf.model import ResourceElement
 from standfast.ids import NodeId, ServiceName
-from standfast.services.legacy_handover import find_handover_sources
-from standfast.services.record import ServiceRecord, ServiceState
+from standfast.services.legacy import find_handover_sources
+from standfast.services.state.record import ServiceRecord, ServiceState
 
 ONE, TWO = ServiceName("service:one"), ServiceName("service:two")
 

@@ -6,17 +6,18 @@ from msgspec.structs import replace
 
 from standfast.conf.model import DomainMember, FailoverDomain, ResourceElement, Service
 from standfast.ids import NodeId, ServiceName
-from standfast.services import coordinator_decisions, transitions
-from standfast.services.pending_services import prepare_scheduler_context
-from standfast.services.placement import (
+from standfast.services.scheduler import coordinator_decisions
+from standfast.services.scheduler.pending_services import prepare_scheduler_context
+from standfast.services.scheduler.placement import (
     PlacementContext,
     evaluate_nodes,
     find_failback_node,
     rank_candidate_nodes,
 )
-from standfast.services.proposal import Start
-from standfast.services.record import ServiceRecord, ServiceState
-from standfast.services.scheduler_context import SchedulerContext
+from standfast.services.scheduler.scheduler_context import SchedulerContext
+from standfast.services.state import transitions
+from standfast.services.state.proposal import Start
+from standfast.services.state.record import ServiceRecord, ServiceState
 from standfast.services.tests import slow_placement as slow
 
 NODES = tuple(NodeId(n) for n in range(1, 6))

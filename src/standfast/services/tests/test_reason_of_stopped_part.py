@@ -4,10 +4,10 @@ import pytest
 from msgspec.structs import replace
 
 from standfast.ids import NodeId, ServiceName
-from standfast.services.proposal import FinishOperation, Freeze, PartiallyStopped, ServiceProposal
-from standfast.services.record import Flag, Goal, Intent, ServiceRecord, ServiceState
-from standfast.services.transitions import apply_service_proposal, apply_service_report
-from standfast.services.work import Phase, ServiceWork, reconcile_service
+from standfast.services.state.proposal import FinishOperation, Freeze, PartiallyStopped, ServiceProposal
+from standfast.services.state.record import Flag, Goal, Intent, ServiceRecord, ServiceState
+from standfast.services.state.transitions import apply_service_proposal, apply_service_report
+from standfast.services.work.reconcile import Phase, ServiceWork, reconcile_service
 from standfast.wire.reasons import ReasonCode
 
 DB, ONE = ServiceName("service:db"), NodeId(1)

@@ -9,9 +9,10 @@ from msgspec.structs import replace
 
 from standfast.conf.model import ResourceElement, Service
 from standfast.ids import NodeId, ServiceName
-from standfast.services import coordinator_decisions
-from standfast.services.placement import PlacementContext
-from standfast.services.proposal import (
+from standfast.services.scheduler import coordinator_decisions
+from standfast.services.scheduler.placement import PlacementContext
+from standfast.services.scheduler.scheduler_context import SchedulerContext
+from standfast.services.state.proposal import (
     Answer,
     FinishOperation,
     Freeze,
@@ -22,8 +23,7 @@ from standfast.services.proposal import (
     Start,
     Stop,
 )
-from standfast.services.record import Flag, Goal, Intent, ServiceRecord, ServiceState
-from standfast.services.scheduler_context import SchedulerContext
+from standfast.services.state.record import Flag, Goal, Intent, ServiceRecord, ServiceState
 from standfast.services.tests.service_story import OPERATIONS
 
 WEB = ServiceName("service:web")

@@ -8,8 +8,8 @@ from msgspec.structs import replace
 from tests.values import values_of
 
 from standfast.ids import NodeId, ServiceName
-from standfast.services import transitions
-from standfast.services.proposal import (
+from standfast.services.state import transitions
+from standfast.services.state.proposal import (
     AddSteps,
     Answer,
     CleanupFailed,
@@ -28,7 +28,7 @@ from standfast.services.proposal import (
     StatusCheckFailed,
     Stop,
 )
-from standfast.services.record import (
+from standfast.services.state.record import (
     RUNNING_STATES,
     Goal,
     Intent,

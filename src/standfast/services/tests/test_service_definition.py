@@ -5,7 +5,11 @@ from msgspec.structs import replace
 
 from standfast.conf.model import ResourceElement, ResourceManager, Service
 from standfast.ids import ServiceName
-from standfast.services.restart_needed import POLICY_ATTRIBUTES, VM_POLICY_ATTRIBUTES, resolve_definitions
+from standfast.services.state.restart_needed import (
+    POLICY_ATTRIBUTES,
+    VM_POLICY_ATTRIBUTES,
+    resolve_definitions,
+)
 
 SCRIPT = ResourceElement(type="script", attributes=(("ref", "http"),))
 SHARED = ResourceElement(

@@ -9,13 +9,13 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from standfast.ids import NodeId, ServiceName
-from standfast.services import coordinator_decisions
-from standfast.services.pending_services import can_skip_service, prepare_scheduler_context
-from standfast.services.proposal import Start
-from standfast.services.record import RUNNING_STATES, ServiceState
-from standfast.services.scheduler_context import SchedulerContext
+from standfast.services.scheduler import coordinator_decisions
+from standfast.services.scheduler.pending_services import can_skip_service, prepare_scheduler_context
+from standfast.services.scheduler.scheduler_context import SchedulerContext
+from standfast.services.state.proposal import Start
+from standfast.services.state.record import RUNNING_STATES, ServiceState
 from standfast.services.tests.service_story import OPERATIONS, ServiceStory
-from standfast.services.work import Phase
+from standfast.services.work.reconcile import Phase
 
 SETTING = """
 nodes 1 2 3

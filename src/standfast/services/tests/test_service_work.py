@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from tests.values import values_of
 
 from standfast.ids import NodeId, ServiceName
-from standfast.services.proposal import (
+from standfast.services.state.proposal import (
     CleanupFailed,
     ConfirmedStopped,
     DefinitionApplied,
@@ -19,8 +19,15 @@ from standfast.services.proposal import (
     StartStopFinished,
     StatusCheckFailed,
 )
-from standfast.services.record import Flag, Goal, Intent, ServiceRecord, ServiceState
-from standfast.services.tasks import (
+from standfast.services.state.record import Flag, Goal, Intent, ServiceRecord, ServiceState
+from standfast.services.work.reconcile import (
+    Phase,
+    ServiceWork,
+    may_run_locally,
+    needs_no_reconciliation,
+    reconcile_service,
+)
+from standfast.services.work.tasks import (
     AbortWork,
     ChangeService,
     MigrateService,
@@ -30,13 +37,6 @@ from standfast.services.tasks import (
     ServiceTask,
     StartService,
     StopService,
-)
-from standfast.services.work import (
-    Phase,
-    ServiceWork,
-    may_run_locally,
-    needs_no_reconciliation,
-    reconcile_service,
 )
 
 WEB = ServiceName("service:web")

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from standfast.conf.document import list_rm_elements
-from standfast.conf.parse import parse
+from standfast.conf.syntax.document import list_rm_elements
+from standfast.conf.syntax.parse import parse
 from standfast.resources.agent_call import AGENT_DIRECTORY
 from standfast.this_machine.agent_descriptions import describe_external_agents
 from standfast.this_machine.facts import collect_machine_facts

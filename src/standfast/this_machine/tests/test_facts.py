@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from standfast.cli.config.ccs_agents import list_fence_agents
+from standfast.cli.rhcs.ccs_agents import list_fence_agents
 from standfast.errors import ConfError
 from standfast.linux.distribution import suggest_install
 from standfast.linux.programs import SYSTEM_PATH

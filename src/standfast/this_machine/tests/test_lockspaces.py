@@ -3,8 +3,8 @@
 import pytest
 from msgspec.structs import replace
 
-from standfast.conf.dlm_model import Dlm, SharedMount
 from standfast.conf.model import Cluster, ClusterNode
+from standfast.conf.storage.dlm_model import Dlm, SharedMount
 from standfast.linux.mount_table import parse_mounts
 from standfast.this_machine.lockspaces import LockspaceCollector
 

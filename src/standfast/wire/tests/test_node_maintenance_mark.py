@@ -1,7 +1,7 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from standfast.conf.attribute_syntax import VALUE_BYTES_MAX
+from standfast.conf.syntax.attribute_syntax import VALUE_BYTES_MAX
 from standfast.wire.node_maintenance import MaintenanceMark, build_maintenance_write, parse_mark
 
 

@@ -1,7 +1,7 @@
 """A node's report stays within the limit of released consoles."""
 
-from standfast.wire import ricci
-from standfast.wire.control import ServiceStatus, Status
+from standfast.wire.control.protocol import ServiceStatus, Status
+from standfast.wire.management import ricci
 
 
 def make_report(count):

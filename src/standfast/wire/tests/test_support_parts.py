@@ -5,7 +5,7 @@ import random
 import pytest
 
 from standfast.decoding import UnreadableError
-from standfast.wire.support import CUT, SupportFile, pack_files, pack_files_within, unpack_files
+from standfast.wire.control.support import CUT, SupportFile, pack_files, pack_files_within, unpack_files
 
 FILES = (SupportFile("versions.txt", "standfast 1\n"), SupportFile("var/log.txt", "one\ntwo\n"))
 

@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from standfast.command_line.dispatch import dispatch_command
-from standfast.conf.parse import parse
-from standfast.conf.write import render_canonical_xml
+from standfast.conf.syntax.parse import parse
+from standfast.conf.syntax.write import render_canonical_xml
 
 A, B, C = "127.0.0.1", "127.0.0.2", "127.0.0.3"
 NODES = "".join(f'<clusternode name="{name}" nodeid="{name[-1]}"/>' for name in (A, B, C))

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from standfast.command_line.dispatch import dispatch_command
 from standfast.conf.load import load_cluster
-from standfast.conf.parse import parse
+from standfast.conf.syntax.parse import parse
 
 CONF = """\
 <cluster name="shop" config_version="1">

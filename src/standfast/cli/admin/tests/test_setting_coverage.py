@@ -7,12 +7,18 @@ from pathlib import Path
 import pytest
 
 from standfast.command_line.dispatch import dispatch_command
-from standfast.conf.document import walk
-from standfast.conf.grammar import INTERFACE_GENERATED, SHAPES, TOTEM_GONE, AttributeType, get_grammar_key
-from standfast.conf.parse import parse
+from standfast.conf.checks.settings_without_effect import OBSOLETE, RENAMED, UNIMPLEMENTED
 from standfast.conf.resource_manager import ACTION_ATTRIBUTES, VM_ATTRIBUTES
 from standfast.conf.service_attributes import SERVICE_ATTRIBUTES
-from standfast.conf.settings_without_effect import OBSOLETE, RENAMED, UNIMPLEMENTED
+from standfast.conf.syntax.document import walk
+from standfast.conf.syntax.grammar import (
+    INTERFACE_GENERATED,
+    SHAPES,
+    TOTEM_GONE,
+    AttributeType,
+    get_grammar_key,
+)
+from standfast.conf.syntax.parse import parse
 from standfast.resources.special_attributes import SPECIAL_ATTRIBUTES
 
 A, B, C = "127.0.0.1", "127.0.0.2", "127.0.0.3"

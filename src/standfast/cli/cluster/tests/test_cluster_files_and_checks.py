@@ -25,9 +25,9 @@ from standfast.errors import StandfastError
 from standfast.node.files.node_paths import build_node_paths
 from standfast.operations.cluster.backup_archive import BYTES_MAX, decode_backup, encode_backup
 from standfast.operations.cluster.preflight import assess_nodes, list_foreign_nodes
-from standfast.ricci.node_checks import inspect_node
-from standfast.wire import node_steps as steps
-from standfast.wire.restore_steps import CompareStores, ExportStore, MergeStore
+from standfast.steps.node_checks import inspect_node
+from standfast.wire.steps import node_steps as steps
+from standfast.wire.steps.restore_steps import CompareStores, ExportStore, MergeStore
 
 FILES = steps.NodeFiles(
     conf=render_initial_conf("shop", ["a", "b"]),

@@ -13,9 +13,9 @@ from standfast.cli.tests.daemon_double import STATUS
 from standfast.command_line.dispatch import dispatch_command
 from standfast.conf.load import load
 from standfast.errors import UnreachableError
-from standfast.wire.config import GetPlan, UpdateConfig, Updated
-from standfast.wire.config_plan import Plan
-from standfast.wire.control import Answer, Call, Failure, GetStatus
+from standfast.wire.control.config import GetPlan, UpdateConfig, Updated
+from standfast.wire.control.config_plan import Plan
+from standfast.wire.control.protocol import Answer, Call, Failure, GetStatus
 
 DAY_S = 86_400
 

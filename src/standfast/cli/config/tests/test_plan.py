@@ -7,11 +7,11 @@ import pytest
 from msgspec.structs import replace
 
 from standfast.command_line.dispatch import dispatch_command
-from standfast.conf.machine import NO_MACHINE_FACTS, MachineFacts
+from standfast.conf.checks.machine import NO_MACHINE_FACTS, MachineFacts
 from standfast.errors import UnreachableError
-from standfast.wire.config import GetPlan, UpdateConfig, Updated, UpdateRejected
-from standfast.wire.config_plan import Plan, ServicePlan
-from standfast.wire.control import Acknowledged, Answer, Call, Failure
+from standfast.wire.control.config import GetPlan, UpdateConfig, Updated, UpdateRejected
+from standfast.wire.control.config_plan import Plan, ServicePlan
+from standfast.wire.control.protocol import Acknowledged, Answer, Call, Failure
 
 CONF = """<?xml version="1.0"?>
 <cluster name="c" config_version="6">

@@ -11,8 +11,16 @@ from standfast.cli.tests.daemon_double import STATUS
 from standfast.command_line.dispatch import dispatch_command
 from standfast.errors import UnreachableError
 from standfast.ids import NodeId
-from standfast.wire.config import Changes, GetChanges, Reconfigure, UpdateRejected
-from standfast.wire.control import Acknowledged, Answer, Call, Failure, GetStatus, Membership, NodeState
+from standfast.wire.control.config import Changes, GetChanges, Reconfigure, UpdateRejected
+from standfast.wire.control.protocol import (
+    Acknowledged,
+    Answer,
+    Call,
+    Failure,
+    GetStatus,
+    Membership,
+    NodeState,
+)
 
 TRIO = """<?xml version="1.0"?>
 <cluster name="VMCluster" config_version="6">

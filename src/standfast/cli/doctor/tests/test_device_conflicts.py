@@ -6,7 +6,7 @@ import pytest
 
 from standfast.cli.doctor.device_conflicts import check_device_conflicts
 from standfast.conf.build import build_services
-from standfast.conf.parse import parse
+from standfast.conf.syntax.parse import parse
 
 TARGET = "iqn.2005-03.com.example:data"
 EXPORT = f'<iscsi-export name="e" device="/dev/sdc" target="{TARGET}"/>'

@@ -12,8 +12,8 @@ from standfast.cli.doctor.node_checks import NodeFacts
 from standfast.cli.doctor.tests.well_node import AWAY, CONF, REPORT, WELL
 from standfast.cli.tests.daemon_double import STATUS, Reply, serving
 from standfast.command_line.dispatch import dispatch_command
-from standfast.wire.control import Call, GetStatus
-from standfast.wire.daemon import GetDaemon
+from standfast.wire.control.daemon import GetDaemon
+from standfast.wire.control.protocol import Call, GetStatus
 
 
 def run(facts: NodeFacts, *argv: str) -> tuple[int, str, str]:

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from standfast.cli.doctor.drbd_checks import check_drbd
-from standfast.conf.parse import parse
+from standfast.conf.syntax.parse import parse
 
 DRBDADM = """#!/bin/sh
 echo '<config><common><section name="net"><option name="fencing" value="{}"/></section>

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from standfast.cli.doctor.fence_probe import get_device_port, list_required_programs, probe_fence_devices
-from standfast.conf.document import Element
+from standfast.conf.syntax.document import Element
 from standfast.resources.agent import AgentMetadata, Parameter
 
 TELNET = {

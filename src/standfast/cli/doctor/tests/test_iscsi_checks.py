@@ -3,7 +3,7 @@
 from pathlib import Path
 
 from standfast.cli.doctor.iscsi_checks import check_iscsi
-from standfast.conf.parse import parse
+from standfast.conf.syntax.parse import parse
 
 
 def test_checks_apply_only_if_iscsi_is_used(tmp_path: Path) -> None:

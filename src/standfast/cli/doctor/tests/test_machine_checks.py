@@ -15,8 +15,8 @@ from standfast.cli.doctor.machine_checks import (
     check_machine_facts,
 )
 from standfast.cli.doctor.probes import find_autostart_conflicts, gather_machine_facts
-from standfast.conf.document import Element
 from standfast.conf.load import load
+from standfast.conf.syntax.document import Element
 
 
 def told(seen: MachineFacts) -> list[tuple[str, str, str]]:

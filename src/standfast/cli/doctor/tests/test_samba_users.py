@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from standfast.cli.doctor.samba_users import find_samba_problems
-from standfast.conf.document import walk
-from standfast.conf.parse import parse
+from standfast.conf.syntax.document import walk
+from standfast.conf.syntax.parse import parse
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root can add a user to Samba")
 

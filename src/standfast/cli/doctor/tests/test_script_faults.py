@@ -3,8 +3,8 @@
 from pathlib import Path
 
 from standfast.cli.doctor.probes import find_script_problems
-from standfast.conf.document import walk
-from standfast.conf.parse import parse
+from standfast.conf.syntax.document import walk
+from standfast.conf.syntax.parse import parse
 
 
 def faults(point: Path | str, file: Path | str) -> list[tuple[str, str]]:

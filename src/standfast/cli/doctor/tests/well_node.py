@@ -5,7 +5,7 @@ from msgspec.structs import replace
 from standfast.cli.doctor.node_checks import CorosyncKeyInfo, NodeFacts, PortListener
 from standfast.cli.tests.daemon_double import STATUS
 from standfast.conf.load import load
-from standfast.wire.daemon import DaemonReport
+from standfast.wire.control.daemon import DaemonReport
 
 CONF = """<?xml version="1.0"?>
 <cluster name="VMCluster" config_version="5"><clusternodes>

@@ -10,22 +10,12 @@ from msgspec import json
 from msgspec.structs import replace
 from tests.golden.transcript import difference, title_of, transcript
 
-from standfast.cli.fencing import fence_node, fence_tool
+from standfast.cli.rhcs import fence_node, fence_tool
 from standfast.cli.tests.daemon_double import STATUS
 from standfast.command_line.dispatch import dispatch_command
 from standfast.errors import UnreachableError
 from standfast.ids import NodeId, ServiceName
-from standfast.wire.control import (
-    Acknowledged,
-    Answer,
-    Call,
-    Failure,
-    GetHistory,
-    GetStatus,
-    History,
-    HistoryLine,
-)
-from standfast.wire.fencing import (
+from standfast.wire.control.fencing import (
     AgentRun,
     CheckFencing,
     Fenced,
@@ -39,6 +29,16 @@ from standfast.wire.fencing import (
     Proof,
     Result,
     VictimReport,
+)
+from standfast.wire.control.protocol import (
+    Acknowledged,
+    Answer,
+    Call,
+    Failure,
+    GetHistory,
+    GetStatus,
+    History,
+    HistoryLine,
 )
 
 GOLDEN = Path(__file__).resolve().parents[5] / "tests" / "golden" / "fence"

@@ -13,11 +13,11 @@ from standfast.cli.tests.daemon_double import Answers, seen, service
 from standfast.ledger.report import Report, build_report
 from standfast.ledger.tests.nights import START_MS, started, told
 from standfast.wire import health
-from standfast.wire.control import History
+from standfast.wire.control.protocol import History
+from standfast.wire.control.why_not_elsewhere import AlternativeNode, AlternativeNodes
 from standfast.wire.ledger import Cause, CauseKind, LedgerLine
 from standfast.wire.reason_encoding import encode_reason
 from standfast.wire.reasons import ReasonCode
-from standfast.wire.why_not_elsewhere import AlternativeNode, AlternativeNodes
 
 DB, WEB, COPY = "service:db", "service:web", "copy:db@vapp3"
 NODES = ("vapp1", "vapp2", "vapp3")

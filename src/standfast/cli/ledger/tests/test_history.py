@@ -10,7 +10,7 @@ from standfast.errors import UnreachableError
 from standfast.ledger.tests.nights import START_MS, told
 from standfast.node.agents.output import save_failure_output
 from standfast.node.files.node_paths import build_node_paths
-from standfast.wire.control import Answer, History, HistoryLine
+from standfast.wire.control.protocol import Answer, History, HistoryLine
 from standfast.wire.ledger import DAY_MS, encode_line, make_log_file_name
 
 LINES = told(

@@ -22,7 +22,7 @@ from standfast.ledger.report import build_report
 from standfast.ledger.service_location import find_freeze_requester
 from standfast.ledger.tests.nights import START_MS, night, started, told
 from standfast.monitoring.history_metrics import build_history_samples, compute_history_statistics
-from standfast.wire.control import encode_answer
+from standfast.wire.control.protocol import encode_answer
 from standfast.wire.ledger import Cause, CauseKind, LedgerLine, encode_line
 
 DB, WEB = "service:db", "service:web"

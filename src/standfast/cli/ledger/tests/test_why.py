@@ -14,15 +14,15 @@ from standfast.cli.tests.daemon_double import STATUS, Answers, seen, service
 from standfast.command_line.dispatch import dispatch_command
 from standfast.errors import UnreachableError
 from standfast.ids import ServiceName
-from standfast.wire.control import (
+from standfast.wire.control.protocol import (
     Failure,
     GetHistory,
     GetStatus,
     History,
     HistoryLine,
 )
+from standfast.wire.control.why_not_elsewhere import AlternativeNode, AlternativeNodes, GetAlternativeNodes
 from standfast.wire.ledger import Cause, CauseKind, LedgerLine, RejectedNode, encode_line, make_log_file_name
-from standfast.wire.why_not_elsewhere import AlternativeNode, AlternativeNodes, GetAlternativeNodes
 
 HTTP = ServiceName("service:VirtualHTTP")
 MAIL = ServiceName("service:mail")

@@ -5,11 +5,11 @@ from collections.abc import Callable, Iterator, Sequence
 
 from msgspec.structs import replace
 
-from standfast.cli.membership.cman_daemon_call import DaemonClient
-from standfast.cli.membership.cman_tool import main
+from standfast.cli.rhcs.cman_daemon_call import DaemonClient
+from standfast.cli.rhcs.cman_tool import main
 from standfast.cli.tests.daemon_double import STATUS
 from standfast.errors import UnreachableError
-from standfast.wire.control import Answer, Call, Failure, decode_call, encode_answer
+from standfast.wire.control.protocol import Answer, Call, Failure, decode_call, encode_answer
 
 GONE = UnreachableError("/run/standfast/control.sock: the daemon is not running", code="daemon-down")
 DIED = UnreachableError("/run/standfast/control.sock: the daemon went away", code="daemon-died")

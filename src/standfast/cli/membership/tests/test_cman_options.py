@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from standfast.cli.membership.cman_options import OPERATIONS, UsageError, read_options
+from standfast.cli.rhcs.cman_options import OPERATIONS, UsageError, read_options
 
 HINT = "\nPlease use '-h' for usage."
 

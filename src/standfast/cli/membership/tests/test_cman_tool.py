@@ -2,7 +2,6 @@
 
 import pytest
 
-from standfast.cli.membership.cman_options import OPERATIONS
 from standfast.cli.membership.tests.cman_world import (
     BLOCKED,
     BUSY,
@@ -15,9 +14,11 @@ from standfast.cli.membership.tests.cman_world import (
     always,
     in_turn,
 )
+from standfast.cli.rhcs.cman_options import OPERATIONS
 from standfast.cli.tests.daemon_double import STATUS
 from standfast.errors import UnreachableError
-from standfast.wire.control import (
+from standfast.wire.control.daemon import SetDebug
+from standfast.wire.control.protocol import (
     Acknowledged,
     Answer,
     Call,
@@ -30,7 +31,6 @@ from standfast.wire.control import (
     SetNodeVotes,
     Status,
 )
-from standfast.wire.daemon import SetDebug
 
 
 @pytest.mark.parametrize(

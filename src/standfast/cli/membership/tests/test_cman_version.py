@@ -8,8 +8,8 @@ from msgspec.structs import replace
 from standfast.cli.membership.tests.cman_world import CONF, DENIED, LATE, World, always, in_turn
 from standfast.cli.tests.daemon_double import STATUS
 from standfast.errors import UnreachableError
-from standfast.wire.config import UpdateConfig, Updated, UpdateRejected
-from standfast.wire.control import Answer, Failure, GetStatus, Progress
+from standfast.wire.control.config import UpdateConfig, Updated, UpdateRejected
+from standfast.wire.control.protocol import Answer, Failure, GetStatus, Progress
 
 
 @pytest.mark.parametrize("wanted", ["0", "6"])

@@ -4,8 +4,14 @@ import io
 
 from standfast.command_line.dispatch import dispatch_command
 from standfast.errors import UnreachableError
-from standfast.wire.control import Answer, Call, Failure
-from standfast.wire.forecast import FailureForecast, FailureKind, Forecasts, GetForecast, ServiceForecast
+from standfast.wire.control.forecast import (
+    FailureForecast,
+    FailureKind,
+    Forecasts,
+    GetForecast,
+    ServiceForecast,
+)
+from standfast.wire.control.protocol import Answer, Call, Failure
 
 
 def fate(

@@ -7,9 +7,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
+from standfast.conf.checks.findings import NOWHERE, Finding, Level
 from standfast.conf.corosync.corosync_conf import get_settings_digest, list_log_files, render_corosync_conf
 from standfast.conf.corosync.node_addresses import check_addresses
-from standfast.conf.findings import NOWHERE, Finding, Level
 from standfast.conf.messaging import LinkSettings, Log, Messaging, QuorumDevice, Totem
 from standfast.conf.model import Altname, Cluster, ClusterNode
 from standfast.errors import ConfError

@@ -1,7 +1,6 @@
 """What a cluster.conf asks of the messaging layer, with every default filled in."""
 
 from standfast.conf.corosync.tests.corosync_texts import PAIR, cluster, messaging
-from standfast.conf.grammar import TOTEM_SETTINGS
 from standfast.conf.messaging import (
     Algorithm,
     LinkMode,
@@ -12,6 +11,7 @@ from standfast.conf.messaging import (
     Tls,
     Totem,
 )
+from standfast.conf.syntax.grammar import TOTEM_SETTINGS
 
 
 def test_file_that_asks_for_nothing_gets_the_defaults() -> None:

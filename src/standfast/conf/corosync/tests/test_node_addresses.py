@@ -2,9 +2,9 @@
 
 import pytest
 
+from standfast.conf.checks.machine import MachineFacts
 from standfast.conf.corosync.node_addresses import check_addresses
 from standfast.conf.load import load
-from standfast.conf.machine import MachineFacts
 from standfast.ids import NodeId
 
 

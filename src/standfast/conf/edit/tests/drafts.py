@@ -1,8 +1,8 @@
 """Helpers for tests of edits."""
 
-from standfast.conf.document import Document
 from standfast.conf.edit.versions import increment_config_version
-from standfast.conf.parse import parse
+from standfast.conf.syntax.document import Document
+from standfast.conf.syntax.parse import parse
 
 
 def draft(text: str) -> Document:

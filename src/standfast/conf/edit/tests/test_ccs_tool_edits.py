@@ -16,7 +16,7 @@ from standfast.conf.edit.ccs_tool_edits import (
 from standfast.conf.edit.node_edits import remove_node_entry
 from standfast.conf.edit.tests.drafts import draft, saved
 from standfast.conf.load import load
-from standfast.conf.parse import parse
+from standfast.conf.syntax.parse import parse
 from standfast.errors import ConfError
 
 EXAMPLES = Path(__file__).resolve().parents[5] / "tests/golden/conf"

@@ -2,7 +2,7 @@ import pytest
 from tests.effort import calls_in
 
 from standfast.conf.edit.diff import diff_configurations, diff_outlines
-from standfast.conf.parse import parse, read_outline
+from standfast.conf.syntax.parse import parse, read_outline
 
 OLD = """<cluster name="c" config_version="1">
 <clusternodes><clusternode name="a" nodeid="1"/><clusternode name="b" nodeid="2"/></clusternodes>

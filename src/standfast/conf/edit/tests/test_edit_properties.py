@@ -4,7 +4,6 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec import structs
 
-from standfast.conf.document import Comment, Document, Element
 from standfast.conf.edit.ccs_tool_edits import (
     AddNodeOptions,
     add_node,
@@ -15,9 +14,10 @@ from standfast.conf.edit.ccs_tool_edits import (
 from standfast.conf.edit.node_edits import remove_node_entry
 from standfast.conf.edit.tests.drafts import draft, saved
 from standfast.conf.edit.versions import set_config_version
-from standfast.conf.parse import parse
+from standfast.conf.syntax.document import Comment, Document, Element
+from standfast.conf.syntax.parse import parse
+from standfast.conf.syntax.write import escape_value, render_canonical_xml
 from standfast.conf.tests.conf_documents import bare_document
-from standfast.conf.write import escape_value, render_canonical_xml
 from standfast.errors import ConfError
 
 BLANK = st.sampled_from(["", " ", "\n", "\n  ", "\n\t", "\n\n    "])

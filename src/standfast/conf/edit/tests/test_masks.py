@@ -2,9 +2,9 @@
 
 import pytest
 
-from standfast.conf.document import Document, walk
 from standfast.conf.edit.masks import mask_secrets, restore_secrets
-from standfast.conf.parse import parse_or_report
+from standfast.conf.syntax.document import Document, walk
+from standfast.conf.syntax.parse import parse_or_report
 from standfast.errors import ConfError
 
 FILE = """\

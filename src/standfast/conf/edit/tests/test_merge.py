@@ -4,7 +4,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from standfast.conf.document import Document
 from standfast.conf.edit.element_edits import (
     MoveDirection,
     add_element,
@@ -14,7 +13,8 @@ from standfast.conf.edit.element_edits import (
 )
 from standfast.conf.edit.element_paths import iter_descendants
 from standfast.conf.edit.merge import merge
-from standfast.conf.parse import parse
+from standfast.conf.syntax.document import Document
+from standfast.conf.syntax.parse import parse
 
 BASE = """\
 <cluster name="shop" config_version="4">

@@ -7,9 +7,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec import structs
 
-from standfast.conf.document import Comment, Document, Element, walk
 from standfast.conf.edit.splice import apply_splices, move_child
-from standfast.conf.parse import parse
+from standfast.conf.syntax.document import Comment, Document, Element, walk
+from standfast.conf.syntax.parse import parse
 
 GAPS = st.sampled_from(
     ["", "", " ", "\n", "\n  ", "\r\n\t", "\n<!-- a -->\n ", " <!-- b\n b --> ", "<!--c-->"]

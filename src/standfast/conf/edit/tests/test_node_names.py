@@ -4,7 +4,7 @@ import pytest
 
 from standfast.conf.edit.named_edits import MissingElementError, resolve_node_name
 from standfast.conf.edit.node_edits import render_initial_conf
-from standfast.conf.parse import parse
+from standfast.conf.syntax.parse import parse
 from standfast.errors import ConfError
 from standfast.text import describe_unknown_node, match_node_name
 

@@ -2,8 +2,8 @@
 
 import pytest
 
+from standfast.conf.checks.machine import MachineFacts
 from standfast.conf.load import load
-from standfast.conf.machine import MachineFacts
 
 MACHINE = MachineFacts(
     fence_agents=frozenset({"fence_apc", "fence_vmrun", "fence_vmware_vcloud", "fence_zvmip"})

@@ -2,10 +2,10 @@
 
 import pytest
 
+from standfast.conf.checks.update import check_update
 from standfast.conf.fencing.reservations import explain_changed_keys
 from standfast.conf.load import load
 from standfast.conf.model import Cluster
-from standfast.conf.update import check_update
 
 
 def document(

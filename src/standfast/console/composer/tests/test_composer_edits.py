@@ -2,7 +2,6 @@
 
 import pytest
 
-from standfast.conf.document import Document
 from standfast.conf.edit.element_edits import (
     MoveDirection,
     add_element,
@@ -18,7 +17,8 @@ from standfast.conf.edit.element_paths import (
     iter_located_children,
     locate_element,
 )
-from standfast.conf.parse import parse
+from standfast.conf.syntax.document import Document
+from standfast.conf.syntax.parse import parse
 from standfast.console.composer.tree import (
     build_resource_tree,
     list_resource_groups,

@@ -5,12 +5,12 @@ from pathlib import Path
 import pytest
 from msgspec import json
 
+from standfast.conf.checks.validate import validate
 from standfast.conf.corosync.reload import ReloadRequirement as Reach
 from standfast.conf.corosync.reload import list_corosync_changes
-from standfast.conf.document import Document
 from standfast.conf.edit.element_paths import iter_descendants, locate_element
-from standfast.conf.parse import parse
-from standfast.conf.validate import validate
+from standfast.conf.syntax.document import Document
+from standfast.conf.syntax.parse import parse
 from standfast.console import pages
 from standfast.console.composer.fields import FormSubmission
 from standfast.console.composer.forms import (

@@ -2,10 +2,10 @@
 
 import pytest
 
-from standfast.conf.document import Document
 from standfast.conf.edit.element_edits import inline_shared_resource, share_resource
 from standfast.conf.edit.element_paths import EditConflictError, locate_element
-from standfast.conf.parse import parse
+from standfast.conf.syntax.document import Document
+from standfast.conf.syntax.parse import parse
 from standfast.console.composer.validation import find_new_errors
 
 CONF = """\

@@ -5,10 +5,10 @@ from msgspec.structs import replace
 from standfast.alerting.status_problems import assess_status
 from standfast.console.cluster_picture import ClusterPicture, NodePicture
 from standfast.ids import NodeId, ServiceName
-from standfast.wire.control import Election, Membership, NodeState, NodeStatus, ServiceStatus, Status
-from standfast.wire.fencing import FencePath, FenceReport, FenceRow, PathReport, Proof
+from standfast.wire.control.fencing import FencePath, FenceReport, FenceRow, PathReport, Proof
+from standfast.wire.control.protocol import Election, Membership, NodeState, NodeStatus, ServiceStatus, Status
 from standfast.wire.health import Place, Problem, Severity
-from standfast.wire.ricci import Daemon
+from standfast.wire.management.ricci import Daemon
 
 NOW_MS = 1_798_000_000_000
 NOW_S = NOW_MS // 1000

@@ -18,7 +18,7 @@ from standfast.console.pages.tests.test_editing import HERE, open_editor, read_f
 from standfast.console.pages.tests.visitor import RecordedCommands, RecordedConfigurations, Visitor
 from standfast.console.work.task import TaskState
 from standfast.console.work.tasks import TaskOutcome
-from standfast.wire.config_plan import Plan
+from standfast.wire.control.config_plan import Plan
 from standfast.wire.storage import NodeStorage, StorageItem
 
 RECORDED_PLAN = json.decode((Path(__file__).parent / "recorded/rollback.json").read_bytes(), type=Plan)

@@ -8,7 +8,7 @@ from lxml import html
 from standfast.console.pages.tests.example_clusters import ALL, NOW_MS
 from standfast.console.pages.tests.visitor import Visitor
 from standfast.console.permissions import Grants
-from standfast.wire.ricci import Right
+from standfast.wire.management.ricci import Right
 
 ONE = "/clusters/votus"
 

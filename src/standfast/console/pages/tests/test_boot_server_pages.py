@@ -12,7 +12,7 @@ from standfast.console.pages.tests.visitor import Visitor
 from standfast.console.permissions import Grants
 from standfast.console.work.boot_servers import BootServerPicture
 from standfast.decoding import from_json
-from standfast.wire.ricci import Right
+from standfast.wire.management.ricci import Right
 
 RECORDED = (Path(__file__).parent / "recorded/boot-status.json").read_bytes()
 STATUS = replace(

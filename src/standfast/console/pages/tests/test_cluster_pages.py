@@ -14,8 +14,8 @@ from standfast.console.pages.tests.example_clusters import ALL, IN_TROUBLE, NAST
 from standfast.console.pages.tests.visitor import Visitor
 from standfast.console.permissions import Grants
 from standfast.ids import NodeId
-from standfast.wire.fencing import FenceRecord
-from standfast.wire.ricci import Daemon, Right
+from standfast.wire.control.fencing import FenceRecord
+from standfast.wire.management.ricci import Daemon, Right
 
 
 @pytest.fixture

@@ -6,9 +6,9 @@ import pytest
 from msgspec import json, to_builtins
 from msgspec.structs import replace
 
-from standfast.console.pages.action import format_equivalent_command
+from standfast.console.pages.actions.action import format_equivalent_command
 from standfast.console.pages.badges import Badge
-from standfast.console.pages.fence_table import fence_rows
+from standfast.console.pages.fencing.fence_table import fence_rows
 from standfast.console.pages.template_functions import summarize_health
 from standfast.console.pages.tests import visitor as visitor_module
 from standfast.console.pages.tests.example_clusters import change_status, cluster, service
@@ -19,9 +19,9 @@ from standfast.console.pages.timeline_events import list_events
 from standfast.ledger.report import build_report
 from standfast.ledger.tests.nights import START_MS, started, told
 from standfast.ledger.timeline_rows import build_node_rows, build_service_rows
-from standfast.wire.control import CloneStatus
+from standfast.wire.control.maintenance import Maintenance
+from standfast.wire.control.protocol import CloneStatus
 from standfast.wire.ledger import STOPPED_ALONE, Cause, CauseKind
-from standfast.wire.maintenance import Maintenance
 
 RECORDED = Path(visitor_module.__file__).parent / "recorded"
 ALONE = "it can reach no other node"

@@ -14,7 +14,7 @@ from standfast.console.pages.tests.example_clusters import ALL, NOW_MS
 from standfast.console.pages.tests.visitor import Visitor
 from standfast.console.work.task import TaskState
 from standfast.console.work.tasks import RunningTask, TaskOutcome
-from standfast.wire.ricci import Right
+from standfast.wire.management.ricci import Right
 
 HERE = "/clusters/votus/configuration"
 FORMS = "/clusters/votus/compose"

@@ -7,9 +7,9 @@ from random import Random
 import pytest
 from msgspec.structs import replace
 
-from standfast.conf.parse import parse_or_report
+from standfast.conf.checks.validate import validate
 from standfast.conf.policy_model import Constraint, Relation
-from standfast.conf.validate import validate
+from standfast.conf.syntax.parse import parse_or_report
 from standfast.console.pages.cached_queries import _parse_config_outline
 from standfast.console.pages.config_outline import ConfigOutline, ServiceOutline, build_config_outline
 from standfast.console.pages.constraint_graph import (
@@ -36,12 +36,12 @@ from standfast.ledger.report import OperatorAction, Outage
 from standfast.ledger.timeline_rows import TimelineRow, TimelineSegment
 from standfast.ledger.unknown_time import UnknownPeriod
 from standfast.node.corosync.knet_links import _describe_down_links
-from standfast.wire.control import CloneStatus
-from standfast.wire.forecast import FailureForecast, FailureKind, ServiceForecast
+from standfast.wire.control.forecast import FailureForecast, FailureKind, ServiceForecast
+from standfast.wire.control.protocol import CloneStatus
+from standfast.wire.control.replicas import CopyStatus, FailoverRisk, ReplicaStatus
 from standfast.wire.health import Check, HealthWarning
-from standfast.wire.machine_load import MachineLoad
+from standfast.wire.management.machine_load import MachineLoad
 from standfast.wire.replica_agent import ReplicaReport, ReplicaState
-from standfast.wire.replicas import CopyStatus, FailoverRisk, ReplicaStatus
 
 NODES = tuple(node(f"vapp{number}", number) for number in (1, 2, 3))
 HEALTHY = cluster(

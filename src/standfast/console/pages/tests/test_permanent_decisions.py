@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
+from standfast.console.pages.actions.service_actions import PERMANENT_NOTE, TEMPORARY_NOTE
 from standfast.console.pages.problem_cards import find_remedy_action
-from standfast.console.pages.service_actions import PERMANENT_NOTE, TEMPORARY_NOTE
 from standfast.console.pages.tests.example_clusters import IN_TROUBLE, NOW_MS
 from standfast.console.pages.tests.visitor import Visitor
 

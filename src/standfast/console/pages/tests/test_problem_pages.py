@@ -7,7 +7,7 @@ from standfast.alerting.node_problems import build_device_problem
 from standfast.alerting.problem_builder import build_warning
 from standfast.alerting.status_problems import complete_status
 from standfast.console.cluster_view import build_cluster_status_view
-from standfast.console.pages.fence_table import fence_rows
+from standfast.console.pages.fencing.fence_table import fence_rows
 from standfast.console.pages.tests.example_clusters import (
     NOW_MS,
     NOW_S,
@@ -20,12 +20,12 @@ from standfast.console.pages.tests.example_clusters import (
 from standfast.console.pages.tests.test_cluster_pages import look, texts
 from standfast.console.pages.tests.visitor import Visitor
 from standfast.console.status_source import NodeObservation
-from standfast.node.daemon.storage_watch import list_storage_warnings
+from standfast.node.daemon.storage.storage_watch import list_storage_warnings
 from standfast.wire.bans import Ban, build_ban_write
-from standfast.wire.fencing import Proof
+from standfast.wire.control.fencing import Proof
+from standfast.wire.control.maintenance import Maintenance
 from standfast.wire.health import FencingPhase, FencingProgress, HealthWarning, WarningFields
-from standfast.wire.maintenance import Maintenance
-from standfast.wire.ricci import Daemon, NodeReport
+from standfast.wire.management.ricci import Daemon, NodeReport
 from standfast.wire.storage import NodeStorage, StorageItem
 
 ONE = "/clusters/shop"

@@ -5,12 +5,12 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from standfast.console.pages.bulk_actions import (
+from standfast.console.pages.actions.bulk_actions import (
     apply_predictions,
     plan_bulk_node_action,
     plan_bulk_service_action,
 )
-from standfast.console.pages.consequences import build_plan_effects
+from standfast.console.pages.actions.consequences import build_plan_effects
 from standfast.console.pages.tests.example_clusters import (
     ALL,
     IN_TROUBLE,
@@ -21,7 +21,7 @@ from standfast.console.pages.tests.example_clusters import (
     service,
 )
 from standfast.console.pages.tests.visitor import Visitor
-from standfast.wire.control import CloneStatus, Move, Moves
+from standfast.wire.control.protocol import CloneStatus, Move, Moves
 
 ONE = f"/clusters/{IN_TROUBLE.id}"
 

@@ -2,15 +2,15 @@
 
 from msgspec.structs import replace
 
+from standfast.console.pages.actions.consequences import ServiceEffect, build_plan_effects
 from standfast.console.pages.badges import Badge, label_services_in
-from standfast.console.pages.consequences import ServiceEffect, build_plan_effects
 from standfast.console.pages.timeline import TimelineReport
 from standfast.console.pages.timeline_events import EFFECTS_MAX, list_events
 from standfast.ledger.absences import Absence
 from standfast.ledger.report import Fencing, OperatorAction, Outage, QuorumLoss, Step
 from standfast.ledger.storage_periods import StoragePeriod
 from standfast.ledger.unknown_time import MAINTENANCE, UnknownPeriod
-from standfast.wire.control import Move, Moves
+from standfast.wire.control.protocol import Move, Moves
 
 SILENT = "its machine does not answer"
 DB = Outage(

@@ -10,7 +10,7 @@ from standfast.console.nodes.connection import AgentAddress
 from standfast.console.nodes.pairing import PairedNode
 from standfast.console.pages.tests.example_clusters import NOW_MS, WELL
 from standfast.console.pages.tests.visitor import Visitor
-from standfast.wire.ricci import Daemon, NodeReport
+from standfast.wire.management.ricci import Daemon, NodeReport
 
 PAGE = "/clusters/billing/services/service:ledger"
 INQUORATE = replace(

@@ -3,12 +3,12 @@
 import pytest
 from msgspec.structs import replace
 
-from standfast.console.pages.bulk_actions import plan_bulk_service_action
-from standfast.console.pages.consequences import build_plan_effects, summarize_interruptions
-from standfast.console.pages.service_actions import list_service_actions
+from standfast.console.pages.actions.bulk_actions import plan_bulk_service_action
+from standfast.console.pages.actions.consequences import build_plan_effects, summarize_interruptions
+from standfast.console.pages.actions.service_actions import list_service_actions
 from standfast.console.pages.tests.example_clusters import NOW_MS, cluster, node, service
 from standfast.console.pages.tests.visitor import Visitor
-from standfast.wire.control import CloneStatus, Move, Moves
+from standfast.wire.control.protocol import CloneStatus, Move, Moves
 
 NODES = (node("a", 1), node("b", 2), node("c", 3))
 WEB = CloneStatus(

@@ -12,10 +12,10 @@ from msgspec import json
 from msgspec.structs import replace
 
 from standfast.cli.config.check import build_finding_rows
-from standfast.conf.document import Document
+from standfast.conf.checks.machine import MachineFacts
 from standfast.conf.edit.diff import diff_configurations
 from standfast.conf.load import load
-from standfast.conf.machine import MachineFacts
+from standfast.conf.syntax.document import Document
 from standfast.console import pages
 from standfast.console.accounts.account import Account
 from standfast.console.certificate import make_certificate
@@ -34,7 +34,7 @@ from standfast.console.web.endpoint import Endpoint
 from standfast.console.web.request_context import get_cookie_name
 from standfast.console.web.server import build_application
 from standfast.console.work.commands import CommandRunner, Requester
-from standfast.wire.config_plan import Plan
+from standfast.wire.control.config_plan import Plan
 
 RECORDED = {
     "ccs --json --lsfenceopts": "fence-agents.json",

@@ -5,20 +5,21 @@ from typing import get_args
 import pytest
 from msgspec.structs import replace
 
-from standfast.ledger.legacy_text import parse_requester
+from standfast.ledger.legacy.text import parse_requester
 from standfast.ledger.operator_calls import merge_operator_calls
 from standfast.node.control.call_gate import Caller, CallGate
 from standfast.node.control.call_policy import CALL_POLICIES
 from standfast.node.control.operator_requests import PendingRequests
 from standfast.node.control.peer_credentials import AccessLevel, OperatorGroups
 from standfast.node.control.tests.test_desk import CONF, starting
-from standfast.wire import config, control, daemon, fencing, locks, rollout
 from standfast.wire.attributes import AttributeKind, NodeAttribute, SetAttribute
 from standfast.wire.bans import Ban, build_ban_write
+from standfast.wire.control import config, daemon, fencing, locks, rollout
+from standfast.wire.control import protocol as control
+from standfast.wire.control.maintenance import ChangeMaintenance, MaintenanceAction
+from standfast.wire.control.replicas import ChangeReplica, ReplicaAction
 from standfast.wire.ledger import LedgerLine
-from standfast.wire.maintenance import ChangeMaintenance, MaintenanceAction
 from standfast.wire.operations import Operation
-from standfast.wire.replicas import ChangeReplica, ReplicaAction
 
 OPERATOR = "anna from 10.1.4.9: standfast something"
 ORDER = rollout.RolloutOrder(id="r", nodes=("a", "b"), command=("secret",), limit_s=9, settle_s=1)

@@ -8,8 +8,8 @@ from standfast.node.control.control_socket import ControlServer, open_control_so
 from standfast.node.control.operator_requests import PendingRequests
 from standfast.node.control.tests.test_call_gate import Gate
 from standfast.node.descriptor_reserve import DescriptorReserve
-from standfast.wire import control
-from standfast.wire.maintenance import ChangeMaintenance, MaintenanceAction
+from standfast.wire.control import protocol as control
+from standfast.wire.control.maintenance import ChangeMaintenance, MaintenanceAction
 
 
 def test_only_a_closed_connection_abandons_its_request(tmp_path):

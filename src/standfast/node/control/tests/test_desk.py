@@ -26,8 +26,9 @@ from standfast.node.control.peer_questions import PeerQuestionHandler
 from standfast.node.control.rollout_handler import RolloutHandler
 from standfast.node.control.support_handler import SupportHandler
 from standfast.node.files.event_history import NodeHistory
-from standfast.services.work import Phase, ServiceWork
-from standfast.wire.control import (
+from standfast.services.work.reconcile import Phase, ServiceWork
+from standfast.wire.control.daemon import RestartDaemon
+from standfast.wire.control.protocol import (
     Answer,
     Call,
     Failure,
@@ -37,7 +38,6 @@ from standfast.wire.control import (
     Progress,
     Status,
 )
-from standfast.wire.daemon import RestartDaemon
 from standfast.wire.health import WarningFields
 
 CONF = """<cluster name="c" config_version="1"><clusternodes>

@@ -7,8 +7,8 @@ from standfast.cluster.participant import Participant
 from standfast.cluster.tests.cluster_story import ClusterStory
 from standfast.ids import NodeId
 from standfast.node.control.rollout_handler import RolloutHandler
-from standfast.wire.control import Answer, Failure
-from standfast.wire.rollout import (
+from standfast.wire.control.protocol import Answer, Failure
+from standfast.wire.control.rollout import (
     ChangeRollout,
     GetRollout,
     RolloutCall,

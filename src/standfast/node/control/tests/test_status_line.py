@@ -25,7 +25,7 @@ from standfast.node.control.status_line import (
     is_active_member,
     may_have_running_services,
 )
-from standfast.services.tasks import StartService
+from standfast.services.work.tasks import StartService
 
 ME = NodeId(1)
 CONF = """<cluster name="c" config_version="1"><clusternodes><clusternode name="a" nodeid="1"/></clusternodes>

@@ -4,7 +4,7 @@ from msgspec.structs import replace
 
 from standfast.ids import NodeId
 from standfast.node.control.status_watch import VIEW_CHANGE_S_MAX, WAITING_MAX, StatusLongPollHandler
-from standfast.wire.control import Answer, AwaitStatus, GetStatus, Status, StatusUpdate
+from standfast.wire.control.protocol import Answer, AwaitStatus, GetStatus, Status, StatusUpdate
 
 STATUS = Status(
     cluster="c",

@@ -15,8 +15,8 @@ from standfast.conf.load import load
 from standfast.ids import BootId, Incarnation, NodeId
 from standfast.membership.view import View
 from standfast.node.control.support_handler import SupportHandler
-from standfast.wire.control import Answer, Failure, Progress
-from standfast.wire.support import WORD_CHARS_MAX, ClusterSupportData, GatherSupport, NodeSupportData
+from standfast.wire.control.protocol import Answer, Failure, Progress
+from standfast.wire.control.support import WORD_CHARS_MAX, ClusterSupportData, GatherSupport, NodeSupportData
 
 NODES = "".join(f'<clusternode name="{name}" nodeid="{n}"/>' for n, name in enumerate("abcd", 1))
 CONF = f'<cluster name="c" config_version="1"><clusternodes>{NODES}</clusternodes></cluster>'

@@ -9,7 +9,7 @@ import pytest
 
 from standfast.node.control.caller_identity import ASKED_BY_VARIABLE, COMMAND_CHARS_MAX, identify_caller
 from standfast.node.control.peer_credentials import PeerCredentials
-from standfast.wire.rollout import PROGRAM
+from standfast.wire.control.rollout import PROGRAM
 
 WAIT = "import sys; print('ready', flush=True); sys.stdin.read()"
 
@@ -81,7 +81,7 @@ def test_what_the_daemon_itself_has_started_was_asked_by_nobody_from_elsewhere()
     code = """
 import subprocess
 from standfast.node.control.peer_credentials import PeerCredentials
-from standfast.wire.rollout import PROGRAM
+from standfast.wire.control.rollout import PROGRAM
 from standfast.node.control.caller_identity import identify_caller
 with subprocess.Popen(["cat"], env={}, stdin=subprocess.PIPE) as child:
     print(identify_caller(PeerCredentials(pid=child.pid, uid=0, gids=frozenset())).text.partition(":")[0])

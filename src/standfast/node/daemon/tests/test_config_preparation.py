@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from standfast.cluster.configuration.activation import activate_config, describe_handover_conflict
+from standfast.cluster.config.activation import activate_config, describe_handover_conflict
 from standfast.cluster.proposal import ActivateConfig
 from standfast.cluster.replication.replica import Session
 from standfast.cluster.state import ClusterState

@@ -9,7 +9,7 @@ import pytest
 from standfast.client import Client, DaemonUnavailableError
 from standfast.node.control.control_socket import ControlServer, open_control_socket
 from standfast.node.control.tests.test_call_gate import Gate
-from standfast.node.daemon.application_api import ApplicationApi
+from standfast.node.daemon.locks.application_api import ApplicationApi
 from standfast.node.descriptor_reserve import DescriptorReserve
 from standfast.node.files.event_history import NodeHistory
 

@@ -29,7 +29,7 @@ from standfast.node.control.rollout_handler import RolloutHandler
 from standfast.node.control.support_handler import SupportHandler
 from standfast.node.daemon.exit_reason import ExitReason, Stuck, Told
 from standfast.node.daemon.exit_sequence import ExitSequence
-from standfast.node.daemon.lock_subsystem import LockSubsystem
+from standfast.node.daemon.locks.lock_subsystem import LockSubsystem
 from standfast.node.daemon.participant_loop import EventDispatcher
 from standfast.node.daemon.runtime import DaemonRuntime
 from standfast.node.daemon.sd_notify import NotifySettings
@@ -45,7 +45,7 @@ from standfast.node.services.trees import ServiceDefinitions, TreeStore
 from standfast.node.services.unitwatch import SystemdUnitMonitor
 from standfast.node.services.walker import ResourceTreeWalker
 from standfast.resources.builtin import BUILTIN_AGENTS
-from standfast.wire.control import Acknowledged, Answer, Failure, LeaveCluster
+from standfast.wire.control.protocol import Acknowledged, Answer, Failure, LeaveCluster
 
 ME = NodeId(1)
 BOOT = BootId("b")

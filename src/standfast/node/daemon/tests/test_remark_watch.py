@@ -2,7 +2,7 @@
 
 from standfast.cluster.participant_events import Event, HealthChecked
 from standfast.ids import ServiceName
-from standfast.node.daemon.health_subsystem import WarningReporter
+from standfast.node.daemon.health.health_subsystem import WarningReporter
 from standfast.node.services.resource_warnings import ResourceWarnings
 from standfast.resources.agent_call import AgentOperation
 from standfast.resources.resource import ResourceKey

@@ -25,7 +25,7 @@ from standfast.node.agents.installed_fence_agents import FenceAgentCatalog, buil
 from standfast.node.fencing.device_checks import FenceDeviceChecker
 from standfast.node.fencing.devices import FenceDeviceController
 from standfast.node.services.gate import AgentCallGate
-from standfast.wire.fencing import FencePath, Proof
+from standfast.wire.control.fencing import FencePath, Proof
 
 ME, OTHER = NodeId(1), NodeId(2)
 WAIT_S_MAX = 60.0

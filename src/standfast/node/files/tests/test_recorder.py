@@ -11,13 +11,13 @@ from standfast.cluster import recording
 from standfast.cluster.participant import Participant
 from standfast.cluster.participant_events import TimePassed
 from standfast.cluster.recording import RecordedEvent, RecordedSnapshot
+from standfast.devtools.simulation.daemon_recordings import Reel, RunRecorder
+from standfast.devtools.simulation.run import run_world
+from standfast.devtools.simulation.scenario import draw_scenario
+from standfast.devtools.simulation.world import World
 from standfast.node.files import recorder as writing
 from standfast.node.files.record_reader import RecordReader
 from standfast.node.files.recorder import ProcessedEvent, Recorder
-from standfast.simulation.daemon_recordings import Reel, RunRecorder
-from standfast.simulation.run import run_world
-from standfast.simulation.scenario import draw_scenario
-from standfast.simulation.world import World
 
 
 @pytest.fixture(scope="module")

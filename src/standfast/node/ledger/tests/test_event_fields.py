@@ -21,8 +21,8 @@ from standfast.cluster.tests.cluster_story import ClusterStory
 from standfast.console.pages.timeline import TimelineReport
 from standfast.console.pages.timeline_events import list_events
 from standfast.ids import NodeId, ServiceName
-from standfast.ledger import legacy_text
 from standfast.ledger.fencing_timeline import find_last_fencing
+from standfast.ledger.legacy import text as legacy_text
 from standfast.ledger.report import build_report
 from standfast.ledger.sentences import describe_event, describe_step
 from standfast.node.ledger.tests.test_bookkeeper import Book

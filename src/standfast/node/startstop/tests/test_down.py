@@ -30,7 +30,7 @@ DAEMON = """
 import os, socket, sys
 from pathlib import Path
 from standfast.node.files.lock import take_lock
-from standfast.wire.control import GetStatus, Status, decode_call, encode_answer
+from standfast.wire.control.protocol import GetStatus, Status, decode_call, encode_answer
 
 take_lock(Path("daemon.lock"))
 if os.environ.get("ANEW"):

@@ -1,7 +1,7 @@
 """`standfast down` warns when the remaining members would lose quorum."""
 
 from standfast.cluster.tests.test_durable_store import THREE, TWO, Cluster
-from standfast.wire.quorum_loss import describe_quorum_loss
+from standfast.wire.control.quorum_loss import describe_quorum_loss
 
 
 def test_only_the_node_that_takes_quorum_with_it_warns():

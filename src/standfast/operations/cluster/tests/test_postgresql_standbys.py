@@ -6,7 +6,7 @@ from msgspec.structs import replace
 from standfast.errors import StandfastError
 from standfast.operations.cluster.postgresql_standbys import Takeover, choose_policy, plan_takeover
 from standfast.wire.postgresql_names import derive_standby_name
-from standfast.wire.postgresql_steps import (
+from standfast.wire.steps.postgresql_steps import (
     ExistingSlot,
     NodeSetup,
     PatroniSetup,

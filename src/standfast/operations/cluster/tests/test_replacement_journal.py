@@ -6,11 +6,11 @@ from msgspec.structs import replace
 from standfast.alerting.replica_problems import find_replacement_problems
 from standfast.alerting.service_problems import find_service_problems
 from standfast.cli.services.status import render_warnings_and_notes
-from standfast.console.pages.tests.test_action_pages import DB, REPLICA, make_cluster
+from standfast.console.pages.actions.tests.test_action_pages import DB, REPLICA, make_cluster
 from standfast.errors import StandfastError
 from standfast.operations.cluster.replacement import Database, begin_journal, find_resumable
 from standfast.wire.health import Remedy, ServiceCondition, Severity
-from standfast.wire.replacements import Replacement, ReplacementKind, build_journal_write
+from standfast.wire.steps.replacements import Replacement, ReplacementKind, build_journal_write
 
 BEGUN = Replacement(
     kind=ReplacementKind.RESTORE, node="a", token="0f", term=1, timeline=2, old_identity=REPLICA.identity

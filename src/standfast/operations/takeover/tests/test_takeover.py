@@ -9,10 +9,10 @@ from standfast.errors import StandfastError
 from standfast.operations.takeover import revert, take_over
 from standfast.operations.takeover.preflight import describe_agent_variables, refuse_live_takeover
 from standfast.pacemaker.tests.cib_text import import_cib
-from standfast.wire.control import Status
-from standfast.wire.maintenance import Maintenance
-from standfast.wire.node_steps import NodeFacts
-from standfast.wire.takeover_steps import MAINTENANCE_PURPOSE, Stage, TakeoverFacts
+from standfast.wire.control.maintenance import Maintenance
+from standfast.wire.control.protocol import Status
+from standfast.wire.steps.node_steps import NodeFacts
+from standfast.wire.steps.takeover_steps import MAINTENANCE_PURPOSE, Stage, TakeoverFacts
 
 STATUS = Status(
     cluster="c",

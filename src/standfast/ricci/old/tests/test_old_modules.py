@@ -29,7 +29,7 @@ from standfast.ricci.old.reboot_rpm_modules import rpm_module
 from standfast.ricci.old.service_commands import ServiceAction, build_action_commands, find_service
 from standfast.ricci.old.service_module import ServiceModule
 from standfast.ricci.old.xml_reader import parse
-from standfast.wire.control import ServiceStatus
+from standfast.wire.control.protocol import ServiceStatus
 
 CONF = """<cluster config_version="2" name="c"><clusternodes><clusternode name="a" nodeid="1"/></clusternodes>
 <fencedevices><fencedevice name="p" agent="fence_ipmilan" passwd="{}"/></fencedevices></cluster>"""

@@ -3,7 +3,7 @@
 from standfast.ricci.old.document import serialize_document
 from standfast.ricci.old.status_document import status_document
 from standfast.ricci.old.xml_reader import parse
-from standfast.wire.control import Election, Membership, NodeState, NodeStatus, ServiceStatus, Status
+from standfast.wire.control.protocol import Election, Membership, NodeState, NodeStatus, ServiceStatus, Status
 
 CONF = parse(
     b"""<cluster name="votus" config_version="7"><clusternodes>

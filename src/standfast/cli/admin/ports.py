@@ -1,0 +1,146 @@
+"""standfast ports: prints the ports that a cluster needs, as a table or as firewall rules."""
+
+from collections.abc import Sequence
+
+from msgspec import json
+
+from standfast.cli.rhcs.ccs_config_validate import NO_FILE, USAGE_FAULT, choose_rhcs_exit_status
+from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option
+from standfast.conf.corosync.ports import Port, Protocol, list_required_ports
+from standfast.conf.load import load
+from standfast.conf.model import Cluster
+from standfast.operations.config.archive import read_file_or_local_conf
+from standfast.text import format_table
+from standfast.wire.control import monitoring
+from standfast.wire.management.ricci import PORT, STATUS_PORT
+from standfast.wire.paths import PREFIX_VARIABLE, paths_under
+
+PROGRAM = "standfast ports"
+
+
+AGENT_PORTS = tuple(
+    Port(port=port, protocol=Protocol.TCP, asked_by=asked_by, use=f"standfast-ricci, {use}")
+    for port, asked_by, use in (
+        (PORT, "consoles", "after standfast node pair"),
+        (STATUS_PORT, "programs of RHEL 6", "status queries"),
+    )
+)
+"""The ports of the optional management agent."""
+
+METRICS_PORT = Port(
+    port=monitoring.PORT, protocol=Protocol.TCP, asked_by="Prometheus", use="standfast metrics, with --listen"
+)
+
+_FORMS = ("--nftables", "--firewalld", "--json")
+
+
+@Command(
+    PROGRAM,
+    Argument("[<file>]", "The cluster.conf to read (default: this node's)"),
+    Option("--nftables", "Print rules for nft -f"),
+    Option("--firewalld", "Print firewall-cmd commands"),
+    JSON,
+    Option("--metrics", "Include the port of standfast metrics"),
+    exit_status="0 on success, 1 for malformed XML, 3 for an invalid file, 255 for a missing file or a usage error.",
+    exclusive=_FORMS,
+    getopt=True,
+    usage_status=USAGE_FAULT,
+)
+def main(args: Invocation) -> int:
+    """Print the ports in the requested format."""
+    name = paths_under(args.environ.get(PREFIX_VARIABLE, "")).cluster_conf if args.file is None else args.file
+    try:
+        data = read_file_or_local_conf(args.file, args.environ)
+    except OSError as error:
+        args.err.write(f"{name}: {error.strerror or error}; specify a readable file\n")
+        return NO_FILE
+    loaded = load(name, data)
+    if loaded.cluster is None:
+        args.err.write("".join(f"{line}\n" for line in loaded.lines))
+        return choose_rhcs_exit_status(loaded)
+    more = (METRICS_PORT,) if args.metrics else ()
+    args.out.write(render_ports(loaded.cluster, next(iter(args.given.keys() & _FORMS), ""), more))
+    return 0
+
+
+def render_ports(cluster: Cluster, form: str, more: Sequence[Port] = ()) -> str:
+    """Return the ports in the form that the option `form` asks for; "" is the table."""
+    ports = (*list_required_ports(cluster), *AGENT_PORTS, *more)
+    match form:
+        case "--nftables":
+            return render_nftables(cluster, ports)
+        case "--firewalld":
+            return render_firewalld(cluster, ports)
+        case "--json":
+            return json.encode(ports).decode() + "\n"
+        case _:
+            return render_table(ports)
+
+
+def render_table(ports: Sequence[Port]) -> str:
+    """Return one line per port: its number, server, clients and purpose."""
+    rows = [
+        ("PORT", "ON", "FROM", "USE"),
+        *(
+            (
+                f"{port.port}/{port.protocol}",
+                port.host or "every node",
+                port.asked_by or ("the other nodes" if port.host is None else "every node"),
+                port.use,
+            )
+            for port in ports
+        ),
+    ]
+    return format_table(rows)
+
+
+def render_nftables(cluster: Cluster, ports: Sequence[Port]) -> str:
+    """Return a file for `nft -f` on every node.
+
+    The rules go to the top of the chain that Debian's /etc/nftables.conf has: an accept in a table of our own would
+    not help where that chain drops.
+    """
+    lines = [
+        f"# Ports of cluster {cluster.name}, version {cluster.config_version} of cluster.conf.",
+        (
+            "# On every node, as root: nft -f FILE. To make the rules permanent, include FILE at the end of "
+            "/etc/nftables.conf."
+        ),
+        "# The rules go first in chain input of table inet filter; change these names if yours differ.",
+        "add table inet filter",
+        "add chain inet filter input",
+        *(
+            f'insert rule inet filter input {port.protocol} dport {port.port} accept comment "{port.use}"'
+            for port in ports
+            if port.host is None and not port.asked_by
+        ),
+        *(
+            f"# {_describe_scope(port)}: {port.protocol} dport {port.port} accept ({port.use})"
+            for port in ports
+            if port.host or port.asked_by
+        ),
+    ]
+    return "".join(f"{line}\n" for line in lines)
+
+
+def render_firewalld(cluster: Cluster, ports: Sequence[Port]) -> str:
+    """Return firewalld commands to run on every node. The rules are permanent and take effect immediately."""
+    own = [
+        f"--add-port={port.port}/{port.protocol}" for port in ports if port.host is None and not port.asked_by
+    ]
+    lines = [
+        f"# Ports of cluster {cluster.name}, version {cluster.config_version} of cluster.conf; on every node, as root:",
+        *(f"firewall-cmd --permanent {option}" for option in own),
+        "firewall-cmd --reload",
+        *(
+            f"# {_describe_scope(port)} ({port.use}): firewall-cmd --permanent --add-port={port.port}/{port.protocol}"
+            for port in ports
+            if port.host or port.asked_by
+        ),
+    ]
+    return "".join(f"{line}\n" for line in lines)
+
+
+def _describe_scope(port: Port) -> str:
+    """Describe the scope of a port that is not simply open between all nodes."""
+    return f"On {port.host}" if port.host else f"For {port.asked_by}"

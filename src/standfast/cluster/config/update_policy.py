@@ -1,0 +1,174 @@
+"""Decides whether and when the cluster activates a proposed configuration; part of `decide`."""
+
+from standfast.cluster.config import staging
+from standfast.cluster.config.activation import describe_handover_conflict
+from standfast.cluster.config.plan_staleness import compute_plan_fingerprint
+from standfast.cluster.config.renames import find_renames
+from standfast.cluster.leaving import describe_leave_obstacle
+from standfast.cluster.maintenance.requests import describe_config_obstacle, describe_halt_obstacle
+from standfast.cluster.proposal import (
+    ActivateConfig,
+    BeginHalt,
+    BeginStaging,
+    FinishDistribution,
+    Proposal,
+    RejectConfig,
+)
+from standfast.cluster.replicas.clone_view import CloneView, index_replicated_clones
+from standfast.cluster.replication.feature_level import describe_unmet_requirement, find_stored_feature_level
+from standfast.cluster.state import ClusterState, ConfigRequest, HaltRequest
+from standfast.cluster.vote_requests import describe_quorum_loss
+from standfast.conf.fencing.reservations import explain_changed_keys
+from standfast.conf.fencing.self_fencing import find_plan
+from standfast.conf.instances import get_configured_name
+from standfast.conf.model import Cluster
+from standfast.membership.quorum import is_durable_majority
+from standfast.wire.operations import FULL_STOP_SINCE
+from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
+
+
+def propose_config_step(
+    state: ClusterState, request: ConfigRequest | HaltRequest, now_ms: int
+) -> tuple[Proposal, ...]:
+    """Propose the next step of an update: stage it on every member, activate it on all of them, or reject it."""
+    proposal = (
+        _decide_full_cluster_stop(state, request)
+        if isinstance(request, HaltRequest)
+        else _decide_activation(state, request)
+    )
+    if isinstance(proposal, RejectConfig) or staging.is_staged_on_all_members(state, request.id):
+        return (proposal,)
+    if state.staging is None:
+        return (BeginStaging(request=request.id, because=_describe_origin(state, request)),)
+    if not staging.is_staging_finished(state, now_ms):
+        return ()
+    because = ReasonCode.CONFIG_NOT_STAGED(text=staging.describe_staging_failures(state))
+    return (RejectConfig(request=request.id, reason="not-written", because=because),)
+
+
+def _describe_origin(state: ClusterState, request: ConfigRequest | HaltRequest) -> Reason:
+    version = request.cluster.config_version
+    if isinstance(request, ConfigRequest) and request.brought:
+        return ReasonCode.CONFIG_OFFERED(node=state.name_of(request.asked_by), version=version)
+    return ReasonCode.CONFIG_PROPOSED(version=version)
+
+
+def _decide_activation(state: ClusterState, request: ConfigRequest) -> ActivateConfig | RejectConfig:
+    proposed, current = request.cluster.config_version, state.config.config_version
+    if state.halt is not None:
+        return RejectConfig(request=request.id, reason="invalid", because=ReasonCode.HALTING())
+    if request.cluster.name != state.config.name:
+        text = ReasonCode.CLUSTER_NAME_DIFFERS(name=request.cluster.name, current=state.config.name)
+        return RejectConfig(request=request.id, reason="other-name", because=text)
+    if proposed <= current:
+        text = ReasonCode.CONFIG_NOT_NEWER(version=proposed, current=current)
+        return RejectConfig(request=request.id, reason="lost-race", because=text)
+    if request.plan and request.plan != compute_plan_fingerprint(state):
+        return RejectConfig(request=request.id, reason="moved", because=ReasonCode.STALE_PLAN())
+    if request.brought and state.awaited_configs is None:
+        return RejectConfig(request=request.id, reason="lost-race", because=ReasonCode.CONFIG_CHANGED())
+    objection = (
+        _describe_nodeid_conflict(state, request.cluster)
+        or ReasonCode.TEXT(
+            text=describe_unmet_requirement(find_stored_feature_level(request.cluster, state.store), state)
+        )
+        or ReasonCode.TEXT(text=describe_config_obstacle(state, request.cluster))
+        or _describe_unarmed_victim(state, request.cluster)
+        or ReasonCode.TEXT(text=describe_quorum_loss(state, request.cluster))
+        # This check scans all services, so it runs once after staging instead of at every decision.
+        or (
+            staging.is_staged_on_all_members(state, request.id)
+            and describe_handover_conflict(state, request.cluster)
+        )
+        or (not request.brought and _describe_missing_replicas(state, request.cluster))
+        or ReasonCode.TEXT(text=explain_changed_keys(state.config, request.cluster))
+    )
+    if text := objection:
+        return RejectConfig(request=request.id, reason="invalid", because=text)
+    return ActivateConfig(request=request.id, because=ReasonCode.CONFIG_STAGED(version=proposed))
+
+
+def _describe_unarmed_victim(state: ClusterState, new: Cluster) -> Reason:
+    """Object to new self-fencing settings for a victim, which cannot learn of them."""
+    for victim in state.fence.victims:
+        if find_plan(new, victim.nodeid) not in (None, find_plan(state.config, victim.nodeid)):
+            return ReasonCode.FENCING_PENDING(node=state.name_of(victim.nodeid))
+    return NO_REASON
+
+
+def _describe_missing_replicas(state: ClusterState, new: Cluster) -> Reason:
+    """Object to a rename that would leave a replicated clone without a primary.
+
+    The new name has no replication record, so its first promotion needs a report from every copy.
+    """
+    before, after = index_replicated_clones(state.config), index_replicated_clones(new)
+    if before.keys() <= after.keys():
+        return NO_REASON
+    for name, target in sorted(find_renames(state.config, new).items()):
+        if name in before and target in after:
+            view = CloneView(state, name)
+            missing = [
+                node for node in after[target].nodes if node in view.nodes and node not in view.running
+            ]
+            if view.is_promoted and missing:
+                return ReasonCode.TEXT(
+                    text=f"{name} would have no primary after a rename, because no copy is running on "
+                    f"{', '.join(missing)}; start all copies first, and check them with: standfast replica status"
+                )
+    return NO_REASON
+
+
+def _describe_nodeid_conflict(state: ClusterState, new: Cluster) -> Reason:
+    """Return why a node id cannot be reassigned, or NO_REASON if there is no conflict.
+
+    A new machine with the id of a member or victim would be taken as proof that the old machine runs nothing.
+    """
+    named = {node.nodeid: node.name for node in new.nodes}
+    for nodeid in sorted({*(v.nodeid for v in state.fence.victims), *(m.nodeid for m in state.members)}):
+        name = state.name_of(nodeid)
+        if named.get(nodeid, name) != name:
+            return ReasonCode.NODE_ID_IN_USE(number=nodeid, node=name, name=named[nodeid])
+    return NO_REASON
+
+
+def _decide_full_cluster_stop(state: ClusterState, request: HaltRequest) -> BeginHalt | RejectConfig:
+    """Propose a full cluster stop, unless a service could keep running or data could be lost."""
+    proposed, current = request.cluster.config_version, state.config.config_version
+    if state.halt is not None:
+        why = ReasonCode.HALTING()
+    elif state.fence.victims and state.maintenance is None:
+        why = ReasonCode.FENCING_PENDING(node=state.name_of(state.fence.victims[0].nodeid))
+    elif moved := explain_changed_keys(state.config, request.cluster):
+        why = ReasonCode.TEXT(text=moved)  # the machines stay up and keep their current keys
+    elif state.maintenance is not None or request.keeps_services:
+        why = ReasonCode.TEXT(text=describe_halt_obstacle(state, request))
+    elif frozen := [r.name for r in state.services if r.frozen]:
+        why = ReasonCode.SERVICE_FROZEN(service=get_configured_name(frozen[0]))
+    else:
+        why = next(
+            (stuck for m in state.members if (stuck := describe_leave_obstacle(state, m.nodeid))), NO_REASON
+        )
+    if why:
+        return RejectConfig(request=request.id, reason="invalid", because=why)
+    if proposed > current or (request.document == state.document and state.protocol >= FULL_STOP_SINCE):
+        because = ReasonCode.HALT_REQUESTED(version=proposed)
+        return BeginHalt(request=request.id, because=because)
+    text = ReasonCode.CONFIG_NOT_NEWER(version=proposed, current=current)
+    return RejectConfig(request=request.id, reason="lost-race", because=text)
+
+
+def propose_distribution_end(state: ClusterState, now_ms: int) -> tuple[FinishDistribution, ...]:
+    """Propose to finish distributing a configuration once every member has answered or the deadline has passed."""
+    distribution = state.distribution
+    if distribution is None:
+        return ()
+    why = dict(distribution.failures)
+    if now_ms < distribution.deadline_ms and any(nodeid not in why for nodeid in distribution.waiting):
+        return ()
+    silent = f"it did not write the file within {staging.WRITE_MS_MAX // 1000} s; check its disk and its log"
+    failures = tuple((n, why.get(n, silent)) for n in distribution.waiting)
+    if not failures and not is_durable_majority(state.ballot, distribution.written):
+        return ()  # an update stored only by a minority could be lost
+    is_answered = all(nodeid in why for nodeid in distribution.waiting)
+    because = ReasonCode.ALL_ANSWERED() if is_answered else ReasonCode.DISTRIBUTION_TIMED_OUT()
+    return (FinishDistribution(version=distribution.version, failed=failures, because=because),)

@@ -1,0 +1,73 @@
+"""Checks that the rest of the configuration can support a clone with `replication`."""
+
+from collections.abc import Iterator
+
+from standfast.conf.checks.findings import Finding, error
+from standfast.conf.fencing.fence_agent_quirks import agent_name
+from standfast.conf.model import Cluster, ResourceElement, Service, walk_resources
+from standfast.conf.policy_model import ReplicationPolicy
+from standfast.conf.syntax.document import Element
+from standfast.conf.syntax.service_elements import iter_services_with_clones, service_name
+
+_STORAGE_AGENTS = frozenset(
+    f"fence_{name}"
+    for name in ("scsi", "mpath", "brocade", "cisco_mds", "mcdata", "sanbox2", "vixel", "gnbd")
+)
+
+
+def list_replica_nodes(service: Service, config: Cluster) -> tuple[str, ...]:
+    """Return the nodes that may hold a copy: all, or those of the clone's restricted failover domain."""
+    domain = next((d for d in config.rm.domains if d.name == service.domain), None)
+    return tuple(n.name for n in config.nodes if domain is None or domain.allows(n.name))
+
+
+def map_database_directories(config: Cluster) -> dict[str, str]:
+    """Return the name of each replicated PostgreSQL resource by its data directory."""
+    replicated = (one.element for one in config.rm.services if one.clone and one.clone.replication)
+    return {
+        directory: element.get("name") or directory
+        for element in walk_resources((*config.rm.resources, *replicated))
+        if element.type == "postgresql-replica" and (directory := element.get("directory"))
+    }
+
+
+def check_replication(root: Element, config: Cluster) -> Iterator[Finding]:
+    """Yield the findings about all replicated clones."""
+    for service in config.rm.services:
+        if (clone := service.clone) is None or clone.replication is None:
+            continue
+        name, nodes = service.name.partition(":")[2], list_replica_nodes(service, config)
+        spot = next(
+            element.locate_attribute("replication")
+            for one, element in iter_services_with_clones(root.get_section("rm"))
+            if element is not None and service_name(one) == name
+        )
+        if clone.primaries != 1 or clone.copies < len(nodes):
+            yield error(
+                spot, "I460", f"replicated clone {name} needs one primary, and a copy on each of its nodes"
+            )
+        if (count := clone.replication.sync_standbys) >= len(nodes):
+            yield error(
+                spot, "I461", f"replicated clone {name} needs {count + 1} nodes, but has {len(nodes)}"
+            )
+        is_degrading_pair = len(nodes) <= 2 and clone.replication.policy is ReplicationPolicy.DEGRADE
+        if not is_degrading_pair and "drbd-replica" in list_resource_types(service.element):
+            yield error(
+                spot, "I463", f'<drbd-replica> in clone {name} needs two nodes and replication="degrade"'
+            )
+        for node in config.nodes:
+            for method in node.methods if node.name in nodes else ():
+                if method.steps and all(agent_name(step.agent) in _STORAGE_AGENTS for step in method.steps):
+                    yield error(
+                        spot,
+                        "I462",
+                        f'fence method "{method.name}" of {node.name} only cuts off shared storage, '
+                        f"which does not stop the primary of {name}",
+                    )
+
+
+def list_resource_types(element: ResourceElement) -> tuple[str, ...]:
+    """Return the types of all resources below a service or resource."""
+    return tuple(
+        kind for child in element.children for kind in (child.type.lower(), *list_resource_types(child))
+    )

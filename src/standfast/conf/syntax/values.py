@@ -1,0 +1,49 @@
+"""Strict parsers for integer, boolean and duration attribute values."""
+
+import re
+from functools import lru_cache
+
+from standfast.conf.syntax.document import BLANKS
+
+_INTEGER = re.compile(r"[ \t\r\n]*([+-]?[0-9]{1,18})[ \t\r\n]*")
+_TIME = re.compile(r"[0-9]{1,9}[smhdwySMHDWY]?")
+_UNITS_S = {"s": 1, "m": 60, "h": 3600, "d": 86_400, "w": 604_800, "y": 31_536_000}
+_TRUE = frozenset({"yes", "on", "true"})
+_FALSE = frozenset({"no", "off", "false"})
+
+
+def read_integer(text: str) -> int | None:
+    """Return the number, None unless the text is an optional sign and at most 18 decimal digits."""
+    match = _INTEGER.fullmatch(text)
+    return int(match[1]) if match else None
+
+
+def read_flag(text: str) -> bool | None:
+    """Return whether a 0/1 flag is on; words are understood too; None for anything else."""
+    word = text.strip().lower()
+    if word in _TRUE:
+        return True
+    if word in _FALSE:
+        return False
+    number = read_integer(text)
+    return bool(number) if number in {0, 1} else None
+
+
+def is_word_flag(text: str) -> bool:
+    """Whether a flag is written as a word where 0 or 1 is meant."""
+    return text.strip().lower() in _TRUE | _FALSE
+
+
+def read_exclusive_rank(text: str) -> int | None:
+    """Return a service's `exclusive`: 0 is off, more is on; words are understood; None for anything else."""
+    flag = read_flag(text)
+    return int(flag) if flag is not None else read_integer(text)
+
+
+@lru_cache(maxsize=256)  # thousands of services share a few values
+def parse_duration_s(text: str) -> int | None:
+    """Return the seconds of a time such as "90" or "5m"; None for anything else."""
+    word = text.strip(BLANKS)
+    if not _TIME.fullmatch(word):
+        return None
+    return int(word) if word.isdigit() else int(word[:-1]) * _UNITS_S[word[-1].lower()]

@@ -1,0 +1,114 @@
+"""An action that a user can start in the console: its command, and the preview that is derived from it. Pure."""
+
+from collections.abc import Mapping
+from shlex import join
+
+from msgspec import Struct
+
+from standfast.command_line.remote_access import convert_to_dry_run, get_required_permission
+from standfast.command_line.table import get_primary_name
+from standfast.console.cluster_picture import ClusterPicture
+from standfast.wire.control.protocol import Status
+from standfast.wire.management.ricci import Right
+from standfast.wire.remedy_names import PRIMARY_COMMANDS, PRIMARY_NAMES_SINCE
+
+ANYWHERE = ""  # a command that any member can run
+_JSON_PLANS = (
+    "clusvcadm ",
+    *(f"standfast {word} " for word in ("service", "move", "drain", "undrain", "config")),
+)
+
+Values = Mapping[str, str]
+"""What the user has entered in an action's fields, by field name."""
+NO_VALUES: Values = {}
+
+
+class ActionField(Struct, frozen=True, kw_only=True):
+    """An input of an action: free text, or a list of `choices` that maps values to labels."""
+
+    name: str
+    label: str
+    choices: Mapping[str, str] = {}
+    hint: str = ""
+    is_required: bool = False
+
+
+class Action(Struct, frozen=True, kw_only=True):
+    """An action that a user can start. `key` and `name` identify it in URLs, and `verb` is its button label.
+
+    The command runs on `node`, and those of `followed_by` afterwards, in the same task. `targets` lists the selectable
+    nodes and `target` is the selected one. `oath` is what the user must confirm having verified. `forecast` is only for a
+    command that has no dry run in some release: it is the query that predicts its effects, or empty if there is none.
+    """
+
+    key: str
+    name: str
+    verb: str
+    title: str
+    arguments: tuple[str, ...]
+    forecast: tuple[str, ...] | None = None
+    node: str = ANYWHERE
+    fields: tuple[ActionField, ...] = ()
+    followed_by: tuple["Action", ...] = ()
+    notes: tuple[str, ...] = ()
+    targets: tuple[str, ...] = ()
+    target: str = ""
+    oath: str = ""
+    is_grave: bool = False  # disruptive or irreversible
+    has_slow_checks: bool = False  # may be confirmed although its dry run takes too long for a page
+    preset: Values = {}  # the values of `fields` with which its link opens the confirmation
+    is_listed: bool = True  # False: no page offers it, but its URL works
+
+    @property
+    def command(self) -> str:
+        """The command as a person types it."""
+        return join(self.arguments)
+
+    @property
+    def preview(self) -> tuple[str, ...]:
+        """The command that shows the effects and changes nothing; empty if `notes` describes them all."""
+        return build_preview(self.arguments) if self.forecast is None else self.forecast
+
+    @property
+    def has_form(self) -> bool:
+        """Whether the fields are entered on a page of their own, before the confirmation."""
+        return any(field.is_required for field in self.fields)
+
+    def allowed(self, rights: frozenset[Right]) -> bool:
+        """Whether these permissions allow the action."""
+        return get_required_permission(self.arguments) in rights
+
+
+def build_preview(arguments: tuple[str, ...]) -> tuple[str, ...]:
+    """Return the dry run of a command, with JSON output if the console can read that; empty if it has none."""
+    if get_required_permission(arguments) in (None, Right.VIEW) or not (
+        dry_run := convert_to_dry_run(arguments)
+    ):
+        return ()
+    command = join(arguments[:3])
+    has_json_plan = command.startswith(_JSON_PLANS) and not command.endswith(" confirm-stopped")
+    return (*dry_run, "--json") if has_json_plan and "--json" not in dry_run else dry_run
+
+
+def supports_protocol(cluster: ClusterPicture, version: int) -> bool:
+    """Whether all members run a release with at least this protocol version."""
+    return cluster.status is not None and cluster.status.protocol >= version
+
+
+def format_equivalent_command(cluster: ClusterPicture, arguments: tuple[str, ...]) -> str:
+    """Return a command for display: the primary one with the same effect, if all members know it."""
+    if not supports_protocol(cluster, PRIMARY_NAMES_SINCE):
+        return join(arguments)
+    if primary := PRIMARY_COMMANDS.get(join(arguments[:2])):
+        return join((*primary.split(), *arguments[2:]))
+    return get_primary_name(join(arguments))
+
+
+def list_eligible_nodes(status: Status | None) -> tuple[str, ...]:
+    """Return the nodes that can take services."""
+    nodes = status.nodes if status else ()
+    return tuple(
+        node.name
+        for node in nodes
+        if node.online and node.manager and not node.drained and not node.manager_stopped
+    )

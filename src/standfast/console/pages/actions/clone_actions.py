@@ -1,0 +1,123 @@
+"""The actions that clone a service, or recover the copies of a replicated clone.
+
+Pure.
+"""
+
+from collections.abc import Iterator
+
+from msgspec.structs import replace
+
+from standfast.cluster.replication.releases import CLONES_SINCE, DECLARATION_SINCE
+from standfast.conf.edit.postgresql_edits import AGENT
+from standfast.conf.instances import get_copy_node
+from standfast.console.cluster_picture import ClusterPicture
+from standfast.console.pages.actions.action import NO_VALUES, Action, ActionField, Values, supports_protocol
+from standfast.console.pages.actions.replacement_actions import iter_replacement_actions
+from standfast.console.pages.actions.service_actions import list_service_actions, list_state_actions
+from standfast.wire.control.protocol import CloneStatus, ServiceStatus
+from standfast.wire.control.replicas import ReplicaStatus
+
+_DRY_RUN_SINCE = 4  # the protocol version of the first release whose promote and reseed have a dry run
+_PRIMARIES = {"": "None: all copies are equal", "1": "1", "2": "2"}
+
+
+def list_clone_actions(
+    cluster: ClusterPicture, service: ServiceStatus, values: Values = NO_VALUES
+) -> tuple[Action, ...]:
+    """Return the available actions of a service or a whole clone."""
+    if cluster.status is None or not supports_protocol(cluster, CLONES_SINCE):
+        return ()
+    name, label = service.name, service.name.removeprefix("service:")
+    if replica := next((one for one in cluster.status.replicas if one.service == name), None):
+        actions = tuple(_iter_replica_actions(cluster, replica, values.get("node", "")))
+        if AGENT in replica.agents and supports_protocol(cluster, DECLARATION_SINCE):
+            actions += tuple(iter_replacement_actions(cluster.status, replica, values))
+        return actions
+    if isinstance(service, CloneStatus):
+        unclone = ("standfast", "service", "unclone", label)
+        action = Action(
+            key="unclone",
+            name=name,
+            verb="Run on one node",
+            title=f"Run {label} on only one node",
+            arguments=(*unclone, "--yes", "--wait"),
+            notes=("This activates a new version of cluster.conf.",),
+            is_grave=True,
+        )
+        return (action,)
+    if service.service or not name.startswith("service:"):
+        return ()
+    settings = (f"{key}={values[key]}" for key in ("copies", "primaries") if values.get(key))
+    clone = ("standfast", "service", "clone", label, *settings)
+    counts = {"": "One on every node"} | {str(n): str(n) for n in range(1, len(cluster.nodes))}
+    action = Action(
+        key="clone",
+        name=name,
+        verb="Run on several nodes",
+        title=f"Run {label} on several nodes",
+        arguments=(*clone, "--yes", "--wait"),
+        fields=(
+            ActionField(name="copies", label="Copies", choices=counts),
+            ActionField(name="primaries", label="Primaries", choices=_PRIMARIES),
+        ),
+        notes=("This activates a new version of cluster.conf.",),
+        is_grave=True,
+    )
+    return (action,)
+
+
+def list_copy_actions(
+    cluster: ClusterPicture, clone: ServiceStatus, copy: ServiceStatus
+) -> tuple[Action, ...]:
+    """Return the actions for one row of a clone's table: those of the copy, and those of the clone for its node."""
+    node = get_copy_node(copy.name) or ""
+    switchover = (
+        replace(action, verb="Make primary")
+        for action in list_state_actions(cluster, clone, node)
+        if action.key == "move" and node in action.targets
+    )
+    recovery = (
+        replace(action, preset={"node": node, "preview": "yes"})
+        for action in list_clone_actions(cluster, clone)
+        if action.has_form and action.fields[0].name == "node" and node in action.fields[0].choices
+    )
+    return (*switchover, *list_service_actions(cluster, copy), *recovery)
+
+
+def _iter_replica_actions(cluster: ClusterPicture, replica: ReplicaStatus, node: str) -> Iterator[Action]:
+    """Yield a reseed if the clone has a primary, and otherwise a forced promotion."""
+    name, label = replica.service, replica.service.removeprefix("service:")
+    secondaries = {copy.node: copy.node for copy in replica.copies if copy.node != replica.primary}
+    if not secondaries:
+        return
+    fields = (ActionField(name="node", label="Node", choices=secondaries, is_required=True),)
+    has_dry_run = supports_protocol(cluster, _DRY_RUN_SINCE)
+    if replica.primary:
+        yield Action(
+            key="reseed",
+            name=name,
+            verb="Reseed",
+            title=f"Reseed a secondary of {label}",
+            arguments=("standfast", "replica", "reseed", name, node, "--yes"),
+            forecast=None if has_dry_run else (),
+            fields=fields,
+            notes=(f"The secondary's data is replaced with a copy of the primary's on {replica.primary}.",),
+            oath=f"I understand that the data of {label} on {node} will be deleted",
+            is_grave=True,
+        )
+    else:
+        yield Action(
+            key="promote",
+            name=name,
+            verb="Force promotion",
+            title=f"Force the promotion of a copy of {label}",
+            arguments=("standfast", "replica", "promote", name, node, "--force", "--yes"),
+            forecast=None if has_dry_run else ("standfast", "replica", "status", name),
+            fields=fields,
+            notes=(
+                "Use this only if the data that the cluster is waiting for will not return.",
+                "The other copies are rewound to match, including those that return later.",
+            ),
+            oath=f"I accept the loss of every write that {node} lacks, even if it was acknowledged",
+            is_grave=True,
+        )

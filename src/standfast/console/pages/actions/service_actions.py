@@ -1,0 +1,286 @@
+"""The actions currently available for a service, a clone or an instance. Pure."""
+
+from collections.abc import Iterator
+
+from msgspec.structs import replace
+
+from standfast.cluster.replication.releases import CLEANUP_SINCE
+from standfast.console.cluster_picture import ClusterPicture
+from standfast.console.pages.actions.action import (
+    NO_VALUES,
+    Action,
+    ActionField,
+    Values,
+    list_eligible_nodes,
+    supports_protocol,
+)
+from standfast.console.pages.badges import label_service
+from standfast.wire.bans import list_bans
+from standfast.wire.control.protocol import CloneStatus, ServiceStatus
+from standfast.wire.health import CauseKind, ServiceCondition
+from standfast.wire.management.bulk import BULK_SINCE
+from standfast.wire.operations import CONFIRMATION_SINCE, PERMANENT_SINCE
+
+RETRY = "Retry"
+RUNNING = frozenset({"started", "starting"})
+_SERVICE_VERBS = {  # the subcommand of `standfast service` for an action, and the protocol version that has it
+    "start": ("enable", PERMANENT_SINCE),
+    "stop": ("disable", PERMANENT_SINCE),
+    "freeze": ("freeze", PERMANENT_SINCE),
+    "unfreeze": ("unfreeze", PERMANENT_SINCE),
+    "restart": ("restart", BULK_SINCE),
+    "move": ("move", BULK_SINCE),
+}
+WAIT = "--wait"
+PERMANENT_NOTE = "This decision is permanent: it survives a restart of the whole cluster."
+TEMPORARY_NOTE = "A node runs an earlier release, so this decision lasts only until the next cold start."
+_BAN_DURATIONS = {"": "Until removed", "30m": "30 minutes", "2h": "2 hours", "24h": "24 hours"}
+
+
+def list_service_actions(
+    cluster: ClusterPicture, service: ServiceStatus, values: Values = NO_VALUES
+) -> tuple[Action, ...]:
+    """Return what can be done with a service now, the most likely first."""
+    actions = (
+        *list_state_actions(cluster, service, values.get("target", "")),
+        *_iter_failure_actions(cluster, service),
+        *_iter_ban_actions(cluster, service, values),
+    )
+    return tuple(sorted(actions, key=lambda action: action.verb != RETRY))
+
+
+def list_state_actions(cluster: ClusterPicture, service: ServiceStatus, target: str) -> tuple[Action, ...]:
+    """Return the actions that start, stop, move or freeze a service."""
+    return tuple(
+        _use_service_command(cluster, action) for action in _iter_service_actions(cluster, service, target)
+    )
+
+
+def _use_service_command(cluster: ClusterPicture, action: Action) -> Action:
+    """Replace the command by `standfast service` if all nodes support it, and note how long the decision lasts."""
+    if action.key not in _SERVICE_VERBS:
+        return action
+    verb, since = _SERVICE_VERBS[action.key]
+    is_supported = supports_protocol(cluster, since)
+    if verb in ("enable", "disable", "freeze"):
+        action = replace(action, notes=(*action.notes, PERMANENT_NOTE if is_supported else TEMPORARY_NOTE))
+    if not is_supported:
+        return action
+    name = action.arguments[2]  # after clusvcadm's option, or after "standfast move"
+    node = (*(() if verb == "move" else ("--node",)), action.target) if action.target else ()
+    wait = _list_wait_options(cluster) if verb in ("enable", "restart", "move") else ()
+    arguments = ("standfast", "service", verb, name, *node, *wait)
+    return replace(action, arguments=arguments)
+
+
+def _list_wait_options(cluster: ClusterPicture) -> tuple[str, ...]:
+    """Return the option that makes a command fail if its service does not keep running.
+
+    It is left out while a node awaits fencing, because the command would wait for that too.
+    """
+    return (WAIT,) if supports_protocol(cluster, BULK_SINCE) and not cluster.lost_nodes else ()
+
+
+def _list_service_targets(cluster: ClusterPicture, service: ServiceStatus) -> tuple[str, ...]:
+    """Return the nodes to offer: those without a copy for a copy, and those with a secondary for a primary."""
+    nodes, name = list_eligible_nodes(cluster.status), service.service or service.name
+    clone = next((one for one in (cluster.status.clones if cluster.status else ()) if one.name == name), None)
+    if clone is None:
+        return nodes
+    if service.is_copy:
+        return tuple(node for node in nodes if node not in clone.copies)
+    has_role = service.service or clone.owner
+    return tuple(node for node in nodes if has_role and node in clone.copies and node not in clone.primaries)
+
+
+def _iter_service_actions(cluster: ClusterPicture, service: ServiceStatus, target: str) -> Iterator[Action]:
+    name = service.name
+    label = label_service(name)
+    members = _list_service_targets(cluster, service)
+    is_clone = isinstance(service, CloneStatus)
+    if service.frozen:
+        yield Action(
+            key="unfreeze",
+            name=name,
+            verb="Unfreeze",
+            title=f"Unfreeze {label_service(service.unfreeze_name)}",
+            arguments=("clusvcadm", "-U", service.unfreeze_name),
+            notes=("Health checks and failover resume.",),
+        )
+    if service.state == "failed":
+        return
+    if service.state not in RUNNING if is_clone else service.owner is None and not service.idle:
+        start = ("clusvcadm", "-e", name, *(("-m", target) if target else ("-F",)))
+        yield Action(
+            key="start",
+            name=name,
+            verb="Enable",
+            title=f"Enable and start {label}",
+            arguments=start,
+            targets=() if is_clone or service.is_copy else members,
+            target=target,
+        )
+    if service.state in RUNNING:
+        elsewhere = tuple(node for node in members if node != service.owner)
+        if elsewhere:
+            to = (target,) if target else ()
+            is_primary = is_clone or (service.role == "primary" and not service.is_copy)
+            yield Action(
+                key="move",
+                name=name,
+                verb="Switch over" if is_primary else "Move",
+                title=f"Move {'the primary of ' if is_clone else ''}{label} to another node",
+                arguments=("standfast", "move", name, *to),
+                targets=elsewhere,
+                target=target,
+                is_grave=not name.startswith("vm:"),
+            )
+        yield Action(
+            key="restart",
+            name=name,
+            verb="Restart",
+            title=f"Restart the copies of {label} one at a time" if is_clone else f"Restart {label}",
+            arguments=("clusvcadm", "-R", name),
+            is_grave=True,
+        )
+    if service.state != "disabled" or service.condition == ServiceCondition.FAILED:
+        yield Action(
+            key="stop",
+            name=name,
+            verb="Disable",
+            title=f"Stop and disable {label}",
+            arguments=("clusvcadm", "-d", name),
+            notes=("It stays stopped when nodes fail or join.",),
+            is_grave=True,
+        )
+    if not service.frozen and service.state in RUNNING:
+        yield Action(
+            key="freeze",
+            name=name,
+            verb="Freeze",
+            title=f"Freeze {label}",
+            arguments=("clusvcadm", "-Z", name),
+            notes=(
+                "The service keeps running unmonitored, so you can restart its resources manually.",
+                "It is not recovered after a failure until you unfreeze it.",
+            ),
+            is_grave=True,
+        )
+
+
+def _iter_failure_actions(cluster: ClusterPicture, service: ServiceStatus) -> Iterator[Action]:
+    """Yield at most one Retry, and the other actions that deal with a service's failures."""
+    name, label = service.name, label_service(service.name)
+    has_cleanup = supports_protocol(cluster, CLEANUP_SINCE)
+    cleanup = Action(
+        key="cleanup",
+        name=name,
+        verb="Reset failure count",
+        title=f"Reset the failure count of {label}",
+        arguments=("standfast", "service", "cleanup", name),
+        notes=("The failure and restart counts are reset.",),
+    )
+    rows = [service]
+    if isinstance(service, CloneStatus):
+        rows += (row for row in cluster.services if row.service == name)
+    is_failed = any(row.state == "failed" for row in rows)
+    if has_cleanup and (is_failed or any(map(_has_failed_to_start, rows))):
+        step = "The stop is repeated, and the service starts only if it succeeds."
+        yield replace(
+            cleanup,
+            verb=RETRY,
+            title=f"Retry {label}",
+            arguments=(*cleanup.arguments, *_list_wait_options(cluster)),
+            notes=(step if is_failed else "The start is retried now.", *cleanup.notes),
+        )
+    else:
+        if service.partial:
+            yield Action(
+                key="convalesce",
+                name=name,
+                verb=RETRY,
+                title=f"Start the failed resources of {label}",
+                arguments=("clusvcadm", "-c", name),
+            )
+        if has_cleanup and any(row.fail_count or row.restarts for row in rows):
+            yield cleanup
+    if service.state == "failed":
+        where = f" on {service.last_owner}" if service.last_owner and not service.is_copy else ""
+        disable = Action(
+            key="clear",
+            name=name,
+            verb="Disable",
+            title=f"Stop and disable {label}",
+            arguments=("clusvcadm", "-d", name),
+            notes=(
+                f"The service failed to stop, so resources may still be running{where}. Check this first.",
+            ),
+            oath=f"I have verified that no resource of {label} is running{where}",
+            is_grave=True,
+        )
+        if not has_cleanup:
+            enable = replace(disable, arguments=("clusvcadm", "-e", name, "-F"), forecast=())
+            yield replace(
+                disable, key="retry", verb=RETRY, title=f"Retry {label}", forecast=(), followed_by=(enable,)
+            )
+        yield disable
+    if (
+        service.unconfirmed_on
+        and service.state in ("failed", "disabled")
+        and supports_protocol(cluster, CONFIRMATION_SINCE)
+    ):
+        where = " and ".join(service.unconfirmed_on)
+        yield Action(
+            key="confirm-stopped",
+            name=name,
+            verb="Confirm stopped",
+            title=f"Confirm that {label} is stopped on {where}",
+            arguments=("standfast", "service", "confirm-stopped", name, "--yes"),
+            notes=(
+                "No agent is called and no node is fenced. The service may then start elsewhere at once.",
+                "If it is in fact still running, it runs twice and can corrupt its data.",
+            ),
+            oath=f"I have verified that no resource of {label} is active on {where}",
+            is_grave=True,
+        )
+
+
+def _has_failed_to_start(row: ServiceStatus) -> bool:
+    has_failed = row.cause is not None and row.cause.kind == CauseKind.FAILURE and not row.idle
+    return row.waits_for == "retry" or (has_failed and row.condition == ServiceCondition.STOPPED)
+
+
+def _iter_ban_actions(cluster: ClusterPicture, service: ServiceStatus, values: Values) -> Iterator[Action]:
+    """Yield the actions that set and remove bans. An instance has none, because bans apply to the whole clone."""
+    if cluster.status is None or service.service or not supports_protocol(cluster, CLEANUP_SINCE):
+        return
+    name, label = service.name, label_service(service.name)
+    bans = list_bans(cluster.status.attributes)
+    banned = {ban.node for ban in bans if ban.service in (name, f"primary:{label}")}
+    allowed = sorted(
+        (node.name for node in cluster.nodes if node.name not in banned), key=lambda one: one != service.owner
+    )
+    if allowed:
+        duration = (f"--for={values['for']}",) if values.get("for") else ()
+        ban = ("standfast", "service", "ban", name, values.get("node") or allowed[0], *duration)
+        yield Action(
+            key="ban",
+            name=name,
+            verb="Ban from a node",
+            title=f"Keep {label} off a node",
+            arguments=(*ban, "--yes"),
+            fields=(
+                ActionField(name="node", label="Node", choices={one: one for one in allowed}),
+                ActionField(name="for", label="Duration", choices=_BAN_DURATIONS),
+            ),
+            notes=("The service does not start there, even if no other node is available.",),
+            is_grave=True,
+        )
+    if banned:
+        yield Action(
+            key="unban",
+            name=name,
+            verb="Remove bans",
+            title=f"Allow {label} on {', '.join(sorted(banned))} again",
+            arguments=("standfast", "service", "clear", name, "--yes"),
+        )

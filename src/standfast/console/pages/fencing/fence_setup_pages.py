@@ -1,0 +1,162 @@
+"""The page that sets up a fence device for all nodes, and tests it before activation."""
+
+from collections.abc import Mapping, Sequence
+
+from msgspec import Struct
+from starlette.responses import Response
+
+from standfast.conf.edit.fence_edits import require_fence_device
+from standfast.conf.edit.named_edits import MissingElementError
+from standfast.console.composer import fence_setup
+from standfast.console.composer.fence_agent_descriptions import KNOWN_AGENTS, describe_fence_agents
+from standfast.console.composer.fence_setup import FenceSetup
+from standfast.console.composer.fields import FieldMessage, trim_submission, validate_fields
+from standfast.console.config.drafts import Draft
+from standfast.console.http_errors import NotFoundError
+from standfast.console.pages.editor.editing import (
+    FENCING,
+    build_editor_endpoints,
+    build_editor_url,
+    fetch_agent_metadata,
+    is_offline,
+    list_fence_agents,
+    load_draft,
+    render_editor_page,
+    save_edit,
+)
+from standfast.console.pages.editor.form_submission import parse_submission, redirect_after_edit, try_edit
+from standfast.console.pages.node_queries import run_json_query
+from standfast.console.pages.page_rendering import get_requested_cluster
+from standfast.console.web.request_context import RequestContext
+from standfast.wire.control.fencing import NodeFencePath, Proof
+
+_DEFAULT_AGENT = "fence_ipmilan"
+_TEST_S_MAX = 90.0  # covers an agent's metadata, status and list actions
+_VERDICTS = {
+    Proof.PROVEN: ("good", "Passed"),
+    Proof.UNPROVEN: ("hint", "Responds"),
+    Proof.FAILED: ("bad", "Failed"),
+}
+
+
+class DeviceTestResult(Struct, frozen=True):
+    """The displayed result of testing one node's device."""
+
+    tone: str
+    word: str
+    text: str
+
+
+async def show_fence_setup(visit: RequestContext) -> Response:
+    """Show the form for the device that the query names, or for a new device."""
+    draft = await load_draft(visit)
+    setup, error = await _build_setup(visit, draft, visit.request.query_params)
+    return await _render_setup(visit, draft, setup, error)
+
+
+async def submit_fence_setup(visit: RequestContext) -> Response:
+    """Apply the fencing form to the draft, or test its device without saving anything."""
+    draft, submitted = await load_draft(visit), await visit.read_form()
+    document, entered = draft.document, parse_submission(submitted)
+    setup, error = await _build_setup(visit, draft, submitted)
+    setup = fence_setup.select_nodes(setup, entered)
+    typed = trim_submission(setup.fields, entered)
+    errors = (
+        *validate_fields(setup.fields, typed),
+        *fence_setup.validate_fence_setup(document, setup, typed),
+    )
+    result = await try_edit(
+        visit,
+        draft,
+        setup.fields,
+        typed,
+        errors=errors,
+        edit=lambda typed: fence_setup.apply_fence_setup(document, setup, typed).text,
+    )
+    name, tests = setup.device or typed.get("name"), {}
+    if result.may_save and "test" not in submitted:
+        save_edit(visit, draft, result.text, f"fence device {name} {'changed' if setup.device else 'added'}")
+        return await redirect_after_edit(visit, build_editor_url(visit, FENCING))
+    if result.may_save and not is_offline(visit):
+        nodes = [row.name for row in setup.rows if row.is_selected and submitted["test"] in {"", row.name}]
+        visit.audit_action = f"test fence device {name} for {', '.join(nodes)}"
+        tests = {node: await _test_device(visit, result.text, name, node) for node in nodes}
+    setup = fence_setup.refill_fence_setup(setup, entered)
+    return await _render_setup(visit, draft, setup, error, messages=result.messages, tests=tests)
+
+
+async def _build_setup(
+    visit: RequestContext, draft: Draft, query: Mapping[str, str]
+) -> tuple[FenceSetup, str]:
+    """Return the form, and the reason if the agent's metadata is unavailable."""
+    document, device, agent = draft.document, None, query.get("agent") or _DEFAULT_AGENT
+    if name := query.get("device"):
+        try:
+            device = require_fence_device(document, name).element
+        except MissingElementError as failure:
+            raise NotFoundError(str(failure), code="part-gone") from None
+        agent = device.get("agent") or ""
+    metadata, error = await fetch_agent_metadata(visit, agent, is_fencing=True)
+    return fence_setup.build_fence_setup(document, agent, metadata, device), error
+
+
+async def _test_device(visit: RequestContext, text: str, device: str, node: str) -> DeviceTestResult:
+    """Query a node's device from another node, as in a real fencing. Many BMCs are unreachable from their own host."""
+    cluster = get_requested_cluster(visit)
+    online = {one.name for one in cluster.status.nodes if one.online} if cluster.status else set()
+    reachable = sorted(one.name for one in cluster.nodes if one.daemon is not None)
+    tester = min(reachable, key=lambda name: (name == node, name < node), default="")
+    command = ("standfast", "fence", "test", "-", "--json", f"--node={node}", f"--device={device}")
+    rows, error = await run_json_query(
+        visit,
+        command if node in online else (*command, "--may-be-off"),
+        tuple[NodeFencePath, ...],
+        node=tester,
+        within_s=_TEST_S_MAX,
+        stdin=text,
+    )
+    if not rows:
+        if "usage: standfast fence" in error:
+            error = f"{tester} runs an earlier release, which cannot test a device before it is active"
+        return DeviceTestResult("unknown", "Not tested", error)
+    path = min(
+        (row.path for row in rows),
+        key=lambda path: (path.proof is not Proof.FAILED, path.proof is Proof.PROVEN),
+    )
+    is_skipped = path.text.startswith("not checked")
+    tone, word = ("unknown", "Not tested") if is_skipped else _VERDICTS[path.proof]
+    detail = path.text or f"it answers, and the outlet is named {node}"
+    return DeviceTestResult(tone, word, f"From {tester}: {detail}" if tester else detail)
+
+
+async def _render_setup(
+    visit: RequestContext,
+    draft: Draft,
+    setup: FenceSetup,
+    error: str,
+    *,
+    messages: Sequence[FieldMessage] = (),
+    tests: Mapping[str, DeviceTestResult] | None = None,
+) -> Response:
+    names: tuple[str, ...] = ()
+    if not setup.device and visit.request.method == "GET":
+        names, _ = await list_fence_agents(visit)
+        if is_offline(visit) or not names:  # the nodes' agents are unknown
+            names = (*names, *KNOWN_AGENTS)
+    return render_editor_page(
+        visit,
+        "composer/fence_setup.html",
+        FENCING,
+        draft,
+        setup=setup,
+        agents=describe_fence_agents(names),
+        about=KNOWN_AGENTS.get(setup.agent, ""),
+        error=error,
+        messages=messages,
+        tests=tests or {},
+    )
+
+
+ENDPOINTS = build_editor_endpoints(
+    ("GET", "compose/fence-setup", show_fence_setup), ("POST", "compose/fence-setup", submit_fence_setup)
+)

@@ -1,0 +1,210 @@
+"""The Python API of a lab with emulated machines, used by the demo and the tests.
+
+`core` runs the host's system in namespaces, with a private disk. The other machines are QEMU guests that
+boot from it or from their own disks.
+"""
+
+import os
+import time
+from collections.abc import Callable, Sequence
+from pathlib import Path
+from typing import Self
+
+from msgspec import json
+
+from standfast.agents.fence.fence_agent import FenceError
+from standfast.agents.fence.fence_power import Power
+from standfast.agents.fence_lab import LabPower
+from standfast.devtools.emulated import monitor, qemu, serial_shell
+from standfast.devtools.emulated.hardware import Hardware, Rack, read_rack
+from standfast.errors import StandfastError
+from standfast.lab import channel, isolation, starting
+from standfast.lab.cluster import Lab, Node
+from standfast.lab.layout import LabLayout
+from standfast.lab.remote_command import RemoteCommand
+
+TUNNELS = Path("/dev/net/tun")
+SWITCH_S_MAX = 60.0  # timeout for a power action
+_POLL_S = 0.05
+
+
+def find_missing_prerequisite() -> str:
+    """Return why a lab of emulated machines cannot run on this host, or "" if it can."""
+    if not os.access(TUNNELS, os.R_OK | os.W_OK):
+        return f"{TUNNELS} is missing or not accessible; emulated machines need it for networking"
+    return isolation.find_namespace_problem()
+
+
+class EmulatedLab:
+    """A running lab of emulated machines. It is removed when the `with` block exits or this process dies."""
+
+    def __init__(self, lab: Lab, rack: Rack) -> None:
+        """Use `up` or `attach` to get an instance."""
+        self.core: Node = lab.core
+        self.rack = rack
+        self._lab = lab
+        self._power = LabPower(str(rack.power_socket), SWITCH_S_MAX)
+        self._process: RemoteCommand | None = None
+
+    @classmethod
+    def attach(cls, directory: Path) -> Self:
+        """Return the lab that another process runs in `directory`. Raises OSError."""
+        return cls(Lab(directory), read_rack(directory / "rack/rack.json"))
+
+    @classmethod
+    def up(
+        cls,
+        directory: Path,
+        machines: Sequence[Hardware],
+        *,
+        kvm: bool = False,
+        shared: Sequence[Path] = (),
+        progress: Callable[[str], None] = lambda _text: None,
+    ) -> Self:
+        """Create a lab in `directory` with all machines off. Raises StandfastError.
+
+        `kvm` is the result of `has_kvm`. `shared` lists the host directories that `core` can write to.
+        """
+        if reason := find_missing_prerequisite():
+            raise StandfastError(reason, code="lab-not-started")
+        directory = directory.absolute()
+        rack = Rack(directory=str(directory / "rack"), machines=tuple(machines), kvm=kvm)
+        for machine in machines:
+            channel.check_socket_path(rack.get_shell_socket(machine.name))
+        layout = LabLayout(
+            directory=str(directory),
+            machines=(),
+            cluster_conf=None,
+            daemon=(),
+            sequencer=(),
+            own_disks=os.geteuid() == 0,
+            shared=tuple(map(str, shared)),
+        )
+        lab = Lab(directory, starting.start(layout, progress))
+        try:
+            emulated = cls(lab, rack)
+            emulated._process = emulated._start_rack()
+        except BaseException:
+            lab.down()
+            raise
+        return emulated
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_exception: object) -> None:
+        self.down()
+
+    def down(self) -> None:
+        """Remove the lab and wait for the removal to complete."""
+        if self._process is not None:
+            self._process.close()
+        self._lab.down()
+
+    def switch_on(self, name: str) -> None:
+        """Power on a machine. Raises StandfastError."""
+        self._set_power(name, Power.ON)
+
+    def switch_off(self, name: str) -> None:
+        """Power off a machine immediately. Raises StandfastError."""
+        self._set_power(name, Power.OFF)
+
+    def is_on(self, name: str) -> bool:
+        """Whether a machine has power; raises StandfastError."""
+        try:
+            return self._power.power(name) is Power.ON
+        except FenceError as failure:
+            raise StandfastError(str(failure), code="lab-no-node") from failure
+
+    def freeze(self, name: str) -> None:
+        """Pause a machine's processor, clock and watchdog. Raises StandfastError."""
+        monitor.send_qmp_command(self.rack.get_qmp_socket(name), "stop")
+
+    def thaw(self, name: str) -> None:
+        """Resume a frozen machine. Raises StandfastError."""
+        monitor.send_qmp_command(self.rack.get_qmp_socket(name), "cont")
+
+    def suspend_qemu(self, name: str) -> None:
+        """Suspend a machine's QEMU process, including its monitor."""
+        pid = (Path(self.rack.directory) / f"{name}.pid").read_text()
+        self.core.run(["kill", "-STOP", pid], check=True)
+
+    def disconnect_network(self, name: str) -> None:
+        """Pull a machine's network cable; raises StandfastError."""
+        monitor.send_qmp_command(
+            self.rack.get_qmp_socket(name), "set_link", {"name": qemu.CABLE, "up": False}
+        )
+
+    def reconnect_network(self, name: str) -> None:
+        """Put a machine's network cable back; raises StandfastError."""
+        monitor.send_qmp_command(self.rack.get_qmp_socket(name), "set_link", {"name": qemu.CABLE, "up": True})
+
+    def set_partition(self, *names: str) -> None:
+        """Block traffic among exactly these machines. They still reach `core` and all other machines."""
+        for machine in self.rack.machines:
+            setting = ("isolated", "on" if machine.name in names else "off")
+            self.core.run(("bridge", "link", "set", "dev", qemu.get_tap_name(machine), *setting), check=True)
+
+    def list_power_events(self) -> list[str]:
+        """Return all power actions and resets, such as "powering off vapp1" or "vapp1 was reset by its watchdog"."""
+        return (Path(self.rack.directory) / "rack.log").read_text().splitlines()
+
+    def read_console_output(self, name: str) -> str:
+        """Return a machine's console output since the lab started."""
+        path = self.rack.get_console_log_path(name)
+        return path.read_text(errors="replace").replace("\r\n", "\n") if path.exists() else ""
+
+    def wait_for_console(self, name: str, text: str, *, within_s: float, times: int = 1) -> str:
+        """Wait until `text` has appeared `times` times on a machine's console, and return the last such line.
+
+        Raises StandfastError on timeout.
+        """
+        give_up = time.monotonic() + within_s
+        while (said := self.read_console_output(name)).count(text) < times or not said.rpartition(text)[
+            2
+        ].count("\n"):
+            if time.monotonic() > give_up:
+                last = " / ".join(said.splitlines()[-3:])
+                raise StandfastError(
+                    f'{name}: "{text}" did not appear on the console within {within_s:.0f} s; last output: '
+                    f"{last}",
+                    code="lab-no-answer",
+                )
+            time.sleep(_POLL_S)
+        return next(line for line in reversed(said.splitlines()) if text in line)
+
+    def run_on(self, name: str, command: str, *, within_s: float = 60.0) -> str:
+        """Run a line of shell through a machine's second serial port and return its output; raises StandfastError."""
+        status, output = serial_shell.run(self.rack.get_shell_socket(name), command, within_s)
+        if status != 0:
+            raise StandfastError(f"{name}: {command}: exit status {status}: {output}", code="lab-no-command")
+        return output
+
+    def _set_power(self, name: str, wanted: Power) -> None:
+        try:
+            self._power.switch(name, wanted)
+        except FenceError as failure:
+            raise StandfastError(str(failure), code="lab-no-machine") from failure
+
+    def _start_rack(self) -> RemoteCommand:
+        """Start the rack process, and wait until its machines can be powered on."""
+        directory = Path(self.rack.directory)
+        directory.mkdir()
+        file, log = directory / "rack.json", directory / "rack.log"
+        file.write_bytes(json.encode(self.rack))
+        readable, writable = os.pipe()
+        with os.fdopen(readable) as told, log.open("wb") as said, Path(os.devnull).open("rb") as nothing:
+            try:
+                process = self.core.start(
+                    ("python3", "-m", "standfast.devtools.emulated.rack", str(file)),
+                    stdin=nothing.fileno(),
+                    stdout=writable,
+                    stderr=said.fileno(),
+                )
+            finally:
+                os.close(writable)
+            if told.readline() != "ready\n":
+                raise StandfastError(
+                    f"could not set up the machines: {log.read_text().strip()}", code="lab-not-started"
+                )
+        return process

@@ -1,0 +1,88 @@
+"""Services with servers, addresses, file systems and a shared mount, and the updates that rearrange them."""
+
+from functools import partial
+from random import Random
+
+from msgspec.structs import replace
+
+from standfast.conf.model import Cluster, Recovery, ResourceElement, ResourceManager, Service
+from standfast.devtools.simulation.config import structural_edits
+from standfast.devtools.simulation.trees import CHECK_S, PART, SHARED
+from standfast.ids import ServiceName
+
+_MOUNT = ResourceElement(
+    type=SHARED,
+    attributes=(
+        ("name", "shared"),
+        ("mountpoint", "/shared"),
+        ("device", "/dev/shared"),
+        ("force_unmount", "1"),
+    ),
+)
+_REFERENCE = ResourceElement(type=SHARED, attributes=(("ref", "shared"),))
+
+
+def draw_services(rng: Random, count: int) -> ResourceManager:
+    """Return the <rm> that a structural run begins with."""
+    shares, services = rng.random() < 0.5, []
+    for number in range(count):
+        children = [_draw_resource(rng, f"r{number}{part}") for part in range(rng.choice((1, 2, 2, 3)))]
+        if shares and rng.random() < 0.8:
+            children.append(_REFERENCE)
+        recovery = rng.choice((Recovery.RESTART, Recovery.RESTART, Recovery.RELOCATE, Recovery.DISABLE))
+        attributes = (("name", f"s{number}"), ("recovery", recovery.value))
+        services.append(
+            _make_service(ResourceElement(type="service", attributes=attributes, children=tuple(children)))
+        )
+    return ResourceManager(resources=(_MOUNT,), services=tuple(services), status_poll_interval_s=CHECK_S)
+
+
+def apply_random_config_edits(cluster: Cluster, seed: int) -> Cluster:
+    """Return the next version of the configuration, after random structural edits."""
+    rng, tag = Random(seed), f"{cluster.config_version + 1}x{seed % 100}"
+    return _make_next_version(
+        cluster,
+        structural_edits.apply_random_service_edits(
+            _get_elements(cluster), rng, tag, partial(_draw_resource, rng)
+        ).services,
+    )
+
+
+def remove_unknown_resources(cluster: Cluster) -> Cluster:
+    """Return the next version of the configuration, without the resources that have no agent."""
+    return _make_next_version(cluster, structural_edits.drop_resources_without_agent(_get_elements(cluster)))
+
+
+def describe_services(cluster: Cluster) -> str:
+    """Return the services and their resources in one line."""
+    return " ".join(map(structural_edits.format_service_tree, _get_elements(cluster)))
+
+
+def _get_elements(cluster: Cluster) -> structural_edits.Services:
+    return tuple(service.element for service in cluster.rm.services)
+
+
+def _make_next_version(cluster: Cluster, elements: structural_edits.Services) -> Cluster:
+    known = {service.name: service for service in cluster.rm.services}
+    services = (
+        replace(new, domain=known.get(new.name, new).domain, on_fail=known.get(new.name, new).on_fail)
+        for new in map(_make_service, elements)
+    )
+    rm = replace(cluster.rm, services=tuple(services))
+    return replace(cluster, config_version=cluster.config_version + 1, rm=rm)
+
+
+def _make_service(element: ResourceElement) -> Service:
+    recovery = Recovery(element.get("recovery") or Recovery.RESTART)
+    return Service(name=ServiceName(f"service:{element.get('name')}"), element=element, recovery=recovery)
+
+
+def _draw_resource(rng: Random, name: str) -> ResourceElement:
+    kind = rng.choice((PART, PART, "ip", "fs"))
+    attributes = {
+        PART: (("name", name), ("file", f"/etc/{name}")),
+        "ip": (("address", f"10.{rng.randrange(256)}.{rng.randrange(256)}.{rng.randint(1, 254)}"),),
+        "fs": (("name", name), ("mountpoint", f"/srv/{name}"), ("device", f"/dev/{name}")),
+    }[kind]
+    independent = ((structural_edits.INDEPENDENT, "1"),) if rng.random() < 0.3 else ()
+    return ResourceElement(type=kind, attributes=(*attributes, *independent))

@@ -1,0 +1,168 @@
+"""Simulates fence devices: the actual state of each power supply, and the state that the device reports."""
+
+from collections.abc import Callable, Iterable
+
+from msgspec.structs import replace
+
+from standfast.conf.model import ClusterNode
+from standfast.devtools.simulation.chronicle import (
+    FalseFenceReport,
+    Step,
+    StorageAccessLost,
+    StorageAccessRestored,
+)
+from standfast.devtools.simulation.fencing.device_wiring import HOPELESS, Device, DeviceFault
+from standfast.devtools.simulation.machine import Machine
+from standfast.devtools.simulation.timeline import Timeline, derive_rng
+from standfast.fencing.method_execution import IS_OFF, IS_ON, LIST, STATUS, DeviceCommand, DeviceResponse
+from standfast.ids import NodeId
+from standfast.wire.control.fencing import Result
+
+ASK_MS = (10, 300)
+SLOW_MS = 20_000  # maximum extra delay of a slow device
+HANG_MS = 30_000  # agent timeout
+BACK_MS = (1, 900)  # until power comes back by itself
+RESTART_MS = (20_000, 90_000)  # until a machine without storage access is rebooted
+
+
+class SimulatedFenceDevices:
+    """All fence devices and the power supplies that they control."""
+
+    def __init__(
+        self,
+        time: Timeline,
+        chronicle: list[Step],
+        devices: Iterable[Device],
+        machines: dict[NodeId, Machine],
+        *,
+        seed: int,
+        switch: Callable[[Machine, bool], None],
+    ) -> None:
+        """`switch` powers a machine on or off."""
+        self._rng = derive_rng(seed, "fence devices")
+        self._time = time
+        self._chronicle = chronicle
+        self._devices = {device.name: device for device in devices}
+        self._machines = machines
+        self._switch = switch
+        self._off: set[tuple[str, NodeId]] = set()
+        self._cut_off: set[NodeId] = set()  # running machines without storage access
+
+    def clear_faults(self) -> None:
+        """Restore all devices and their cables."""
+        for name, device in self._devices.items():
+            self._devices[name] = replace(device, trouble=DeviceFault.NONE, reached_by=None)
+
+    def handle_manual_power_on(self, machine: Machine) -> None:
+        """Restore everything that a manually powered-on machine needs to run."""
+        self._off = {(name, nodeid) for name, nodeid in self._off if nodeid != machine.nodeid}
+        self._cut_off.discard(machine.nodeid)
+
+    def unfence(self, node: ClusterNode) -> None:
+        """Switch on the node's unfence devices."""
+        for step in node.unfence:
+            self._switch_outlet(self._devices[step.device], node.nodeid, on=True)
+
+    def get_response_time_ms(self, question: DeviceCommand) -> int:
+        """Return the device's response time."""
+        trouble = self._devices[question.task.device.device].trouble
+        if trouble is DeviceFault.HANGS:
+            return HANG_MS
+        return self._rng.randint(*ASK_MS) + (
+            self._rng.randint(0, SLOW_MS) if trouble is DeviceFault.SLOW else 0
+        )
+
+    def is_proven(self, name: str, by: NodeId) -> bool:
+        """Whether a check and a drill from node `by` would have shown that a device switches the right machine's power.
+
+        A device that merely fails, hangs or is slow may have developed its fault since.
+        """
+        device = self._devices[name]
+        is_wrong = device.trouble in (*HOPELESS, DeviceFault.SWAPPED)
+        return not is_wrong and not device.storage and device.reached_by in (None, by)
+
+    def reports_off(self, name: str, nodeid: NodeId) -> bool:
+        """Whether a proven device reports a node as off. Only a BMC knows of a power loss that it has not caused."""
+        device = self._devices[name]
+        is_off = (name, nodeid) in self._off or (
+            device.board_of == nodeid and not self._machines[nodeid].powered
+        )
+        return is_off and device.trouble not in (DeviceFault.FAILS, DeviceFault.HANGS)
+
+    def execute_request(self, question: DeviceCommand, by: NodeId, victim: NodeId) -> DeviceResponse:
+        """Execute a device request and return the response, subject to the device's fault."""
+        device = self._devices[question.task.device.device]
+        if device.reached_by not in (None, by):
+            return DeviceResponse(exit_code=1, reason="no route to the device", result=Result.AGENT)
+        if device.trouble in (DeviceFault.FAILS, DeviceFault.HANGS):
+            if question.action == "off" and self._rng.random() < 0.3:
+                self._switch_outlet(device, victim, on=False)  # done, and the answer is lost
+            return DeviceResponse(exit_code=None, reason="failed", result=Result.AGENT)
+        fed = self._find_machine_on_plug(device, victim)
+        if question.action == LIST:
+            return DeviceResponse(exit_code=0, output=self._list_plugs(device))
+        if question.action == STATUS:
+            is_off = (device.name, fed) in self._off or device.trouble is DeviceFault.LIES
+            if is_off and device.trouble in HOPELESS:
+                self._chronicle.append(FalseFenceReport(self._time.now_ms, by, victim))
+            return DeviceResponse(exit_code=IS_OFF if is_off else IS_ON, reason="off" if is_off else "")
+        if device.trouble not in (DeviceFault.CLAIMS, DeviceFault.LIES):
+            self._switch_outlet(device, fed, on=question.action == "on")
+        return DeviceResponse(exit_code=0)
+
+    def _switch_outlet(self, device: Device, nodeid: NodeId, *, on: bool) -> None:
+        socket = (device.name, nodeid)
+        machine = self._machines[nodeid]
+        if on:
+            self._off.discard(socket)
+        else:
+            self._off.add(socket)
+            if device.trouble is DeviceFault.RETURNS:
+                self._time.call_in(
+                    self._rng.randint(*BACK_MS), lambda: self._switch_outlet(device, nodeid, on=True)
+                )
+        self._time.log_line(f"{device.name} switches {machine.name} {'on' if on else 'off'}")
+        if device.storage:
+            self._set_storage_access(machine, on=on)
+            return
+        if self._has_power(nodeid) is on:
+            self._switch(machine, on)
+
+    def _set_storage_access(self, machine: Machine, *, on: bool) -> None:
+        """Grant or revoke a machine's storage access. The machine keeps running until it is rebooted."""
+        nodeid, boots = machine.nodeid, machine.boots
+        if on and nodeid in self._cut_off:
+            self._cut_off.discard(nodeid)
+            self._chronicle.append(StorageAccessRestored(self._time.now_ms, nodeid))
+        elif not on and machine.powered and nodeid not in self._cut_off:
+            self._cut_off.add(nodeid)
+            self._chronicle.append(StorageAccessLost(self._time.now_ms, nodeid))
+
+            def restart() -> None:
+                if machine.powered and machine.boots == boots and nodeid in self._cut_off:
+                    self._switch(machine, False)
+                    self._switch(machine, True)
+
+            self._time.call_in(self._rng.randint(*RESTART_MS), restart)
+
+    def _has_power(self, nodeid: NodeId) -> bool:
+        """Whether a machine has power from any of its supplies, and its BMC lets it run."""
+        boards = [d.name for d in self._devices.values() if d.board_of == nodeid]
+        switches = [d.name for d in self._devices.values() if d.board_of is None]
+        lets = all((name, nodeid) not in self._off for name in boards)
+        return lets and (not switches or any((name, nodeid) not in self._off for name in switches))
+
+    def _find_machine_on_plug(self, device: Device, nodeid: NodeId) -> NodeId:
+        """Return the machine that is really behind a node's plug."""
+        if device.trouble not in (DeviceFault.SWAPPED, DeviceFault.UNNAMED):
+            return nodeid
+        ids = list(self._machines)
+        return ids[(ids.index(nodeid) + 1) % len(ids)]
+
+    def _list_plugs(self, device: Device) -> str:
+        """Return the device's plug names, if it has any. They name the machines that are actually connected."""
+        if device.trouble is DeviceFault.UNNAMED:
+            return "".join(f"{nodeid},outlet\n" for nodeid in self._machines)
+        return "".join(
+            f"{n},{self._machines[self._find_machine_on_plug(device, n)].name}\n" for n in self._machines
+        )

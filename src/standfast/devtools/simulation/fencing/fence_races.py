@@ -1,0 +1,161 @@
+"""Simulates two-node fence races: each node checks its connectivity, then fences, waits or defers fencing.
+
+The decision is made by the daemon's real code (fencing/two_node_race.py).
+"""
+
+from collections import Counter
+from collections.abc import Callable
+
+from msgspec.structs import replace
+
+from standfast.cluster.fencing.fence_race_history import (
+    FenceRaceHistories,
+    find_two_node_peer,
+    has_fence_priority,
+    record_responding_router,
+    record_startup_fence_attempt,
+)
+from standfast.cluster.participant_events import FenceAttemptEnded
+from standfast.cluster.state import ClusterState
+from standfast.devtools.simulation.agents import Feed
+from standfast.devtools.simulation.client_network import ClientNetwork
+from standfast.devtools.simulation.fencing.device_agents import DeviceAgents
+from standfast.devtools.simulation.fencing.fences import FenceAgents
+from standfast.devtools.simulation.fencing.self_fencing import SimulatedSelfFencing
+from standfast.devtools.simulation.links import Links
+from standfast.devtools.simulation.machine import Daemon, Machine
+from standfast.devtools.simulation.timeline import Timeline
+from standfast.fencing import two_node_race
+from standfast.fencing.domain import AttemptId
+from standfast.fencing.rejoin_wait import SECOND_S, compute_pre_fence_wait_s
+from standfast.ids import Incarnation, NodeId
+
+TOKEN_MS = 1_000  # of the simulated engine
+ASK_MS = 600  # maximum device response time, as measured by the nodes' checks
+ROUTER_MS = 5_000  # router check interval; longer than detecting the loss of the peer can take
+
+
+class FenceRaces:
+    """Applies the fence race policy before any machine calls its fence agents."""
+
+    def __init__(
+        self,
+        time: Timeline,
+        counts: Counter[str],
+        clients: ClientNetwork,
+        links: Links,
+        *,
+        fencing: DeviceAgents | FenceAgents | SimulatedSelfFencing,
+        feed: Feed,
+    ) -> None:
+        self._time = time
+        self._counts = counts
+        self._clients = clients
+        self._links = links
+        self._fencing = fencing
+        self._feed = feed
+        self._stood_back: set[tuple[Incarnation, tuple[NodeId, int]]] = (
+            set()
+        )  # which daemon, before which victim
+
+    def begin(self, machine: Machine, daemon: Daemon, attempt: AttemptId, victim: Machine) -> None:
+        """Begin a fencing attempt, subject to the two-node race policy."""
+        state = daemon.participant.session.state
+        assert state is not None
+        if find_two_node_peer(state, machine.nodeid) is None:
+            self._fencing.begin(machine, daemon, attempt, victim)
+            return
+        daemon.attempts.add(attempt)
+        self._continue_later(
+            two_node_race.NETWORK_PROBE_MS,
+            machine,
+            daemon,
+            attempt,
+            lambda: self._decide_race(machine, daemon, attempt, victim),
+        )
+
+    def monitor_connectivity(self, machine: Machine, daemon: Daemon) -> None:
+        """Track a daemon's contact with its router and its peer until it exits."""
+        machine.memory = FenceRaceHistories(machine.memory.now, machine.memory.now)
+        if self._clients.wires is not None:
+            self._poll_connectivity(machine, daemon, was_silent=False)
+
+    def _poll_connectivity(self, machine: Machine, daemon: Daemon, *, was_silent: bool) -> None:
+        if machine.daemon is not daemon:
+            return
+        state = daemon.participant.session.state
+        is_silent = not self._clients.reaches_router(machine.nodeid)
+        if state is not None and machine.frozen_since is None:
+            is_paired = len(state.members) > 1
+            if not is_silent or (was_silent and is_paired):
+                machine.memory = record_responding_router(machine.memory, "" if is_silent else "router")
+        self._time.call_in(ROUTER_MS, lambda: self._poll_connectivity(machine, daemon, was_silent=is_silent))
+
+    def _decide_race(self, machine: Machine, daemon: Daemon, attempt: AttemptId, victim: Machine) -> None:
+        state = daemon.participant.session.state
+        record = None if state is None else state.fence.victim(victim.nodeid)
+        if state is None or record is None:
+            return
+        was_heard = record.incarnation is not None
+        hears = self._links.are_connected(machine.nodeid, victim.nodeid)
+        seen = self._clients.get_network_view(
+            machine.nodeid,
+            hears=hears,
+            is_on=victim.powered and victim.frozen_since is None,
+            knew_router=bool(machine.memory.now.router),
+        )
+        verdict = two_node_race.decide_fence_race(
+            replace(
+                seen, other_is_off=not victim.powered and self._clients.reaches_fence_devices(machine.nodeid)
+            ),
+            preferred=_is_preferred(machine, state, victim),
+            was_heard=was_heard,
+            tries=machine.memory.before.tries,
+        )
+        self._counts[f"races: {verdict.stance.value}"] += 1
+        self._time.log_line(f"{machine.name} {verdict.because}")
+        if verdict.stance is two_node_race.RaceAction.STAND_BACK:
+            self._stood_back.add((daemon.incarnation, attempt[:2]))
+            self._fail(machine, daemon, attempt, verdict.because)
+            return
+        if not self._clients.reaches_fence_devices(machine.nodeid):
+            self._fail(machine, daemon, attempt, "no route to the device")
+            return
+        is_second = verdict.stance is two_node_race.RaceAction.FENCE_SECOND
+        wait_ms = (
+            max(two_node_race.compute_head_start_ms(TOKEN_MS, ASK_MS), verdict.lead_ms_min)
+            - two_node_race.NETWORK_PROBE_MS
+            if is_second
+            else 0
+        )
+        if victim.powered and (not was_heard or (daemon.incarnation, attempt[:2]) in self._stood_back):
+            wait_ms = max(
+                wait_ms, int((compute_pre_fence_wait_s(TOKEN_MS) + (SECOND_S if is_second else 0.0)) * 1_000)
+            )
+
+        def fence() -> None:
+            if not was_heard:
+                machine.memory = record_startup_fence_attempt(machine.memory)
+            self._fencing.begin(machine, daemon, attempt, victim)
+
+        self._continue_later(wait_ms, machine, daemon, attempt, fence)
+
+    def _fail(self, machine: Machine, daemon: Daemon, attempt: AttemptId, text: str) -> None:
+        daemon.attempts.discard(attempt)
+        self._feed(machine, daemon.incarnation, FenceAttemptEnded(attempt, False, text))
+
+    def _continue_later(
+        self, ms: int, machine: Machine, daemon: Daemon, attempt: AttemptId, act: Callable[[], None]
+    ) -> None:
+        """Resume an attempt later if it is still pending."""
+
+        def due() -> None:
+            if machine.daemon is daemon and attempt in daemon.attempts and not machine.defer_if_frozen(due):
+                act()
+
+        self._time.call_in(ms, due)
+
+
+def _is_preferred(machine: Machine, state: ClusterState, victim: Machine) -> bool:
+    before = machine.memory.now.preferred
+    return has_fence_priority(state, machine.nodeid, victim.nodeid) if before is None else before

@@ -1,0 +1,113 @@
+"""Detects when a simulated cluster is idle, and records what is true then."""
+
+from collections.abc import Iterator, Mapping
+
+from standfast.cluster.attributes.values import list_attributes
+from standfast.cluster.state import ClusterState, MemberStatus
+from standfast.conf.instances import get_configured_name, make_primary_name
+from standfast.devtools.simulation import chronicle as steps
+from standfast.devtools.simulation.machine import Machine
+from standfast.devtools.simulation.timeline import Timeline
+from standfast.devtools.simulation.trees import CHECK_S
+from standfast.ids import NodeId
+from standfast.resources.agent_call import AgentOperation
+from standfast.services.state.record import ServiceState
+from standfast.wire.attributes import AttributeKind
+
+IDLE_MS = (CHECK_S + 1) * 1_000  # of the slowest clock: every resource has been checked since the last event
+
+_CHECKS = (AgentOperation.STATUS, AgentOperation.REPLICATE)
+_BACKGROUND = (
+    steps.StateAtPosition,
+    steps.LockTaken,
+    steps.LockReleased,
+    steps.DiskClaimWritten,
+    steps.BecameIdle,
+)
+
+
+class IdleObserver:
+    """Adds a BecameIdle step to the chronicle after each period of activity."""
+
+    def __init__(
+        self, time: Timeline, chronicle: list[steps.Step], machines: Mapping[NodeId, Machine]
+    ) -> None:
+        self._time = time
+        self._chronicle = chronicle
+        self._machines = machines
+        self._seen = 0  # steps of the chronicle
+        self._busy_until_ms = 0
+        self._is_recorded = False
+
+    def postpone(self, ms: int) -> None:
+        """Count the next `ms` as activity."""
+        self._busy_until_ms = max(self._busy_until_ms, self._time.now_ms + ms)
+        self._is_recorded = False
+
+    def is_idle(self) -> bool:
+        """Return True if the cluster was idle at the last look. The steps of an operation that begins do not count."""
+        return self._is_recorded
+
+    def look(self) -> ClusterState | None:
+        """Return the cluster's state if it is idle, and record the beginning of an idle period."""
+        for step in reversed(self._chronicle[self._seen :]):
+            is_check = isinstance(step, steps.AgentCalled) and step.operation in _CHECKS
+            if not is_check and not isinstance(step, _BACKGROUND):
+                self.postpone(step.at_ms - self._time.now_ms)
+                break
+        self._seen = len(self._chronicle)
+        per_mille = min(1_000, *(machine.per_mille for machine in self._machines.values()))
+        if (self._time.now_ms - self._busy_until_ms) * per_mille < IDLE_MS * 1_000:
+            return None
+        state = self._find_settled_state()
+        if state is not None and not self._is_recorded:
+            running = ((name, n) for n, machine in self._machines.items() for name in machine.services)
+            deferred = (r.name for r in state.services if r.owner and r.definition != r.running_definition)
+            idle = steps.BecameIdle(
+                self._time.now_ms,
+                running=tuple(sorted(running)),
+                facts=tuple(sorted(self._iter_facts(state))),
+                deferred=tuple(map(get_configured_name, deferred)),
+            )
+            self._chronicle.append(idle)
+            self._time.log_line("the cluster is idle")
+        self._is_recorded = state is not None
+        return state
+
+    def _find_settled_state(self) -> ClusterState | None:
+        """Return the state if all configured nodes are members, and no action or request is in progress."""
+        sessions = {
+            n: m.daemon.participant.session for n, m in self._machines.items() if m.daemon is not None
+        }
+        state = next((one.state for one in sessions.values() if one.quorate and one.state), None)
+        if state is None or state.requests or state.fence.victims or state.distribution:
+            return None
+        roles = (state.service(make_primary_name(name)) for name in state.replicas)
+        if any(role is not None and role.state is ServiceState.STOPPING for role in roles):
+            return None  # a switchover is being prepared
+        for node in state.config.nodes:
+            member, machine = state.member(node.nodeid), self._machines[node.nodeid]
+            if (
+                member is None
+                or member.status is not MemberStatus.ONLINE
+                or member.leaving
+                or not machine.is_daemon_responsive()
+                or sessions[node.nodeid].me.incarnation != member.incarnation
+                or any(call.operation not in _CHECKS for call in machine.calls)
+            ):
+                return None
+        return state
+
+    def _iter_facts(self, state: ClusterState) -> Iterator[str]:
+        for machine in self._machines.values():
+            for name, truth in (*machine.services.items(), *machine.roles.items()):
+                yield f"{name} is {truth} on node {machine.nodeid}"
+        for record in state.services:
+            if record.state in (ServiceState.DISABLED, ServiceState.FAILED):
+                yield f"{record.name} is {record.state}"
+            if record.frozen:
+                yield f"{record.name} is frozen"
+        yield from (f"node {drain.nodeid} is drained" for drain in state.drained)
+        for one in list_attributes(state):
+            if one.kind is AttributeKind.DURABLE:
+                yield f"{one.name} is {one.value} on {one.node}"

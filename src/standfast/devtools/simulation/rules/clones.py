@@ -1,0 +1,244 @@
+"""Rules about the copies and primaries of a clone.
+
+Pure.
+"""
+
+# mypy: disable-error-code="explicit-override"
+# typing.override needs Python 3.12.
+
+from collections.abc import Iterator
+from math import inf
+
+from standfast.conf.instances import is_copy, make_primary_name
+from standfast.devtools.simulation import chronicle as steps
+from standfast.devtools.simulation.chronicle import ActualState, Step
+from standfast.devtools.simulation.rules.instances import (
+    LAG_MS,
+    Instance,
+    InstanceRule,
+    Instances,
+    read_score,
+)
+from standfast.ids import NodeId, ServiceName
+from standfast.resources.agent_call import AgentOperation
+
+_Notice = tuple[Instance, str, NodeId]  # the copy that is notified, the action, and the node of the action
+
+
+class InstanceCount(InstanceRule):
+    """K1: no start or promotion exceeds the number of copies or primaries, counting those on unfenced nodes."""
+
+    name = "K1"
+
+    def check_start(self, one: Instance) -> Iterator[str]:
+        """Count the other instances."""
+        clones = [service.clone for service in one.list_definitions() if service.clone]
+        limit = max((clone.primaries if one.is_primary else clone.copies for clone in clones), default=1)
+        lost = [
+            o for o in self.instances.unfenced if (o.service, o.is_primary) == (one.service, one.is_primary)
+        ]
+        others = self.instances.list_peers(one) + lost
+        if len(others) >= limit:
+            yield f"{one} exceeds the limit of {limit}, beside {', '.join(map(str, others))}"
+
+
+class Promotion(InstanceRule):
+    """K2: only a started, eligible copy is promoted, after lost copies are fenced. It is demoted before its stop."""
+
+    name = "K2"
+
+    def check_start(self, one: Instance) -> Iterator[str]:
+        """Check the copy and its score."""
+        if not one.is_primary:
+            return
+        if not any(copy.nodeid == one.nodeid for copy in _list_serving_copies(self.instances, one.service)):
+            yield f"{one} is promoted without a started copy"
+        is_replicated = any(
+            s.clone and s.clone.replication for s in one.list_definitions()
+        )  # S6 judges the choice
+        if not is_replicated and read_score(one.list_definitions()[0], one.decision.attributes, "-1") < 0:
+            yield f"{one} is promoted with a missing or negative score"
+        for lost in self.instances.unfenced:
+            if lost.service == one.service and lost.nodeid in one.decision.victims:
+                yield f"{one} is promoted before {lost} is fenced"
+
+    def check_step(self, step: Step) -> Iterator[str]:
+        """Check that a stop does not end a role that no agent was asked to give up."""
+        if isinstance(step, steps.RoleChanged) and step.truth is None:
+            primary = self.instances.present[step.service, step.nodeid]
+            if primary.stop_began_ms == inf and primary.truth is not ActualState.DEAD:
+                yield f"{primary} is stopped without a demotion"
+
+
+class Notifications(InstanceRule):
+    """K3: an action begins after every running copy has had its `pre` notification, and `post` follows its end."""
+
+    name = "K3"
+
+    def __init__(self, instances: Instances) -> None:
+        super().__init__(instances)
+        self._announced: set[_Notice] = set()
+        self._late: set[Instance] = set()  # copies whose start continues outside its phase
+        self._listed: set[Instance] = set()  # copies that have had the post-start of their own start
+        self._owed: dict[
+            _Notice, tuple[Instance, int]
+        ] = {}  # with the acting instance and the time of its action
+
+    def check_start(self, one: Instance) -> Iterator[str]:
+        """Check a start or promotion. Copies that start together are not notified beforehand."""
+        if one.is_primary:
+            return self._check_action(one, AgentOperation.PROMOTE)
+        return self._check_action(one, AgentOperation.START, started_by_ms=one.decision.at_ms - LAG_MS)
+
+    def check_stop(self, one: Instance) -> Iterator[str]:
+        """Check a stop or demotion, except the stop that replaces a failed demotion."""
+        if one.is_primary:
+            yield from self._check_action(one, AgentOperation.DEMOTE)
+        elif (make_primary_name(one.service), one.nodeid) not in self.instances.present:
+            yield from self._check_action(one, AgentOperation.STOP)
+
+    def check_step(self, step: Step) -> Iterator[str]:
+        """Record notifications, and check those that follow an action."""
+        if isinstance(step, steps.StopDecided | steps.AgentCalled | steps.RoleChanged | steps.PowerOff):
+            self._find_late_starts()
+        if isinstance(step, steps.RecoveryPeriodEnded):
+            yield from self._find_missing_posts(None)
+        if not isinstance(step, steps.Notified) or not (
+            copy := self.instances.present.get((step.service, step.nodeid))
+        ):
+            return
+        notices = [(copy, step.action, nodeid) for nodeid in step.nodes]
+        if step.is_pre:
+            self._announced.update(notices)
+            yield from self._find_missing_posts(copy)
+            return
+        if step.action == AgentOperation.START and step.nodeid in step.nodes:
+            self._listed.add(copy)
+        for actor, began_ms in (self._owed.pop(notice) for notice in notices if notice in self._owed):
+            is_start = step.action in (AgentOperation.START, AgentOperation.PROMOTE)
+            is_unfinished = actor.started_ms == inf if is_start else actor.truth is not None
+            if is_unfinished and self._is_undisturbed(copy, actor, began_ms):
+                yield f"{copy} gets post-{step.action} before {actor} has finished"
+
+    def _find_late_starts(self) -> None:
+        """Note the copies that are starting while a primary of their clone has failed, is lost or must leave."""
+        instances = self.instances
+        ending = {
+            one.service
+            for one in (*instances.present.values(), *instances.unfenced)
+            if one.is_primary
+            and (one.stop_goal or one.truth is None or min(one.failed_ms, one.stop_began_ms) < inf)
+        }
+        if ending:
+            starting = (
+                one for one in instances.assigned.values() if one.started_ms == inf and is_copy(one.name)
+            )
+            self._late.update(one for one in starting if one.service in ending)
+
+    def _check_action(self, one: Instance, action: str, started_by_ms: float = inf) -> Iterator[str]:
+        for copy in _list_serving_copies(self.instances, one.service):
+            notice = copy, action, one.nodeid
+            is_listed = copy not in self._late or copy in self._listed
+            if is_listed and copy.started_ms <= started_by_ms and self._is_undisturbed(copy, one, inf):
+                if notice not in self._announced:
+                    yield f"the {action} of {one} begins before {copy} is notified"
+                self._owed[notice] = one, self.instances.now_ms
+            self._announced.discard(notice)
+
+    def _find_missing_posts(self, only: Instance | None) -> Iterator[str]:
+        for notice in [notice for notice in self._owed if only in (None, notice[0])]:
+            if only is not None and notice[1] == AgentOperation.START and self._owed[notice][0] in self._late:
+                continue
+            (copy, action, _), (actor, began_ms) = notice, self._owed.pop(notice)
+            is_aborted = actor.stop_goal and action in (AgentOperation.START, AgentOperation.PROMOTE)
+            if (
+                copy.is_serving
+                and actor.failed_ms == inf
+                and not is_aborted
+                and self._is_undisturbed(copy, actor, began_ms)
+            ):
+                yield f"{copy} gets no post-{action} for {actor}"
+
+    def _is_undisturbed(self, copy: Instance, actor: Instance, since_ms: float) -> bool:
+        return all(
+            sum(bool(service.clone and service.clone.notify) for service in one.list_definitions())
+            == len(one.configs)
+            and not one.is_leftover
+            and not self.instances.was_troubled(one.nodeid, since_ms)
+            for one in (copy, actor)
+        )
+
+
+class OneAtATime(InstanceRule):
+    """K4: a change or a restart interrupts one copy at a time. Copies of an ordered clone start and stop in turn."""
+
+    name = "K4"
+
+    def __init__(self, instances: Instances) -> None:
+        super().__init__(instances)
+        self._due: set[ServiceName] = set()  # copies whose next stop is part of a rolling restart
+        self._restarting: dict[ServiceName, Instance] = {}
+        self._named: set[str] = set()  # copies that an operator has restarted by name
+
+    def check_step(self, step: Step) -> Iterator[str]:
+        """Track which copies are restarting."""
+        match step:
+            case steps.OperatorRequestSent(operation="restart"):
+                self._named.add(step.service)
+            case steps.ServiceReconfigBegan() | steps.StopDecided(goal="restart") if (
+                step.service not in self._named
+            ):
+                self._due.add(step.service)
+            case (
+                steps.ServiceStateChanged(truth=ActualState.WHOLE | ActualState.DEAD)
+                | steps.ServiceActionEnded(ok=False)
+                | steps.StopDecided()
+            ):
+                self._due.discard(step.service)
+                self._restarting.pop(step.service, None)
+            case steps.OperatorRequestAnswered():
+                self._restarting = {name: one for name, one in self._restarting.items() if not one.stop_goal}
+            case _:
+                pass
+        yield from ()
+
+    def check_start(self, one: Instance) -> Iterator[str]:
+        """Check that no other copy of an ordered clone is starting."""
+        for other in self._list_ordered_peers(one):
+            if one.started_ms == other.started_ms == other.stop_began_ms == inf:
+                yield f"{one} of an ordered clone starts together with {other}"
+
+    def check_stop(self, one: Instance) -> Iterator[str]:
+        """Check that no other copy is restarting, or stopping in an ordered clone."""
+        if is_copy(one.name) and one.name in self._due and not self.instances.was_troubled(one.nodeid):
+            for other in self._restarting.values():
+                if other.service == one.service and not self.instances.was_troubled(
+                    other.nodeid, other.stop_began_ms
+                ):
+                    yield f"{one} restarts while {other} is restarting"
+            self._restarting[one.name] = one
+        for other in self._list_ordered_peers(one):
+            if one.stop_goal and other.stop_goal and other.stop_began_ms < inf:
+                yield f"{one} of an ordered clone stops together with {other}"
+
+    def _list_ordered_peers(self, one: Instance) -> list[Instance]:
+        def is_ordered(copy: Instance) -> bool:
+            return (
+                sum(bool(s.clone and s.clone.ordered) for s in copy.list_definitions()) == len(copy.configs)
+                and copy.failed_ms == inf
+                and not self.instances.was_troubled(copy.nodeid, copy.decision.at_ms)
+            )
+
+        return (
+            list(filter(is_ordered, self.instances.list_peers(one)))
+            if is_copy(one.name) and is_ordered(one)
+            else []
+        )
+
+
+def _list_serving_copies(instances: Instances, service: ServiceName) -> list[Instance]:
+    return [
+        one
+        for one in instances.present.values()
+        if one.service == service and is_copy(one.name) and one.is_serving
+    ]

@@ -1,0 +1,129 @@
+"""Checks that a fenced node was really off, and that another node tries if one cannot reach a fence device.
+
+Pure. Source: docs/reference/guarantees.md.
+"""
+
+from collections.abc import Iterator, Sequence
+
+from msgspec import Struct
+
+from standfast.devtools.simulation import chronicle
+from standfast.devtools.simulation.rules import verdict
+from standfast.ids import NodeId
+
+IN_A_ROW = 3  # failed attempts of one node on one victim, after which another must have had its turn
+
+
+class _ReportedFenceSuccess(Struct, frozen=True):
+    """A fencing reported as successful. `was_off` is None if its start is unknown."""
+
+    place: int
+    at_ms: int
+    victim: NodeId
+    was_off: bool | None
+    misled: bool
+
+
+def check_fenced_node_was_off(history: Sequence[chronicle.Step]) -> verdict.Verdict:
+    """F1: between the beginning of an attempt and its success, the victim was without power, or without its disks."""
+    for success in _find_fence_successes(history):
+        if success.was_off is None:
+            text = f"node {success.victim} counts as fenced, and no attempt had begun"
+            return verdict.make_unknown_verdict("F1", success.at_ms, text)
+        if not success.was_off:
+            text = f"node {success.victim} counts as fenced, and was never off"
+            return verdict.make_broken_verdict("F1", success.at_ms, text)
+    return verdict.make_held_verdict("F1")
+
+
+def truncate_at_false_fencing(history: Sequence[chronicle.Step]) -> Sequence[chronicle.Step]:
+    """Return the history before a device falsely reported a node as fenced. No rule holds after that."""
+    for success in _find_fence_successes(history) if chronicle.FalseFenceReport in map(type, history) else ():
+        if success.was_off is False and success.misled:
+            return history[: success.place]
+    return history
+
+
+def _find_fence_successes(history: Sequence[chronicle.Step]) -> Iterator[_ReportedFenceSuccess]:
+    powered: set[NodeId] = set()
+    was_off: dict[tuple[NodeId, NodeId], bool] = {}
+    misled: set[tuple[NodeId, NodeId]] = set()
+    for place, step in enumerate(history):
+        match step:
+            case chronicle.PowerOn() | chronicle.StorageAccessRestored() | chronicle.NodeCameOnline():
+                powered.add(step.nodeid)
+            case chronicle.PowerOff() | chronicle.StorageAccessLost() | chronicle.NodeHoldsNothing():
+                powered.discard(step.nodeid)
+                was_off.update({pair: True for pair in was_off if pair[1] == step.nodeid})
+            case chronicle.FenceBegan():
+                was_off[step.nodeid, step.victim] = step.victim not in powered
+                misled.discard((step.nodeid, step.victim))
+            case chronicle.FalseFenceReport():
+                misled.add((step.nodeid, step.victim))
+            case chronicle.FenceEnded(ok=True):
+                pair = (step.nodeid, step.victim)
+                yield _ReportedFenceSuccess(place, step.at_ms, step.victim, was_off.get(pair), pair in misled)
+            case _:
+                pass
+
+
+class _FailureStreak:
+    """One node's consecutive failures to fence a victim, and the members present throughout."""
+
+    def __init__(self, by: NodeId) -> None:
+        self.by = by
+        self.failures = 0
+        self.read: dict[
+            NodeId, set[chronicle.Point]
+        ] = {}  # what each node has read of the log since the first failure
+
+
+def check_fencer_rotation(history: Sequence[chronicle.Step]) -> verdict.Verdict:
+    """F2: no node repeatedly fails to fence a victim while another active member could try."""
+    rows: dict[NodeId, _FailureStreak] = {}
+    unfenced: set[NodeId] = set()  # such a node may read the log again before it is an active member
+    for step in history:
+        if isinstance(step, chronicle.FenceEnded) and not step.ok:
+            unfenced.add(step.victim)
+        elif isinstance(step, chronicle.PowerOff | chronicle.FenceBegan):
+            unfenced.discard(step.nodeid)
+        match step:
+            case chronicle.StateAtPosition():
+                for tries in rows.values():
+                    if tries.failures:
+                        tries.read.setdefault(step.nodeid, set()).add(step.point)
+            case chronicle.FenceEnded(ok=False):
+                row = rows.get(step.victim)
+                if row is None or row.by != step.nodeid:
+                    row = rows[step.victim] = _FailureStreak(step.nodeid)
+                row.failures += 1
+                idle = _find_idle_fencer(row, rows, step.victim)
+                if row.failures >= IN_A_ROW and idle is not None and idle not in unfenced:
+                    who = f"node {step.nodeid} failed {row.failures} times on node {step.victim}"
+                    text = f"{who}, and node {idle} never tried"
+                    return verdict.make_broken_verdict("F2", step.at_ms, text)
+            case chronicle.FenceEnded(ok=True) | chronicle.FencingOverridden():
+                rows.pop(step.victim, None)
+            case (
+                chronicle.LinksChanged()
+                | chronicle.PowerOn()
+                | chronicle.PowerOff()
+                | chronicle.DaemonUp()
+                | chronicle.DaemonDown()
+                | chronicle.MachineSuspended()
+            ):
+                rows.clear()  # the eligible nodes change
+            case _:
+                pass
+    return verdict.make_held_verdict("F2")
+
+
+def _find_idle_fencer(
+    row: _FailureStreak, rows: dict[NodeId, _FailureStreak], victim: NodeId
+) -> NodeId | None:
+    """Return a node that is not a victim and has read the same log as the failing node."""
+    same = row.read.get(row.by, set())
+    return next(
+        (n for n, read in row.read.items() if n not in rows and n not in (row.by, victim) and read & same),
+        None,
+    )

@@ -1,0 +1,58 @@
+"""Scenarios for fence_disk and watchdog leases: disk faults, mixed with node and network faults that outlast a fencing."""
+
+from random import Random
+
+from standfast.devtools.simulation.faults import fault as faults
+from standfast.devtools.simulation.scenario import Scenario, Scheduled, draw_fault
+from standfast.devtools.simulation.shared_disk import PathFault
+from standfast.ids import NodeId
+
+
+def draw_self_fencing_scenario(seed: int) -> Scenario:
+    """Generate the scenario for a seed."""
+    rng = Random(f"{seed} self-fencing")
+    ids = [NodeId(n + 1) for n in range(rng.choice((2, 2, 3, 4)))]
+    has_only_disk_faults, at_ms, schedule = rng.random() < 0.1, 28_000, []  # after the slowest boot
+    for _ in range(rng.choice((2, 4, 6))):
+        node = rng.choice(ids)  # several faults hit the same node
+        for _ in range(rng.randint(1, 4)):
+            at_ms += rng.choice((10, 500, 3_000, 7_000))
+            draw = _draw_disk_fault if has_only_disk_faults or rng.random() < 0.4 else _draw_node_fault
+            schedule.append(Scheduled(at_ms, draw(rng, node, ids)))
+        at_ms += rng.choice((0, 10_000, 30_000))
+    return Scenario(
+        seed=seed,
+        nodes=len(ids),
+        services=3,
+        two_node=len(ids) == 2,
+        post_join_delay_s=30 if has_only_disk_faults else rng.choice((6, 30)),
+        scene="self-fencing",
+        fence_disks=_draw_disks(rng, ids),
+        schedule=tuple(schedule),
+        faults_end_ms=at_ms + 40_000,
+    )
+
+
+def _draw_disks(rng: Random, ids: list[NodeId]) -> tuple[int, ...]:
+    return tuple(rng.sample(range(3), rng.randint(len(ids) == 2, 3)))
+
+
+def _draw_disk_fault(rng: Random, node: NodeId, ids: list[NodeId]) -> faults.Fault:
+    return faults.FenceDisksFail(
+        tuple(ids) if rng.random() < 0.2 else (node,),
+        tuple(rng.sample(range(3), rng.choice((1, 2, 3, 3)))),
+        rng.choice(tuple(PathFault)),
+        rng.choice((4_000, 12_000, 25_000, 60_000)),
+    )
+
+
+def _draw_node_fault(rng: Random, node: NodeId, ids: list[NodeId]) -> faults.Fault:
+    choices: tuple[faults.Fault, ...] = (
+        *(faults.Cut((node,), ms) for ms in (8_000, 45_000, 90_000)),
+        faults.Crash(node, rng.choice((50, 15_000))),
+        faults.Freeze(node, rng.choice((1_500, 4_000, 30_000))),
+        faults.KillDaemon(node, rng.choice((100, 9_000, 14_000))),
+        faults.ChangeFenceDisks(rng.choice(ids), _draw_disks(rng, ids)),
+        draw_fault(rng, rng.choice((faults.PowerCut, faults.LeaveOrderly, faults.Aimed, faults.Ask)), ids, 3),
+    )
+    return rng.choice(choices)

@@ -1,0 +1,149 @@
+"""Connects the state machine to the watcher: starts it, passes on plans and leases, and reports its state."""
+
+import asyncio
+from collections.abc import Iterator
+
+from standfast.cluster.fencing.fence_lease import LeaseNegotiator, is_fencing_under_way
+from standfast.cluster.participant import Participant
+from standfast.cluster.participant_events import EntryDelivered, Event, WatchdogArmed
+from standfast.conf.fencing.fence_effects import needs_sbd_daemon
+from standfast.conf.fencing.self_fencing import SelfFencingPlan, find_plan
+from standfast.conf.model import Cluster
+from standfast.fencing.keepalive_rule import WatcherState, may_send_keepalive, needs_lease
+from standfast.fencing.sbd import SBD_REQUIRED
+from standfast.fencing.watcher_report import describe_timeout_mismatch, list_watcher_items
+from standfast.linux.dlm import list_kernel_lockspaces
+from standfast.linux.fence_disk_io import describe_running_sbd
+from standfast.node.daemon.exit_reason import Refused, Restarting
+from standfast.node.daemon.runtime import DaemonRuntime
+from standfast.node.daemon.startup_inputs import build_helper_environment
+from standfast.node.daemon.watchdog_keeper import WatchdogKeeper
+from standfast.node.fencing.watcher import CHECK_S
+from standfast.node.fencing.watcher_client import WatcherClient, start_watcher
+from standfast.node.stall_detection import read_boottime_ms
+from standfast.node.watchdog import WATCHDOG_REQUIRED, DeviceWatchdog
+from standfast.wire.fence_mailbox import SlotOwner
+from standfast.wire.health import join_remedy
+from standfast.wire.storage import Condition, StorageItem
+
+ARM_MS_MAX = 20_000  # below the time that a node has to stage a configuration
+
+
+class SelfFencingSubsystem:
+    """Idle until a configuration gives this node a self-fencing device, except that it grants leases."""
+
+    def __init__(self, runtime: DaemonRuntime, keeper: WatchdogKeeper) -> None:
+        self._runtime = runtime
+        self._me = runtime.setup.me
+        self._keeper = keeper
+        self._leases = LeaseNegotiator()
+        self._client: WatcherClient | None = None
+        self._state = WatcherState()
+        self._config: Cluster | None = None
+        self._plan: SelfFencingPlan | None = None
+        self._started_ms = 0
+        runtime.dispatcher.step_listeners.append(self._handle_event)
+
+    @property
+    def watchdog_ms(self) -> int:
+        """The timeout that the watcher has set on the device, or 0 without a watcher."""
+        return self._state.watchdog_ms
+
+    async def stage_config(self, cluster: Cluster) -> str:
+        """Wait until a proposed configuration's plan is armed and its new disks work. Return "" or the obstacle."""
+        if self._adds_sbd_device(cluster) and not describe_running_sbd():
+            return SBD_REQUIRED
+        plan = find_plan(cluster, self._me.nodeid)
+        if plan is None or plan == self._plan:
+            return ""
+        if obstacle := self._connect_to_watcher():
+            return obstacle
+        proven = {disk.path for disk in plan.disks if self._plan is not None and disk in self._plan.disks}
+        deadline_ms = read_boottime_ms() + ARM_MS_MAX
+        while plan in self._leases.build_order(self._runtime.get_participant()).plans:
+            is_late = read_boottime_ms() > deadline_ms
+            items = self._list_items(plan, is_starting=not is_late)
+            waiting = [item for item in items if item.condition != Condition.OK and item.name not in proven]
+            if not waiting:
+                break
+            for item in waiting:
+                if item.has_problem or is_late:
+                    return join_remedy(item.summary, item.remedy)
+            await asyncio.sleep(CHECK_S / 2)
+        return ""
+
+    def list_storage_items(self) -> Iterator[StorageItem]:
+        """Yield the state of the watchdog and the fence disks."""
+        if (plan := self._plan) is not None:
+            yield from self._list_items(plan, is_starting=read_boottime_ms() < self._started_ms + ARM_MS_MAX)
+
+    def _adds_sbd_device(self, cluster: Cluster) -> bool:
+        active, nodeid = self._runtime.get_participant().session.config, self._me.nodeid
+        return needs_sbd_daemon(cluster, nodeid) and not needs_sbd_daemon(active, nodeid)
+
+    def _list_items(self, plan: SelfFencingPlan, *, is_starting: bool) -> Iterator[StorageItem]:
+        name = "" if self._client is None else self._client.name
+        return list_watcher_items(self._state, plan, name, is_starting=is_starting)
+
+    def _handle_event(self, _: Participant, event: Event, node: Participant) -> None:
+        if node.session.config is not self._config:
+            self._config = node.session.config
+            self._plan = find_plan(self._config, self._me.nodeid)
+            is_needed = self._plan is not None or isinstance(self._keeper.watchdog, WatcherClient)
+            if is_needed and (obstacle := self._connect_to_watcher()):
+                self._runtime.request_exit(Refused(obstacle))
+        if isinstance(event, EntryDelivered) and (
+            grant := self._leases.handle_entry(node, event.sender, event.entry)
+        ):
+            self._runtime.send(grant)
+
+    def _connect_to_watcher(self) -> str:
+        """Start the watcher unless it is running. Return "" or the obstacle."""
+        if self._client is not None:
+            return ""
+        watchdog, setup, me = self._keeper.watchdog, self._runtime.setup, self._me
+        if isinstance(watchdog, DeviceWatchdog):
+            if watchdog.defect:
+                return f"watchdog {watchdog.name} cannot be used for fencing: {watchdog.defect}; use another device"
+            if obstacle := describe_running_sbd():
+                return obstacle
+            owner = SlotOwner(cluster=me.cluster, name=me.name, nodeid=me.nodeid, boot_id=me.boot_id)
+            path = setup.paths.get_watcher_socket(me.boot_id)
+            try:
+                watchdog = start_watcher(path, watchdog, owner, dict(build_helper_environment(setup)))
+            except OSError as failure:
+                return f"cannot start the watcher: {failure}"
+        if not isinstance(watchdog, WatcherClient):
+            return WATCHDOG_REQUIRED
+        self._keeper.watchdog = self._client = watchdog
+        self._started_ms = read_boottime_ms()
+        self._runtime.tasks.create_task(self._send_orders(watchdog))
+        return ""
+
+    async def _send_orders(self, client: WatcherClient) -> None:
+        loop = asyncio.get_running_loop()
+        loop.add_reader(client.socket, self._receive_state, client)
+        try:
+            while True:
+                client.send(self._leases.build_order(self._runtime.get_participant()))
+                await asyncio.sleep(CHECK_S)
+        finally:
+            loop.remove_reader(client.socket)
+
+    def _receive_state(self, client: WatcherClient) -> None:
+        self._state = state = client.receive() or self._state
+        node, now_ms = self._runtime.get_participant(), read_boottime_ms()
+        if needs_lease(state, now_ms) and (request := self._leases.request_lease(node, now_ms)):
+            self._runtime.send(request)
+        if state.armed_plans != node.own_work.armed_plans:
+            self._runtime.dispatcher.dispatch(WatchdogArmed(plans=state.armed_plans))
+        if not may_send_keepalive(state, state.checked_ms):
+            if self._can_avoid_reset(node):
+                self._runtime.request_exit(Restarting("its fencing lease has expired, and it runs nothing"))
+        elif self._plan is not None and (mismatch := describe_timeout_mismatch(state, self._plan)):
+            self._runtime.request_exit(Refused(f"watchdog {client.name}: {mismatch.text}"))
+
+    def _can_avoid_reset(self, node: Participant) -> bool:
+        """Return True if a daemon restart, which discards the cluster state, is as good as a reset."""
+        is_busy = self._keeper.may_run or bool(list_kernel_lockspaces())
+        return not is_busy and self._state.message is None and not is_fencing_under_way(node)

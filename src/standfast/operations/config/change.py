@@ -1,0 +1,252 @@
+"""The operation behind every configuration command: read, edit, validate, plan and activate.
+
+An edit of version N is proposed as version N + 1, which the cluster accepts only once. The command that loses
+a race repeats its edit on the winner's version, so that neither change is lost.
+"""
+
+from collections.abc import Callable, Collection
+from random import uniform
+from time import monotonic, sleep
+from typing import Protocol
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from standfast.conf.checks.findings import Finding, Level, render_finding, split_new_findings
+from standfast.conf.checks.update import REFUSED_IN_EDITS
+from standfast.conf.edit.diff import diff_configurations
+from standfast.conf.edit.refusals import make_edit_error
+from standfast.conf.edit.versions import check_editable, set_config_version
+from standfast.conf.load import load_document
+from standfast.conf.syntax.document import Document
+from standfast.operations.config.active import read_config
+from standfast.operations.config.documents import (
+    CONF_NAME,
+    get_config_version,
+    has_same_content,
+    render_redacted_diff,
+)
+from standfast.operations.config.submission import (
+    Rejected,
+    Undetermined,
+    describe_refusal,
+    is_overtaken,
+    submit_config,
+)
+from standfast.operations.daemon_client import ANSWER_S_MAX
+from standfast.operations.operation import Context
+from standfast.this_machine.conf_file import lock_for_edit, replace_file
+from standfast.this_machine.facts import collect_machine_facts
+from standfast.this_machine.required_programs import check_configured_programs
+from standfast.wire.control.config import GetPlan, Updated
+from standfast.wire.control.config_plan import Plan, ServicePlan
+
+RETRY_S_MAX = 300.0  # how long to repeat an edit that loses against other changes
+UNKNOWN_OUTCOME = "the change is applied completely or not at all; it is safe to repeat the command"
+
+Edit = Callable[[Document], Document]
+"""Returns the edited document, whose config_version is ignored. It is called again after a concurrent change."""
+
+
+class FollowUp(Protocol):
+    """Service actions that belong to a change, and that run after its activation."""
+
+    def plan(self) -> tuple[ServicePlan, ...]:
+        """Return the actions, which are added to the plan of the change."""
+
+    def run(self) -> str:
+        """Carry out the planned actions. Return a warning if they failed, otherwise ""."""
+
+
+class ConfigChange(Struct, frozen=True, kw_only=True):
+    """A validated edit of version `old`, which is planned or done. Only `base` and `text` contain secrets."""
+
+    base: str  # the text of version `old`
+    text: str  # the text of version `new`
+    old: int
+    new: int  # equals `old` if the edit changes nothing
+    diff: str = ""  # in unified format
+    changes: tuple[str, ...] = ()
+    warnings: tuple[str, ...] = ()
+    plan: Plan | None = None  # None for a file
+
+    @property
+    def changed(self) -> bool:
+        """Whether the edit makes a new version."""
+        return self.new != self.old
+
+    def list_interruptions(self) -> list[tuple[str, str]]:
+        """Return the services that the plan stops wholly or partly, each with its action."""
+        return [
+            (step.service, step.what)
+            for step in (self.plan.services if self.plan else ())
+            if step.stops or step.what in {"stop", "restart", "relocate"}
+        ]
+
+    def has_same_effects(self, other: "ConfigChange") -> bool:
+        """Return True if whoever accepted the other change need not be asked about this one."""
+        mine, theirs = (
+            (one.changes, one.list_interruptions(), one.plan.decisions if one.plan else ())
+            for one in (self, other)
+        )
+        return mine == theirs
+
+
+def refuse_other_effects(_: ConfigChange) -> None:
+    """Raise ConfError, because the accepted plan no longer holds. This is the default of `ChangeConfig.review`."""
+    raise make_edit_error(
+        "a concurrent change has altered the plan, so nothing was changed; repeat the command"
+    )
+
+
+class ChangeConfig(Struct, frozen=True, kw_only=True):
+    """Apply an edit to the running cluster, or to `file`.
+
+    New validation warnings with one of `refused_codes` are errors. If a concurrent change gives the edit other effects
+    than the accepted ones, `review` receives the new plan, and raises StandfastError to reject it.
+    """
+
+    edit: Edit
+    file: str | None = None
+    refused_codes: Collection[str] = ()
+    force: bool = False  # accept the warnings of `refused_codes`
+    overwrites_local_edits: bool = False  # go on if this node's cluster.conf differs from the active version
+    source: str = ""  # the file that a person edited; findings then name their line in it
+    follow_up: FollowUp | None = None
+    review: Callable[[ConfigChange], None] = refuse_other_effects
+
+    def validate(self, context: Context, old: Document) -> ConfigChange:
+        """Return the edit of `old` without a plan, so the daemon is not asked. Raises StandfastError."""
+        check_editable(old)
+        version, edited = get_config_version(old), self.edit(old)
+        if has_same_content(old, edited):
+            return ConfigChange(base=old.text, text=old.text, old=version, new=version)
+        new = set_config_version(edited, version + 1)
+        findings = {
+            render_finding(self.source, one) if self.source else f"{one.text} [{one.code}]": one
+            for one in _list_new_findings(context, old, new, checks_programs=self.file is None)
+        }
+        mistakes = [line for line, one in findings.items() if one.code in self.refused_codes]
+        errors = [
+            line
+            for line, one in findings.items()
+            if one.level is not Level.WARNING or one.code in REFUSED_IN_EDITS
+        ]
+        if errors:
+            raise make_edit_error("\n".join((*dict.fromkeys(errors + mistakes), "nothing was changed")))
+        if mistakes and not self.force:
+            raise make_edit_error(
+                "\n".join((*mistakes, "nothing was changed; if this is intended, add --force"))
+            )
+        return ConfigChange(
+            base=old.text,
+            text=new.text,
+            old=version,
+            new=version + 1,
+            diff=render_redacted_diff(old, new),
+            changes=diff_configurations(old, new),
+            warnings=tuple(findings),
+        )
+
+    def plan(self, context: Context) -> ConfigChange:
+        """Return the validated edit, with its effects on the running cluster. Raises StandfastError."""
+        if self.file is not None:
+            return self.validate(context, read_config(context, self.file))
+        return self._plan_on_cluster(context, monotonic() + RETRY_S_MAX)
+
+    def execute(self, context: Context, plan: ConfigChange) -> ConfigChange:
+        """Activate or save a planned change, and return the change that was made. Raises StandfastError."""
+        if self.file is not None:
+            return self._save(context, self.file, plan)
+        deadline = monotonic() + RETRY_S_MAX
+        while plan.plan is not None:
+            outcome = submit_config(context.ask, plan.text, plan_id=plan.plan.id)
+            if isinstance(outcome, Undetermined):
+                raise outcome.make_error()
+            if isinstance(outcome, Updated):
+                warnings = outcome.warning.splitlines() + (
+                    self.follow_up.run().splitlines() if self.follow_up else []
+                )
+                for warning in warnings:
+                    context.reporter.warn(warning)
+                return replace(plan, warnings=(*plan.warnings, *warnings))
+            _require_outdated(outcome)
+            _pause_before_retry(deadline)
+            accepted, plan = plan, self._plan_on_cluster(context, deadline)
+            if plan.changed and not plan.has_same_effects(accepted):
+                asked_at = monotonic()
+                self.review(plan)
+                deadline += monotonic() - asked_at
+        return plan
+
+    def _save(self, context: Context, file: str, change: ConfigChange) -> ConfigChange:
+        with lock_for_edit(file):
+            current = read_config(context, file)
+            if current.text != change.base:
+                change = self.validate(context, current)
+            if change.changed:
+                replace_file(file, change.text.encode())
+        return change
+
+    def _plan_on_cluster(self, context: Context, deadline: float) -> ConfigChange:
+        while True:
+            change = self.validate(context, read_config(context, for_edit=not self.overwrites_local_edits))
+            if not change.changed:
+                return change
+            answer = context.ask(GetPlan(change.text), timeout_s=ANSWER_S_MAX)
+            if not isinstance(answer, Plan):
+                _require_outdated(Rejected(answer))
+            elif not _has_lost_race(context, answer, change.old):
+                if answer.refusals:
+                    raise make_edit_error("\n".join((*answer.refusals, "nothing was changed")))
+                return replace(
+                    change, plan=_add_steps(answer, self.follow_up.plan() if self.follow_up else ())
+                )
+            _pause_before_retry(deadline)
+
+
+def _require_outdated(rejected: Rejected) -> None:
+    """Raise ConfError unless repeating the edit can succeed."""
+    if not rejected.is_outdated:
+        raise make_edit_error("\n".join(describe_refusal(CONF_NAME, rejected.answer)))
+
+
+def _pause_before_retry(deadline: float) -> None:
+    """Wait briefly after a lost race. Raises ConfError after the deadline."""
+    if monotonic() > deadline:
+        raise make_edit_error(
+            "the cluster keeps changing, so nothing was changed; retry after: standfast wait"
+        )
+    sleep(uniform(0.05, 0.5))
+
+
+def _has_lost_race(context: Context, plan: Plan, base: int) -> bool:
+    """Return True if another update has replaced version `base`, or is queued ahead of this one."""
+    if plan.old != base or is_overtaken(plan):
+        return True
+    return bool(plan.refusals) and get_config_version(read_config(context)) != base
+
+
+def _list_new_findings(
+    context: Context, old: Document, new: Document, *, checks_programs: bool
+) -> list[Finding]:
+    """Return the findings that the edit introduced, so that an invalid file can be fixed one step at a time."""
+
+    def list_findings(document: Document) -> tuple[Finding, ...]:
+        machine = collect_machine_facts(context.environ, document)
+        loaded = load_document(CONF_NAME, document, machine=machine)
+        if not checks_programs or loaded.cluster is None:
+            return loaded.findings
+        return (*loaded.findings, *check_configured_programs(document, loaded.cluster, machine.hostname))
+
+    findings = list_findings(new)
+    return list(split_new_findings(findings, list_findings(old))[0]) if findings else []
+
+
+def _add_steps(plan: Plan, steps: tuple[ServicePlan, ...]) -> Plan:
+    names = {step.service for step in steps}
+    return replace(
+        plan,
+        services=plan.services + steps,
+        untouched=tuple(name for name in plan.untouched if name not in names),
+    )

@@ -1,0 +1,72 @@
+"""The snapshot of cluster state that the scheduler uses in addition to a service's own record."""
+
+from collections.abc import Mapping
+
+from msgspec import Struct
+
+from standfast.ids import NodeId, ServiceName
+from standfast.services.scheduler.placement import PlacementContext, PlacementOrder
+from standfast.services.scheduler.requests import RequestRestrictions
+from standfast.services.state.proposal import ServiceRequest
+from standfast.services.state.record import ServiceRecord
+from standfast.wire.reasons import Reason
+
+
+class PendingServiceIndex(Struct, frozen=True, kw_only=True):
+    """An index of the services that the scheduler needs to examine.
+
+    `open` lists the services that may need a decision, in placement order. `sought` holds the new services that are
+    still being probed. `dependents` maps a service to those that depend on it, and `turns` to its sort key.
+    """
+
+    open: tuple[PlacementOrder, ...] = ()
+    sought: frozenset[ServiceName] = frozenset()
+    dependents: Mapping[ServiceName, tuple[ServiceName, ...]] = {}
+    turns: Mapping[ServiceName, PlacementOrder] = {}
+
+    def get_sort_key(self, name: ServiceName) -> PlacementOrder:
+        """Return a service's placement sort key, even if the service is no longer configured."""
+        return self.turns.get(name) or (0, name)
+
+
+class SchedulerContext(Struct, frozen=True, kw_only=True):
+    """The scheduler's input: a snapshot of nodes, services and requests at one moment of cluster time."""
+
+    placement: PlacementContext
+    requests: tuple[ServiceRequest, ...]
+    victims: frozenset[NodeId]
+    leaving: frozenset[NodeId]
+    now_ms: int
+    drained: frozenset[NodeId] = frozenset()  # active members that accept no services
+    locked: bool = False  # services may start only on the node where they ran
+    going: frozenset[NodeId] = frozenset()  # leaving nodes that can still stop services
+    returning: bool = False  # a node's daemon is restarting and briefly cannot accept services
+    replica_obstacles: Mapping[
+        ServiceName, Reason
+    ] = {}  # why no copy of a replicated clone is safe to promote
+    overview: PendingServiceIndex | None = None  # None until the context is prepared
+
+    @property
+    def restrictions(self) -> RequestRestrictions:
+        """The cluster-wide restrictions on operator requests."""
+        return RequestRestrictions(victims=self.victims, drained=self.drained, locked=self.locked)
+
+    @property
+    def is_probing(self) -> bool:
+        """Whether any new service is still being probed."""
+        return self.overview is not None and bool(self.overview.sought)
+
+    def awaits_other_probes(self, record: ServiceRecord) -> bool:
+        """Return True for a service that the active configuration has added, while any new service is being probed.
+
+        These start together, so that placement does not depend on the order in which probes finish. A record from an
+        earlier configuration may be new only because all daemons have restarted.
+        """
+        return (
+            record.is_new and self.is_probing and record.running_definition >= self.placement.config_version
+        )
+
+    @property
+    def reachable(self) -> frozenset[NodeId]:
+        """The nodes that can be asked to stop a service."""
+        return self.drained.union(self.placement.online, self.going)

@@ -1,0 +1,74 @@
+"""Decides whose definition a new configuration changes, and whether that can interrupt a running instance.
+
+The scheduler and the plan act on this result. The owner of a changed instance then applies the difference between its
+resource trees (`resources.delta.compare_trees`), which only it can build, because agents differ between nodes.
+"""
+
+from collections.abc import Mapping
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from standfast.conf.instances import is_copy
+from standfast.conf.model import Cluster, ResourceElement
+from standfast.conf.policy_model import Clone
+from standfast.ids import ServiceName
+from standfast.resources.builtin import BUILTIN_AGENTS
+from standfast.resources.delta import is_restart_needed_for_clone
+from standfast.services.instance_index import index_instances, resolve_instance_definitions
+from standfast.services.state.record import ServiceRecord
+from standfast.services.state.restart_needed import find_redefined_services
+
+_RECONFIGURABLE = {
+    kind: {p.name for p in agent.parameters if p.reconfig} for kind, agent in BUILTIN_AGENTS.items()
+}
+
+
+class DefinitionChanges(Struct, frozen=True, kw_only=True):
+    """The difference between two configurations. `redefined` has the instances that were added, removed or changed."""
+
+    redefined: frozenset[ServiceName]
+    before: Mapping[ServiceName, ResourceElement]
+    after: Mapping[ServiceName, ResourceElement]
+    clones: Mapping[ServiceName, tuple[Clone | None, Clone | None]]  # old and new, by copy, where they differ
+
+    def may_interrupt(self, name: ServiceName) -> bool:
+        """Return True if an instance exists in both configurations, and the change may stop one of its resources."""
+        if name not in self.before or name not in self.after:
+            return False
+        if name in self.clones and is_restart_needed_for_clone(*self.clones[name]):
+            return True
+        return not _keeps_running(self.before[name], self.after[name])
+
+
+def compare_definitions(old: Cluster, new: Cluster, *, with_clone_settings: bool) -> DefinitionChanges:
+    """Compare the definitions of all instances. Earlier protocol versions ignore the settings of a copy's <clone>."""
+    before, after = resolve_instance_definitions(old), resolve_instance_definitions(new)
+    previous = index_instances(old)
+    clones = {
+        name: (previous[name].clone, one.clone)
+        for name, one in index_instances(new).items()
+        if with_clone_settings and is_copy(name) and name in previous and previous[name].clone != one.clone
+    }
+    redefined = find_redefined_services(before, after).union(clones)
+    return DefinitionChanges(redefined=redefined, before=before, after=after, clones=clones)
+
+
+def carry_over_pause(record: ServiceRecord, changes: DefinitionChanges, version: int) -> ServiceRecord:
+    """Keep a rolling change paused if configuration `version` changes only <clone> settings that restart nothing."""
+    name = record.name
+    if name not in changes.clones or record.failed_change != record.definition:
+        return record
+    is_same = changes.before[name] == changes.after[name] and not changes.may_interrupt(name)
+    return replace(record, failed_change=version) if is_same else record
+
+
+def _keeps_running(old: ResourceElement, new: ResourceElement) -> bool:
+    """Return True if no resource stops. Only the built-in agents are known to every node, so others are assumed to."""
+    if old.type != new.type:
+        return False
+    harmless = _RECONFIGURABLE.get(old.type.lower(), ())
+    changed = set(old.attributes).symmetric_difference(new.attributes)
+    return all(name in harmless or name.startswith("__") for name, _ in changed) and all(
+        any(_keeps_running(child, other) for other in new.children) for child in old.children
+    )

@@ -1,0 +1,58 @@
+"""`on_fail="fence"` and `on_fail="block"`: a failed status check makes the service failed, and nothing stops it."""
+
+from msgspec.structs import replace
+
+from standfast.conf.instances import is_primary
+from standfast.conf.model import Cluster, Service
+from standfast.conf.policy_model import OnFail
+from standfast.ids import NodeId
+from standfast.services.instance_index import index_instances
+from standfast.services.state.proposal import Stop
+from standfast.services.state.record import FailedStop, Goal, Intent, ServiceRecord, ServiceState
+from standfast.wire.reasons import ReasonCode
+
+
+def is_fenced_on_failed_stop(service: Service) -> bool:
+    """Return True for on_fail="fence". For a failed stop, that is the default of a clone with primaries."""
+    has_primaries = service.clone is not None and service.clone.primaries > 0
+    return service.on_fail is OnFail.FENCE or (has_primaries and service.on_fail is OnFail.RECOVER)
+
+
+def apply_on_fail(record: ServiceRecord, config: Cluster, text: str) -> ServiceRecord:
+    """Replace the recovery that a failed status check has just begun, if the policy says so."""
+    service = index_instances(config).get(record.name)
+    policy = OnFail.RECOVER if service is None else service.on_fail
+    if policy is OnFail.RECOVER or is_primary(record.name):  # the copy carries the failure
+        return record
+    is_fenced = policy is OnFail.FENCE
+    return replace(
+        record,
+        state=ServiceState.FAILED,
+        owner=None,
+        last_owner=record.owner,
+        intent=record.intent if record.intent is not None and record.intent.request is not None else None,
+        # Once the node is fenced, the service recovers as after a failed stop.
+        failed_stop=FailedStop(Goal.RECOVER, record.owner) if is_fenced else None,
+        because=(ReasonCode.ON_FAIL_FENCE if is_fenced else ReasonCode.ON_FAIL_BLOCK)(text=text),
+    )
+
+
+def is_left_untouched(record: ServiceRecord, nodeid: NodeId) -> bool:
+    """Return True if the service has failed on the node, which must not stop it."""
+    return (
+        record.state is ServiceState.FAILED
+        and record.last_owner == nodeid
+        and nodeid in record.may_run_on
+        and record.because.code in (ReasonCode.ON_FAIL_FENCE, ReasonCode.ON_FAIL_BLOCK)
+    )
+
+
+def recover_without_fencing(record: ServiceRecord, nodeid: NodeId, why: str) -> Stop:
+    """Return the decision to recover a service normally. `why` says why its node is not fenced."""
+    return Stop(
+        service=record.name,
+        generation=record.generation,
+        intent=Intent(goal=Goal.RECOVER, origin=nodeid),
+        because=ReasonCode.CHECK_FAILED(text=f"{record.because.arguments['text']} ({why})"),
+        owner=nodeid,
+    )

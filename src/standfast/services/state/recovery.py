@@ -1,0 +1,192 @@
+"""Decides what follows a stop: a restart, a relocation or no further attempt, according to the recovery policy."""
+
+from functools import partial
+
+from msgspec.structs import replace
+
+from standfast.conf.model import Recovery, Service
+from standfast.ids import NodeId
+from standfast.services.scheduler.leader_moves import would_move_leader
+from standfast.services.scheduler.operator_advice import format_clusvcadm_command
+from standfast.services.scheduler.placement import (
+    evaluate_nodes,
+    explain_no_eligible_node,
+    explain_unmet_dependency,
+    is_constrained,
+    is_dependency_met,
+    rank_candidate_nodes,
+)
+from standfast.services.scheduler.scheduler_context import SchedulerContext
+from standfast.services.state.failed_nodes import add_failures
+from standfast.services.state.proposal import FinishOperation, ServiceProposal, Start
+from standfast.services.state.record import Goal, Intent, ServiceRecord, ServiceState, get_drain_target
+from standfast.wire.operations import Code
+from standfast.wire.reasons import Reason, ReasonCode
+
+# If no node could start a service, it is retried after this delay or at the next membership event.
+RETRY_START_MS = 60_000
+
+_START_REASONS = {Goal.RECOVER: ReasonCode.RECOVERY, Goal.START: ReasonCode.RETRY}
+
+
+def continue_after_stop(
+    record: ServiceRecord, service: Service, intent: Intent, context: SchedulerContext
+) -> ServiceProposal | None:
+    """Return the next step of an operation whose service has stopped: start it, give up, or None to wait."""
+    if record.may_run_on:
+        return None
+    has_failed = intent.goal is Goal.RECOVER and not intent.tried
+    is_disabling = has_failed and service.recovery is Recovery.DISABLE
+    if not is_disabling and not is_dependency_met(service, context.placement):
+        return abandon_start(record, None, Code.DEPEND, explain_unmet_dependency(service, context.placement))
+    if has_failed:
+        return _apply_recovery_policy(record, service, intent, context)
+    same = record.definition == record.running_definition
+    return _start_on_best_node(
+        record, service, intent, context, failures_ms=record.failures_ms if same else ()
+    )
+
+
+def _apply_recovery_policy(
+    record: ServiceRecord, service: Service, intent: Intent, context: SchedulerContext
+) -> ServiceProposal:
+    """Apply the recovery policy after a failed status check."""
+    if service.recovery is Recovery.DISABLE:
+        return FinishOperation(
+            service=record.name,
+            generation=record.generation,
+            state=ServiceState.DISABLED,
+            request=intent.request,
+            because=(
+                ReasonCode.DISABLED_BY_POLICY(
+                    reason=record.because, command=format_clusvcadm_command("-e", record.name)
+                )
+            ),
+        )
+    if service.recovery is Recovery.RELOCATE:
+        return _relocate_after_failure(record, service, intent, context)
+    recent = list_counted_restarts(record, service, context.now_ms)
+    if service.max_restarts and len(recent) >= service.max_restarts:
+        if service.recovery is Recovery.RESTART_DISABLE:
+            return FinishOperation(
+                service=record.name,
+                generation=record.generation,
+                state=ServiceState.DISABLED,
+                request=intent.request,
+                because=(
+                    ReasonCode.DISABLED_BY_RESTARTS(
+                        reason=record.because, command=format_clusvcadm_command("-e", record.name)
+                    )
+                ),
+            )
+        record = replace(record, because=ReasonCode.RESTARTS_EXCEEDED(reason=record.because))
+        return _relocate_after_failure(record, service, intent, context)
+    return _start_on_best_node(
+        record,
+        service,
+        replace(intent, target=intent.origin),
+        context,
+        failures_ms=(*recent, context.now_ms) if service.max_restarts else (),
+        count_restart=True,
+    )
+
+
+def list_counted_restarts(record: ServiceRecord, service: Service, now_ms: int) -> tuple[int, ...]:
+    """Return the times of the restarts that count towards max_restarts."""
+    window_ms = service.restart_expire_time_s * 1000
+    return tuple(t for t in record.failures_ms if not window_ms or now_ms - t < window_ms)
+
+
+def _relocate_after_failure(
+    record: ServiceRecord, service: Service, intent: Intent, context: SchedulerContext
+) -> Start | FinishOperation:
+    """Give up on the node where the service failed. A follower stays stopped if its leader will move for it."""
+    if intent.origin is not None:
+        if would_move_leader(record, intent.origin, context):
+            return abandon_start(record, context.now_ms, Code.FAIL, record.because)
+        intent = replace(intent, goal=Goal.RELOCATE)
+    return _start_on_best_node(record, service, intent, context, failures_ms=())
+
+
+def _start_on_best_node(
+    record: ServiceRecord,
+    service: Service,
+    intent: Intent,
+    context: SchedulerContext,
+    *,
+    failures_ms: tuple[int, ...],
+    count_restart: bool = False,
+) -> Start | FinishOperation:
+    avoided: list[NodeId] = [*intent.tried, *context.leaving]
+    if intent.goal is Goal.RELOCATE and intent.origin is not None and intent.target != intent.origin:
+        avoided.append(intent.origin)
+    if context.locked:
+        avoided.extend(n for n in context.placement.online if n != intent.origin)
+    usable = rank_candidate_nodes(service, record, context.placement, excluding=avoided)
+    if record.failed_on and record.intent is not None and record.intent.goal is Goal.RECOVER:
+        # Try all nodes in turn. By rank alone, the service would alternate between the best two.
+        failed = add_failures(record, filter(None, (intent.origin,)), context.now_ms).failed_on
+        usable = (*(n for n in usable if n not in failed), *(n for n in failed if n in usable))
+    target = intent.target
+    if (reserved := get_drain_target(intent)) is not None and reserved in usable:
+        # A preferred node may have joined while the service was stopping.
+        verdicts = evaluate_nodes(service, record, context.placement, (reserved, usable[0]))
+        target = max(verdicts, key=lambda verdict: verdict.score).nodeid
+    chosen: NodeId | None = None
+    if target is not None and target in usable:
+        chosen = target
+    elif usable:
+        chosen = usable[0]
+    elif intent.origin is not None and intent.origin not in (*intent.tried, *context.leaving):
+        back = rank_candidate_nodes(
+            service, record, context.placement, excluding=(*intent.tried, *context.leaving)
+        )
+        if intent.origin in back:
+            chosen = intent.origin
+            intent = replace(intent, last_resort=True)
+    if chosen is None:
+        text = _explain_no_candidate(service, record, intent, context)
+        is_waiting = not intent.tried and is_constrained(record.name, context.placement)
+        return abandon_start(record, None if is_waiting else context.now_ms, Code.FAIL, text)
+    code = _START_REASONS.get(intent.goal) or partial(ReasonCode.START_AFTER_STOP, goal=intent.goal.value)
+    return Start(
+        service=record.name,
+        generation=record.generation,
+        owner=chosen,
+        intent=intent,
+        because=code(reason=record.because),
+        failures_ms=failures_ms if chosen == record.last_owner else (),
+        count_restart=count_restart,
+    )
+
+
+def _explain_no_candidate(
+    service: Service, record: ServiceRecord, intent: Intent, context: SchedulerContext
+) -> Reason:
+    placement = context.placement
+    if context.locked:
+        return ReasonCode.SERVICES_LOCKED()
+    if intent.tried and would_move_leader(record, intent.tried[-1], context):
+        return ReasonCode.TEXT(
+            text=f"{record.because}; it starts again once its leader has moved to another node"
+        )
+    if intent.tried:
+        names = ", ".join(placement.names.get(n, str(n)) for n in intent.tried)
+        if record.because.code is ReasonCode.START_FAILED:
+            return ReasonCode.ALL_STARTS_FAILED_WITH(nodes=names, text=record.because.arguments["text"])
+        return ReasonCode.ALL_STARTS_FAILED(nodes=names)
+    return explain_no_eligible_node(service, record, placement)
+
+
+def abandon_start(record: ServiceRecord, now_ms: int | None, code: Code, text: Reason) -> FinishOperation:
+    """Leave the service stopped and answer the request. A retry is scheduled unless `now_ms` is None."""
+    return FinishOperation(
+        service=record.name,
+        generation=record.generation,
+        state=ServiceState.STOPPED,
+        retry_at_ms=None if now_ms is None else now_ms + RETRY_START_MS,
+        request=None if record.intent is None else record.intent.request,
+        code=code,
+        text=text,
+        because=text,
+    )

@@ -1,0 +1,127 @@
+"""standfast node step: runs one step of a multi-node command on this machine."""
+
+import os
+from typing import assert_never
+
+from msgspec import json
+
+from standfast.command_line.declaration import Command, Invocation
+from standfast.decoding import UnreadableError
+from standfast.errors import RefusedError, StandfastError
+from standfast.linux.control_client import send_daemon_request
+from standfast.node.files.node_paths import NodePaths, build_node_paths
+from standfast.node.startstop.daemon_call import call_daemon, describe_call_failure
+from standfast.steps import (
+    alert_step,
+    corosync_steps,
+    drbd_steps,
+    node_checks,
+    node_files,
+    replacement_step,
+    restore_steps,
+    takeover_steps,
+)
+from standfast.steps.postgresql import steps as postgresql_steps
+from standfast.this_machine.node_settings import find_name_override
+from standfast.wire.control.config import StopCluster
+from standfast.wire.control.protocol import Acknowledged
+from standfast.wire.paths import PREFIX_VARIABLE
+from standfast.wire.steps import node_steps
+from standfast.wire.steps.drbd_steps import CreateMirror, InspectMirrorDisk, RemoveMirror
+from standfast.wire.steps.node_steps import MESSAGE_BYTES_MAX, NodeStep, StepResult
+from standfast.wire.steps.postgresql_steps import CheckPostgresqlTarget, InspectPostgresql, ReleasePostgresql
+from standfast.wire.steps.replacements import ReplaceData
+from standfast.wire.steps.restore_steps import CompareStores, ExportStore, MergeStore
+from standfast.wire.steps.takeover_steps import (
+    EditPacemaker,
+    InspectPacemaker,
+    InspectTakeover,
+    RunTakeoverStage,
+)
+
+
+@Command(
+    "standfast node step",
+    description='Reads a step such as {"type": "inspect"} from standard input and prints its result as JSON. '
+    '"standfast cluster" runs it on each node. The steps are listed in docs/operate/automation.md.',
+)
+def main(args: Invocation) -> int:
+    """Run the step on standard input and print its result."""
+    paths = build_node_paths(args.environ.get(PREFIX_VARIABLE, ""))
+    try:
+        text = "" if args.stdin is None else args.stdin.read(MESSAGE_BYTES_MAX + 1)
+        step = node_steps.decode_step(text)
+        os.umask(0o022)
+        result = _run_step(step, paths, find_name_override(args.environ))
+    except (UnreadableError, UnicodeError) as error:
+        text = f"invalid step ({error}); check the JSON, and that all nodes have the same release"
+        result = StepResult(code="call-unreadable", error=text)
+    except StandfastError as error:
+        result = StepResult(code=error.code, error=str(error))
+    except OSError as error:
+        where = f"{error.filename}: " if error.filename else ""
+        result = StepResult(
+            code="step-failed", error=f"{where}{error.strerror or error}; fix this and try again"
+        )
+    args.print_line(json.encode(result).decode())
+    if result.error:
+        args.print_error(result.error)
+    return 1 if result.error else 0
+
+
+def _run_step(step: NodeStep, paths: NodePaths, name_override: str) -> StepResult:
+    match step:
+        case node_steps.Inspect():
+            return StepResult(facts=node_checks.inspect_node(paths, step, name_override))
+        case node_steps.ProbeLinks():
+            node_checks.probe_links(step)
+            return StepResult()
+        case node_steps.ExportFiles():
+            return StepResult(files=node_files.export_files(paths))
+        case node_steps.InstallFiles():
+            return StepResult(changed=node_files.install_files(paths, step))
+        case node_steps.RevertFiles():
+            return StepResult(changed=node_files.revert_files(paths, step))
+        case node_steps.RemoveFiles():
+            return StepResult(changed=node_files.remove_files(paths))
+        case ExportStore() | CompareStores() | MergeStore():
+            return restore_steps.run_step(step, paths)
+        case node_steps.CheckKey():
+            corosync_steps.check_key(paths)
+            return StepResult()
+        case node_steps.WriteKey():
+            return StepResult(changed=corosync_steps.write_key(paths, step.key))
+        case node_steps.ActivateKey():
+            return StepResult(changed=corosync_steps.activate_key(paths, step.key_digest))
+        case node_steps.CheckQuorumServer():
+            corosync_steps.check_quorum_server(paths, step)
+            return StepResult()
+        case node_steps.InstallQuorumCertificates():
+            corosync_steps.install_quorum_certificates(paths, step.files)
+            return StepResult(changed=True)
+        case node_steps.InstallAlerts():
+            return StepResult(changed=alert_step.install_alerts(paths, step))
+        case InspectPostgresql() | CheckPostgresqlTarget() | ReleasePostgresql():
+            return postgresql_steps.run_step(step, paths.state_dir)
+        case ReplaceData():
+            return replacement_step.run_step(step)
+        case InspectMirrorDisk() | CreateMirror() | RemoveMirror():
+            return drbd_steps.run_step(step)
+        case InspectTakeover() | InspectPacemaker() | RunTakeoverStage() | EditPacemaker():
+            return takeover_steps.run_step(step, paths, name_override)
+        case node_steps.AskDaemon():
+            return StepResult(answer=_ask_daemon(step, paths))
+        case node_steps.StopAllMembers():
+            answer = call_daemon(paths.control_socket, StopCluster())
+            if not isinstance(answer, Acknowledged):
+                raise RefusedError(describe_call_failure(answer), code="request-failed")
+            return StepResult(changed=True)
+        case _:
+            assert_never(step)
+
+
+def _ask_daemon(step: node_steps.AskDaemon, paths: NodePaths) -> node_steps.RelayedAnswer:
+    answer = send_daemon_request(step.call, socket_path=str(paths.control_socket), timeout_s=step.timeout_s)
+    if not isinstance(answer, node_steps.RelayedAnswer):
+        raise RefusedError(describe_call_failure(answer), code="request-failed")
+    return answer

@@ -1,0 +1,98 @@
+"""What is read from Patroni's command line and files."""
+
+import pytest
+
+from standfast.steps.postgresql.patroni_config import (
+    LocalConfig,
+    find_arguments,
+    parse_dynamic_config,
+    parse_local_config,
+)
+from standfast.wire.steps.postgresql_steps import ExistingSlot
+
+YAML = """
+restapi:
+  # listen: 127.0.0.1:1
+  listen: '[::]:8008'  # all addresses
+postgresql:
+  listen: 0.0.0.0:5432
+  data_dir: "/srv/my data"
+#  callbacks:
+tags:
+  nofailover: True
+  nosync: false
+"""
+JSON = (
+    '{"postgresql": {"listen": "a:5432", "data_dir": "/d", "callbacks": {}}, "restapi": {"listen": "a:8009"}}'
+)
+SLOTS = '{"slots": {"barman": null}, "ignore_slots": [{"name": "mine"}, {"plugin": "pgoutput"}]}'
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        (YAML, LocalConfig("/srv/my data", 8008, ("nofailover",))),
+        (JSON, LocalConfig("/d", 8009, ("callbacks",))),
+        (
+            "postgresql: {data_dir: /old}\npostgresql: {data_dir: /new, listen: a:1}",
+            LocalConfig("/new", 0, ()),
+        ),
+        ("postgresql:\n  data_dir: /d\nraft:\n  data_dir: /raft", LocalConfig("/d", 0, ())),
+        ("raft:\n  self_addr: postgresql:2222\n  data_dir: /raft", LocalConfig("", 0, ())),
+        (
+            "restapi:\n  listen: a:8008\n  keyfile: /etc/restapi.key\npostgresql:\n  listen: a:5432",
+            LocalConfig("", 8008, ()),
+        ),
+        ("postgresql:\n  data_dir: *alias", LocalConfig("", 0, ())),
+    ],
+)
+def test_local_configuration_is_searched(text: str, expected: LocalConfig) -> None:
+    assert parse_local_config(text) == expected
+
+
+@pytest.mark.parametrize(
+    ("line", "expected"),
+    [
+        ("/usr/bin/python3 /usr/bin/patroni /etc/patroni.yml", ["/etc/patroni.yml"]),
+        ("python3.11 -s -m patroni conf.d", ["conf.d"]),
+        ("/opt/patroni", []),
+        ("less patroni", None),
+        ("python3 /usr/bin/patronictl -c patroni", None),
+    ],
+)
+def test_only_patroni_itself_is_recognized(line: str, expected: list[str] | None) -> None:
+    assert find_arguments(line.split()) == expected
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        ('{"pause": true, "standby_cluster": {"host": null}}', (True, False, False)),
+        ('{"pause": "off", "synchronous_mode_strict": true}', (False, False, False)),
+        ('{"synchronous_mode": "quorum", "synchronous_mode_strict": "on"}', (False, True, False)),
+        ('{"standby_cluster": {"restore_command": "false"}}', (False, False, True)),
+    ],
+)
+def test_modes_are_read_as_patroni_reads_them(text: str, expected: tuple[bool, bool, bool]) -> None:
+    config = parse_dynamic_config(text)
+    assert (config.is_paused, config.is_strict, config.is_standby_cluster) == expected
+
+
+@pytest.mark.parametrize(
+    ("name", "is_logical", "on_primary", "on_standby"),
+    [
+        ("vapp2", False, True, True),
+        ("barman", False, False, True),
+        ("mine", False, False, False),
+        ("cdc", True, False, False),
+    ],
+)
+def test_permanent_and_ignored_slots_outlive_patroni(
+    name: str, *, is_logical: bool, on_primary: bool, on_standby: bool
+) -> None:
+    config, slot = (
+        parse_dynamic_config(SLOTS),
+        ExistingSlot(name=name, is_active=False, is_logical=is_logical),
+    )
+    assert config.owns_slot(slot, is_primary=True) == on_primary
+    assert config.owns_slot(slot, is_primary=False) == on_standby

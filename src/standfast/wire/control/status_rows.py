@@ -1,0 +1,60 @@
+"""Selects and orders the rows of a status, so that all views treat clones and attributes alike."""
+
+from collections.abc import Iterable, Sequence
+
+from standfast.wire.attributes import AttributeKind
+from standfast.wire.bans import BAN_PREFIX
+from standfast.wire.control.protocol import ServiceStatus, Status
+from standfast.wire.node_maintenance import MAINTENANCE_ATTRIBUTE
+
+
+def list_all_rows(status: Status) -> tuple[ServiceStatus, ...]:
+    """Return everything that has a service name: the instances, then the clones."""
+    services = status.services or ()
+    # An ordinary service that has become a clone keeps its row until it has stopped.
+    taken = {row.name for row in services} if status.clones else set()
+    return (*services, *(clone for clone in status.clones if clone.name not in taken))
+
+
+def list_notable_rows(status: Status) -> list[ServiceStatus]:
+    """Return the rows to check for problems. A disabled or frozen clone stands for its instances."""
+    clones = {str(clone.name): clone for clone in status.clones}
+
+    def is_covered(row: ServiceStatus) -> bool:
+        clone = clones.get(row.service)
+        if clone is None or row.remark or row.partial or row.has_remedy:
+            return False
+        return row.idle or row.state == clone.state == "disabled" or (clone.frozen and row.state == "started")
+
+    return [row for row in list_all_rows(status) if not is_covered(row)]
+
+
+def group_instances(rows: Iterable[ServiceStatus]) -> dict[str, list[ServiceStatus]]:
+    """Return the copies and primaries of each clone."""
+    instances: dict[str, list[ServiceStatus]] = {}
+    for row in rows:
+        if row.service:
+            instances.setdefault(row.service, []).append(row)
+    return instances
+
+
+def describe_running_copies(copies: Sequence[str], wanted: int, primaries: Sequence[str] | None) -> str:
+    """Describe on which nodes a clone runs. `primaries` is None for a clone without roles."""
+    text = f"{len(copies)} of {wanted} copies running"
+    if copies:
+        text += f" ({', '.join(copies)})"
+    if primaries is None:
+        return text
+    return f"{text}; primary on {', '.join(primaries)}" if primaries else f"{text}; no primary"
+
+
+def sort_by_service(rows: Iterable[ServiceStatus]) -> list[ServiceStatus]:
+    """Sort by name, with a clone's primaries and then its copies in the place of the clone."""
+    return sorted(rows, key=lambda row: (row.service or row.name, bool(row.service), row.is_copy, row.name))
+
+
+def collect_node_attributes(status: Status, node: str) -> dict[str, str]:
+    """Return a node's current attributes by name, without bans, the maintenance mark and private ones."""
+    own = (one for one in status.attributes if one.node == node and one.kind is not AttributeKind.PRIVATE)
+    own = (one for one in own if not one.name.startswith(BAN_PREFIX) and one.name != MAINTENANCE_ATTRIBUTE)
+    return {one.name: one.value for one in sorted(own, key=lambda one: one.name) if one.value is not None}

@@ -1,0 +1,61 @@
+"""The commands with which a console or a boot server starts and follows `standfast rollout --reboot` on a node."""
+
+from collections.abc import Collection, Iterable
+from contextlib import suppress
+
+from standfast.decoding import UnreadableError, from_json
+from standfast.wire.control.protocol import LINE_BYTES_MAX, Moves, Status
+from standfast.wire.control.rollout import Rollout
+
+START = ("standfast", "rollout", "--reboot", "--no-wait")
+QUERY = ("standfast", "rollout", "--json")
+
+
+def list_rollout_nodes(status: Status) -> tuple[str, ...]:
+    """Return the nodes that a rollout can reboot. Any other node has to be rebooted directly.
+
+    A rollout needs a second node to keep its state, and no member with release 0.1.0, which reports no release.
+    """
+    knows_releases = any(node.decides for node in status.nodes)  # not during a membership change
+    if len(status.nodes) < 2 or (
+        knows_releases and any(one.manager and not one.release for one in status.nodes)
+    ):
+        return ()
+    return tuple(node.name for node in status.nodes if node.manager)
+
+
+def build_drain_plan_command(node: str) -> tuple[str, ...]:
+    """Return the command that predicts what draining `node` would do."""
+    return "standfast", "drain", node, "-n", "--json"
+
+
+def build_start_command(
+    status: Status, nodes: Collection[str], plans: Iterable[str], limit_s: int
+) -> tuple[str, ...]:
+    """Return the command that starts a rolling reboot of `nodes`. `plans` is the output of their plan commands.
+
+    A service that can run nowhere else may stop with its node, unless one of its resources objects.
+    """
+    stranded, objecting = set[str](), set[str]()
+    for output in plans:
+        with suppress(UnreadableError):  # no service may stop then
+            plan = from_json(_get_last_line(output), Moves, bytes_max=LINE_BYTES_MAX)
+            stranded.update(move.service for move in plan.moves if move.source and move.target is None)
+            objecting.update(objection.service for objection in plan.objections)
+    options = {
+        "without": ",".join(one.name for one in status.nodes if one.name not in nodes and not one.estranged),
+        "may-stop": ",".join(sorted(stranded - objecting)),
+        "limit": str(limit_s),
+    }
+    return *START, *(f"--{name}={value}" for name, value in options.items() if value)
+
+
+def parse_rollout(output: str) -> Rollout | None:
+    """Parse the output of QUERY. Return None if the cluster has no rollout. Raises UnreadableError."""
+    line = _get_last_line(output)
+    return None if line == "null" else from_json(line, Rollout, bytes_max=LINE_BYTES_MAX)
+
+
+def _get_last_line(output: str) -> str:
+    """Skip anything that a login script printed before the command's JSON."""
+    return output.rstrip("\n").rpartition("\n")[2]
