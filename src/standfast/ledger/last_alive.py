@@ -114,6 +114,8 @@ class LastAliveIndex:
             last_ms = min(last_ms, assumed.at_ms)
             # If the cluster logged the absence late, the node's own heartbeat record dates it.
             is_early = lost_ms is None and heard is None and alive_ms < from_ms - SOON_MS
+            if heard is not None and back.at_ms < heard.at_ms + REBOOT_MS:
+                from_ms -= heard.unsure_ms  # it returned in time to restart corosync's consensus timeout
             alive_ms = max(alive_ms, since_ms if is_early else from_ms)
         return ServiceEndTime(last_ms, max(0, last_ms - alive_ms))
 

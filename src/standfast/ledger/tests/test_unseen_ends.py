@@ -360,3 +360,14 @@ def test_part_is_not_down_for_ever_where_its_daemon_was_restarted_meanwhile() ->
     down, anew = own(10, PART_DOWN, DB, "vapp1"), own(12, DAEMON_STARTED, "vapp1", "vapp1")
     assert spans(RUNS, down, anew) == [(10, None, 0)]
     assert spans(RUNS, down, anew, (13, "member.online", "vapp1", {})) == [(10, 13, 0)]
+
+
+def test_node_that_reboots_while_it_is_being_missed_delays_the_detection() -> None:
+    """Its corosync restarts the consensus timeout. The power was lost at 20 s, before the timers' 6.6 s."""
+    lines = (
+        own(30.2, MISSED, "vapp1", "vapp3", silent_ms=6600, unsure_ms=300),
+        own(30.2, MISSED, "vapp2", "vapp3", silent_ms=6600, unsure_ms=300),
+        own(33.8, DAEMON_STARTED, "vapp1", "vapp1", took_ms=14_000, unsure_ms=14_000),
+        own(33.9, "quorum.regained", "vapp3", "vapp3"),
+    )
+    assert spans(RUNS, *lines, started(35, DB, "vapp3")) == [(30.5, 35, 10.7)]
