@@ -1,7 +1,6 @@
 """Assembles the daemon's components, starts them, and closes them in order."""
 
 import asyncio
-import logging
 import os
 import signal
 import socket
@@ -29,9 +28,7 @@ from standfast.node.control.config_archive import ConfigArchiveReader
 from standfast.node.control.config_handler import ConfigHandler
 from standfast.node.control.control_socket import ControlServer
 from standfast.node.control.forecaster import Forecaster
-from standfast.node.control.last_status import LastStatusFile
 from standfast.node.control.membership_handler import can_leave_gracefully
-from standfast.node.control.override_file import FenceOverrideFifo
 from standfast.node.control.peer_credentials import find_operator_groups
 from standfast.node.control.peer_questions import PeerQuestionHandler
 from standfast.node.control.status_line import (
@@ -41,6 +38,7 @@ from standfast.node.control.status_line import (
     needs_watchdog,
 )
 from standfast.node.daemon.attribute_subsystem import AttributeSubsystem
+from standfast.node.daemon.config_subsystem import ConfigSubsystem
 from standfast.node.daemon.corosync_subsystem import CorosyncSubsystem, describe_unreachable_nodes
 from standfast.node.daemon.effect_executor import EffectExecutor
 from standfast.node.daemon.event_log_subsystem import EventLogSubsystem
@@ -57,12 +55,11 @@ from standfast.node.daemon.exit_reason import (
 from standfast.node.daemon.exit_sequence import ExitSequence
 from standfast.node.daemon.fencing.fence_subsystem import FenceSubsystem
 from standfast.node.daemon.fencing.self_fencing_subsystem import SelfFencingSubsystem
-from standfast.node.daemon.health.drift_watch import ConfigDriftMonitor
 from standfast.node.daemon.health.health_subsystem import HealthSubsystem
 from standfast.node.daemon.health.link_and_mount_watch import LinkAndMountWatch
 from standfast.node.daemon.locks.application_api import ApplicationApi
 from standfast.node.daemon.locks.lock_subsystem import LockSubsystem
-from standfast.node.daemon.manager_switch import RgmanagerStartStopHandler
+from standfast.node.daemon.operator_subsystem import OperatorSubsystem
 from standfast.node.daemon.participant_loop import EventDispatcher
 from standfast.node.daemon.receiver import EngineReceiver
 from standfast.node.daemon.rollout_subsystem import RolloutSubsystem
@@ -74,18 +71,15 @@ from standfast.node.daemon.signals import TerminationSignalHandler
 from standfast.node.daemon.startup_inputs import StartupInputs, build_helper_environment
 from standfast.node.daemon.storage.dlm_subsystem import DlmSubsystem
 from standfast.node.daemon.storage.iscsi_imports import IscsiImporter
+from standfast.node.daemon.subsystem import Subsystem
 from standfast.node.daemon.support_subsystem import SupportSubsystem
 from standfast.node.daemon.watchdog_keeper import StateMachineCallbacks, WatchdogKeeper
 from standfast.node.descriptor_reserve import DescriptorReserve
 from standfast.node.fencing.devices import FenceOperationResult
 from standfast.node.files.addressbook import NodeAddressCache
-from standfast.node.files.boot_server_copy import BootServerConfigSync
-from standfast.node.files.cluster_conf import remove_staged_config
 from standfast.node.files.event_history import NodeHistory
 from standfast.node.files.log import set_debug_logging
 from standfast.node.files.recorder import Record
-from standfast.node.files.rgmanager_log_lines import RgmanagerLog
-from standfast.node.services.event_scripts import EventScriptRunner
 from standfast.node.services.gate import AgentCallGate
 from standfast.node.services.objections import collect_shutdown_blockers
 from standfast.node.stall_detection import StallDetector
@@ -95,8 +89,6 @@ from standfast.wire.control.protocol import Answer, Failure, SwitchManager
 from standfast.wire.health import WarningFields
 
 ANSWERS_S_MAX = 1.0  # how long clients may take to read their answers at exit
-
-logger = logging.getLogger(__name__)
 
 
 class Daemon:
@@ -167,11 +159,7 @@ class Daemon:
             unfence=self._unfence,
             tasks=tasks,
         )
-        self._service_manager, self._discovery, self._links = (
-            services.service_manager,
-            services.discovery,
-            services.links,
-        )
+        self._service_manager, self._discovery = services.service_manager, services.discovery
         event_log.writer.find_agent_failure = services.service_manager.walker.failed_calls.find_quoted
         peers = PeerQuestionHandler(
             runtime.get_participant,
@@ -180,10 +168,7 @@ class Daemon:
             tasks,
         )
         self._dispatcher.step_listeners.append(peers.handle_event)
-        self._boot_copy = BootServerConfigSync(paths.prefix, tasks)
-        self._drift = ConfigDriftMonitor(
-            paths.cluster_conf, paths.versions, lambda text: history.add("config.drifted", me.name, text)
-        )
+        self._config = ConfigSubsystem(runtime)
         self._call_handler = CallHandler(
             nodeid=me.nodeid,
             incarnation=me.incarnation,
@@ -199,7 +184,7 @@ class Daemon:
                 tasks=tasks,
                 reloader=reloader,
                 archive=ConfigArchiveReader(setup.paths.cluster_conf, setup.paths.versions),
-                boot_copy=self._boot_copy,
+                boot_copy=self._config.boot_copy,
                 is_solo=setup.engine == "solo",
             ),
             fencing=self._fencing.handler,
@@ -215,15 +200,7 @@ class Daemon:
             record=event_log.writer.record_local_event,
         )
         self._attributes = AttributeSubsystem(runtime, executor, gate)
-        self._override = FenceOverrideFifo(
-            gate, self._call_handler.handle_call, self._history, setup.paths.prefix
-        )
-        self._scripts = EventScriptRunner(
-            executor, runtime.get_participant, history.add, path=setup.path, prefix=paths.prefix
-        )
-        self._rgmanager_log = RgmanagerLog(lambda: self._dispatcher.participant.session, logger.info)
-        self._manager_switch = RgmanagerStartStopHandler(paths.manager_stopped, self._dispatcher)
-        self._last_status = LastStatusFile(paths.last_status, self._call_handler.build_status)
+        self._operators = OperatorSubsystem(runtime, executor, gate, self._call_handler)
         self._dlm = DlmSubsystem(
             runtime, fence=self._call_handler.fence_stale_dlm_node, report_blocked_leave=self._fail_leave
         )
@@ -263,16 +240,22 @@ class Daemon:
             reserve=self._reserve,
             handle_application_call=ApplicationApi(self._locks, self._attributes, history).handle_call,
         )
+        self._subsystems: tuple[Subsystem, ...] = (
+            self._fencing,
+            self._config,
+            self._services,
+            self._iscsi,
+            self._locks,
+            self._attributes,
+            self._operators,
+            *([] if self._corosync is None else [self._corosync]),
+        )
 
     async def start(self, longest_silence_ms: int | None) -> None:
         """Start all components and begin handling control calls, engine events, kernel events and signals."""
         setup = self._setup
         self._server.start()
-        remove_staged_config(setup.paths.cluster_conf, setup.me.name)
-        self._services.start()
-        self._iscsi.follow_configuration()
         self._addresses.set_config(setup.config)
-        self._override.sync_with_config(None, setup.config)
         actions = EffectExecutor(
             self._runtime,
             engine=self._engine,
@@ -284,28 +267,29 @@ class Daemon:
             handler=self._call_handler,
         )
         self._dispatcher.start(actions.perform)
-        self._attributes.start()
+        for subsystem in self._subsystems:
+            subsystem.start()
         self._reserve.start()
         await self._control.start()
-        self._links.start()
         warnings = self._service_manager.walker.resource_warnings
         health = HealthSubsystem(
             setup,
             self._dispatcher,
             warnings,
             corosync=self._corosync,
-            boot_copy=self._boot_copy,
-            drift=self._drift,
+            boot_copy=self._config.boot_copy,
+            drift=self._config.drift,
             list_attribute_warnings=self._attributes.list_warnings,
             list_watcher_items=self._self_fencing.list_storage_items,
             addresses=self._addresses,
             stall_detector=self._stall_detector,
             history=self._history,
         )
-        watches = health, self._drift, LinkAndMountWatch(self._dispatcher)
-        runs = [part.run() for part in (self._last_status, self._scripts, *watches, self._fencing)]
-        for work in (*runs, self._run_engine_task(self._receiver), self._run_engine_task(self._sender)):
-            self._tasks.create_task(work)
+        self._subsystems += health, LinkAndMountWatch(self._dispatcher)
+        for subsystem in self._subsystems:
+            self._tasks.create_task(subsystem.run())
+        for part in (self._receiver, self._sender):
+            self._tasks.create_task(self._run_engine_task(part))
         loop = asyncio.get_running_loop()
         for signum in (signal.SIGTERM, signal.SIGINT):
             loop.add_signal_handler(signum, self._signals.handle_signal, signum.name)
@@ -329,8 +313,6 @@ class Daemon:
             )
         )
         self._publish_status_line()
-        if self._corosync is not None:
-            self._corosync.start(self._tasks)
 
     def get_addresses(self) -> Addresses:
         """Return the known node addresses."""
@@ -394,7 +376,7 @@ class Daemon:
 
     def start_or_stop_rgmanager(self, call: SwitchManager) -> Answer:
         """Stop or start the service manager."""
-        return self._manager_switch.handle_call(call)
+        return self._operators.manager_switch.handle_call(call)
 
     def restart(self) -> None:
         """Restart the daemon and leave its services running."""
@@ -414,17 +396,14 @@ class Daemon:
         if not isinstance(exit_reason, Restarting):
             self._watchdog_keeper.notifier.send_stopping()
         if isinstance(exit_reason, Left):
-            await self._boot_copy.wait_for_callbacks()
-        self._dlm.close()
+            await self._config.boot_copy.wait_for_callbacks()
+        self._dlm.stop_following()
         exit_reason = await self._exit_sequence.run(
             exit_reason, is_system_shutdown=self._signals.is_system_shutdown
         )
         self._dispatcher.close()
-        self._fencing.attempts.cancel_all()
-        self._links.close()
-        await self._attributes.close(exit_reason)
-        self._override.close()
-        self._last_status.remove()
+        for subsystem in self._subsystems:
+            await subsystem.close(exit_reason)
         if is_planned_exit(exit_reason):
             with suppress(OSError):  # at worst, the stop raises an alert
                 self._runtime.setup.paths.planned_stop.touch()
@@ -459,21 +438,8 @@ class Daemon:
         """Notify the components of a possible state change."""
         self._publish_status_line()
         self._detect_cancelled_leave()
-        state = self._dispatcher.participant.session.state
-        self._fencing.handle_state_change(state)
-        self._boot_copy.offer_config(state)
-        self._iscsi.follow_configuration()
-        self._drift.set_active_config(state)
-        self._override.sync_with_config(state, self._setup.config)
-        self._scripts.queue_matching_scripts()
-        self._rgmanager_log.log_changes()
-        self._manager_switch.start_if_old_release_present()
-        self._locks.advance()
-        self._attributes.handle_state_change()
-        self._services.replicas.handle_state_change()
-        self._call_handler.status_watch.handle_state_change()
-        if self._corosync is not None:
-            self._corosync.handle_state_change()
+        for subsystem in self._subsystems:
+            subsystem.handle_state_change()
 
     def _detect_cancelled_leave(self) -> None:
         """Notify waiting clients if the cluster has cancelled this node's leave, as it does when a service fails to stop."""

@@ -24,6 +24,7 @@ from standfast.node.control.peer_credentials import AccessLevel
 from standfast.node.daemon.exit_reason import ExitReason, Left, Told
 from standfast.node.daemon.runtime import DaemonRuntime
 from standfast.node.daemon.startup_inputs import build_helper_environment
+from standfast.node.daemon.subsystem import Subsystem
 from standfast.wire.attributes import (
     CLUSTER,
     AttributeCall,
@@ -43,7 +44,7 @@ WARNING_S = 3600.0  # how long the status shows a failed call
 WARNINGS_MAX = 5
 
 
-class AttributeSubsystem:
+class AttributeSubsystem(Subsystem):
     """Connects agents, operators and health checks to the node attributes."""
 
     def __init__(self, runtime: DaemonRuntime, executor: AgentExecutor, gate: CallGate) -> None:

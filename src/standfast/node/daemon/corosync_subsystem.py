@@ -17,6 +17,7 @@ from standfast.node.corosync.live_reload import CorosyncReloader
 from standfast.node.daemon.exit_reason import GaveWay
 from standfast.node.daemon.quorum_disk_subsystem import QuorumDiskSubsystem
 from standfast.node.daemon.runtime import DaemonRuntime
+from standfast.node.daemon.subsystem import Subsystem
 from standfast.node.ledger.event_log_writer import LINKS_LOST
 from standfast.node.stall_detection import StallDetector, compute_stall_threshold_ms, read_boottime_ms
 from standfast.wire.health import Check, WarningFields
@@ -24,7 +25,7 @@ from standfast.wire.health import Check, WarningFields
 DEVICE_GRACE_MS = 10_000  # a quorum device needs time to connect and to vote in a new membership
 
 
-class CorosyncSubsystem:
+class CorosyncSubsystem(Subsystem):
     """Keeps corosync consistent with cluster.conf, and the daemon's timeouts consistent with corosync."""
 
     def __init__(
@@ -62,12 +63,11 @@ class CorosyncSubsystem:
             record_event=lambda text: runtime.record_event(LINKS_LOST, text),
         )
 
-    def start(self, tasks: asyncio.TaskGroup) -> None:
-        """Start the tasks that update corosync's configuration and monitor its links."""
-        tasks.create_task(self.reloader.run())
-        tasks.create_task(self._reachability.run())
-        tasks.create_task(self._links.run())
-        tasks.create_task(self._quorum_disk.run())
+    async def run(self) -> None:
+        """Update corosync's configuration and monitor its links until cancelled."""
+        async with asyncio.TaskGroup() as tasks:
+            for part in (self.reloader, self._reachability, self._links, self._quorum_disk):
+                tasks.create_task(part.run())
 
     def handle_state_change(self) -> None:
         """Keep corosync and qdiskd consistent with the cluster state."""

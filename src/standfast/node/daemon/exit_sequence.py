@@ -76,7 +76,7 @@ class ExitSequence:
         self, exit_reason: exits.ExitReason, *, is_system_shutdown: bool = False
     ) -> exits.ExitReason:
         """Run the sequence and return the final exit reason, which `abort_service_stop_wait` or a failed stop can change."""
-        self._locks.close()
+        self._locks.stop_granting()
         keeps_services = can_detach(self._dispatcher.participant.session)
         is_orderly = exit_reason in (exits.Left(), exits.Told(at_once=False))
         if keeps_services and is_orderly and not (is_system_shutdown or await self._is_system_stopping()):

@@ -93,7 +93,7 @@ class PrestartedExecutorLoop(asyncio.SelectorEventLoop):
             self._io_pool.submit(barrier.wait, START_S_MAX)
         barrier.wait(START_S_MAX)
 
-    async def shutdown_default_executor(  # type: ignore[explicit-override]  # Python 3.12 has it
+    async def shutdown_default_executor(
         self,
         timeout: float | None = None,  # noqa: ARG002 - as the runner calls it
     ) -> None:

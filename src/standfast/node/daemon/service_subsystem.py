@@ -26,6 +26,8 @@ from standfast.node.agents.discovery import AgentDiscovery
 from standfast.node.agents.executor import AgentExecutorProtocol
 from standfast.node.agents.installed_agents import InstalledAgents
 from standfast.node.control.status_line import is_service_frozen
+from standfast.node.daemon.exit_reason import ExitReason
+from standfast.node.daemon.subsystem import Subsystem
 from standfast.node.fencing.unfencing import Unfence, unfence_node, was_fenced_this_boot
 from standfast.node.files.node_paths import NodePaths
 from standfast.node.services.all_services import LocalServiceManager
@@ -39,7 +41,7 @@ from standfast.node.services.walker import ResourceTreeWalker
 from standfast.services.work import tasks as service_tasks
 
 
-class ServiceSubsystem:
+class ServiceSubsystem(Subsystem):
     """Connects the service runners, the discovery of new agents, and the link and unit monitors."""
 
     def __init__(
@@ -94,7 +96,7 @@ class ServiceSubsystem:
         self.replicas = ReplicaDriver(self.service_manager, get_participant)
         self.service_manager.walker.get_replica_order = self.replicas.get_order
         self.service_manager.walker.may_self_fence = self._may_self_fence
-        self.links = LinkWatch(
+        self._links = LinkWatch(
             lambda gone: self.service_manager.check_now(lambda node: is_affected_by_link_change(gone, node))
         )
 
@@ -102,6 +104,18 @@ class ServiceSubsystem:
         """Load the configuration that the daemon starts with, and the notes of earlier daemons. Raises OSError."""
         self._rebuild_trees()
         self.service_manager.rebuild_corrupt_trees()
+
+    async def run(self) -> None:
+        """Begin to watch the network links."""
+        self._links.start()
+
+    def handle_state_change(self) -> None:
+        """Start or wake the loops of replicated clones."""
+        self.replicas.handle_state_change()
+
+    async def close(self, _exit_reason: ExitReason) -> None:
+        """Stop watching the network links."""
+        self._links.close()
 
     def perform(
         self,

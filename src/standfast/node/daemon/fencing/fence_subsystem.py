@@ -11,8 +11,10 @@ from standfast.node.agents.executor import AgentExecutor
 from standfast.node.agents.installed_fence_agents import FenceAgentCatalog, build_agent_search_path
 from standfast.node.control.fence_handler import FenceHandler
 from standfast.node.control.status_line import is_active_member
+from standfast.node.daemon.exit_reason import ExitReason
 from standfast.node.daemon.log_barrier import await_log_round_trip
 from standfast.node.daemon.runtime import DaemonRuntime
+from standfast.node.daemon.subsystem import Subsystem
 from standfast.node.fencing.attempts import FenceAttemptRunner
 from standfast.node.fencing.device_checks import FenceDeviceChecker
 from standfast.node.fencing.devices import FenceDeviceController, FenceOperationResult
@@ -26,7 +28,7 @@ from standfast.node.services.gate import AgentCallGate
 from standfast.this_machine.dlm_state import DlmFiles
 
 
-class FenceSubsystem:
+class FenceSubsystem(Subsystem):
     """Creates and connects the daemon's fencing components."""
 
     def __init__(
@@ -105,8 +107,13 @@ class FenceSubsystem:
         await self._wait_for_disks()
         return await self._devices.unfence(node, cancel)
 
-    def handle_state_change(self, state: ClusterState | None) -> None:
+    async def close(self, _exit_reason: ExitReason) -> None:
+        """Cancel the attempts in progress."""
+        self.attempts.cancel_all()
+
+    def handle_state_change(self) -> None:
         """Notify the fencing components of a possible state change."""
+        state = self._get_participant().session.state
         self._log.record_new_fencings(state)
         self._power_on.handle_state_change(self._get_active_state())
         self.handler.handle_state_change()

@@ -22,6 +22,7 @@ from standfast.node.daemon.participant_loop import EventDispatcher
 from standfast.node.daemon.startup_inputs import StartupInputs
 from standfast.node.daemon.storage.storage_probes import select_storage_probes
 from standfast.node.daemon.storage.storage_watch import StorageWatch, list_storage_warnings
+from standfast.node.daemon.subsystem import Subsystem
 from standfast.node.event_loop_yielding import compute_aligned_delay_s
 from standfast.node.files.addressbook import NodeAddressCache
 from standfast.node.files.boot_server_copy import BootServerConfigSync
@@ -146,7 +147,7 @@ class HealthEventRecorder:
             )
 
 
-class HealthSubsystem:
+class HealthSubsystem(Subsystem):
     """The health checks of one daemon."""
 
     def __init__(

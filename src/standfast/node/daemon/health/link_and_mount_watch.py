@@ -13,6 +13,7 @@ from standfast.cluster.participant import Participant
 from standfast.cluster.participant_events import LinksAndMountsChecked
 from standfast.linux.mount_table import list_mounts
 from standfast.node.daemon.participant_loop import EventDispatcher
+from standfast.node.daemon.subsystem import Subsystem
 from standfast.services.work.reconcile import Phase
 
 POLL_S = 1.0
@@ -24,7 +25,7 @@ _FLAGS = struct.Struct("=16xH")
 _IDLE_PHASES = frozenset({Phase.STOPPED, Phase.RUNNING, Phase.UNCLEAN, Phase.BROKEN})
 
 
-class LinkAndMountWatch:
+class LinkAndMountWatch(Subsystem):
     """Reports link and mount changes to the cluster, so that it retries failed starts and fencing."""
 
     def __init__(self, dispatcher: EventDispatcher) -> None:

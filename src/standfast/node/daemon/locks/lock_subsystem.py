@@ -23,6 +23,7 @@ from standfast.linux.process_table import describe_process, read_start_time
 from standfast.node.control.control_socket import ClientConnection
 from standfast.node.control.status_line import is_active_member
 from standfast.node.daemon.runtime import DaemonRuntime
+from standfast.node.daemon.subsystem import Subsystem
 from standfast.node.files.files import remove_file
 from standfast.node.files.lock_holders import HolderRecord, read_holders, write_holder
 from standfast.wire.control import locks as wire
@@ -59,7 +60,7 @@ class _LocalClaim:
         return False
 
 
-class LockSubsystem:
+class LockSubsystem(Subsystem):
     """Serves lock calls. A lock is released only when its holder releases it, disconnects or has exited."""
 
     def __init__(self, runtime: DaemonRuntime) -> None:
@@ -134,6 +135,10 @@ class LockSubsystem:
         self._manager.deliver(sender, message)
         self.advance()
 
+    def handle_state_change(self) -> None:
+        """Grant and revoke locks as the new state requires."""
+        self.advance()
+
     def advance(self) -> None:
         """Run the lock state machine and carry out its effects."""
         if self._is_closed:
@@ -145,7 +150,7 @@ class LockSubsystem:
             self._loop.call_at((wake_ms + 1) / 1000, self.advance)
         self._schedule_check()
 
-    def close(self) -> None:
+    def stop_granting(self) -> None:
         """Stop granting locks, because the daemon exits. Holders and waiters continue with the next daemon."""
         self._is_closed = True
 

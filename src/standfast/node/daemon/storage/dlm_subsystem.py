@@ -75,7 +75,7 @@ class DlmSubsystem:
             build_dlm_plan(self._runtime.get_participant().session.config, is_leaving=True)
         )
 
-    def close(self) -> None:
+    def stop_following(self) -> None:
         """Stop following the cluster state, and leave everything running."""
         for task in self._tasks:
             task.cancel()

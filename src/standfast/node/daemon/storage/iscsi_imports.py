@@ -22,6 +22,7 @@ from standfast.node.agents.executor import AgentCommand, AgentExecutor
 from standfast.node.agents.output import extract_last_line
 from standfast.node.daemon.health.health_probes import ProbeContext
 from standfast.node.daemon.runtime import DaemonRuntime
+from standfast.node.daemon.subsystem import Subsystem
 from standfast.node.quorum_disk.run_files import STATE_FILE, State, read_run_file
 from standfast.wire.health import WarningFields, decode_agent_message
 from standfast.wire.paths import paths_under
@@ -34,7 +35,7 @@ _WAIT_S_MAX = 30.0  # for each unfencing attempt
 _NO_FAILURE = WarningFields("")
 
 
-class IscsiImporter:
+class IscsiImporter(Subsystem):
     """Runs one task for each import, which starts it whenever it is missing and stops it when it is removed."""
 
     def __init__(self, runtime: DaemonRuntime, executor: AgentExecutor) -> None:
@@ -42,7 +43,11 @@ class IscsiImporter:
         self._executor = executor
         self._imported: dict[str, asyncio.Event] = {}
 
-    def follow_configuration(self) -> None:
+    def start(self) -> None:
+        """Import the disks of the local cluster.conf, which does not need quorum."""
+        self.handle_state_change()
+
+    def handle_state_change(self) -> None:
         """Start a task for each new import."""
         for name in self._runtime.get_participant().session.config.iscsi_imports:
             if name not in self._imported:

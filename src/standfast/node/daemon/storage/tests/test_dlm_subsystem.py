@@ -71,7 +71,7 @@ async def read_outcome_at_first_permitted_start(prefix: Path, step_s: float) -> 
         dispatcher.dispatch(TimePassed())  # the subsystem sees the membership
         dispatcher.step_listeners.append(check_permission)
         await outcome
-        subsystem.close()
+        subsystem.stop_following()
         dispatcher.close()
         for task in log_tasks:
             task.cancel()
