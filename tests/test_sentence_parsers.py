@@ -20,12 +20,14 @@ ALLOWED = {
         "console/pages/timeline_events.py",  # the list of changes in a stored event
     },
 }
-"""Each way to parse a sentence, with the modules that may use it besides those named legacy_*.py."""
+"""Each way to parse a sentence, with the modules that may use it besides the legacy ones."""
 
 
 @pytest.fixture(scope="module")
 def sources() -> dict[str, str]:
-    files = (file.relative_to(ROOT) for file in ROOT.rglob("*.py") if not file.name.startswith("legacy_"))
+    files = (
+        file.relative_to(ROOT) for file in ROOT.rglob("*.py") if "legacy" not in str(file.relative_to(ROOT))
+    )
     return {str(file): (ROOT / file).read_text() for file in files if "tests" not in file.parts}
 
 

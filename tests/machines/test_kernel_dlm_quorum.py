@@ -22,10 +22,12 @@ def list_fencings(lab: StorageLab) -> list[str]:
     return [event.split()[-1] for event in lab.list_power_events() if "powering off" in event]
 
 
-def start_as_in_rhcs(lab: StorageLab) -> None:
+def start_as_in_rhcs(lab: StorageLab, *, is_concurrent: bool = True) -> None:
     lab.machines[0].shell("mkfs.gfs2 -O -t VMCluster:web -j 3 /dev/disk/shared0")
     lab.shell_on_all("echo '/dev/disk/shared0 /srv/web gfs2 nofail' >>/etc/fstab; systemctl start cman")
     lab.machines[0].wait_until("test $(clustat | grep -c Online) = 3")
+    if not is_concurrent:  # otherwise each node checks the storage of all nodes at once
+        lab.machines[0].shell("systemctl start gfs")
     lab.shell_on_all(f"systemctl start gfs; {WRITE}; systemctl start rgmanager")
     lab.start_cluster()
 
@@ -103,5 +105,5 @@ def test_three_nodes() -> None:
 def test_partitions_that_merge_in_stages() -> None:
     with boot_storage_lab(3, (256,)) as lab:
         lab.shell_on_all("echo STANDFAST_WATCHDOG=/dev/watchdog >>/etc/default/standfast")
-        start_as_in_rhcs(lab)
+        start_as_in_rhcs(lab, is_concurrent=False)
         merge_in_stages(lab)

@@ -9,6 +9,7 @@ from standfast.conf.model import Cluster, Recovery, ResourceElement, ResourceMan
 from standfast.devtools.simulation.config import structural_edits
 from standfast.devtools.simulation.trees import CHECK_S, PART, SHARED
 from standfast.ids import ServiceName
+from standfast.resources.special_attributes import INDEPENDENT
 
 _MOUNT = ResourceElement(
     type=SHARED,
@@ -84,5 +85,5 @@ def _draw_resource(rng: Random, name: str) -> ResourceElement:
         "ip": (("address", f"10.{rng.randrange(256)}.{rng.randrange(256)}.{rng.randint(1, 254)}"),),
         "fs": (("name", name), ("mountpoint", f"/srv/{name}"), ("device", f"/dev/{name}")),
     }[kind]
-    independent = ((structural_edits.INDEPENDENT, "1"),) if rng.random() < 0.3 else ()
+    independent = ((INDEPENDENT, "1"),) if rng.random() < 0.3 else ()
     return ResourceElement(type=kind, attributes=(*attributes, *independent))
