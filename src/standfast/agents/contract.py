@@ -10,6 +10,7 @@ from functools import partial
 from pathlib import Path
 from typing import NoReturn, TextIO, TypeVar
 
+from standfast.linux.waiting import retry
 from standfast.resources.builtin import BUILTIN_AGENTS, render_metadata
 from standfast.resources.value_rules import ParameterRole
 from standfast.this_machine.parameter_rules import find_invalid_values
@@ -266,26 +267,14 @@ def time_left_s(env: Mapping[str, str]) -> float:
     return left_s - min(SPARE_S_MAX, left_s / 10)
 
 
-def wait_until(condition: Callable[[], bool], limit_s: float, pause_s: float) -> bool:
-    """Poll until the condition holds. Return False if it does not within `limit_s`."""
-    give_up = time.monotonic() + limit_s
-    while not condition():
-        if time.monotonic() >= give_up:
-            return False
-        time.sleep(pause_s)
-    return True
-
-
 def retry_generic_errors(call: Callable[[], _Result], limit_s: float, pause_s: float) -> _Result:
     """Repeat a call while it fails with Exit.GENERIC. After `limit_s`, raise its last OperationError."""
-    give_up = time.monotonic() + limit_s
-    while True:
-        try:
-            return call()
-        except OperationError as failure:
-            if failure.status is not Exit.GENERIC or time.monotonic() > give_up:
-                raise
-            time.sleep(pause_s)
+    return retry(
+        call,
+        lambda error: isinstance(error, OperationError) and error.status is Exit.GENERIC,
+        limit_s,
+        pause_s,
+    )
 
 
 def get_check_depth(env: Mapping[str, str]) -> int:

@@ -7,7 +7,6 @@ import hashlib
 import socket
 import ssl
 import sys
-import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import partial
@@ -32,6 +31,7 @@ from standfast.agents.fence.fence_agent import (
 )
 from standfast.agents.fence.fence_login import ADDRESS, PASSWORD, PASSWORD_SCRIPT, USERNAME, resolve_password
 from standfast.agents.fence.fence_power import POWER_ACTIONS, Power, perform_power_action
+from standfast.linux.waiting import repeat_until
 
 MACHINES_MAX = 100_000  # further machines are not searched
 TASK_POLL_S = 0.2  # polling interval for a running task
@@ -121,11 +121,12 @@ class Esxi:
         """Begin a power task and wait for its end."""
         machine = self._find_machine(plug).reference
         task = machine.PowerOffVM_Task() if wanted is Power.OFF else machine.PowerOnVM_Task()
-        deadline_s = time.monotonic() + self._limit_s
-        while (info := task.info).state in {"queued", "running"}:
-            if time.monotonic() >= deadline_s:
-                raise FenceError(f"the server did not finish the task within {self._limit_s:.0f} s")
-            time.sleep(TASK_POLL_S)
+        busy = {"queued", "running"}
+        info = repeat_until(
+            lambda: task.info, lambda info: info.state not in busy, self._limit_s, TASK_POLL_S
+        )
+        if info.state in busy:
+            raise FenceError(f"the server did not finish the task within {self._limit_s:.0f} s")
         # The task fails if the machine is already in that state; the caller verifies the state anyway.
         if info.state == "error" and "InvalidPowerState" not in type(info.error).__name__:
             raise FenceError(f"the server refused: {_describe_fault(info.error)}")

@@ -6,7 +6,6 @@ import signal
 import socket
 import subprocess
 import sys
-import time
 from collections.abc import Iterator
 from hashlib import sha256
 from pathlib import Path
@@ -22,6 +21,7 @@ from standfast.linux.kernel_calls import open_pidfd, signal_pidfd, wait_for_proc
 from standfast.linux.process_table import read_start_time
 from standfast.linux.programs import FULL_PATH
 from standfast.linux.systemd import RUNTIME_UNIT_DIR
+from standfast.linux.waiting import poll
 from standfast.node.files.files import read_file, replace_file
 from standfast.node.startstop.launcher import read_log_tail
 
@@ -185,18 +185,16 @@ def _start_or_restart_unit(_: BootPaths, program: ServerProgram, is_current: boo
     _systemctl("daemon-reload")
     _systemctl("enable", "--quiet", unit)
     _systemctl("restart", unit)
-    deadline = time.monotonic() + READY_S_MAX
-    while not is_listening(program.address):
-        state = _systemctl("show", "--value", "--property=SubState", unit)
-        if state == "auto-restart" or time.monotonic() > deadline:
-            said = call(("journalctl", f"--unit={unit}", "--lines=5", "--output=cat"), "systemd").output
-            raise StandfastError(
-                f"{program.command[0]} did not start; its last "
-                f"output:\n{said.decode(errors='replace').strip()}",
-                code="boot-program",
-            )
-        time.sleep(POLL_S)  # there is no readiness notification
-    return True
+    for _attempt in poll(READY_S_MAX, POLL_S):  # there is no readiness notification
+        if is_listening(program.address):
+            return True
+        if _systemctl("show", "--value", "--property=SubState", unit) == "auto-restart":
+            break
+    said = call(("journalctl", f"--unit={unit}", "--lines=5", "--output=cat"), "systemd").output
+    raise StandfastError(
+        f"{program.command[0]} did not start; its last output:\n{said.decode(errors='replace').strip()}",
+        code="boot-program",
+    )
 
 
 def _systemctl(*words: str) -> str:
@@ -227,11 +225,11 @@ def _start_detached(paths: BootPaths, program: ServerProgram, is_current: bool) 
             start_new_session=True,
         )
     replace_file(file, f"{process.pid} {read_start_time(process.pid)}\n".encode(), mode=0o644)
-    deadline = time.monotonic() + READY_S_MAX
-    while process.poll() is None and time.monotonic() < deadline:
+    for _ in poll(READY_S_MAX, POLL_S):  # there is no readiness notification
+        if process.poll() is not None:
+            break
         if is_listening(program.address):
             return True
-        time.sleep(POLL_S)  # there is no readiness notification
     if process.poll() is None:
         process.kill()
     process.wait()

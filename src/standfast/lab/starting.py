@@ -6,7 +6,6 @@ import os
 import shutil
 import subprocess
 import sys
-import time
 from collections.abc import Callable, Iterable
 from pathlib import Path
 
@@ -16,6 +15,7 @@ from standfast.errors import StandfastError
 from standfast.lab import channel
 from standfast.lab.layout import LabLayout, LabPaths
 from standfast.lab.supervisor import FAILED, PROGRESS, READY, RELEASE
+from standfast.linux.waiting import wait_until
 
 REMOVE_S_MAX = 180.0  # shutdown timeout; includes deleting the private disks of the nodes
 _POLL_S = 0.005
@@ -108,16 +108,13 @@ class ShutdownWaiter:
         lock, self._lock = self._lock, None
         if lock is None:
             return
-        give_up = time.monotonic() + REMOVE_S_MAX
         try:
-            while not _try_lock(lock):
-                if time.monotonic() > give_up:
-                    raise StandfastError(
-                        f"{self._place.directory}: the lab did not shut down within {REMOVE_S_MAX:.0f} s; "
-                        f"see {self._place.log('supervisor')}",
-                        code="lab-not-gone",
-                    )
-                time.sleep(_POLL_S)
+            if not wait_until(lambda: _try_lock(lock), REMOVE_S_MAX, _POLL_S):
+                raise StandfastError(
+                    f"{self._place.directory}: the lab did not shut down within {REMOVE_S_MAX:.0f} s; "
+                    f"see {self._place.log('supervisor')}",
+                    code="lab-not-gone",
+                )
         finally:
             os.close(lock)
 

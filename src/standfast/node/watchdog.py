@@ -9,12 +9,12 @@ import logging
 import os
 import socket
 import struct
-import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Protocol
 
 from standfast.errors import RefusedError
+from standfast.linux.waiting import retry
 
 DEFAULT_DEVICE = Path("/dev/watchdog")
 WATCHDOG_VARIABLE = "STANDFAST_WATCHDOG"
@@ -237,14 +237,12 @@ def encode_gettimeout_ioctl() -> int:
 
 def _open_device_with_retry(path: Path) -> int:
     """Open the device, retrying briefly if it is busy, because an exiting daemon may still hold it."""
-    deadline = time.monotonic() + HANDOVER_S_MAX
-    while True:
-        try:
-            return os.open(path, os.O_WRONLY | os.O_CLOEXEC)
-        except OSError as failure:
-            if failure.errno != errno.EBUSY or time.monotonic() >= deadline:
-                raise
-        time.sleep(HANDOVER_POLL_S)
+    return retry(
+        lambda: os.open(path, os.O_WRONLY | os.O_CLOEXEC),
+        lambda failure: isinstance(failure, OSError) and failure.errno == errno.EBUSY,
+        HANDOVER_S_MAX,
+        HANDOVER_POLL_S,
+    )
 
 
 def _has_legacy_ioctl_layout() -> bool:

@@ -2,7 +2,6 @@
 
 import shutil
 import socket
-import time
 from contextlib import suppress
 from pathlib import Path
 
@@ -10,6 +9,7 @@ from standfast.engine.corosync.corosync_library import CorosyncError
 from standfast.engine.corosync.corosync_settings import reload_configuration
 from standfast.errors import RefusedError
 from standfast.linux.programs import FULL_PATH
+from standfast.linux.waiting import poll
 from standfast.node.corosync.active_key import record_and_check_active_key
 from standfast.node.corosync.corosync_conf import is_generated_conf
 from standfast.node.corosync.corosync_process import CONF, read_cluster
@@ -51,18 +51,15 @@ def activate_key(paths: NodePaths, digest: str) -> bool:
     """Make corosync use the key file, and return whether that needed a reload, which applies to all connected nodes."""
     if compute_key_digest(read_file(find_key_path(paths, read_cluster(paths.cluster_conf)))) != digest:
         raise RefusedError("another command has replaced the key meanwhile", code="step-failed")
-    deadline, has_reloaded = time.monotonic() + RELOAD_S_MAX, False
-    while _uses_other_key(paths):
-        if time.monotonic() > deadline:
-            raise RefusedError(
-                "corosync did not accept the new key; see: journalctl -u corosync", code="step-failed"
-            )
+    has_reloaded = False
+    for _ in poll(RELOAD_S_MAX, POLL_S):
+        if not _uses_other_key(paths):
+            return has_reloaded
         if not has_reloaded:
             with suppress(CorosyncError):  # another reload is in progress
                 reload_configuration()
                 has_reloaded = True
-        time.sleep(POLL_S)
-    return has_reloaded
+    raise RefusedError("corosync did not accept the new key; see: journalctl -u corosync", code="step-failed")
 
 
 def check_quorum_server(paths: NodePaths, step: CheckQuorumServer) -> None:

@@ -8,7 +8,6 @@ import errno
 import fcntl
 import os
 import stat
-import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -16,6 +15,7 @@ from pathlib import Path
 from standfast.conf.redact import contains_secret
 from standfast.errors import StandfastError
 from standfast.linux.file_replacement import open_descriptor, remove_file
+from standfast.linux.waiting import wait_until
 from standfast.wire.paths import VERSION_SUFFIX, list_config_versions
 
 MODE_MAX = 0o640  # widest mode of a file that we write
@@ -167,13 +167,10 @@ def lock_for_edit(path: str, *, wait_s: float = LOCK_WAIT_S) -> Iterator[None]:
     except OSError:
         yield  # the edit will fail too, with a better message
         return
-    deadline = time.monotonic() + wait_s
     try:
-        while not _try_lock(descriptor, path):
-            if time.monotonic() > deadline:
-                text = f"another command has been editing it for {wait_s:g} s"
-                raise FileError(f"{path}: {text}; wait for that command or stop it", code="file-busy")
-            time.sleep(_LOCK_PAUSE_S)
+        if not wait_until(lambda: _try_lock(descriptor, path), wait_s, _LOCK_PAUSE_S):
+            text = f"another command has been editing it for {wait_s:g} s"
+            raise FileError(f"{path}: {text}; wait for that command or stop it", code="file-busy")
         yield
     finally:
         os.close(descriptor)

@@ -5,13 +5,13 @@ Source: modprobe(8), modprobe.d(5), modules-load.d(5).
 
 import re
 import subprocess
-import time
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
 
 from standfast.errors import RefusedError
 from standfast.linux.programs import SYSTEM_PATH, run_program
+from standfast.linux.waiting import wait_until
 from standfast.this_machine.node_settings import DEFAULTS, find_setting
 
 MODULE_VARIABLE = "STANDFAST_WATCHDOG_MODULE"
@@ -39,9 +39,7 @@ def load_watchdog_module(environ: Mapping[str, str], device: Path) -> None:
             f"cannot load the watchdog module {name}: {reason}; correct {MODULE_VARIABLE} in {DEFAULTS}",
             code="watchdog-unusable",
         )
-    deadline = time.monotonic() + DEVICE_S_MAX
-    while not device.exists() and time.monotonic() < deadline:
-        time.sleep(_POLL_S)
+    wait_until(device.exists, DEVICE_S_MAX, _POLL_S)
 
 
 def find_transient_module(device: str, root: Path = Path("/")) -> str:

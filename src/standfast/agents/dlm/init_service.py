@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import TextIO
 
 from standfast.agents.cluster_members import read_members
-from standfast.agents.contract import OperationError, wait_until
+from standfast.agents.contract import OperationError
 from standfast.agents.dlm.worker import UNIT_LAYERS, apply_plan
 from standfast.agents.storage.shared_volumes import list_volumes_in_use
 from standfast.command_line.declaration import Argument, Command, Invocation, UsageError
@@ -15,6 +15,7 @@ from standfast.conf.model import StorageFeature
 from standfast.decoding import UnreadableError
 from standfast.linux.dlm import DLM_CONTROLD, is_managed
 from standfast.linux.programs import run_attached
+from standfast.linux.waiting import wait_until
 from standfast.this_machine.dlm_state import CLVMD, DlmFiles
 from standfast.wire.paths import PREFIX_VARIABLE
 

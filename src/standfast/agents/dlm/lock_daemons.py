@@ -11,7 +11,7 @@ import sys
 from contextlib import suppress
 from pathlib import Path
 
-from standfast.agents.contract import Exit, OperationError, wait_until, write_file_atomically
+from standfast.agents.contract import Exit, OperationError, write_file_atomically
 from standfast.agents.dlm.config_blocks import refuse_conflicting_dlm_settings, write_block
 from standfast.agents.programs import run_checked, run_program
 from standfast.agents.storage.mounts import find_mount_at
@@ -19,6 +19,7 @@ from standfast.agents.systemd_ordering import UNITS
 from standfast.conf.storage.dlm_model import Dlm, render_dlm_conf
 from standfast.linux import dlm
 from standfast.linux.dlm import DLM_CONTROLD, LVMLOCKD, find_lock_daemon, is_managed
+from standfast.linux.waiting import wait_until
 
 DLM_CONF = Path("/etc/dlm/dlm.conf")
 FENCE_PROXY = Path("/etc/dlm/standfast-fence-proxy")  # dlm_controld cannot pass arguments to an agent

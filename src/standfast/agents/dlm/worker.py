@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import TextIO
 
-from standfast.agents.contract import Exit, OperationError, log_line, wait_until, write_file_atomically
+from standfast.agents.contract import Exit, OperationError, log_line, write_file_atomically
 from standfast.agents.dlm import lock_daemons
 from standfast.agents.programs import run_program
 from standfast.agents.storage import gfs2, mounts, shared_volumes
@@ -22,6 +22,7 @@ from standfast.conf.storage.dlm_model import Dlm
 from standfast.decoding import UnreadableError
 from standfast.linux.dlm import DLM_CONTROLD, LVMLOCKD, is_managed
 from standfast.linux.programs import FULL_PATH
+from standfast.linux.waiting import wait_until
 from standfast.this_machine.dlm_state import CLVMD, GFS2, DlmFiles, DlmPlan
 from standfast.wire.agent_calls import DEADLINE_VARIABLE
 

@@ -6,6 +6,7 @@ from typing import Protocol
 
 from standfast.agents.contract import log_line
 from standfast.agents.fence import fence_agent
+from standfast.linux.waiting import wait_until
 
 POLL_MS = 100  # interval between power state queries
 
@@ -103,7 +104,5 @@ def _switch_and_verify(device: PowerDevice, plug: str, wanted: Power, options: f
     limit_s = fence_agent.read_seconds_option(options, fence_agent.POWER_TIMEOUT)
     deadline_s = time.monotonic() + limit_s
     device.switch(plug, wanted)
-    while device.power(plug) is not wanted:
-        if time.monotonic() >= deadline_s:
-            raise fence_agent.FenceError(f"plug '{plug}' is not {wanted.upper()} after {limit_s:.0f} s")
-        time.sleep(POLL_MS / 1000)
+    if not wait_until(lambda: device.power(plug) is wanted, deadline_s - time.monotonic(), POLL_MS / 1000):
+        raise fence_agent.FenceError(f"plug '{plug}' is not {wanted.upper()} after {limit_s:.0f} s")

@@ -21,7 +21,6 @@ from standfast.agents.contract import (
     perform_operation,
     run,
     time_left_s,
-    wait_until,
 )
 from standfast.agents.guests.libvirt_guest import (
     ARRIVING,
@@ -43,6 +42,7 @@ from standfast.agents.servers.server_process import (
     has_main_process_ended,
     record_main_process,
 )
+from standfast.linux.waiting import poll, repeat_until, wait_until
 from standfast.wire.agent_calls import TARGET_VARIABLE
 
 STOP_S_MAX = 60.0  # default shutdown timeout
@@ -82,12 +82,12 @@ def _await_stable_state(env: Mapping[str, str], limit_s: float) -> GuestState:
 
     If the source of an incoming migration has failed, libvirt usually discards the guest after 30 s.
     """
-    give_up = time.monotonic() + limit_s
-    seen = read_guest_state(env)
-    while (seen.state == ARRIVING or _has_qemu_exited(env, seen)) and time.monotonic() < give_up:
-        time.sleep(_POLL_S)
-        seen = read_guest_state(env)
-    return seen
+    return repeat_until(
+        lambda: read_guest_state(env),
+        lambda seen: seen.state != ARRIVING and not _has_qemu_exited(env, seen),
+        limit_s,
+        _POLL_S,
+    )
 
 
 def _has_qemu_exited(env: Mapping[str, str], seen: GuestState) -> bool:
@@ -222,8 +222,8 @@ def _migrate(env: Mapping[str, str], out: TextIO) -> int:
 
 def _run_migration(env: Mapping[str, str], *words: str) -> str:
     """Run the migration. Return the error message, or "" on success."""
-    give_up = time.monotonic() + SETTLE_S_MAX
-    while True:
+    refusal = ""
+    for _ in poll(SETTLE_S_MAX, _POLL_S):
         try:
             moved = run_program(
                 build_virsh_command(env, "migrate", *words), package=PACKAGE, limit_s=time_left_s(env)
@@ -232,9 +232,9 @@ def _run_migration(env: Mapping[str, str], *words: str) -> str:
             run_virsh(env, "domjobabort", get_guest_name(env))
             return str(failure)
         refusal = summarize_failure(moved) if moved.returncode != 0 else ""
-        if _NOT_CLEARED not in refusal or time.monotonic() > give_up:
-            return refusal
-        time.sleep(_POLL_S)
+        if _NOT_CLEARED not in refusal:
+            break
+    return refusal
 
 
 def _resolve_migration_host(env: Mapping[str, str]) -> str:

@@ -30,6 +30,7 @@ from standfast.agents.network.iproute import add_address, remove_address
 from standfast.agents.network.kernel_interfaces import interfaces
 from standfast.agents.network.neighbours import REPEAT_GAPS_MS, link_of
 from standfast.linux.icmp_echo import answers_echo
+from standfast.linux.waiting import wait_until
 from standfast.this_machine.own_configuration import (
     is_primary_address,
     is_vip_without_static_address,
@@ -216,8 +217,7 @@ def _restore_virtual_ip(env: Mapping[str, str], out: TextIO) -> None:
     The network may still be coming up. No other check failure can be repaired here.
     """
     give_up = time.monotonic() + min(RETURN_S, contract.time_left_s(env) / 2)
-    while _are_vip_and_static_ip_gone(env) and time.monotonic() < give_up:
-        time.sleep(_PAUSE_S)
+    wait_until(lambda: not _are_vip_and_static_ip_gone(env), give_up - time.monotonic(), _PAUSE_S)
     contract.retry_generic_errors(lambda: _start(env, out), give_up - time.monotonic(), _PAUSE_S)
     _status({**env, "OCF_CHECK_LEVEL": str(ECHO_DEPTH)}, out)
 

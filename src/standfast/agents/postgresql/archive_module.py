@@ -13,10 +13,11 @@ import subprocess
 from collections.abc import Callable
 from contextlib import ExitStack
 
-from standfast.agents.contract import Exit, OperationError, wait_until
+from standfast.agents.contract import Exit, OperationError
 from standfast.agents.postgresql import wal_spool
 from standfast.agents.postgresql.instance import Instance, read_text, update_file
 from standfast.agents.postgresql.shell_commands import build_command_environment
+from standfast.linux.waiting import wait_until
 
 _FAILURE = re.compile(r"^(?:ERROR|FATAL|PANIC|WARNING(?=: +archiv)): +(.*)", re.MULTILINE)
 _SETTINGS = (

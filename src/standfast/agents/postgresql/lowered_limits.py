@@ -6,11 +6,12 @@ Source: the PostgreSQL documentation, "Hot Standby", "Administrator's Overview".
 
 from typing import TextIO
 
-from standfast.agents.contract import Exit, OperationError, time_left_s, wait_until, warn
+from standfast.agents.contract import Exit, OperationError, time_left_s, warn
 from standfast.agents.postgresql import config_snapshots as snapshots
 from standfast.agents.postgresql import processes, settings
 from standfast.agents.postgresql.file_settings import read_settings
 from standfast.agents.postgresql.instance import Instance
+from standfast.linux.waiting import wait_until
 
 WAL_SENDERS_MIN = 5  # the copies need them to replicate and to query each other
 

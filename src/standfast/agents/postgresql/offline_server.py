@@ -12,12 +12,13 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from standfast.agents.contract import Exit, OperationError, wait_until
+from standfast.agents.contract import Exit, OperationError
 from standfast.agents.postgresql import history_files
 from standfast.agents.postgresql.instance import Instance, update_file
 from standfast.agents.postgresql.observation import locate_history_file
 from standfast.agents.postgresql.shell_commands import build_command_environment
 from standfast.agents.postgresql.sql import AGENT_ROLE
+from standfast.linux.waiting import wait_until
 
 STAGE = "replacement"  # where new data are prepared
 LOG = "replacement.log"  # in the agent's directory

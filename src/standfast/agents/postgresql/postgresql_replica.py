@@ -28,6 +28,7 @@ from standfast.agents.postgresql.conditions import DROPPED_MARK, add_service_con
 from standfast.agents.postgresql.instance import Instance, switch_user, update_file
 from standfast.agents.postgresql.liveness import check_liveness
 from standfast.agents.servers import server_process
+from standfast.linux.waiting import wait_until
 from standfast.wire.control.replicas import get_base_identity
 from standfast.wire.replica_agent import REPORT_PREFIX, ReplicaReport, ReplicaState
 
@@ -118,7 +119,7 @@ def _restart_as_standby(instance: Instance, out: TextIO, *, may_defer: bool = Fa
         return
     wait_s = 0 if stopped_wal.has_long_recovery(instance, QUICK_RECOVERY_BYTES) else RECOVERY_WAIT_S
     processes.start_standby(instance, out)
-    contract.wait_until(
+    wait_until(
         lambda: (server := instance.find_postmaster()) is None or server.status != "starting",
         wait_s,
         processes.POLL_S,

@@ -6,7 +6,7 @@ import subprocess
 from contextlib import suppress
 from typing import TextIO
 
-from standfast.agents.contract import Exit, OperationError, retry_generic_errors, time_left_s, wait_until
+from standfast.agents.contract import Exit, OperationError, retry_generic_errors, time_left_s
 from standfast.agents.postgresql import archive, settings, slots, sql
 from standfast.agents.postgresql.instance import Instance, read_text, update_file
 from standfast.agents.postgresql.lowered_limits import apply_lowered_limits
@@ -23,6 +23,7 @@ from standfast.agents.postgresql.processes import POLL_S, is_worker_running, sta
 from standfast.agents.postgresql.replay import finish_replay
 from standfast.agents.postgresql.shared_config import publish_config
 from standfast.agents.postgresql.timelines import ORIGIN_COMMENT
+from standfast.linux.waiting import wait_until
 from standfast.wire.postgresql_names import derive_standby_name
 from standfast.wire.replica_agent import BRANCHES_MAX, ReplicaReport, ReplicaState, StandbyLink
 

@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from contextlib import AbstractContextManager, suppress
 from typing import TextIO
 
-from standfast.agents.contract import Exit, OperationError, build_helper_environment, wait_until, warn
+from standfast.agents.contract import Exit, OperationError, build_helper_environment, warn
 from standfast.agents.postgresql import history_files, layout, restore_filter, settings, slots, wal_spool
 from standfast.agents.postgresql.file_settings import read_settings
 from standfast.agents.postgresql.instance import (
@@ -28,6 +28,7 @@ from standfast.agents.postgresql.start_fallback import start_with_fallback
 from standfast.agents.servers import postgres_8, server_agent, server_process
 from standfast.agents.servers.resource_processes import resume_processes
 from standfast.linux.process_table import read_proc_file, read_process_stat, scan_other_processes
+from standfast.linux.waiting import wait_until
 
 POLL_S = 0.01
 SEND_S_MAX = 2.0  # how long WAL senders and the archiver may continue after the shutdown checkpoint

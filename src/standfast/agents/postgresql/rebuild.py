@@ -22,14 +22,7 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from standfast.agents.contract import (
-    Exit,
-    OperationError,
-    log_line,
-    parameter,
-    wait_until,
-    write_file_atomically,
-)
+from standfast.agents.contract import Exit, OperationError, log_line, parameter, write_file_atomically
 from standfast.agents.postgresql import archive, history_files, layout, processes, sql, staging, wal_spool
 from standfast.agents.postgresql.instance import (
     HOLDING,
@@ -45,6 +38,7 @@ from standfast.agents.postgresql.shell_commands import build_command_environment
 from standfast.agents.postgresql.standby import describe_unknown_data
 from standfast.agents.postgresql.timelines import is_on_timeline
 from standfast.decoding import from_json
+from standfast.linux.waiting import wait_until
 from standfast.wire.postgresql_names import derive_standby_name
 from standfast.wire.replica_agent import ReplicaState
 

@@ -11,7 +11,7 @@ from contextlib import contextmanager, suppress
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
-from standfast.agents.contract import Exit, OperationError, wait_until
+from standfast.agents.contract import Exit, OperationError
 from standfast.agents.postgresql import (
     archive,
     history_files,
@@ -28,6 +28,7 @@ from standfast.agents.postgresql.observation import read_newest_history
 from standfast.agents.postgresql.offline_server import LOG, STAGE, TARGET_SETTINGS
 from standfast.agents.postgresql.timelines import parse_lsn
 from standfast.linux.disk_space import SCARCE_BYTES, SCARCE_PARTS
+from standfast.linux.waiting import wait_until
 from standfast.wire.control.replicas import get_base_identity
 from standfast.wire.steps.replacements import TABLESPACE_STAGE, DataFacts, Recovery, ReplaceData
 

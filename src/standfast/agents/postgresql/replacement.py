@@ -11,11 +11,12 @@ from contextlib import suppress
 
 from msgspec import Struct, json, structs
 
-from standfast.agents.contract import Exit, OperationError, run_catching_errors, wait_until
+from standfast.agents.contract import Exit, OperationError, run_catching_errors
 from standfast.agents.postgresql import declared_data, processes, recovery, standby, upgrade
 from standfast.agents.postgresql.instance import JSON_BYTES_MAX, Instance, read_text, switch_user, update_file
 from standfast.agents.postgresql.offline_server import LOG
 from standfast.decoding import UnreadableError, from_json
+from standfast.linux.waiting import wait_until
 from standfast.wire.steps.replacements import CANCELED, DataAction, DataFacts, ReplaceData
 
 WAIT_S_MAX = 10.0  # how long one step waits for the background work

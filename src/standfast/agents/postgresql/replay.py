@@ -7,7 +7,7 @@ import shutil
 from pathlib import Path
 from typing import TextIO
 
-from standfast.agents.contract import Exit, OperationError, retry_generic_errors, time_left_s, wait_until
+from standfast.agents.contract import Exit, OperationError, retry_generic_errors, time_left_s
 from standfast.agents.postgresql import processes, settings, sql
 from standfast.agents.postgresql.instance import JSON_BYTES_MAX, Instance
 from standfast.agents.postgresql.observation import (
@@ -19,6 +19,7 @@ from standfast.agents.postgresql.observation import (
 from standfast.agents.servers import server_process
 from standfast.decoding import from_json
 from standfast.linux.file_replacement import replace_file_durably
+from standfast.linux.waiting import wait_until
 from standfast.wire.replica_agent import ConditionKind, ReplicaCondition
 
 BLOCKED_S = 35  # by default, the server itself ends a conflict after 30 s

@@ -15,11 +15,12 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import TextIO
 
-from standfast.agents.contract import Exit, OperationError, wait_until
+from standfast.agents.contract import Exit, OperationError
 from standfast.agents.postgresql.file_settings import compute_digest, read_setting
 from standfast.agents.postgresql.instance import ArchiveSettings, Instance, read_text, switch_user
 from standfast.agents.servers import postgres_8
 from standfast.agents.servers.unit_environment import build_environment
+from standfast.linux.waiting import wait_until
 
 REREAD_S = 60.0  # interval for reading the settings if the files' changes cannot be detected
 

@@ -3,7 +3,7 @@
 from contextlib import suppress
 from typing import TextIO
 
-from standfast.agents.contract import Exit, OperationError, wait_until
+from standfast.agents.contract import Exit, OperationError
 from standfast.agents.postgresql import processes, replay, restore_filter, settings, slots, sql, stopped_wal
 from standfast.agents.postgresql.instance import Instance, Postmaster, is_recent, read_text, update_file
 from standfast.agents.postgresql.observation import (
@@ -18,6 +18,7 @@ from standfast.agents.postgresql.observation import (
 from standfast.agents.postgresql.shared_config import receive_config
 from standfast.agents.postgresql.timelines import History, Rejoin, choose_rejoin
 from standfast.agents.servers import server_process
+from standfast.linux.waiting import wait_until
 from standfast.wire.postgresql_names import derive_standby_name
 from standfast.wire.replica_agent import BRANCHES_MAX, ReplicaReport, ReplicaState
 

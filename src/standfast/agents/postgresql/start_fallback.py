@@ -11,7 +11,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TextIO
 
-from standfast.agents.contract import Exit, OperationError, wait_until, warn
+from standfast.agents.contract import Exit, OperationError, warn
 from standfast.agents.postgresql import config_snapshots as snapshots
 from standfast.agents.postgresql import settings
 from standfast.agents.postgresql.access_rules import HBA, IDENT, locate_access_files
@@ -19,6 +19,7 @@ from standfast.agents.postgresql.config_includes import ConfigReader
 from standfast.agents.postgresql.file_settings import AUTOMATIC, read_settings, select_settings_file
 from standfast.agents.postgresql.instance import Instance, read_text, update_file
 from standfast.agents.postgresql.shared_config import fetch_config
+from standfast.linux.waiting import wait_until
 
 PROBATION_S = 2.0  # some settings end the server only once its recovery begins
 POLL_S = 0.01

@@ -15,7 +15,7 @@ from pathlib import Path
 
 from msgspec import Struct, json, structs
 
-from standfast.agents.contract import Exit, OperationError, parameter, wait_until
+from standfast.agents.contract import Exit, OperationError, parameter
 from standfast.agents.postgresql import (
     archive,
     layout,
@@ -45,6 +45,7 @@ from standfast.agents.postgresql.instance import (
 )
 from standfast.agents.postgresql.offline_server import LOG, STAGE
 from standfast.decoding import UnreadableError, from_json
+from standfast.linux.waiting import wait_until
 from standfast.wire.steps.replacements import DataFacts, ReplaceData
 
 QUERY_S_MAX = 60.0

@@ -12,11 +12,12 @@ import signal
 from collections.abc import Collection, Mapping
 from contextlib import suppress
 
-from standfast.agents.contract import Exit, OperationError, get_instance_name, time_left_s, wait_until
+from standfast.agents.contract import Exit, OperationError, get_instance_name, time_left_s
 from standfast.agents.program_output import list_exclusive_output_files
 from standfast.agents.servers.control_group import list_group_pids
 from standfast.agents.servers.unfinished_start import find_start_processes
 from standfast.linux import process_table
+from standfast.linux.waiting import wait_until
 from standfast.wire.paths import PREFIX_VARIABLE
 
 SUSPENDED_S_MAX = 5.0  # a shorter suspension may be due to throttling or a snapshot

@@ -34,6 +34,7 @@ from standfast.linux.process_table import (
     read_start_time,
     scan_other_processes,
 )
+from standfast.linux.waiting import wait_until
 
 WATCHED_MAX = 16  # top-level processes watched per script
 REAP_S_MAX = 3.0  # how long to wait for a zombie to be reaped
@@ -148,7 +149,7 @@ def wait_until_reaped(ended: Collection[int]) -> bool:
     """
     if not any(map(_is_zombie, ended)):
         return False
-    contract.wait_until(lambda: not any(map(_is_zombie, ended)), REAP_S_MAX, _POLL_S)
+    wait_until(lambda: not any(map(_is_zombie, ended)), REAP_S_MAX, _POLL_S)
     return True
 
 

@@ -27,7 +27,6 @@ from standfast.agents.contract import (
     locate_process_record,
     log_line,
     time_left_s,
-    wait_until,
     write_file_atomically,
 )
 from standfast.agents.program_stop import FAILED_S, ProcessStopper
@@ -47,6 +46,7 @@ from standfast.linux.process_table import (
     read_process_name,
     read_start_time,
 )
+from standfast.linux.waiting import wait_until
 from standfast.this_machine.process_settings import Limit
 
 LOG_WAIT_S = 5.0  # how long the processes of a failed start may take to log the cause

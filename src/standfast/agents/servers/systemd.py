@@ -36,6 +36,7 @@ from standfast.agents.program_stop import FAILED_S, ProcessStopper
 from standfast.agents.programs import run_checked, run_program, summarize_failure
 from standfast.agents.servers import server_process
 from standfast.agents.servers.resource_processes import check_not_suspended, is_suspended
+from standfast.linux.waiting import repeat_until
 from standfast.wire.agent_calls import UNIT_UP, normalize_unit_name
 
 ANSWER_S_MAX = 20.0  # how long to retry while systemd is unresponsive
@@ -67,14 +68,17 @@ def _read_unit_properties(env: Mapping[str, str], unit: str) -> dict[str, str]:
     `show` succeeds for every unit, so a failure means that systemd did not respond. This happens briefly whenever an
     upgrade re-executes it (systemctl(1), daemon-reexec; tested with 252).
     """
-    give_up = time.monotonic() + min(ANSWER_S_MAX, time_left_s(env))
-    while True:
-        ended = run_program(("systemctl", "show", f"--property={_PROPERTIES}", "--", unit), package="systemd")
-        if ended.returncode == 0:
-            return dict(line.split("=", 1) for line in ended.stdout.splitlines() if "=" in line)
-        if time.monotonic() > give_up or not systemd_ordering.UNITS.is_dir():
-            raise OperationError(Exit.GENERIC, f"systemd is not responding: {summarize_failure(ended)}")
-        time.sleep(_PAUSE_S)
+    ended = repeat_until(
+        lambda: run_program(
+            ("systemctl", "show", f"--property={_PROPERTIES}", "--", unit), package="systemd"
+        ),
+        lambda ended: ended.returncode == 0 or not systemd_ordering.UNITS.is_dir(),
+        min(ANSWER_S_MAX, time_left_s(env)),
+        _PAUSE_S,
+    )
+    if ended.returncode == 0:
+        return dict(line.split("=", 1) for line in ended.stdout.splitlines() if "=" in line)
+    raise OperationError(Exit.GENERIC, f"systemd is not responding: {summarize_failure(ended)}")
 
 
 def _change_unit_state(

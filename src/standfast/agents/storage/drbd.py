@@ -19,6 +19,7 @@ from standfast.agents import contract
 from standfast.agents.cluster_members import Members, read_members
 from standfast.agents.programs import run_checked, run_program, summarize_failure
 from standfast.agents.storage import drbd_state
+from standfast.linux.waiting import poll
 from standfast.resources.drbd_config import DrbdConfig, match_node
 from standfast.wire.paths import quote_file_name
 
@@ -40,8 +41,8 @@ def _query_drbdadm(word: str, name: str) -> tuple[str, ...]:
 
 def _start(env: Mapping[str, str], out: TextIO) -> None:
     name = get_resource_name(env)
-    give_up = time.monotonic() + min(CONNECT_S_MAX, contract.time_left_s(env) / 2)
-    while True:
+    why = ""
+    for _ in poll(min(CONNECT_S_MAX, contract.time_left_s(env) / 2), _POLL_S):
         state = drbd_state.read_state(name)
         if state is None:
             text = (
@@ -55,9 +56,8 @@ def _start(env: Mapping[str, str], out: TextIO) -> None:
             return
         if not (why := _explain_blocked_promotion(env, name, state)):
             break
-        if time.monotonic() > give_up:
-            raise contract.OperationError(contract.Exit.GENERIC, why)
-        time.sleep(_POLL_S)
+    else:
+        raise contract.OperationError(contract.Exit.GENERIC, why)
     # it may wait for fencing
     run_checked(("drbdadm", "primary", name), package=drbd_state.PACKAGE, limit_s=contract.time_left_s(env))
     contract.log_line(out, f"{name} is primary here")

@@ -25,7 +25,6 @@ from standfast.agents.contract import (
     OperationError,
     get_run_directory,
     log_line,
-    wait_until,
 )
 from standfast.agents.programs import run_program, summarize_failure
 from standfast.agents.storage.drbd_clone import is_peer_copy_stopped
@@ -33,6 +32,7 @@ from standfast.agents.storage.drbd_copy import CopyMode, DrbdCopy
 from standfast.agents.storage.drbd_state import UP_TO_DATE, DrbdState, read_state, validate_name
 from standfast.command_line import dispatch
 from standfast.command_line.declaration import Argument, Command, Invocation, UsageError
+from standfast.linux.waiting import wait_until
 from standfast.resources.drbd_config import HANDLER_SUBCOMMAND, DrbdHost, match_node, parse_host_node_mapping
 from standfast.wire.paths import PREFIX_VARIABLE
 

@@ -23,6 +23,7 @@ from standfast.linux.iscsi_sessions import (
     list_session_disks,
     read_import_state,
 )
+from standfast.linux.waiting import wait_until
 from standfast.wire.storage import Condition
 
 _DATABASES = (Path("/etc/iscsi"), Path("/var/lib/iscsi"))  # depends on the distribution
@@ -56,7 +57,7 @@ def start(env: Mapping[str, str], out: TextIO) -> None:
                 link.symlink_to(destination)
             return state.condition in (Condition.OK, Condition.DEGRADED)
 
-        contract.wait_until(create_link, min(_DEVICE_S_MAX, contract.time_left_s(env)), _POLL_S)
+        wait_until(create_link, min(_DEVICE_S_MAX, contract.time_left_s(env)), _POLL_S)
     if (state := read_import_state(values)).condition is not Condition.OK:
         raise OperationError(Exit.GENERIC, state.detail)
     contract.log_line(out, f"imported {values['target']} as {link} ({state.device})")
@@ -68,7 +69,7 @@ def stop(env: Mapping[str, str], out: TextIO) -> None:
     if (session := find_session(name)) is not None:
         disks = list_session_disks(session)
         remove_multipath_maps(disks)
-        if not contract.wait_until(lambda: not any(map(_is_disk_busy, disks)), _RELEASE_S_MAX, _POLL_S):
+        if not wait_until(lambda: not any(map(_is_disk_busy, disks)), _RELEASE_S_MAX, _POLL_S):
             text = f"the disk is still in use, so its session stays open; see: lsblk {' '.join(disks)}"
             raise OperationError(Exit.GENERIC, text)
         contract.retry_generic_errors(

@@ -11,7 +11,6 @@ Source: vgchange(8), lvchange(8), lvmreport(7), lvmsystemid(7).
 import os
 import re
 import shlex
-import time
 from collections.abc import Mapping
 from pathlib import Path
 from typing import TextIO
@@ -36,6 +35,7 @@ from standfast.agents.programs import REPORT_BYTES_MAX, run_checked, run_program
 from standfast.agents.storage import shared_volumes
 from standfast.agents.storage.selffence import self_fence_or_fail
 from standfast.decoding import UnreadableError, from_json
+from standfast.linux.waiting import poll
 from standfast.this_machine.own_configuration import list_volumes_used_by_host
 from standfast.this_machine.volume_groups import (
     NO_SYSTEM_ID_REMEDY,
@@ -264,15 +264,14 @@ def _await_owner_gone_or_untagged(env: Mapping[str, str], group: str, node: str,
     Raises OperationError if the group may still be active there.
     """
     owner = claim.owner
-    give_up = time.monotonic() + RETURN_S
-    while True:
+    peer = None
+    for _ in poll(RETURN_S, 1):
         peer = next((peer for peer in read_members(env).nodes if peer.name == owner), None)
         if claim not in _list_owner_tags(env, group, node):
             return False
         is_starting = peer is not None and peer.online and not peer.manager
-        if not is_starting or time.monotonic() > give_up:
+        if not is_starting:
             break
-        time.sleep(1)
     if peer is not None and not peer.online and not peer.victim:
         return True
     remove = (*claim.removal, *_build_foreign_vg_options(_read_group(group)))

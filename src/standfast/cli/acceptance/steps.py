@@ -16,6 +16,7 @@ from standfast.command_line.declaration import Invocation
 from standfast.errors import StandfastError, UnreachableError
 from standfast.ledger.clone_outages import get_outage_subject
 from standfast.ledger.report import build_report
+from standfast.linux.waiting import wait_for_no_obstacle
 from standfast.operations.daemon_client import describe_unexpected_response, make_daemon_client
 from standfast.operations.services.selection import resolve_node_name
 from standfast.operations.services.service_operation import fetch_planned_moves
@@ -242,20 +243,16 @@ class StepRunner:
         self._wait_for(describe_absence, self._args.timeout)
 
     def _wait_for(self, find_obstacle: Callable[[], str], limit_s: float) -> None:
-        deadline, shown = time.monotonic() + limit_s, ""
-        while True:
+        def check() -> str:
             try:
-                obstacle = find_obstacle()
+                return find_obstacle()
             except UnreachableError as error:  # as during a membership change
-                obstacle = str(error)
-            if not obstacle:
-                return
-            if time.monotonic() >= deadline:
-                raise _make_failure(f"timed out after {limit_s} s: {obstacle}")
-            if obstacle != shown:
-                self._report(f"  waiting: {obstacle}")
-            shown = obstacle
-            time.sleep(POLL_S)
+                return str(error)
+
+        if obstacle := wait_for_no_obstacle(
+            check, limit_s, POLL_S, lambda text: self._report(f"  waiting: {text}")
+        ):
+            raise _make_failure(f"timed out after {limit_s} s: {obstacle}")
 
     def _require_health(self) -> None:
         outcome = wait_until_settled(self._args, is_quiet=True)

@@ -1,11 +1,11 @@
 """standfast daemon restart: restarts the local daemon, for example after an upgrade, while services keep running."""
 
-import time
 from collections.abc import Callable
 from typing import TextIO
 
 from standfast.command_line.declaration import Command, Invocation
 from standfast.errors import UnreachableError
+from standfast.linux.waiting import wait_until
 from standfast.operations import daemon_client
 from standfast.wire.control.daemon import DaemonReport, GetDaemon, RestartDaemon
 from standfast.wire.control.protocol import Acknowledged, Answer, Failure, GetStatus, Status
@@ -52,6 +52,8 @@ def _request_restart_when_idle(ask: daemon_client.DaemonRequestSender, out: Text
     answers: list[Answer] = []
 
     def is_answered() -> bool:
+        if answers and _has_local_transition(ask):  # each request is a line in the event log
+            return False
         answer = ask(RestartDaemon(), timeout_s=ANSWER_S_MAX)
         answers.append(answer)
         if isinstance(answer, Failure) and answer.code == "daemon-at-work":
@@ -67,6 +69,15 @@ def _request_restart_when_idle(ask: daemon_client.DaemonRequestSender, out: Text
         if isinstance(answers[-1], Acknowledged)
         else daemon_client.describe_unexpected_response(answers[-1])
     )
+
+
+def _has_local_transition(ask: daemon_client.DaemonRequestSender) -> bool:
+    """Return True if the status shows a service that is starting or stopping on this node."""
+    status = ask(GetStatus(), timeout_s=ANSWER_S_MAX)
+    if not isinstance(status, Status):
+        return False
+    here = {node.name for node in status.nodes if node.local}
+    return any(one.owner in here and one.state in ("starting", "stopping") for one in status.services or ())
 
 
 def _has_restarted(ask: daemon_client.DaemonRequestSender, before: str) -> bool:
@@ -88,8 +99,5 @@ def _fetch_incarnation(ask: daemon_client.DaemonRequestSender) -> str:
 
 
 def _wait_until(condition: Callable[[], bool], otherwise: str) -> None:
-    deadline_s = time.monotonic() + WAIT_S_MAX
-    while not condition():
-        if time.monotonic() > deadline_s:
-            raise _RestartTimeoutError(otherwise)
-        time.sleep(PAUSE_S)
+    if not wait_until(condition, WAIT_S_MAX, PAUSE_S):
+        raise _RestartTimeoutError(otherwise)

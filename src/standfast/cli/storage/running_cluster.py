@@ -1,6 +1,5 @@
 """What the storage commands need from the running cluster: its nodes, its configuration and its storage reports."""
 
-import time
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 
@@ -13,6 +12,7 @@ from standfast.conf.syntax.document import Document
 from standfast.conf.syntax.parse import parse
 from standfast.errors import StandfastError
 from standfast.linux.cluster_disks import ClusterDisks, raise_node_problems
+from standfast.linux.waiting import poll
 from standfast.operations.config.active import read_editable_conf
 from standfast.operations.config.submission import (
     Rejected,
@@ -176,9 +176,9 @@ class RunningCluster:
                 else states <= {Condition.INACTIVE}
             )
 
-        deadline_s = time.monotonic() + WAIT_S_MAX
         shown: set[str] = set()
-        while True:
+        waiting: list[str] = []
+        for _ in poll(WAIT_S_MAX, POLL_S):
             reports = {report.node: report.items for report in self._fetch_status().storage}
             waiting = [node for node in self.disks.nodes if not is_done(reports.get(node, ()))]
             if not waiting:
@@ -189,13 +189,11 @@ class RunningCluster:
             for note in sorted(notes - shown):
                 self._args.print_line(note)
             shown |= notes
-            if time.monotonic() > deadline_s:
-                raise StorageError(
-                    f"timed out waiting for {name or kind} on {', '.join(waiting)}; the configuration is active and "
-                    "the nodes keep trying, see: standfast storage status",
-                    code="storage-timeout",
-                )
-            time.sleep(POLL_S)
+        raise StorageError(
+            f"timed out waiting for {name or kind} on {', '.join(waiting)}; the configuration is active and "
+            "the nodes keep trying, see: standfast storage status",
+            code="storage-timeout",
+        )
 
     def _fetch_status(self) -> Status:
         return extract_status(self._ask(GetStatus(), timeout_s=ANSWER_S_MAX))

@@ -4,7 +4,6 @@ Requests reach its daemon in the step AskDaemon. Earlier releases lack that step
 Those cannot hold maintenance mode for a change, so two-node mode is switched there by a stop of the whole cluster.
 """
 
-import time
 from collections.abc import Callable
 from pathlib import Path
 
@@ -18,6 +17,7 @@ from standfast.conf.syntax.document import Document
 from standfast.conf.syntax.parse import parse
 from standfast.console.nodes.agent_transport import AgentTransport
 from standfast.errors import RefusedError, StandfastError, UnreachableError
+from standfast.linux.waiting import poll
 from standfast.operations.cluster.transport import STEP_S_MAX, NodeAccess
 from standfast.operations.config.active import STORE_S_MAX
 from standfast.operations.config.change import Edit
@@ -74,20 +74,18 @@ class RemoteCoordinator:
 
     def read_config(self, *, for_edit: bool = False) -> Document:
         """Return the active configuration, once the node has stored it."""
-        deadline = time.monotonic() + STORE_S_MAX
-        while True:
+        version = 0
+        for _ in poll(STORE_S_MAX, POLL_S):
             version = extract_status(self.ask(GetStatus(), timeout_s=ANSWER_S_MAX)).config_version
             text = self._transport.read_files(self.name, version).cluster_conf
             document = parse(CONF_NAME, text.encode())
             is_edited = for_edit and self._transport.read_files(self.name).cluster_conf != text
             if get_config_version(document) == version and not is_edited:
                 return document
-            if time.monotonic() > deadline:
-                raise make_edit_error(
-                    f"{self.name}: its cluster.conf differs from the active version {version}; activate it there "
-                    "with: standfast config apply --auto-version /etc/cluster/cluster.conf"
-                )
-            time.sleep(POLL_S)
+        raise make_edit_error(
+            f"{self.name}: its cluster.conf differs from the active version {version}; activate it there "
+            "with: standfast config apply --auto-version /etc/cluster/cluster.conf"
+        )
 
     def submit(self, edit: Edit) -> None:
         """Let the node's own command plan and activate an edit."""

@@ -4,7 +4,6 @@ import os
 import shlex
 import subprocess
 import sys
-import time
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
@@ -18,6 +17,7 @@ from standfast.errors import StandfastError
 from standfast.lab.cluster import Node
 from standfast.lab.probe_results import Probe
 from standfast.ledger.legacy.text import parse_fence_outcome
+from standfast.linux.waiting import poll
 from standfast.wire.control.protocol import LINE_BYTES_MAX, HistoryLine
 
 COMMAND_S_MAX = 60.0  # default command timeout
@@ -149,14 +149,10 @@ def wait_until(
     what: str, condition: Callable[[], _Found | None], *, timeout_s: float, pause_s: float
 ) -> _Found:
     """Poll until the condition that `what` describes holds, and return its result. Raises StandfastError on timeout."""
-    deadline = time.monotonic() + timeout_s
-    while not (found := condition()):
-        if time.monotonic() > deadline:
-            raise StandfastError(
-                f"timed out after {timeout_s:.0f} s waiting until {what}", code="demo-failed"
-            )
-        time.sleep(pause_s)
-    return found
+    for _ in poll(timeout_s, pause_s):
+        if found := condition():
+            return found
+    raise StandfastError(f"timed out after {timeout_s:.0f} s waiting until {what}", code="demo-failed")
 
 
 def fetch_history(node: Node) -> tuple[HistoryLine, ...]:

@@ -5,7 +5,6 @@ boot from it or from their own disks.
 """
 
 import os
-import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Self
@@ -22,6 +21,7 @@ from standfast.lab import channel, isolation, starting
 from standfast.lab.cluster import Lab, Node
 from standfast.lab.layout import LabLayout
 from standfast.lab.remote_command import RemoteCommand
+from standfast.linux.waiting import poll
 
 TUNNELS = Path("/dev/net/tun")
 SWITCH_S_MAX = 60.0  # timeout for a power action
@@ -159,19 +159,16 @@ class EmulatedLab:
 
         Raises StandfastError on timeout.
         """
-        give_up = time.monotonic() + within_s
-        while (said := self.read_console_output(name)).count(text) < times or not said.rpartition(text)[
-            2
-        ].count("\n"):
-            if time.monotonic() > give_up:
-                last = " / ".join(said.splitlines()[-3:])
-                raise StandfastError(
-                    f'{name}: "{text}" did not appear on the console within {within_s:.0f} s; last output: '
-                    f"{last}",
-                    code="lab-no-answer",
-                )
-            time.sleep(_POLL_S)
-        return next(line for line in reversed(said.splitlines()) if text in line)
+        said = ""
+        for _ in poll(within_s, _POLL_S):
+            said = self.read_console_output(name)
+            if said.count(text) >= times and "\n" in said.rpartition(text)[2]:
+                return next(line for line in reversed(said.splitlines()) if text in line)
+        last = " / ".join(said.splitlines()[-3:])
+        raise StandfastError(
+            f'{name}: "{text}" did not appear on the console within {within_s:.0f} s; last output: {last}',
+            code="lab-no-answer",
+        )
 
     def run_on(self, name: str, command: str, *, within_s: float = 60.0) -> str:
         """Run a line of shell through a machine's second serial port and return its output; raises StandfastError."""

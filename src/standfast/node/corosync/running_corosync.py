@@ -10,7 +10,6 @@ import os
 import signal
 import struct
 import threading
-import time
 from collections.abc import Callable
 from pathlib import Path
 from typing import TypeVar
@@ -22,6 +21,7 @@ from standfast.engine.corosync.corosync_library import CorosyncError
 from standfast.engine.corosync.corosync_settings import read_cmap, reload_configuration
 from standfast.errors import EngineError
 from standfast.linux.kernel_calls import open_pidfd
+from standfast.linux.waiting import retry
 from standfast.node.files.files import open_descriptor
 from standfast.node.files.lock import ProcessHandle
 
@@ -151,15 +151,13 @@ def call_corosync_with_timeout(call: Callable[[], T], limit_s: float = ANSWER_S_
 
 def _call_when_ready(call: Callable[[], T], corosync: RunningCorosync | None) -> T:
     """Return the result of a call, retrying while a starting corosync does not accept connections. Raises EngineError."""
-    deadline = time.monotonic() + LISTENS_S_MAX
-    while True:
-        try:
-            return call_corosync_with_timeout(call)
-        except EngineError as failure:
-            is_over = time.monotonic() >= deadline or (corosync is not None and corosync.has_exited())
-            if failure.code != "corosync-down" or is_over:
-                raise
-        time.sleep(RETRY_S)  # only the process that started corosync gets a readiness notification
+
+    def is_starting(failure: Exception) -> bool:
+        has_exited = corosync is not None and corosync.has_exited()
+        return isinstance(failure, EngineError) and failure.code == "corosync-down" and not has_exited
+
+    # Only the process that started corosync gets a readiness notification.
+    return retry(lambda: call_corosync_with_timeout(call), is_starting, LISTENS_S_MAX, RETRY_S)
 
 
 def _find_lock_holder(path: Path) -> int | None:

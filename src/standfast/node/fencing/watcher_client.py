@@ -6,7 +6,6 @@ import os
 import socket
 import subprocess
 import sys
-import time
 from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
@@ -17,6 +16,7 @@ from standfast.decoding import UnreadableError
 from standfast.errors import RefusedError
 from standfast.fencing.keepalive_rule import WatcherState
 from standfast.linux.dlm import list_kernel_lockspaces
+from standfast.linux.waiting import poll
 from standfast.node.fencing import watcher
 from standfast.node.watchdog import TIMEOUT_S, DeviceWatchdog, reset_without_watchdog
 from standfast.wire.fence_mailbox import SlotOwner
@@ -88,10 +88,10 @@ class WatcherClient:
             logger.warning("watchdog.left-armed", extra={"because": "this node is still in a DLM lockspace"})
             self.send(watcher.Keepalive(is_last=True))
         else:
-            deadline = time.monotonic() + RELEASE_S_MAX
-            while self._path.exists() and time.monotonic() < deadline:
+            for _ in poll(RELEASE_S_MAX, _POLL_S):
+                if not self._path.exists():
+                    break
                 self.send(watcher.Release())
-                time.sleep(_POLL_S)
         self.socket.close()
 
     def abandon(self) -> None:

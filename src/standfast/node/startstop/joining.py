@@ -4,6 +4,7 @@ import time
 from collections.abc import Callable
 
 from standfast.errors import NotQuorateError, StandfastError
+from standfast.linux.waiting import poll
 from standfast.node.files.node_paths import NodePaths
 from standfast.node.startstop.daemon_call import fetch_daemon_status
 from standfast.node.startstop.steps import Step, StepRunner
@@ -140,18 +141,15 @@ def _poll_status(
 
 def _await_status(paths: NodePaths) -> Status:
     """Return the daemon's status, waiting through a restart. Raises StandfastError if the daemon has exited."""
-    deadline = time.monotonic() + AWAY_S_MAX
-    while True:
+    for _ in poll(AWAY_S_MAX, POLL_S):
         status = fetch_daemon_status(paths.control_socket)
         if status is not None:
             return status
-        if time.monotonic() >= deadline:
-            raise StandfastError(
-                "standfastd has exited; see its log (journalctl -u standfastd, or "
-                f"{paths.prefix}/var/log/cluster/standfastd.log), then try again with: standfast node start",
-                code="daemon-ended",
-            )
-        time.sleep(POLL_S)
+    raise StandfastError(
+        "standfastd has exited; see its log (journalctl -u standfastd, or "
+        f"{paths.prefix}/var/log/cluster/standfastd.log), then try again with: standfast node start",
+        code="daemon-ended",
+    )
 
 
 def _find_local_node(status: Status) -> NodeStatus | None:

@@ -6,7 +6,6 @@ in that period brings all nodes to the coordinator's key and the newest stored c
 
 import fcntl
 import os
-import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
@@ -16,6 +15,7 @@ from standfast.conf.checks.stack_restart import describe_stack_dependency
 from standfast.conf.load import load_cluster
 from standfast.conf.model import Cluster
 from standfast.errors import RefusedError, StandfastError, UnreachableError
+from standfast.linux.waiting import wait_for_no_obstacle
 from standfast.operations.cluster.context import ClusterContext
 from standfast.operations.cluster.maintenance import LeaveMaintenance, enter_maintenance, fetch_status
 from standfast.operations.cluster.transport import NodeAccess
@@ -136,17 +136,15 @@ def await_status(
     code: str = "live-change",
 ) -> None:
     """Wait until the local status has no problem. Raises StandfastError with the last problem after the timeout."""
-    deadline = time.monotonic() + timeout_s
-    while True:
+
+    def check() -> str:
         try:
-            problem = describe_problem(fetch_status(context))
+            return describe_problem(fetch_status(context))
         except UnreachableError as error:
-            problem = str(error)
-        if not problem:
-            return
-        if time.monotonic() > deadline:
-            raise StandfastError(problem, code=code)
-        time.sleep(POLL_S)
+            return str(error)
+
+    if problem := wait_for_no_obstacle(check, timeout_s, POLL_S):
+        raise StandfastError(problem, code=code)
 
 
 def _list_configured_nodes(context: ClusterContext) -> list[str]:

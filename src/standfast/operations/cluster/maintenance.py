@@ -1,11 +1,11 @@
 """Turns maintenance mode on and off. In it, no service is monitored, recovered or moved, and no node is fenced."""
 
-import time
 from collections.abc import Callable
 
 from msgspec import Struct
 
 from standfast.errors import StandfastError
+from standfast.linux.waiting import repeat_until
 from standfast.operations.daemon_client import describe_unexpected_response, extract_status
 from standfast.operations.operation import Context
 from standfast.text import replace_unprintable
@@ -102,12 +102,18 @@ def enter_maintenance(context: Context, purpose: str = "") -> None:
 
 def send_request(context: Context, call: ChangeMaintenance) -> Answer:
     """Send a request, and repeat it while the cluster is busy. Raises StandfastError."""
-    deadline, shown = time.monotonic() + BUSY_S_MAX, ""
-    while isinstance(answer := context.ask(call, timeout_s=PROBE_S_MAX), Failure):
-        if answer.code != "not-synced" or time.monotonic() > deadline:
-            raise StandfastError(answer.text, code=answer.code)
+    shown = ""
+
+    def is_final(answer: Answer) -> bool:
+        nonlocal shown
+        if not isinstance(answer, Failure) or answer.code != "not-synced":
+            return True
         if answer.text != shown:
             shown = answer.text
             context.reporter.report(f"Waiting: {decode_fields(answer.text, answer.fields).problem}")
-        time.sleep(RETRY_S)
-    return answer
+        return False
+
+    answer = repeat_until(lambda: context.ask(call, timeout_s=PROBE_S_MAX), is_final, BUSY_S_MAX, RETRY_S)
+    if not isinstance(answer, Failure):
+        return answer
+    raise StandfastError(answer.text, code=answer.code)

@@ -1,12 +1,11 @@
 """Reads the state of replicated clones, forces a promotion, and reseeds a copy."""
 
-import time
-
 from msgspec import Struct
 
 from standfast.conf.instances import get_configured_name
 from standfast.errors import StandfastError
 from standfast.ids import ServiceName
+from standfast.linux.waiting import poll
 from standfast.operations.daemon_client import (
     DaemonRequestSender,
     describe_unexpected_response,
@@ -69,9 +68,9 @@ class ChangeCopy(Struct, frozen=True, kw_only=True):
         return self.action is not ReplicaAction.RESEED or self._wait_for_reseed(context, plan)
 
     def _wait_for_reseed(self, context: Context, plan: CopyPlan) -> bool:
-        node, deadline = plan.call.node, time.monotonic() + RESEED_S_MAX
-        before = _find_report(plan.clone, node)
-        while True:
+        node = plan.call.node
+        before = now = _find_report(plan.clone, node)
+        for _ in poll(RESEED_S_MAX, POLL_S):
             now = _find_report(fetch_replicated_clones(context.ask, self.service)[0], node)
             if is_reseed_refused(before, now):
                 raise StandfastError(
@@ -79,11 +78,9 @@ class ChangeCopy(Struct, frozen=True, kw_only=True):
                 )
             if has_reseed_begun(before, now):
                 return True
-            if time.monotonic() >= deadline:
-                if now.problem:
-                    context.reporter.warn(f"{node}: {now.problem}")
-                return False
-            time.sleep(POLL_S)
+        if now.problem:
+            context.reporter.warn(f"{node}: {now.problem}")
+        return False
 
 
 def is_reseed_refused(before: ReplicaReport, now: ReplicaReport) -> bool:

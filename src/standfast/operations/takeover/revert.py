@@ -1,6 +1,5 @@
 """Hands the cluster back to Pacemaker while its resources keep running."""
 
-import time
 from collections.abc import Collection
 
 from msgspec import Struct
@@ -8,6 +7,7 @@ from msgspec.structs import replace
 
 from standfast.conf.load import load_cluster
 from standfast.errors import StandfastError
+from standfast.linux.waiting import poll
 from standfast.operations.cluster import maintenance
 from standfast.operations.cluster.context import ClusterContext, ClusterResult
 from standfast.operations.takeover.session import (
@@ -160,8 +160,8 @@ def _resume_pacemaker(session: TakeoverSession) -> None:
 def _wait_for_pacemaker(session: TakeoverSession) -> tuple[PacemakerFacts, Cib]:
     """Wait until all nodes are online, and have probed all resources."""
     timeout_s = session.context.timeout_s
-    deadline, shown = time.monotonic() + timeout_s, ""
-    while True:
+    shown = pending = detail = ""
+    for _ in poll(timeout_s, POLL_S):
         try:
             facts, cib = session.inspect_pacemaker()
         except StandfastError as error:  # it is still starting
@@ -170,10 +170,9 @@ def _wait_for_pacemaker(session: TakeoverSession) -> tuple[PacemakerFacts, Cib]:
             pending, detail = handover.describe_pending_startup(cib, facts.planned), ""
             if not pending:
                 return facts, cib
-        if time.monotonic() >= deadline:
-            text = f"timed out after {timeout_s} s: {pending}{detail}; see: crm_mon -1"
-            raise StandfastError(text, code="step-failed")
         if pending != shown:
             session.context.reporter.report(f"Waiting: {pending}")
         shown = pending
-        time.sleep(POLL_S)
+    raise StandfastError(
+        f"timed out after {timeout_s} s: {pending}{detail}; see: crm_mon -1", code="step-failed"
+    )

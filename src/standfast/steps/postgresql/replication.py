@@ -4,7 +4,6 @@ Source: the PostgreSQL documentation, "Replication Slots", "Replication Manageme
 """
 
 import re
-import time
 from collections.abc import Iterable
 from pathlib import Path
 
@@ -13,6 +12,7 @@ from msgspec.structs import replace
 
 from standfast.decoding import from_json
 from standfast.linux.process_table import read_proc_file
+from standfast.linux.waiting import wait_until
 from standfast.steps.postgresql.account import ServerAccount, build_refusal
 from standfast.steps.postgresql.patroni import Patroni
 from standfast.steps.postgresql.server import Postmaster, find_postmaster
@@ -170,8 +170,9 @@ def _format_array(names: Iterable[str]) -> str:
 
 def _wait_until(postmaster: Postmaster, condition: str, problem: str) -> None:
     """Wait until an SQL expression is true. The server may still be starting."""
-    deadline = time.monotonic() + WAIT_S_MAX
-    while not (postmaster.is_ready() and postmaster.run_sql(f"select {condition}").strip() == "t"):
-        if time.monotonic() > deadline:
-            raise build_refusal(problem)
-        time.sleep(_POLL_S)
+
+    def holds() -> bool:
+        return postmaster.is_ready() and postmaster.run_sql(f"select {condition}").strip() == "t"
+
+    if not wait_until(holds, WAIT_S_MAX, _POLL_S):
+        raise build_refusal(problem)
