@@ -17,7 +17,7 @@ def test_node_that_is_off_is_expelled_by_the_probe_and_a_stalled_one_stays(nodes
     need_corosync()
     with probed_town(nodes) as probed:
         town = probed.town
-        assert f"used for {', '.join(town.names)}" in probed.run("vapp2", "doctor")
+        assert f"  used for {', '.join(town.names)}" in probed.run("vapp2", "doctor")
         assert "the power probe saves about" in probed.run("vapp2", "forecast", town.owner())
 
         assert probed.stall("vapp2", 1.5) == 1
@@ -46,12 +46,12 @@ def test_device_without_labels_qualifies_after_a_drill_and_one_of_two_links_may_
         (spare,) = town.others(owner)
         town.shell(owner, "standfast config set power_probe=1")
         assert "unproven" in probed.run(owner, "fence", "check")
-        assert "used for" not in probed.run(owner, "doctor")
+        assert f"is not proven to control {spare}" in probed.run(owner, "doctor")
 
         town.shell(owner, f"standfast fence drill {spare} --yes")
         eventually(lambda: town.takes_part(spare), what=f"the return of {spare}")
         probed.run(owner, "fence", "check")
-        assert f"used for {spare}" in probed.run(owner, "doctor")
+        assert f"is not proven to control {spare}" not in probed.run(owner, "doctor")
 
         town.begin()
         for name in town.names:
