@@ -10,6 +10,7 @@ from standfast.cluster import leaving, membership
 from standfast.cluster import proposal as cluster_proposal
 from standfast.cluster.attributes.facts import AttributesWritten, apply_attribute_writes
 from standfast.cluster.config import activation, staging
+from standfast.cluster.direct_requests import DIRECT_REQUESTS
 from standfast.cluster.fencing.victim_last_report import describe_last_report
 from standfast.cluster.health_entries import HealthReported, LinksAndMountsReported
 from standfast.cluster.locks.facts import LockFact, apply_lock_fact
@@ -21,9 +22,8 @@ from standfast.cluster.maintenance.requests import (
 from standfast.cluster.maintenance.survey import Survey
 from standfast.cluster.maintenance.withdrawal import RequestWithdrawn, withdraw_request
 from standfast.cluster.proposal import Proposal
-from standfast.cluster.replicas.replica_set import ReplicaReported, ReplicaRequest
+from standfast.cluster.replicas.replica_set import ReplicaReported
 from standfast.cluster.replicas.replica_state import apply_replica_report
-from standfast.cluster.replicas.requests import apply_replica_request
 from standfast.cluster.replication.releases import (
     CLONES_SINCE,
     EXCLUSION_SINCE,
@@ -46,6 +46,7 @@ from standfast.cluster.services.agent_failures import record_agent_failure
 from standfast.cluster.services.scheduler_input import build_scheduler_context, has_start_requirements
 from standfast.cluster.state import (
     ClusterState,
+    DirectRequest,
     FencedRequest,
     FenceIntentRequest,
     Member,
@@ -133,8 +134,8 @@ def enqueue_operator_request(state: ClusterState, request: entries.Request) -> C
     if asked.id in known:
         return state
     state = replace(state, requests=(*state.requests, asked))
-    if isinstance(asked, ReplicaRequest):
-        return apply_replica_request(state, asked)
+    if isinstance(asked, DirectRequest):
+        return DIRECT_REQUESTS[type(asked)].apply(state, asked)
     return refuse_during_maintenance(state, asked)
 
 

@@ -228,6 +228,9 @@ class DrainRequest(Struct, frozen=True, tag=True, kw_only=True):
 QuorumRequest = ExpectedRequest | VotesRequest
 """Requests that change votes. ExpectedRequest vouches for absent nodes and is also accepted without quorum."""
 
+DirectRequest = ReplicaRequest
+"""Requests with a row in cluster/direct_requests.py."""
+
 OperatorRequest = (
     ServiceRequest
     | ConfigRequest
@@ -242,7 +245,7 @@ OperatorRequest = (
     | LockRequest
     | MaintenanceRequest
     | DrainRequest
-    | ReplicaRequest
+    | DirectRequest
 )
 
 

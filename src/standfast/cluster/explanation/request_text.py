@@ -2,11 +2,12 @@
 
 from typing import assert_never
 
-from standfast.cluster.replicas.replica_set import ReplicaRequest
+from standfast.cluster.direct_requests import DIRECT_REQUESTS
 from standfast.cluster.state import (
     CheckRequest,
     ClusterState,
     ConfigRequest,
+    DirectRequest,
     DrainRequest,
     ExpectedRequest,
     FencedRequest,
@@ -22,13 +23,14 @@ from standfast.cluster.state import (
 )
 from standfast.services.state.proposal import ServiceRequest
 from standfast.wire.control.maintenance import MaintenanceAction
-from standfast.wire.control.replicas import ACTION_VERBS
 from standfast.wire.ledger import RequestKind
 from standfast.wire.operations import Operation
 
 
 def get_request_subject(request: OperatorRequest, state: ClusterState) -> str:
     """Return the name of the service, node or cluster that the request is about."""
+    if isinstance(request, DirectRequest):
+        return DIRECT_REQUESTS[type(request)].get_subject(state, request)
     match request:
         case ServiceRequest(service=service):
             return service
@@ -38,8 +40,6 @@ def get_request_subject(request: OperatorRequest, state: ClusterState) -> str:
             return state.name_of(nodeid)
         case KillRequest(nodeid=nodeid) | DrainRequest(nodeid=nodeid) | VotesRequest(nodeid=nodeid):
             return state.name_of(nodeid)
-        case ReplicaRequest(change=change):
-            return change.service
         case LeaveRequest(asked_by=nodeid):
             return state.name_of(nodeid)
         case (
@@ -73,6 +73,8 @@ def classify_request(request: OperatorRequest, state: ClusterState) -> tuple[str
 def describe_request(request: OperatorRequest, state: ClusterState) -> str:
     """Describe a request as a verb phrase that can follow "asked to"."""
     name = get_request_subject(request, state)
+    if isinstance(request, DirectRequest):
+        return DIRECT_REQUESTS[type(request)].describe(request, name)
     match request:
         case ServiceRequest(operation=Operation.CONFIRM_STOPPED, target=target):
             return f"count {name} as stopped{'' if target is None else f' on {state.name_of(target)}'}"
@@ -104,8 +106,6 @@ def describe_request(request: OperatorRequest, state: ClusterState) -> str:
             return "probe all services"
         case MaintenanceRequest(action=action, purpose=purpose):
             return f"turn maintenance mode {action}{f' ({purpose})' if purpose else ''}"
-        case ReplicaRequest(change=change):
-            return f"{ACTION_VERBS[change.action]} {name} on {change.node}"
         case LockRequest(locked=locked):
             return "start no service" if locked else "start services again"
         case DrainRequest(drained=drained):

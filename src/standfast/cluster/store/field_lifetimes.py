@@ -7,9 +7,11 @@ Source: docs/dev/decisions/durable-store.md.
 
 from collections.abc import Callable, Mapping
 from enum import Enum, auto
+from typing import get_args
 
 from msgspec import Struct
 
+from standfast.cluster.state import OperatorRequest
 from standfast.conf.model import Cluster
 from standfast.services.state import lasting_values as lasting
 from standfast.services.state.record import ServiceRecord
@@ -184,24 +186,11 @@ LIFETIMES: Mapping[str, Mapping[str, Lifetime]] = {
     "CheckReport": _declare(_REPORT, "by round version at_s joined_s paths"),
     "FencePath": _declare(_REPORT, "victim method device agent proof text ms"),
     "DeviceFailure": _declare(_DISPLAY, "nodeid device times by at_s round said"),
-    "ServiceRequest": _declare(
-        _REQUEST, "id operation service asked_by target by_domain permanent results for_whole_clone"
-    ),
+    **{
+        kind.__name__: _declare(_REQUEST, " ".join(kind.__struct_fields__))
+        for kind in get_args(OperatorRequest)
+    },
     "StepResult": _declare(_REQUEST, "service code text owner"),
-    "ConfigRequest": _declare(_REQUEST, "id asked_by document cluster plan brought checked_by"),
-    "HaltRequest": _declare(_REQUEST, "id asked_by document cluster keeps_services"),
-    "LeaveRequest": _declare(_REQUEST, "id asked_by remove unless_busy"),
-    "OverrideRequest": _declare(_REQUEST, "id asked_by victim"),
-    "FenceIntentRequest": _declare(_REQUEST, "id asked_by asker victim incarnation because drill"),
-    "FencedRequest": _declare(_REQUEST, "id asked_by victim incarnation text runs because failed"),
-    "CheckRequest": _declare(_REQUEST, "id asked_by"),
-    "ExpectedRequest": _declare(_REQUEST, "id asked_by votes"),
-    "VotesRequest": _declare(_REQUEST, "id asked_by nodeid votes"),
-    "KillRequest": _declare(_REQUEST, "id asked_by nodeid"),
-    "LockRequest": _declare(_REQUEST, "id asked_by locked"),
-    "MaintenanceRequest": _declare(_REQUEST, "id asked_by action purpose plan force is_entering"),
-    "DrainRequest": _declare(_REQUEST, "id asked_by nodeid drained"),
-    "ReplicaRequest": _declare(_REQUEST, "id asked_by change"),
     "ChangeReplica": _declare(_REQUEST, "action service node data_id identity term"),
     "Outcome": _declare(_REQUEST, "request asked_by code owner text reason old_version new_version"),
     "Staging": _declare(_UPDATE, "request deadline_ms waiting failures"),

@@ -11,7 +11,6 @@ from standfast.cluster.maintenance.local_mode import get_maintenance
 from standfast.cluster.participant import Participant
 from standfast.cluster.participant_events import Event
 from standfast.cluster.state import (
-    LockRequest,
     OperatorRequest,
 )
 from standfast.ids import Incarnation, NodeId
@@ -19,6 +18,7 @@ from standfast.node.control.call_answers import (
     build_acknowledgement,
     build_exiting_failure,
 )
+from standfast.node.control.call_policy import CALL_POLICIES
 from standfast.node.control.config_handler import ConfigHandler
 from standfast.node.control.control_socket import ReplyCallback
 from standfast.node.control.fence_handler import FenceHandler
@@ -111,6 +111,9 @@ class CallHandler:
         self, call: control.OperatorCall, access_level: AccessLevel, reply: ReplyCallback
     ) -> None:
         """Handle a call, possibly replying later."""
+        if isinstance(call, control.RequestCall):
+            self._submit_request(call, reply)
+            return
         match call:
             case control.GetStatus():
                 self.status_watch.handle_status_call(call, reply)
@@ -151,9 +154,6 @@ class CallHandler:
                 self._services.change_maintenance(call, reply)
             case control.LeaveCluster():
                 self.membership.leave(call, reply)
-            case control.LockServices(locked=locked):
-                request = LockRequest(id=self.requests.allocate_id(), asked_by=self._nodeid, locked=locked)
-                self.requests.submit(request, lambda outcome: reply(build_acknowledgement(outcome)))
             case control.PlanAttributes():
                 self._forecaster.predict_service_moves(call, reply, reply)
             case control.DrainNode():
@@ -206,6 +206,12 @@ class CallHandler:
     def fence_stale_dlm_node(self, nodename: str) -> None:
         """Fence a member whose kernel locks conflict with this node's."""
         self._fencing.fence_stale_dlm_node(nodename, self._build_and_submit)
+
+    def _submit_request(self, call: control.RequestCall, reply: ReplyCallback) -> None:
+        build_request = CALL_POLICIES[type(call)].build_request
+        assert build_request is not None
+        request = build_request(call, self.requests.allocate_id(), self._nodeid)
+        self.requests.submit(request, lambda outcome: reply(build_acknowledgement(outcome)))
 
     def _ask_node(self, call: GetObjections | InspectStorage, reply: ReplyCallback) -> None:
         if (nodeid := self._context.resolve_node(call.nodename, reply)) is not None:

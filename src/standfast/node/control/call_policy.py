@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from standfast.cluster.attributes.values import get_attribute_key, list_attributes
 from standfast.cluster.replication.replica import Session
-from standfast.cluster.state import ClusterState
+from standfast.cluster.state import ClusterState, LockRequest, OperatorRequest
 from standfast.conf.instances import get_configured_name
 from standfast.ids import NodeId
 from standfast.node.control.node_lookup import find_node
@@ -50,10 +50,14 @@ class CallContext(Struct, frozen=True):
 
 
 class CallPolicy(Struct, frozen=True):
-    """The access level that a call needs, and the function that lists its changes; None if it changes nothing."""
+    """The access level that a call needs, and the function that lists its changes; None if it changes nothing.
+
+    For a RequestCall, `build_request` makes the replicated request from the call, a request ID and the local node.
+    """
 
     level: AccessLevel
     list_changes: Callable[[Any, CallContext], Iterator[Change]] | None
+    build_request: Callable[[Any, str, NodeId], OperatorRequest] | None = None
 
 
 def _list_service_changes(call: control.OperateService, context: CallContext) -> Iterator[Change]:
@@ -279,7 +283,11 @@ CALL_POLICIES: Mapping[type, CallPolicy] = {
     control.DrainNodes: CallPolicy(_ALL, _list_standby_changes),
     control.KillNode: CallPolicy(_ALL, _list_kill),
     control.LeaveCluster: CallPolicy(_ALL, _list_leave),
-    control.LockServices: CallPolicy(_ALL, _list_lock_changes),
+    control.LockServices: CallPolicy(
+        _ALL,
+        _list_lock_changes,
+        lambda call, request_id, me: LockRequest(id=request_id, asked_by=me, locked=call.locked),
+    ),
     control.SetExpectedVotes: CallPolicy(_ALL, _list_vote_changes),
     control.SetNodeVotes: CallPolicy(_ALL, _list_vote_changes),
     control.SwitchManager: CallPolicy(_ALL, _list_manager_change),

@@ -153,6 +153,9 @@ class KillNode(Struct, frozen=True, tag="kill"):
     nodename: str
 
 
+RequestCall = LockServices
+"""Calls that only submit one replicated request, which their row in node/control/call_policy.py builds."""
+
 OperatorCall = (
     GetStatus
     | AwaitStatus
@@ -161,7 +164,7 @@ OperatorCall = (
     | PlanOperation
     | PlanOperations
     | PlanAttributes
-    | LockServices
+    | RequestCall
     | ChangeMaintenance
     | ChangeReplica
     | DrainNode
