@@ -18,7 +18,17 @@ from tests.corosync.waiting import eventually
 from standfast.fencing.power_probe import REQUEST_PAUSE_MS
 
 SLOW_S, HANG_S = 0.3, 8.0
-BEHAVIOURS = ("normal", "normal", "normal", "slow", "slow", "hangs", "fails", "power returns")
+BEHAVIOURS = (
+    "normal",
+    "normal",
+    "normal",
+    "slow",
+    "slow",
+    "hangs",
+    "fails",
+    "power returns",
+    "a survivor stalls",
+)
 STALLS_S = {2: (0.7, 3.5), 3: (0.7, 4.5)}  # the tolerance, less a second for a busy machine
 LOSS = "Failed to receive the leave message"  # corosync's words for a member that it has given up
 
@@ -29,6 +39,7 @@ class Device:
     def __init__(self):
         self.behaviour = "normal"
         self.has_labels = True  # a BMC cannot say which machine it controls
+        self.before_status = lambda: None
         self.requests = []  # time, action and node
 
     def answer(self, action, node, switch):
@@ -37,6 +48,7 @@ class Device:
             return "error this device has no list"
         if action != "status":
             return switch(action, node)
+        self.before_status()
         behaviour, self.behaviour = self.behaviour, "normal"
         if behaviour == "fails":
             return "error the session limit is reached"
@@ -85,6 +97,11 @@ class ProbedTown:
         self.await_pause(node)
         self.device.behaviour, began_ms = behaviour, time.time() * 1000
         town.lab.kill(node)
+        if behaviour == "a survivor stalls" and (others := set(town.others(node)) - {watcher}):
+            town.passes(150)  # too short a silence to be suspected before the dead node is
+            town.lab.freeze(min(others))
+            town.passes(1000 * STALLS_S[3][1] - 400)
+            town.lab.thaw(min(others))
 
         def find(event):
             return [one for one in self.list_events(watcher, event) if one.at_ms >= began_ms]

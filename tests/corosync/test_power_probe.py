@@ -36,6 +36,22 @@ def test_node_that_is_off_is_expelled_by_the_probe_and_a_stalled_one_stays(nodes
         assert "(corosync's token and consensus timeouts)" in probed.run("vapp1", "why", "vapp2")
 
 
+def test_probe_waits_for_a_survivor_that_has_just_stalled():
+    need_corosync()
+    with probed_town(3) as probed:
+        town = probed.town.begin()
+        probed.device.before_status = lambda: town.lab.freeze("vapp3")
+        town.lab.kill("vapp2")
+        eventually(lambda: probed.list_events("vapp1", "power.found-off"))
+        probed.device.before_status = lambda: None
+        town.passes(300)
+        is_forced = "Forcing into GATHER" in town.log()
+        town.lab.thaw("vapp3")
+        eventually(lambda: probed.list_events("vapp1", "fence.done"))
+        assert not is_forced
+        assert "quorum.lost" not in town.log()
+
+
 def test_device_without_labels_qualifies_after_a_drill_and_one_of_two_links_may_break():
     need_corosync()
     device = Device()

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from standfast.ledger.line_fields import get_fence_failure, get_fencing_node, get_observation
 from standfast.ledger.sentences import describe_event
-from standfast.wire.ledger import DAEMON_STARTED, FOUND_OFF, PROBED, LedgerLine
+from standfast.wire.ledger import DAEMON_STARTED, FOUND_OFF, PROBED, WOKE, LedgerLine
 
 BEFORE_MS = 60_000  # observations up to this long before the loss belong to it
 AFTER_MS = 2_000  # events this close to the loss are simultaneous with it
@@ -22,7 +22,7 @@ _OBSERVATION_EVENTS = frozenset(
         "node.gives-way",
         "engine.notice",
         "corosync.gone",
-        "daemon.woke",
+        WOKE,
         "daemon.ended",
         PROBED,
         FOUND_OFF,
@@ -178,9 +178,12 @@ def _list_observations(lines: Sequence[LedgerLine], first: str) -> tuple[NodeObs
 
 def _build_detection_phase(loss: LedgerLine, near: Sequence[LedgerLine], *, is_probed: bool) -> FencingPhase:
     """Return the phase until the other nodes declared the node lost. A stall that passed is no part of it."""
-    heard = _list_observations([line for line in near if line.event != PROBED], loss.subject)
+    signs = [
+        line for line in near if line.event != PROBED and (line.event != WOKE or line.subject == loss.subject)
+    ]
+    heard = _list_observations(signs, loss.subject)
     trouble_ms = loss.at_ms - min((said.at_ms for said in heard), default=loss.at_ms)
-    if trouble_ms > loss.silent_ms + AFTER_MS:
+    if trouble_ms > loss.silent_ms + AFTER_MS and not is_probed:
         return FencingPhase(
             trouble_ms, "from the first sign of trouble until the other nodes declared it lost"
         )

@@ -127,7 +127,7 @@ HOOK = AgentDeclaration(
     rules={
         "after_start": Rule(ParameterRole.START, check_command),
         "before_stop": Rule(ParameterRole.START, check_command),
-        "deadline": Rule(ParameterRole.TUNING, expect_number(600)),
+        "deadline": Rule(ParameterRole.TUNING, expect_number(600, "a whole number", lowest=1)),
     },
     is_overridable=True,
 )

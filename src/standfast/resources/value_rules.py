@@ -52,10 +52,11 @@ def expect_pattern(pattern: str, expected: str) -> Check:
     return make_predicate_check(lambda text: re.fullmatch(pattern, text), expected)
 
 
-def expect_number(highest: int, what: str = "a number") -> Check:
-    """Return a check for an integer from 0 to `highest`."""
+def expect_number(highest: int, what: str = "a number", *, lowest: int = 0) -> Check:
+    """Return a check for an integer from `lowest` to `highest`."""
     return make_predicate_check(
-        lambda text: text.isascii() and text.isdigit() and int(text) <= highest, f"{what} from 0 to {highest}"
+        lambda text: text.isascii() and text.isdigit() and lowest <= int(text) <= highest,
+        f"{what} from {lowest} to {highest}",
     )
 
 

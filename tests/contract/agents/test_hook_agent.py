@@ -26,8 +26,8 @@ def test_failures_and_missed_deadlines_are_only_reported(tmp_path: Path, server:
     (started, first), (stopped, second) = (bench.agent("hook", one, **commands) for one in ("start", "stop"))
 
     assert (started, stopped) == (0, 0)
-    assert "after_start exited with status 3: not paused" in first
-    assert "before_stop was killed at its deadline of 1 s" in second
+    assert "exited with status 3: not paused; run the command" in first
+    assert "was killed at its deadline of 1 s" in second
     assert eventually(lambda: not Path("/proc", pid.read_text().strip(), "cwd").exists())
     status, text = bench.agent("hook", "start", after_start="/missing")
-    assert (status, "after_start could not be run" in text) == (0, True)
+    assert (status, "could not be run: /missing is missing" in text) == (0, True)

@@ -41,6 +41,8 @@ def reset_clients(interface: Interface, address: Address) -> Iterator[None]:
         with contextlib.suppress(OperationError):
             destroy_sockets(address)
         yield
+        with contextlib.suppress(OperationError):
+            destroy_sockets(address)  # of clients that reconnected before the address was gone
         with contextlib.suppress(OSError):
             if sockets is not None and os.fork() == 0:
                 try:

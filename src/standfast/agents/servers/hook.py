@@ -20,6 +20,7 @@ from standfast.decoding import collapse_to_line
 
 DEADLINE_S = 5
 OUTPUT_BYTES_MAX = 400  # of the end of a command's output, for the log
+REMEDY = "run the command yourself if it is still needed, or change it with: standfast resource set"
 
 
 def _locate_marker(env: Mapping[str, str]) -> Path:
@@ -50,6 +51,7 @@ def _run_hook(env: Mapping[str, str], name: str, out: TextIO) -> None:
     deadline_s = min(
         contract.read_integer_parameter(env, "deadline") or DEADLINE_S, contract.time_left_s(env) / 2
     )
+    hook = f'{name} of hook "{contract.parameter(env, "name")}"'
     try:
         # A file, because a pipe would stay open in any process that the command leaves running.
         with tempfile.TemporaryFile(dir=_locate_marker(env).parent) as output:
@@ -57,12 +59,13 @@ def _run_hook(env: Mapping[str, str], name: str, out: TextIO) -> None:
             output.seek(max(0, output.tell() - OUTPUT_BYTES_MAX))
             text = collapse_to_line(output.read().decode(errors="replace"), OUTPUT_BYTES_MAX)
     except (OSError, ValueError, OperationError) as error:
-        contract.warn(out, f"{name} could not be run: {error}")
+        contract.warn(out, f"{hook} could not be run: {error}; {REMEDY}")
         return
     if status is None:
-        contract.warn(out, f"{name} was killed at its deadline of {deadline_s:g} s, and the service goes on")
+        contract.warn(out, f"{hook} was killed at its deadline of {deadline_s:g} s; {REMEDY}")
     elif status:
-        contract.warn(out, f"{name} exited with status {status}{f': {text}' if text else ''}")
+        output_text = f": {text.replace('; ', ', ')}" if text else ""
+        contract.warn(out, f"{hook} exited with status {status}{output_text}; {REMEDY}")
 
 
 def _run_command(
@@ -71,8 +74,10 @@ def _run_command(
     """Return a command's exit status, or None if it and its process group had to be killed."""
     user = contract.parameter(env, "user")
     account = require_user(user) if user else None
+    if not os.access(words[0], os.X_OK):
+        raise OperationError(Exit.GENERIC, f"{words[0]} is missing or not executable")
     process = subprocess.Popen(
-        words,
+        ["timeout", "--signal=KILL", f"{deadline_s + 1:.1f}", *words],  # in case this agent is killed
         stdin=subprocess.DEVNULL,
         stdout=output,
         stderr=output,

@@ -8,11 +8,15 @@ from standfast.wire.control.fencing import ProbeReport
 SUBJECT = "power probe"
 
 
-def assess_power_probe(probes: Sequence[ProbeReport], *, is_on: bool) -> Iterator[Finding]:
+def assess_power_probe(
+    probes: Sequence[ProbeReport], *, is_on: bool, is_suspended: bool = False
+) -> Iterator[Finding]:
     """Yield the nodes that qualify, and the reason of each other one. Those are warnings only if the probe is on."""
     fit = ", ".join(one.node for one in probes if not one.obstacle)
     if fit and is_on:
-        yield Finding(Grade.OK, SUBJECT, f"used for {fit}")
+        yield Finding(
+            Grade.OK, SUBJECT, f"used for {fit}{' once maintenance mode ends' if is_suspended else ''}"
+        )
     elif fit:
         what = f"off, but it would speed up the failover after a power loss of {fit}"
         yield Finding(Grade.OK, SUBJECT, what, "turn it on with: standfast config set power_probe=1")

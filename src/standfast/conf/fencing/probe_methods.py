@@ -7,11 +7,12 @@ from collections.abc import Iterator
 
 from msgspec.structs import replace
 
-from standfast.conf.fencing.fence_agent_quirks import WATCHDOG, agent_name
+from standfast.conf.fencing.fence_agent_quirks import MANUAL, WATCHDOG, agent_name
 from standfast.conf.fencing.fence_effects import OffProof, get_fence_effect
 from standfast.conf.fencing.fence_option_names import ACTION_KEYS, normalize_option_name
 from standfast.conf.fencing.self_fencing import is_self_fencing
 from standfast.conf.model import ClusterNode, FenceMethod, FenceStep
+from standfast.conf.syntax.values import read_flag
 
 
 def list_probe_methods(node: ClusterNode) -> tuple[FenceMethod, ...]:
@@ -58,8 +59,13 @@ def _explain_unfit_device(step: FenceStep) -> str:
     effect, where = get_fence_effect(step), f'device "{step.device}" ({agent_name(step.agent)})'
     if effect.needs_unfencing:
         return f"{where} does not switch power"
+    if agent_name(step.agent) in MANUAL:
+        return f"{where} cannot report whether a node is off"
     if not effect.is_off_final:
         return f"{where} is not known to tell a node that is off from one that is suspended or migrating"
-    if any(normalize_option_name(name) == "missing_as_off" for name, _ in step.arguments):
+    if any(
+        normalize_option_name(name) == "missing_as_off" and read_flag(value.strip()) is not False
+        for name, value in step.arguments
+    ):
         return f"{where} has missing_as_off, so it reports a node that it cannot find as off"
     return ""

@@ -67,7 +67,8 @@ class RingControl:
             def has_begun() -> bool:
                 return self._read(_JOINS) != dead.joins
 
-            if not is_pending():
+            # The first write starts the consensus timeout, which a stalled survivor would have to beat.
+            if not (self._await_packets(dead.survivors, is_pending) and is_pending()):
                 return False
             # Just after the token timeout, a write would expel the survivors, whose join messages are under way.
             if not has_begun() and (not dead.survivors or time.monotonic() < dead.token_valid_s):
@@ -76,6 +77,14 @@ class RingControl:
                 return False
             settings.write(_FORCE_GATHER, "yes")
             return True
+
+    def _await_packets(self, survivors: Collection[NodeId], is_pending: Callable[[], bool]) -> bool:
+        """Wait for a new packet from each survivor."""
+        before = {nodeid: self._count_packets(nodeid, "total") for nodeid in survivors}
+        return _wait_for(
+            lambda: all(self._count_packets(nodeid, "total") > count for nodeid, count in before.items()),
+            is_pending,
+        )
 
     def _await_survivors(self, survivors: Collection[NodeId], is_pending: Callable[[], bool]) -> bool:
         """Wait until corosync has a join message from each survivor. It forgets them whenever it begins again."""

@@ -61,6 +61,21 @@ def test_trouble_that_was_long_before_the_loss_counts() -> None:
     assert found.stretches[0].ms == 30_000
 
 
+def test_earlier_stall_of_another_node_is_no_part_of_the_detection() -> None:
+    lines = told(
+        (
+            10,
+            "daemon.woke",
+            "vapp3",
+            {"text": "it stalled for 4000 ms", "told_by": "vapp3", "silent_ms": 4000},
+        ),
+        (30, "member.lost", "vapp1", {"text": UNANSWERED, "silent_ms": 7000}),
+        (30, "fence.victim", "vapp1", {"text": UNANSWERED}),
+        (31, "fence.done", "vapp1", {"text": "member"}),
+    )
+    assert find_last_fencing(lines, "vapp1", NODES, START_MS + 60_000).stretches[0].ms == 7000
+
+
 def test_node_that_gave_signs_of_life_when_nobody_heard_it_was_cut_off() -> None:
     for alive_s, is_cut_off in ((9, True), (4, False)):  # the others heard it until second 5
         back = (
