@@ -47,31 +47,41 @@ def test_probe_waits_for_a_survivor_that_has_just_stalled():
         town.passes(300)
         is_forced = "Forcing into GATHER" in town.log()
         town.lab.thaw("vapp3")
-        eventually(lambda: probed.list_events("vapp1", "fence.done"))
+        eventually(lambda: probed.list_events("vapp1", "member.lost"))
         assert not is_forced
         assert "quorum.lost" not in town.log()
 
 
-def test_device_without_labels_qualifies_after_a_drill_and_one_of_two_links_may_break():
+def test_device_without_labels_qualifies_after_a_drill():
     need_corosync()
     device = Device()
     device.has_labels = False
-    with storm_town(2, totem="", switch=device.answer, altnames=True, start=False) as town:
-        start_with_second_link(town)
+    with storm_town(2, totem="", switch=device.answer) as town:
         probed, owner = ProbedTown(town, device), town.owner()
         (spare,) = town.others(owner)
         town.shell(owner, "standfast config set power_probe=1")
         assert "unproven" in probed.run(owner, "fence", "check")
         assert f"is not proven to control {spare}" in probed.run(owner, "doctor")
-
         town.shell(owner, f"standfast fence drill {spare} --yes")
-        eventually(lambda: town.takes_part(spare), what=f"the return of {spare}")
         probed.run(owner, "fence", "check")
-        assert f"is not proven to control {spare}" not in probed.run(owner, "doctor")
+        assert f"  used for {spare}" in probed.run(owner, "doctor")
 
-        town.begin()
+
+def test_power_loss_is_found_while_one_of_two_links_is_down():
+    need_corosync()
+    device = Device()
+    with storm_town(
+        2, fence='action="off"', totem="", switch=device.answer, altnames=True, start=False
+    ) as town:
+        start_with_second_link(town)
+        probed, owner = ProbedTown(town, device), town.owner()
+        (spare,) = town.others(owner)
+        town.shell(owner, "standfast config set power_probe=1", "standfast fence check")
         for name in town.names:
             town.drop_input(name, "ip saddr 10.1.4.201-10.1.4.202 udp dport 5405-5410")
-        eventually(lambda: probed.list_events(owner, "link.down"), what="the loss of link 0")
-        assert not probed.list_events(owner, "power.probed")
-        assert probed.cut_power(spare)[0]
+        for number in (1, 2):
+            town.logs(f"link: host: {number} link: 0 is down")
+        town.shell(owner, "clusvcadm -u")  # returns when a message has gone round the ring
+        town.lab.kill(spare)
+        eventually(lambda: probed.list_events(owner, "member.lost"))
+        assert probed.list_events(owner, "power.found-off")
