@@ -9,7 +9,7 @@ import time
 from pathlib import Path
 from statistics import median
 
-from tests.processes.daemon.town import Node, Town, eventually, town
+from tests.processes.daemon.rig import Node, Rig, eventually, rig
 
 RUNS = 10
 MANY = 100
@@ -24,7 +24,7 @@ case "$1" in start) touch "$place" ;; stop) rm -f "$place" ;; esac
 class Change:
     """One update, proposed on the first node."""
 
-    def __init__(self, made: Town, version: int, services: str) -> None:
+    def __init__(self, made: Rig, version: int, services: str) -> None:
         path = made.folder / "new.conf"
         path.write_text(made.conf(services, version=version))
         path.chmod(0o640)
@@ -58,7 +58,7 @@ class Change:
         return status is not None and status.config_version >= self._version
 
 
-def element(made: Town, name: str) -> str:
+def element(made: Rig, name: str) -> str:
     """A service that is one script."""
     path = made.script(name, text=SCRIPT)
     return f'<service name="{name}"><script name="{name}" file="{path}"/></service>\n'
@@ -67,7 +67,7 @@ def element(made: Town, name: str) -> str:
 def main() -> int:
     """Measure and print; return 1 if the limit is exceeded."""
     version, small, one = 1, list[float](), list[float]()
-    with town("vapp1", "vapp2", "vapp3") as made:
+    with rig("vapp1", "vapp2", "vapp3") as made:
         made.start(made.conf())
         for number in range(RUNS):
             version += 2

@@ -12,8 +12,8 @@ from itertools import cycle, islice, product
 from statistics import median
 
 from msgspec import Struct
-from tests.corosync.storm_lab import storm_town
-from tests.corosync.storm_town import Town, now_ms
+from tests.corosync.storm_lab import storm_rig
+from tests.corosync.storm_rig import Rig, now_ms
 from tests.corosync.waiting import eventually
 
 from standfast.lab.client_protocol import DaemonAction
@@ -50,47 +50,47 @@ class PowerSwitch:
         return "error no route to the power switch" if name == self.spared else lab(action, name)
 
 
-def bring_up(town: Town) -> None:
+def bring_up(rig: Rig) -> None:
     """Restore the network, start what is off, and wait until both nodes take part and know their router."""
-    town.lab.heal()
-    for machine in town.lab.status().machines:
-        if machine.name in town.names and machine.daemon_pid is None:
-            if machine.name not in town.powered():
-                town.lab.power_on(machine.name)
-            town.shell(machine.name, f"ip route add default via {ROUTER}")
-            town.lab.operate_daemon(machine.name, DaemonAction.START)
-    memories = [town.lab.place.get_machine_root(name) / "var/lib/standfast/race.json" for name in town.names]
-    eventually(lambda: all(map(town.takes_part, town.names)), what="both nodes to join")
+    rig.lab.heal()
+    for machine in rig.lab.status().machines:
+        if machine.name in rig.names and machine.daemon_pid is None:
+            if machine.name not in rig.powered():
+                rig.lab.power_on(machine.name)
+            rig.shell(machine.name, f"ip route add default via {ROUTER}")
+            rig.lab.operate_daemon(machine.name, DaemonAction.START)
+    memories = [rig.lab.place.get_machine_root(name) / "var/lib/standfast/race.json" for name in rig.names]
+    eventually(lambda: all(map(rig.takes_part, rig.names)), what="both nodes to join")
     eventually(
         lambda: all(file.exists() and ROUTER in file.read_text() for file in memories), what="the router"
     )
 
 
-def has_victim(town: Town, on: str) -> bool:
+def has_victim(rig: Rig, on: str) -> bool:
     """Whether a node that is on still wants to fence."""
-    status = town.status(on)
-    return on in town.powered() and (status is None or any(node.victim for node in status.nodes))
+    status = rig.status(on)
+    return on in rig.powered() and (status is None or any(node.victim for node in status.nodes))
 
 
-def cut(town: Town, switch: PowerSwitch, kind: Kind) -> float | None:
+def cut(rig: Rig, switch: PowerSwitch, kind: Kind) -> float | None:
     """Cut a node off, and return after how many seconds the other serves alone; None where that one was switched off."""
-    owner = town.owner()
-    victim = owner if kind.is_owner else town.others(owner)[0]
-    (reachable,) = town.others(victim)
+    owner = rig.owner()
+    victim = owner if kind.is_owner else rig.others(owner)[0]
+    (reachable,) = rig.others(victim)
     switch.spared = "" if kind.reaches_switch else reachable
     began_ms = now_ms()
     if kind.loses_link:
-        town.shell(victim, "ip link set eth0 down")
+        rig.shell(victim, "ip link set eth0 down")
     else:
-        town.lab.cut(victim, CORE)
-        town.lab.cut(victim, reachable)
-    eventually(lambda: town.powered() != town.names, what="a fencing")
-    if reachable not in town.powered():
+        rig.lab.cut(victim, CORE)
+        rig.lab.cut(victim, reachable)
+    eventually(lambda: rig.powered() != rig.names, what="a fencing")
+    if reachable not in rig.powered():
         return None
-    served_ms = town.answers(reachable)
-    eventually(lambda: not has_victim(town, reachable), what="the end of the fencing")
+    served_ms = rig.answers(reachable)
+    eventually(lambda: not has_victim(rig, reachable), what="the end of the fencing")
     switch.spared = ""
-    return (served_ms - began_ms) / 1000 if town.powered() == (reachable,) else None
+    return (served_ms - began_ms) / 1000 if rig.powered() == (reachable,) else None
 
 
 def main() -> int:
@@ -101,16 +101,16 @@ def main() -> int:
     kinds = [Kind(*choice) for choice in product((True, False), repeat=3)]
     times_s: dict[Kind, list[float]] = {}
     switch = PowerSwitch()
-    with storm_town(2, fence='action="off"', switch=switch.answer, totem=TOTEM, start=False) as town:
+    with storm_rig(2, fence='action="off"', switch=switch.answer, totem=TOTEM, start=False) as rig:
         for number, kind in enumerate(islice(cycle(kinds), CUTS), 1):
-            bring_up(town)
-            took_s = cut(town.begin(), switch, kind)
+            bring_up(rig)
+            took_s = cut(rig.begin(), switch, kind)
             if took_s is None:
-                print(f"{town.log()}cut {number}: {kind.text}; only these are on: {town.powered()}")
+                print(f"{rig.log()}cut {number}: {kind.text}; only these are on: {rig.powered()}")
                 return 1
             times_s.setdefault(kind, []).append(took_s)
             print(f"cut {number}: {kind.text}: {took_s:.1f} s", flush=True)
-        town.check_address()
+        rig.check_address()
     print(
         f"in {CUTS} of {CUTS} partitions, only the reachable node ran the service, after (median, longest):"
     )

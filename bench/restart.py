@@ -11,7 +11,7 @@ import time
 from datetime import datetime
 from pathlib import Path
 
-from tests.processes.daemon.town import Node, Town, eventually, town
+from tests.processes.daemon.rig import Node, Rig, eventually, rig
 
 from standfast.ids import ServiceName
 from standfast.node.services.restart_backoff import FREE_FAILURES
@@ -29,7 +29,7 @@ STEPS = {
 KINDS = ("process", "script")
 
 
-def service_of(made: Town, kind: str) -> str:
+def service_of(made: Rig, kind: str) -> str:
     """A service that is one program: started by its agent, or left running by a script."""
     if kind == "script":
         return made.service("nap")
@@ -53,7 +53,7 @@ def steps_after(node: Node, began: datetime) -> dict[str, float]:
 def measure(kind: str) -> dict[str, float]:
     """Kill the process again and again; return the median of each step."""
     seen: dict[str, list[float]] = {event: [] for event in STEPS}
-    with town("vapp1") as made:
+    with rig("vapp1") as made:
         made.start(made.conf(service_of(made, kind), rm='status_poll_interval="36000"'))
         node = made.owner("nap")
         for run in range(RUNS):

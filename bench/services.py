@@ -9,7 +9,7 @@ import signal
 import time
 from pathlib import Path
 
-from tests.processes.daemon.town import Node, Town, eventually, town
+from tests.processes.daemon.rig import Node, Rig, eventually, rig
 
 SERVICES = int(os.environ.get("STANDFAST_BENCH_SERVICES", "300"))
 INTERVAL_S = 10  # of the status checks, and of the daemon's timer
@@ -28,7 +28,7 @@ esac
 """
 
 
-def services(cluster: Town) -> str:
+def services(cluster: Rig) -> str:
     """Return the elements of all services."""
     action = f'<action name="status" interval="{INTERVAL_S}s"/>'
     elements = []
@@ -64,7 +64,7 @@ def pauses_s(nodes: list[Node]) -> list[float]:
 
 def main() -> None:
     """Measure and print one line for each step."""
-    with town("vapp1", "vapp2", "vapp3") as cluster:
+    with rig("vapp1", "vapp2", "vapp3") as cluster:
         for node in cluster.nodes:
             (node.root / "notes").mkdir()
         conf = cluster.conf(services(cluster), rm=f'status_poll_interval="{INTERVAL_S}"')

@@ -8,7 +8,7 @@ import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from tests.corosync.storm_lab import storm_town
+from tests.corosync.storm_lab import storm_rig
 
 from standfast.conf.corosync.timers import compute_detection_delay, compute_stall_tolerance_ms
 from standfast.conf.load import load
@@ -49,17 +49,17 @@ def _count_losses(lab: Lab) -> int:
 def measure_setting(name: str) -> str:
     """Return the table row for one choice of timers."""
     totem, has_two_links = SETTINGS[name]
-    with storm_town(2, fence='action="off"', totem=totem, altnames=has_two_links, start=False) as town:
-        hosts = [f"echo 10.1.5.{number} {node}-b >>/etc/hosts" for number, node in enumerate(town.names, 1)]
-        for number, node in enumerate(town.names, 1):
-            town.shell(node, f"ip address add 10.1.5.{number}/24 dev eth0", *hosts)
-        for node in town.names:
-            town.lab.operate_daemon(node, DaemonAction.START)
-        owner = town.owner()
-        cluster = load("cluster.conf", town.shell(owner, "cat /etc/cluster/cluster.conf").encode()).cluster
+    with storm_rig(2, fence='action="off"', totem=totem, altnames=has_two_links, start=False) as rig:
+        hosts = [f"echo 10.1.5.{number} {node}-b >>/etc/hosts" for number, node in enumerate(rig.names, 1)]
+        for number, node in enumerate(rig.names, 1):
+            rig.shell(node, f"ip address add 10.1.5.{number}/24 dev eth0", *hosts)
+        for node in rig.names:
+            rig.lab.operate_daemon(node, DaemonAction.START)
+        owner = rig.owner()
+        cluster = load("cluster.conf", rig.shell(owner, "cat /etc/cluster/cluster.conf").encode()).cluster
         assert cluster is not None
         late, computed_s = compute_detection_delay(cluster), compute_stall_tolerance_ms(cluster) / 1000
-        survived_s = measure_longest_stall_s(town.lab, owner, round(computed_s - 3 * STEP_S, 1))
+        survived_s = measure_longest_stall_s(rig.lab, owner, round(computed_s - 3 * STEP_S, 1))
     return f"{name:40}{(late.ms + late.unsure_ms) / 1000:10.1f}{computed_s:12.1f}{survived_s:12.1f}"
 
 

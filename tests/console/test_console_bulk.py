@@ -6,20 +6,20 @@ from urllib.parse import urlencode
 import pytest
 from lxml import html
 from tests.console.browser import running_console, signed_in
+from tests.processes.daemon.rig import eventually, rig
 from tests.processes.daemon.test_service_commands import FAIL_ON_REQUEST, run
 from tests.processes.daemon.test_several_services import HOLD_ON_REQUEST
-from tests.processes.daemon.town import eventually, town
 from tests.processes.ricci.test_ricci_agent import agent, new_code
 
 pytestmark = pytest.mark.lab
 
-ONE = "/clusters/town"
+ONE = "/clusters/rig"
 EMPTY = [f"site{number}" for number in range(70)]  # more than a command line can name
 
 
 @pytest.fixture(scope="module")
 def cluster():
-    with town() as made:
+    with rig() as made:
         domains = "".join(
             f'<failoverdomain name="{name}"><failoverdomainnode name="{name}"/></failoverdomain>'
             for name in ("vapp1", "vapp2")
@@ -105,7 +105,7 @@ def test_node_filter_stops_only_that_nodes_copies_and_can_be_cancelled(admin, cl
     assert "Cancel the remaining steps" in admin.get(f"/tasks/{task}").text
     assert (
         admin.call(
-            "/api/users", name="kim", password="correct horse", grants={"clusters": {"town": ["view"]}}
+            "/api/users", name="kim", password="correct horse", grants={"clusters": {"rig": ["view"]}}
         ).status
         == 200
     )

@@ -7,37 +7,37 @@ import pytest
 from lxml import html
 from tests.console.browser import Answer, Browser, running_console, signed_in
 from tests.plugs import Plugs
-from tests.processes.daemon.town import Town, town
+from tests.processes.daemon.rig import Rig, rig
 from tests.processes.ricci.test_ricci_agent import agent, new_code
 
 pytestmark = pytest.mark.lab
 
-CONFIGURATION = "/clusters/town/configuration"
+CONFIGURATION = "/clusters/rig/configuration"
 
 
 @pytest.fixture(scope="module")
-def cluster() -> Iterator[Town]:
-    with town("vapp1", "vapp2") as found:
+def cluster() -> Iterator[Rig]:
+    with rig("vapp1", "vapp2") as found:
         found.start(found.conf(found.service("web")))
         found.owner("web")
         yield found
 
 
 @pytest.fixture(scope="module")
-def admin(cluster: Town, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Browser]:
+def admin(cluster: Rig, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Browser]:
     data = tmp_path_factory.mktemp("console") / "data"
     node = cluster.nodes[0]
     with agent(node) as port, running_console(data) as lines:
         browser = signed_in(data, lines)
         answer = browser.call("/api/clusters", address=f"127.0.0.1:{port}", code=new_code(node))
-        assert answer.json == {"id": "town"}, answer.text
+        assert answer.json == {"id": "rig"}, answer.text
         yield browser
 
 
 @pytest.fixture(scope="module")
 def kim(admin: Browser) -> Browser:
     """Somebody else who may change the configuration."""
-    rights = {"clusters": {"town": ["view", "config"]}}
+    rights = {"clusters": {"rig": ["view", "config"]}}
     assert admin.call("/api/users", name="kim", password="correct horse", grants=rights).status == 200
     browser = admin.another()
     assert browser.send("/login", user="kim", password="correct horse").status == 303
@@ -51,90 +51,86 @@ def ended(admin: Browser, task: str) -> str:
     return f"{last}" + "".join(piece["text"] for piece in admin.get(f"/api/tasks/{task}/output").json)
 
 
-def test_configuration_is_planned_and_applied_and_nobody_overwrites_it(admin: Browser, cluster: Town) -> None:
-    config = admin.get("/api/clusters/town/config").json
+def test_configuration_is_planned_and_applied_and_nobody_overwrites_it(admin: Browser, cluster: Rig) -> None:
+    config = admin.get("/api/clusters/rig/config").json
     assert config["version"] == 1
     assert (cluster.nodes[0].conf.read_text() == config["text"]) == ("****" not in config["text"])
     edited = config["text"].replace('<service name="web"', '<service recovery="relocate" name="web"')
-    plan = admin.call("/api/clusters/town/config/plan", version=1, text=edited).json
+    plan = admin.call("/api/clusters/rig/config/plan", version=1, text=edited).json
     assert (plan["old"], plan["new"], plan["refusals"]) == (1, 2, [])
-    task = admin.call("/api/clusters/town/config/apply", version=1, text=edited, plan=plan["id"]).json
+    task = admin.call("/api/clusters/rig/config/apply", version=1, text=edited, plan=plan["id"]).json
     assert "Version 2 is active on every member" in ended(admin, task["id"])
-    late = admin.call("/api/clusters/town/config/plan", version=1, text=config["text"])
+    late = admin.call("/api/clusters/rig/config/plan", version=1, text=config["text"])
     assert (late.status, late.json["code"], late.json["current"]["version"]) == (409, "config-changed", 2)
     assert "recovery" in "".join(late.json["differences"])
 
 
 def test_file_that_cannot_be_used_is_refused_with_its_findings(admin: Browser) -> None:
-    config = admin.get("/api/clusters/town/config").json
+    config = admin.get("/api/clusters/rig/config").json
     broken = config["text"].replace("</cluster>", "")
-    answer = admin.call("/api/clusters/town/config/plan", version=config["version"], text=broken)
+    answer = admin.call("/api/clusters/rig/config/plan", version=config["version"], text=broken)
     assert (answer.status, answer.json["code"]) == (400, "config-refused")
     assert "cluster.conf:" in answer.json["text"]
 
 
 def test_viewer_cannot_test_a_guessed_password_with_a_plan(admin: Browser) -> None:
-    viewer, text = admin.another(), admin.get("/api/clusters/town/config").json["text"]
-    viewer.bearer = admin.call("/api/tokens", name="v", grants={"clusters": {"town": ["view"]}}).json[
-        "secret"
-    ]
+    viewer, text = admin.another(), admin.get("/api/clusters/rig/config").json["text"]
+    viewer.bearer = admin.call("/api/tokens", name="v", grants={"clusters": {"rig": ["view"]}}).json["secret"]
     for words in (["plan"], ["config", "plan"], ["apply", "-n"]):
-        answer = viewer.call("/api/clusters/town/run", arguments=["standfast", *words, "-"], stdin=text)
+        answer = viewer.call("/api/clusters/rig/run", arguments=["standfast", *words, "-"], stdin=text)
         assert answer.status == 403
 
 
 def test_unchanged_file_makes_no_version_and_an_invalid_one_no_task(admin: Browser) -> None:
-    config = admin.get("/api/clusters/town/config").json
-    plan = admin.call("/api/clusters/town/config/plan", **config).json
-    task = admin.call("/api/clusters/town/config/apply", **config, plan=plan["id"]).json
+    config = admin.get("/api/clusters/rig/config").json
+    plan = admin.call("/api/clusters/rig/config/plan", **config).json
+    task = admin.call("/api/clusters/rig/config/apply", **config, plan=plan["id"]).json
     assert (plan["new"], "unchanged" in ended(admin, task["id"])) == (config["version"], True)
     broken = {**config, "text": config["text"].replace('nodeid="2"', 'nodeid="1"')}
-    answer = admin.call("/api/clusters/town/config/apply", **broken, plan="x")
+    answer = admin.call("/api/clusters/rig/config/apply", **broken, plan="x")
     assert (answer.status, answer.json["code"], "nodeid" in answer.json["text"]) == (
         400,
         "config-refused",
         True,
     )
-    assert admin.get("/api/clusters/town/config").json == config
+    assert admin.get("/api/clusters/rig/config").json == config
 
 
 def test_plan_warns_of_a_program_that_the_nodes_lack(admin: Browser) -> None:
-    config = admin.get("/api/clusters/town/config").json
+    config = admin.get("/api/clusters/rig/config").json
     service = '<service name="new"><process name="p" command="/nowhere/daemon"/></service></rm>'
     text = config["text"].replace("</rm>", service)
-    plan = admin.call("/api/clusters/town/config/plan", version=config["version"], text=text).json
+    plan = admin.call("/api/clusters/rig/config/plan", version=config["version"], text=text).json
     assert [line for line in plan["warnings"] if "/nowhere/daemon" in line and "vapp1" in line]
 
 
-def test_service_is_moved_by_the_cluster_and_the_ledger_knows_who_asked(
-    admin: Browser, cluster: Town
-) -> None:
+def test_service_is_moved_by_the_cluster_and_the_ledger_knows_who_asked(admin: Browser, cluster: Rig) -> None:
     target = cluster.other(cluster.owner("web")).name
-    task = admin.call("/api/clusters/town/run", arguments=["standfast", "move", "web", target]).json
+    task = admin.call("/api/clusters/rig/run", arguments=["standfast", "move", "web", target]).json
     ended(admin, task["id"])
     assert cluster.owner("web").name == target
 
 
 def apply_draft(browser: Browser) -> str:
     """Do what the user's draft would do, by its page; return what the task has printed."""
-    plan = browser.get("/clusters/town/configuration/plan")
+    plan = browser.get("/clusters/rig/configuration/plan")
     name = re.search(r'name="plan" value="([^"]+)"', plan.text)
     assert name, plan.text
-    answer = browser.send("/clusters/town/configuration/apply", plan=name[1])
+    answer = browser.send("/clusters/rig/configuration/apply", plan=name[1])
     return ended(browser, answer.headers["location"].rpartition("/result/")[2])
 
 
-def test_two_who_edit_by_forms_at_once_lose_nothing(admin: Browser, cluster: Town, kim: Browser) -> None:
+def test_two_who_edit_by_forms_at_once_lose_nothing(admin: Browser, cluster: Rig, kim: Browser) -> None:
     """The second one sees both changes, and goes on with both."""
-    here = "/clusters/town/compose"
+    here = "/clusters/rig/compose"
     odd = "a b'\"&<;$(x)"
     for browser in (admin, kim):
-        browser.get("/clusters/town/services")
+        browser.get("/clusters/rig/services")
     web = {"at": "rm:/service:web", "a:name": "web", "a:priority": "7"}
     assert admin.send(f"{here}/part", **web).status == 303
     assert kim.send(f"{here}/part", kind="service", **{"a:name": odd, "a:autostart": "0"}).status == 303
     assert "is active on every member" in apply_draft(admin)
-    late = kim.get("/clusters/town/configuration/plan")
+    late = kim.get("/clusters/rig/configuration/plan")
     assert (late.status, late.headers["location"]) == (303, f"{here}/merge")
     page = kim.get(f"{here}/merge").text
     assert "<li>service web: priority (not set) becomes &#34;7&#34;" in page
@@ -161,10 +157,10 @@ def edit_text(browser: Browser, page: str, old: str, new: str) -> Answer:
 
 
 def test_failed_start_is_reported_and_rolled_back_and_a_stale_editor_merges(
-    admin: Browser, cluster: Town, kim: Browser
+    admin: Browser, cluster: Rig, kim: Browser
 ) -> None:
     before, stale_editor = cluster.nodes[0].conf.read_text(), kim.get(f"{CONFIGURATION}/text").text
-    version = admin.get("/api/clusters/town/config").json["version"]
+    version = admin.get("/api/clusters/rig/config").json["version"]
     typo = (
         '<service name="typo" recovery="disable"><process name="typo" command="/usr/bin/pyhton3"/></service>'
     )
@@ -184,7 +180,7 @@ def test_failed_start_is_reported_and_rolled_back_and_a_stale_editor_merges(
 
     edit_text(kim, stale_editor, "</rm>", "<!-- kim --></rm>")
     assert kim.get(f"{CONFIGURATION}/plan").headers["location"].endswith("/merge")
-    assert "service typo is added" in kim.get("/clusters/town/compose/merge").text
+    assert "service typo is added" in kim.get("/clusters/rig/compose/merge").text
     kim.send(f"{CONFIGURATION}/discard")
 
     assert admin.send(f"{CONFIGURATION}/{version}/rollback").status == 303
@@ -195,41 +191,39 @@ def test_failed_start_is_reported_and_rolled_back_and_a_stale_editor_merges(
 
 
 def test_fence_devices_of_a_node_are_checked_from_the_forms(admin: Browser) -> None:
-    admin.get("/clusters/town/fencing")
-    answer = admin.send("/clusters/town/compose/check", node="vapp2")
+    admin.get("/clusters/rig/fencing")
+    answer = admin.send("/clusters/rig/compose/check", node="vapp2")
     assert "checking the fence devices from every node" in ended(
         admin, answer.headers["location"].removeprefix("/tasks/")
     )
 
 
-def test_odd_password_reaches_its_fence_agent_and_nothing_else(admin: Browser, cluster: Town) -> None:
-    password, here = "hush a b'\"&<;$(x)", "/clusters/town/compose"
+def test_odd_password_reaches_its_fence_agent_and_nothing_else(admin: Browser, cluster: Rig) -> None:
+    password, here = "hush a b'\"&<;$(x)", "/clusters/rig/compose"
     plugs = Plugs(cluster.folder / "plugs", "2")
     (plugs.folder / "password").write_text(password)
     program = plugs.folder / "fence_plugs"
     program.write_text(
         program.read_text().replace("action=reboot ", "ps -ww -e -o args e >>processes\naction=reboot ")
     )
-    config = admin.get("/api/clusters/town/config").json
+    config = admin.get("/api/clusters/rig/config").json
     method = '<method name="plugs"><device name="plugs" plug="2"/></method>'
     text = config["text"].replace('plug="vapp2"/></method>', f'plug="vapp2"/></method>{method}')
     text = text.replace("</fencedevices>", f'<fencedevice name="plugs" agent="{program}"/></fencedevices>')
-    plan = admin.call("/api/clusters/town/config/plan", version=config["version"], text=text).json
-    task = admin.call(
-        "/api/clusters/town/config/apply", version=config["version"], text=text, plan=plan["id"]
-    )
+    plan = admin.call("/api/clusters/rig/config/plan", version=config["version"], text=text).json
+    task = admin.call("/api/clusters/rig/config/apply", version=config["version"], text=text, plan=plan["id"])
     ended(admin, task.json["id"])
 
     admin.get(f"{here}/fencing")
     device = {"at": "fencedevices:/fencedevice:plugs", "a:name": "plugs", "a:agent": str(program)}
     assert admin.send(f"{here}/part", **device, **{"a:passwd": password}).status == 303
-    shown = [admin.get(page).text for page in (f"{here}/fencing", "/clusters/town/configuration/plan")]
+    shown = [admin.get(page).text for page in (f"{here}/fencing", "/clusters/rig/configuration/plan")]
     shown.append(apply_draft(admin))
     check = admin.send(f"{here}/check", node="vapp2")
     shown.append(ended(admin, check.headers["location"].removeprefix("/tasks/")))
 
     assert f"passwd={password}" in plugs.lines
-    pages = ("/audit", "/clusters/town/configuration", "/clusters/town/story", "/api/clusters/town/config")
+    pages = ("/audit", "/clusters/rig/configuration", "/clusters/rig/story", "/api/clusters/rig/config")
     shown += [admin.get(page).text for page in pages] + [node.log for node in cluster.nodes]
     shown.append((plugs.folder / "processes").read_text(errors="replace"))
     assert [text for text in shown if "hush a b" in text] == []
@@ -238,9 +232,9 @@ def test_odd_password_reaches_its_fence_agent_and_nothing_else(admin: Browser, c
 @pytest.mark.parametrize(
     "command", ["standfast service disable web --yes", "standfast service freeze web", "clusvcadm -d web"]
 )
-def test_dry_run_changes_nothing(admin: Browser, cluster: Town, command: str) -> None:
+def test_dry_run_changes_nothing(admin: Browser, cluster: Rig, command: str) -> None:
     owner = cluster.owner("web")
-    task = admin.call("/api/clusters/town/run", arguments=command.split(), dry_run=True).json["id"]
+    task = admin.call("/api/clusters/rig/run", arguments=command.split(), dry_run=True).json["id"]
     ended(admin, task)
     service = owner.service("web")
     assert service is not None
@@ -253,7 +247,7 @@ def test_dry_run_changes_nothing(admin: Browser, cluster: Town, command: str) ->
 
 def test_output_of_a_task_needs_the_permission_of_its_command(admin: Browser, kim: Browser) -> None:
     command = ["standfast", "history", "--output", "web"]
-    task = admin.call("/api/clusters/town/run", arguments=command).json["id"]
+    task = admin.call("/api/clusters/rig/run", arguments=command).json["id"]
     assert "No agent of" in ended(admin, task)
     with kim.events(f"/api/tasks/{task}/events") as events:
         seen = f"{list(events)}" + kim.get(f"/tasks/{task}").text
@@ -262,5 +256,5 @@ def test_output_of_a_task_needs_the_permission_of_its_command(admin: Browser, ki
         True,
         403,
     )
-    task = admin.call("/api/clusters/town/run", arguments=["clustat"]).json["id"]
+    task = admin.call("/api/clusters/rig/run", arguments=["clustat"]).json["id"]
     assert "service:web" in ended(kim, task)

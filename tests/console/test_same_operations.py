@@ -18,8 +18,8 @@ from pathlib import Path
 
 import pytest
 from tests.console.browser import running_console, signed_in
+from tests.processes.daemon.rig import WAIT_S_MAX, eventually, rig
 from tests.processes.daemon.test_service_commands import FAIL_ON_REQUEST
-from tests.processes.daemon.town import WAIT_S_MAX, eventually, town
 from tests.processes.ricci.test_ricci_agent import agent, new_code
 
 from standfast.cli.ledger.ledger_files import read_ledger
@@ -204,7 +204,7 @@ def run_locally(cluster, step):
 
 def run_remotely(cluster, admin, step):
     task = admin.call(
-        "/api/clusters/town/run", arguments=shlex.split(step), stdin=prepare_step(cluster, step)
+        "/api/clusters/rig/run", arguments=shlex.split(step), stdin=prepare_step(cluster, step)
     ).json
     with admin.events(f"/api/tasks/{task['id']}/events") as events:
         *_, (_, last) = events
@@ -240,14 +240,14 @@ def describe_cluster(cluster):
 @pytest.mark.lab
 @pytest.mark.timeout(600)
 def test_command_line_and_rest_api_do_the_same(tmp_path):
-    with town() as local, town() as remote, ThreadPoolExecutor(1) as pool:
+    with rig() as local, rig() as remote, ThreadPoolExecutor(1) as pool:
         started = pool.submit(start_cluster, local)
         start_cluster(remote)
         started.result()
         with agent(remote.nodes[0]) as port, running_console(tmp_path / "data") as lines:
             admin = signed_in(tmp_path / "data", lines)
             admin.call("/api/clusters", address=f"127.0.0.1:{port}", code=new_code(remote.nodes[0]))
-            eventually(lambda: admin.get("/api/clusters/town").json["services"])
+            eventually(lambda: admin.get("/api/clusters/rig").json["services"])
             for step in STEPS:
                 count, status = len(read_audit_entries(local)), pool.submit(run_locally, local, step)
                 expected = int(step == FAILING_STOP)

@@ -135,7 +135,7 @@ class Machine(corosync_machines.Machine):
         return int(words.get("Expected votes", "0")), int(words.get("Quorum", "0").split()[0])
 
 
-class Town:
+class Rig:
     """The machines; those that a test does not start are only there."""
 
     def __init__(self, lab: Lab) -> None:
@@ -162,7 +162,7 @@ class Town:
         )
         cman = '<cman two_node="1" expected_votes="1"/>' if count == 2 else "<cman/>"
         return f"""<?xml version="1.0"?>
-<cluster name="town" config_version="{version}">
+<cluster name="rig" config_version="{version}">
 <clusternodes>{nodes}</clusternodes>
 {cman}<totem token="{token_ms}"/>
 <fence_daemon post_join_delay="30"/>
@@ -215,10 +215,10 @@ class Town:
 
 
 @contextmanager
-def town_by_hand(count: int) -> Iterator[Town]:
+def rig_by_hand(count: int) -> Iterator[Rig]:
     """Make a lab of so many machines, with nothing started on them; everything goes away with the block."""
     with corosync_machines.short_folder() as folder, corosync_machines.machines(folder, count) as there:
-        yield Town(there[0].lab)
+        yield Rig(there[0].lab)
 
 
 def _checked(done: subprocess.CompletedProcess[str], *, check: bool) -> subprocess.CompletedProcess[str]:

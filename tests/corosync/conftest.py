@@ -3,35 +3,35 @@
 from collections.abc import Iterator
 
 import pytest
-from tests.corosync.storm_lab import TownKeeper, need_corosync
-from tests.corosync.storm_town import Town
+from tests.corosync.storm_lab import RigKeeper, need_corosync
+from tests.corosync.storm_rig import Rig
 
 
 @pytest.fixture(scope="module")
-def pairs() -> Iterator[TownKeeper]:
+def pairs() -> Iterator[RigKeeper]:
     """Keeps a cluster of two nodes; a node that is fenced comes back."""
     need_corosync()
-    keeper = TownKeeper(2)
+    keeper = RigKeeper(2)
     yield keeper
     keeper.close()
 
 
 @pytest.fixture(scope="module")
-def trios() -> Iterator[TownKeeper]:
+def trios() -> Iterator[RigKeeper]:
     """Keeps a cluster of three nodes; a node that is fenced comes back."""
     need_corosync()
-    keeper = TownKeeper(3)
+    keeper = RigKeeper(3)
     yield keeper
     keeper.close()
 
 
 @pytest.fixture
-def pair(pairs: TownKeeper) -> Town:
+def pair(pairs: RigKeeper) -> Rig:
     """A whole cluster of two nodes whose service runs."""
-    return pairs.town()
+    return pairs.rig()
 
 
 @pytest.fixture
-def trio(trios: TownKeeper) -> Town:
+def trio(trios: RigKeeper) -> Rig:
     """A whole cluster of three nodes whose service runs."""
-    return trios.town()
+    return trios.rig()

@@ -7,8 +7,8 @@ from contextlib import contextmanager, suppress
 from functools import partial
 
 from msgspec import Struct
-from tests.corosync.storm_lab import ADDRESS, storm_town
-from tests.corosync.storm_town import SERVICE, Town, now_ms
+from tests.corosync.storm_lab import ADDRESS, storm_rig
+from tests.corosync.storm_rig import SERVICE, Rig, now_ms
 from tests.corosync.test_storm_of_agents import STUBBORN
 from tests.corosync.waiting import eventually
 
@@ -31,7 +31,7 @@ _WEB = f"""<ip address="{ADDRESS}" monitor_link="1"/>
 class Night(Struct, frozen=True, kw_only=True):
     """What happened, and to whom. `calm_s`, Unix time: the dead node had been fenced, and nothing else had happened yet."""
 
-    town: Town
+    rig: Rig
     since_ms: float
     dead: str  # lost its power while it had the web server and its fence device did not answer; and later once more
     dark: str  # was left alone, without quorum
@@ -45,28 +45,28 @@ class Night(Struct, frozen=True, kw_only=True):
 def night() -> Iterator[Night]:
     """Let it happen; the cluster is there as long as the block."""
     queue = f'<service name="{QUEUE}"><stubborn name="mule"/></service>'
-    with storm_town(3, service=_WEB, agent=_AGENT, more=queue) as town:
+    with storm_rig(3, service=_WEB, agent=_AGENT, more=queue) as rig:
         since_ms = now_ms()
-        dead, third = town.others(town.owner())
-        _change_configuration(town, third)
-        _ask(town, third, "clusvcadm", "-r", SERVICE, "-m", dead)
-        town.answers(dead)
+        dead, third = rig.others(rig.owner())
+        _change_configuration(rig, third)
+        _ask(rig, third, "clusvcadm", "-r", SERVICE, "-m", dead)
+        rig.answers(dead)
         for _ in range(DEATHS):
-            town.shell(dead, f"kill -KILL {town.web_server(dead)}")
-            town.answers(since_ms=now_ms() + 100)  # the one that has just died may have sent its last answer
-        unable = _fail_to_start(town)
-        _lose_power(town, dead)
+            rig.shell(dead, f"kill -KILL {rig.web_server(dead)}")
+            rig.answers(since_ms=now_ms() + 100)  # the one that has just died may have sent its last answer
+        unable = _fail_to_start(rig)
+        _lose_power(rig, dead)
         calm_s = time.time()
-        _await_heartbeats_after(town, int(calm_s) + 1)
-        dark = town.owner()
-        _leave_alone(town, dark)
-        hit = town.owner()
-        _kill_corosync(town, hit)
-        drained = town.others(town.owner())[0]  # the web server stays where the last loss has brought it
-        _drain(town, drained)
-        _fail_to_stop(town)
+        _await_heartbeats_after(rig, int(calm_s) + 1)
+        dark = rig.owner()
+        _leave_alone(rig, dark)
+        hit = rig.owner()
+        _kill_corosync(rig, hit)
+        drained = rig.others(rig.owner())[0]  # the web server stays where the last loss has brought it
+        _drain(rig, drained)
+        _fail_to_stop(rig)
         yield Night(
-            town=town,
+            rig=rig,
             since_ms=since_ms,
             dead=dead,
             dark=dark,
@@ -77,98 +77,98 @@ def night() -> Iterator[Night]:
         )
 
 
-def _ask(town: Town, on: str, *words: str) -> None:
-    town.node(on).run(words, timeout_s=60, check=True)
+def _ask(rig: Rig, on: str, *words: str) -> None:
+    rig.node(on).run(words, timeout_s=60, check=True)
 
 
-def _queue(town: Town, on: str, state: str) -> str | None:
+def _queue(rig: Rig, on: str, state: str) -> str | None:
     """Where the queue is in this state, "" for nowhere; None while it is not, as a node sees it."""
-    status = town.status(on)
+    status = rig.status(on)
     services = (status and status.services) or ()
     return next((s.owner or "" for s in services if s.name == f"service:{QUEUE}" and s.state == state), None)
 
 
-def _queue_owner(town: Town) -> str:
-    return eventually(lambda: _queue(town, town.names[0], "started"), what="the queue's start")
+def _queue_owner(rig: Rig) -> str:
+    return eventually(lambda: _queue(rig, rig.names[0], "started"), what="the queue's start")
 
 
-def _change_configuration(town: Town, on: str) -> None:
+def _change_configuration(rig: Rig, on: str) -> None:
     """A wrong cluster.conf is refused, the next one is taken."""
     newer = 'sed \'s/config_version="1"/config_version="2"/'
-    town.shell(on, f"{newer}; s/<fencedevice /<fencedevcie /' /etc/cluster/cluster.conf >/run/wrong.conf")
-    assert town.node(on).run(["ccs_tool", "update", "/run/wrong.conf"], timeout_s=60).returncode != 0
-    town.shell(
+    rig.shell(on, f"{newer}; s/<fencedevice /<fencedevcie /' /etc/cluster/cluster.conf >/run/wrong.conf")
+    assert rig.node(on).run(["ccs_tool", "update", "/run/wrong.conf"], timeout_s=60).returncode != 0
+    rig.shell(
         on, f'{newer}; s/post_join_delay="3"/post_join_delay="4"/\' /etc/cluster/cluster.conf >/run/new.conf'
     )
-    _ask(town, on, "ccs_tool", "update", "/run/new.conf")
+    _ask(rig, on, "ccs_tool", "update", "/run/new.conf")
 
 
-def _fail_to_start(town: Town) -> str:
+def _fail_to_start(rig: Rig) -> str:
     """The queue's start fails on one node; it goes on elsewhere."""
-    owner = _queue_owner(town)
-    unable = town.others(owner)[0]
-    town.shell(unable, "touch /run/fail-start")
-    town.node(owner).run(["clusvcadm", "-r", QUEUE, "-m", unable], timeout_s=60)
-    _queue_owner(town)
-    town.shell(unable, "rm /run/fail-start")
+    owner = _queue_owner(rig)
+    unable = rig.others(owner)[0]
+    rig.shell(unable, "touch /run/fail-start")
+    rig.node(owner).run(["clusvcadm", "-r", QUEUE, "-m", unable], timeout_s=60)
+    _queue_owner(rig)
+    rig.shell(unable, "rm /run/fail-start")
     return unable
 
 
-def _lose_power(town: Town, dead: str) -> None:
+def _lose_power(rig: Rig, dead: str) -> None:
     """A node dies while nobody can switch it off."""
-    power = town.lab.place.power_socket
+    power = rig.lab.place.power_socket
     unplugged = power.rename(power.with_name("unplugged.sock"))
-    town.lab.kill(dead)
-    town.logs(f"fence.failed subject={dead}")
+    rig.lab.kill(dead)
+    rig.logs(f"fence.failed subject={dead}")
     unplugged.rename(power)
-    town.logs(f"fence.done subject={dead}")
-    _wait_for_all(town)
+    rig.logs(f"fence.done subject={dead}")
+    _wait_for_all(rig)
 
 
-def _await_heartbeats_after(town: Town, time_s: int) -> None:
+def _await_heartbeats_after(rig: Rig, time_s: int) -> None:
     """Wait until every node has recorded that it was alive then. A power loss casts doubt on the time after the record."""
     read = f"cat {paths_under('').ledger}/{HEARTBEAT_FILE}"
 
     def has_recorded(name: str) -> bool:
         with suppress(ValueError):  # the file is being written
-            return json.loads(town.shell(name, read))["at_ms"] > time_s * 1000
+            return json.loads(rig.shell(name, read))["at_ms"] > time_s * 1000
         return False
 
-    for name in town.names:
+    for name in rig.names:
         eventually(partial(has_recorded, name), what=f"a heartbeat of {name}")
 
 
-def _leave_alone(town: Town, dark: str) -> None:
+def _leave_alone(rig: Rig, dark: str) -> None:
     """All others lose their power at once, and have it back when the one that is left has noticed."""
-    for name in town.others(dark):
-        town.lab.kill(name)
-    town.logs(f"quorum.lost subject={dark}")
-    for name in town.others(dark):
+    for name in rig.others(dark):
+        rig.lab.kill(name)
+    rig.logs(f"quorum.lost subject={dark}")
+    for name in rig.others(dark):
         with suppress(StandfastError):  # when there is a quorum again, one that still boots is fenced
-            town.lab.power_on(name)
-    _wait_for_all(town)
+            rig.lab.power_on(name)
+    _wait_for_all(rig)
 
 
-def _kill_corosync(town: Town, hit: str) -> None:
-    town.begin().signal("/corosync -f", hit, "KILL")
-    town.logs(f"fence.done subject={hit}")
-    _wait_for_all(town)
+def _kill_corosync(rig: Rig, hit: str) -> None:
+    rig.begin().signal("/corosync -f", hit, "KILL")
+    rig.logs(f"fence.done subject={hit}")
+    _wait_for_all(rig)
 
 
-def _wait_for_all(town: Town) -> None:
-    town.answers()
-    for name in town.names:
-        eventually(partial(town.takes_part, name), what=f"{name} to be back")
+def _wait_for_all(rig: Rig) -> None:
+    rig.answers()
+    for name in rig.names:
+        eventually(partial(rig.takes_part, name), what=f"{name} to be back")
 
 
-def _drain(town: Town, name: str) -> None:
-    _ask(town, name, "standfast", "drain", name)
-    _ask(town, name, "standfast", "undrain", name)
+def _drain(rig: Rig, name: str) -> None:
+    _ask(rig, name, "standfast", "drain", name)
+    _ask(rig, name, "standfast", "undrain", name)
 
 
-def _fail_to_stop(town: Town) -> None:
+def _fail_to_stop(rig: Rig) -> None:
     """The queue fails, and may still run."""
-    owner = _queue_owner(town)
-    town.shell(owner, "touch /run/fail-stop")
-    town.node(owner).run(["clusvcadm", "-r", QUEUE], timeout_s=60)
-    eventually(lambda: _queue(town, owner, "failed") is not None, what="the queue's failure")
+    owner = _queue_owner(rig)
+    rig.shell(owner, "touch /run/fail-stop")
+    rig.node(owner).run(["clusvcadm", "-r", QUEUE], timeout_s=60)
+    eventually(lambda: _queue(rig, owner, "failed") is not None, what="the queue's failure")

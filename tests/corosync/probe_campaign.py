@@ -11,8 +11,8 @@ from contextlib import contextmanager
 from random import Random
 from statistics import median
 
-from tests.corosync.storm_lab import storm_town
-from tests.corosync.storm_town import now_ms
+from tests.corosync.storm_lab import storm_rig
+from tests.corosync.storm_rig import now_ms
 from tests.corosync.waiting import eventually
 
 from standfast.fencing.power_probe import REQUEST_PAUSE_MS
@@ -59,49 +59,49 @@ class Device:
         return answer
 
 
-class ProbedTown:
+class ProbedRig:
     """A cluster with the default timers and the power probe."""
 
-    def __init__(self, town, device):
-        self.town, self.device = town, device
+    def __init__(self, rig, device):
+        self.rig, self.device = rig, device
         self._probed_ms = defaultdict(float)
 
     def run(self, node, *words):
-        return self.town.node(node).run(("standfast", *words), timeout_s=90).stdout
+        return self.rig.node(node).run(("standfast", *words), timeout_s=90).stdout
 
     def list_events(self, node, event):
-        return [line for line in self.town.history(node) if line.event == event]
+        return [line for line in self.rig.history(node) if line.event == event]
 
     def await_pause(self, node):
         """Wait until the node may be probed again."""
-        self.town.passes(self._probed_ms[node] + REQUEST_PAUSE_MS - now_ms())
+        self.rig.passes(self._probed_ms[node] + REQUEST_PAUSE_MS - now_ms())
 
     def stall(self, node, seconds, behaviour="normal"):
         """Freeze a node, which must stay a member. Return how often its device was asked."""
-        town = self.town.begin()
+        rig = self.rig.begin()
         self.await_pause(node)
         self.device.behaviour, began_ms = behaviour, now_ms()
-        town.lab.freeze(node)
-        town.passes(1000 * seconds)
-        town.lab.thaw(node)
+        rig.lab.freeze(node)
+        rig.passes(1000 * seconds)
+        rig.lab.thaw(node)
         self._probed_ms[node] = began_ms + 1000
-        town.shell(node, "clusvcadm -u")  # returns when a message has gone round the ring
+        rig.shell(node, "clusvcadm -u")  # returns when a message has gone round the ring
         requests = [(action, name) for at_ms, action, name in self.device.requests if at_ms > began_ms]
-        assert LOSS not in town.log(), f"a stall of {seconds:.1f} s cost {node} its membership"
+        assert LOSS not in rig.log(), f"a stall of {seconds:.1f} s cost {node} its membership"
         assert {action for action, _ in requests} <= {"status", "list"}, requests
         return requests.count(("status", node))
 
     def cut_power(self, node, behaviour="normal"):
         """Cut a node's power, and bring it back. Return whether the probe detected it, and the time until it was fenced."""
-        town, watcher = self.town.begin(), min(self.town.others(node))
+        rig, watcher = self.rig.begin(), min(self.rig.others(node))
         self.await_pause(node)
         self.device.behaviour, began_ms = behaviour, time.time() * 1000
-        town.lab.kill(node)
-        if behaviour == "a survivor stalls" and (others := set(town.others(node)) - {watcher}):
-            town.passes(150)  # too short a silence to be suspected before the dead node is
-            town.lab.freeze(min(others))
-            town.passes(1000 * STALLS_S[3][1] - 400)
-            town.lab.thaw(min(others))
+        rig.lab.kill(node)
+        if behaviour == "a survivor stalls" and (others := set(rig.others(node)) - {watcher}):
+            rig.passes(150)  # too short a silence to be suspected before the dead node is
+            rig.lab.freeze(min(others))
+            rig.passes(1000 * STALLS_S[3][1] - 400)
+            rig.lab.thaw(min(others))
 
         def find(event):
             return [one for one in self.list_events(watcher, event) if one.at_ms >= began_ms]
@@ -109,29 +109,29 @@ class ProbedTown:
         (done,) = eventually(lambda: find("fence.done"), what=f"the fencing of {node}")
         self._probed_ms[node] = now_ms()
         assert {line.subject for line in (done, *find("member.lost"))} == {node}, "a live node was expelled"
-        assert "quorum.lost" not in town.log(), "a survivor lost its quorum"
+        assert "quorum.lost" not in rig.log(), "a survivor lost its quorum"
         is_probed = bool(find("power.found-off"))
-        if node not in town.powered():
-            town.lab.power_on(node)
-        eventually(lambda: all(map(town.takes_part, town.names)), what=f"the return of {node}")
-        town.owner(on=watcher)
+        if node not in rig.powered():
+            rig.lab.power_on(node)
+        eventually(lambda: all(map(rig.takes_part, rig.names)), what=f"the return of {node}")
+        rig.owner(on=watcher)
         return is_probed, (done.at_ms - began_ms) / 1000
 
 
 @contextmanager
-def probed_town(nodes: int) -> Iterator[ProbedTown]:
+def probed_rig(nodes: int) -> Iterator[ProbedRig]:
     device = Device()
-    with storm_town(nodes, fence='action="off"', totem="", switch=device.answer) as town:
-        probed = ProbedTown(town, device)
-        town.shell("vapp1", "standfast config set power_probe=1", "standfast fence check")
+    with storm_rig(nodes, fence='action="off"', totem="", switch=device.answer) as rig:
+        probed = ProbedRig(rig, device)
+        rig.shell("vapp1", "standfast config set power_probe=1", "standfast fence check")
         yield probed
-        town.check_address()
+        rig.check_address()
 
 
 def main(nodes: int, rounds: int, seed: int = 1) -> None:
     rng, counts, times_s = Random(seed), Counter(), defaultdict(list)
-    with probed_town(nodes) as probed:
-        names = probed.town.names
+    with probed_rig(nodes) as probed:
+        names = probed.rig.names
         for number in range(1, rounds + 1):
             stalled, victim = rng.sample(names, 2)
             counts["requests in stalls"] += probed.stall(
@@ -141,7 +141,7 @@ def main(nodes: int, rounds: int, seed: int = 1) -> None:
             is_probed, took_s = probed.cut_power(victim, behaviour)
             counts["found off"] += is_probed
             times_s[behaviour].append(took_s)
-            probed.town.check_address()
+            probed.rig.check_address()
             print(
                 f"round {number} of {rounds}: {behaviour}, fenced after {took_s:.1f} s; {dict(counts)}",
                 flush=True,

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 from tests.contract.agents.power_socket import power_socket
-from tests.corosync.storm_town import SERVICE, Town
+from tests.corosync.storm_rig import SERVICE, Rig
 from tests.corosync.waiting import WAIT_S_MAX
 from tests.lab_logs import report_lab_logs
 
@@ -74,7 +74,7 @@ def configuration(
 
 
 @contextmanager
-def storm_town(
+def storm_rig(
     nodes: int = 2,
     *,
     fence: str = "",
@@ -87,7 +87,7 @@ def storm_town(
     agent: str = "",
     more: str = "",
     python: str = sys.executable,
-) -> Iterator[Town]:
+) -> Iterator[Rig]:
     """Make a cluster on corosync whose service runs; everything goes away with the block.
 
     `switch`: decides, given the lab's own, how each request to the power switch is answered. `start`: with daemons.
@@ -122,25 +122,25 @@ def storm_town(
             serve_switch(folder / "switch.sock", lab, switch),
             report_lab_logs(wanted.directory),
         ):
-            town = Town(lab, names, address)
+            rig = Rig(lab, names, address)
             try:
                 if start:
-                    town.owner()
-                yield town
+                    rig.owner()
+                yield rig
             finally:
-                town.probing.close()
+                rig.probing.close()
     finally:
         shutil.rmtree(folder, ignore_errors=True)
 
 
-def start_with_second_link(town: Town) -> None:
+def start_with_second_link(rig: Rig) -> None:
     """Give the nodes of a cluster made with `altnames` their second addresses, and start the daemons."""
-    addresses = {name: f"10.1.5.{200 + number}" for number, name in enumerate(town.names, 1)}
+    addresses = {name: f"10.1.5.{200 + number}" for number, name in enumerate(rig.names, 1)}
     hosts = [f"echo {address} {name}-b >>/etc/hosts" for name, address in addresses.items()]
     for name, address in addresses.items():
-        town.shell(name, f"ip address add {address}/24 dev eth0", *hosts)
-    for name in town.names:
-        town.lab.operate_daemon(name, DaemonAction.START)
+        rig.shell(name, f"ip address add {address}/24 dev eth0", *hosts)
+    for name in rig.names:
+        rig.lab.operate_daemon(name, DaemonAction.START)
 
 
 def _install(path: Path, text: str) -> None:
@@ -172,25 +172,25 @@ def ask_power_switch(path: Path, action: str, name: str) -> str:
         return lines.readline().rstrip("\n")
 
 
-class TownKeeper:
+class RigKeeper:
     """Keeps one cluster for several tests, and makes a new one where a test has not left it whole."""
 
     def __init__(self, nodes: int, fence: str = "") -> None:
-        self._make = partial(storm_town, nodes, fence=fence)
-        self._open: AbstractContextManager[Town] | None = None
-        self._town: Town | None = None
+        self._make = partial(storm_rig, nodes, fence=fence)
+        self._open: AbstractContextManager[Rig] | None = None
+        self._rig: Rig | None = None
 
-    def town(self) -> Town:
+    def rig(self) -> Rig:
         """A whole cluster, in which a new situation begins."""
-        if self._town is None or not self._town.is_whole:
+        if self._rig is None or not self._rig.is_whole:
             self.close()
             self._open = self._make()
-            self._town = self._open.__enter__()
-            self._town.audit()
-        return self._town.begin()
+            self._rig = self._open.__enter__()
+            self._rig.audit()
+        return self._rig.begin()
 
     def close(self) -> None:
         """Remove the cluster."""
-        opened, self._open, self._town = self._open, None, None
+        opened, self._open, self._rig = self._open, None, None
         if opened is not None:
             opened.__exit__(None, None, None)

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from functools import partial
 
 from msgspec import Struct, json
-from tests.corosync.storm_town import SILENCE_MS_MAX, Town
+from tests.corosync.storm_rig import SILENCE_MS_MAX, Rig
 from tests.corosync.waiting import eventually
 
 from standfast.lab.probe_results import ProbeOutage, find_probe_outages
@@ -30,15 +30,15 @@ class Report(Struct, frozen=True, kw_only=True):
     outages: tuple[Outage, ...]
 
 
-def report(town: Town, on: str) -> Report:
+def report(rig: Rig, on: str) -> Report:
     """What a node says of the last hour."""
-    told = town.node(on).run(["standfast", "report", "--since", "1h", "--json"], check=True, timeout_s=60)
+    told = rig.node(on).run(["standfast", "report", "--since", "1h", "--json"], check=True, timeout_s=60)
     return json.decode(told.stdout, type=Report)
 
 
-def had(town: Town, since_ms: float) -> tuple[tuple[ProbeOutage, ...], float]:
+def had(rig: Rig, since_ms: float) -> tuple[tuple[ProbeOutage, ...], float]:
     """The interruptions that the client had since then, and its longest other pause: so busy is this machine."""
-    probes = town.probing.probes(since_ms - SILENCE_MS_MAX)  # with the last answer before
+    probes = rig.probing.probes(since_ms - SILENCE_MS_MAX)  # with the last answer before
     over = [silence for silence in find_probe_outages(probes, 0.0) if silence.length_ms is not None]
     longest = tuple(one for one in over if (one.length_ms or 0.0) > SILENCE_MS_MAX)
     return longest, max((one.length_ms or 0.0 for one in over if one not in longest), default=0.0)
@@ -57,16 +57,16 @@ def is_told(silence: ProbeOutage, outages: Sequence[Outage], slack_ms: float) ->
     )
 
 
-def check_report(town: Town, since_ms: float, *, at_least: int = 1) -> None:
+def check_report(rig: Rig, since_ms: float, *, at_least: int = 1) -> None:
     """Fail where a node's report lacks an interruption that the client had, or has it too long or too short."""
-    seen, busy_ms = had(town, since_ms)
+    seen, busy_ms = had(rig, since_ms)
     assert len(seen) >= at_least
-    for name in town.names:
-        says = partial(_has_all, town, name, seen, SLACK_MS + busy_ms)
+    for name in rig.names:
+        says = partial(_has_all, rig, name, seen, SLACK_MS + busy_ms)
         lengths = [silence.length_ms for silence in seen]
         eventually(says, what=f"the report of {name} to say what the client had ({lengths} ms): it")
 
 
-def _has_all(town: Town, name: str, seen: Sequence[ProbeOutage], slack_ms: float) -> bool:
-    outages = report(town, name).outages
+def _has_all(rig: Rig, name: str, seen: Sequence[ProbeOutage], slack_ms: float) -> bool:
+    outages = report(rig, name).outages
     return all(is_told(silence, outages, slack_ms) for silence in seen)

@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from itertools import product
 
 import pytest
-from tests.corosync.by_hand import Machine, Town, town_by_hand
+from tests.corosync.by_hand import Machine, Rig, rig_by_hand
 from tests.corosync.waiting import eventually
 
 from standfast.alerting.status_problems import assess_status
@@ -18,9 +18,9 @@ pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
 DEVICE = '<quorumd model="net" host="10.1.4.1" algorithm="ffsplit" tls="off"/>'
 
 
-def arranged(town: Town, count: int, cman: str, more: str = "") -> str:
+def arranged(rig: Rig, count: int, cman: str, more: str = "") -> str:
     """A cluster.conf in which fenced nodes stay off."""
-    text = town.conf(count, more=more)
+    text = rig.conf(count, more=more)
     for plain in ('<cman two_node="1" expected_votes="1"/>', "<cman/>"):
         text = text.replace(plain, cman)
     return text.replace('"/></method>', '" action="off"/></method>')
@@ -50,9 +50,9 @@ def fenced(machine: Machine) -> set[str]:
 
 
 @contextmanager
-def qnetd(town: Town) -> Iterator[None]:
+def qnetd(rig: Rig) -> Iterator[None]:
     """The quorum device's server, on the client's machine."""
-    core = town.lab.core
+    core = rig.lab.core
     core.run(["sh", "-c", "mkdir -p /run/corosync-qnetd && corosync-qnetd -s off"], check=True)
     yield
 
@@ -67,8 +67,8 @@ def start_device(machine: Machine) -> None:
 
 
 def test_one_of_two_nodes_takes_over_with_the_vote_of_the_quorum_device() -> None:
-    with town_by_hand(2) as town, qnetd(town):
-        one, two = town.start(arranged(town, 2, "<cman/>", DEVICE), 2)
+    with rig_by_hand(2) as rig, qnetd(rig):
+        one, two = rig.start(arranged(rig, 2, "<cman/>", DEVICE), 2)
         for machine in (one, two):
             start_device(machine)
             machine.wait_quorum(3, 2)
@@ -78,14 +78,14 @@ def test_one_of_two_nodes_takes_over_with_the_vote_of_the_quorum_device() -> Non
         )
         assert not [found for found in assess_status(one.view()).problems or () if "quorum" in found.text]
         survivor = two if first == one.name else one
-        town.lab.kill(first)
+        rig.lab.kill(first)
         wait_owner(survivor, {survivor.name})
         assert fenced(survivor) == {first}
 
 
 def test_last_daemon_has_quorum_as_long_as_the_device_votes_though_corosync_has_it_throughout() -> None:
-    with town_by_hand(2) as town, qnetd(town):
-        one, two = town.start(arranged(town, 2, "<cman/>", DEVICE), 2)
+    with rig_by_hand(2) as rig, qnetd(rig):
+        one, two = rig.start(arranged(rig, 2, "<cman/>", DEVICE), 2)
         two.must("sh", "-c", "kill $(pgrep -f standfast.node.daemo[n])")
         eventually(lambda: "Inquorate" in one.run("clustat").stdout, what="too few votes")
         for machine in (one, two):
@@ -99,15 +99,15 @@ def test_last_daemon_has_quorum_as_long_as_the_device_votes_though_corosync_has_
 
 
 def test_who_expects_other_votes_beside_a_device_is_told_what_corosync_expects() -> None:
-    with town_by_hand(2) as town:
-        one, two = town.start(arranged(town, 2, "<cman/>", DEVICE), 2)
+    with rig_by_hand(2) as rig:
+        one, two = rig.start(arranged(rig, 2, "<cman/>", DEVICE), 2)
         same, fewer = (one.run("cman_tool", "expected", "-e", votes) for votes in ("3", "2"))
         assert (same.returncode, same.stderr, fewer.returncode) == (0, "", 0)
         assert fewer.stderr == (
             "cman_tool: with a quorum device, corosync keeps expecting 3 votes; if corosync-qdevice "
             "is stopped, the minimum is 3: the votes of the members and the device\n"
         )
-        town.lab.kill(two.name)
+        rig.lab.kill(two.name)
         eventually(
             lambda: "the minimum is 2" in one.run("cman_tool", "expected", "-e", "2").stderr,
             what="one member's vote and the device's",
@@ -115,19 +115,19 @@ def test_who_expects_other_votes_beside_a_device_is_told_what_corosync_expects()
 
 
 def test_the_half_with_the_lowest_node_goes_on_and_the_other_does_not() -> None:
-    with town_by_hand(4) as town:
-        nodes = town.start(arranged(town, 4, '<cman auto_tie_breaker="1"/>'), 4)
+    with rig_by_hand(4) as rig:
+        nodes = rig.start(arranged(rig, 4, '<cman auto_tie_breaker="1"/>'), 4)
         wait_owner(nodes[0], {node.name for node in nodes})
         for low, high in product(nodes[:2], nodes[2:]):
-            town.lab.cut(low.name, high.name)
+            rig.lab.cut(low.name, high.name)
         eventually(lambda: fenced(nodes[0]) == {"vapp3", "vapp4"}, what="both of the other half are off")
         wait_owner(nodes[0], {"vapp1", "vapp2"})
 
 
 def test_with_last_man_standing_the_cluster_shrinks_to_two_and_goes_on() -> None:
-    with town_by_hand(4) as town:
-        nodes = town.start(arranged(town, 4, '<cman last_man_standing="1" wait_for_all="1"/>'), 4)
+    with rig_by_hand(4) as rig:
+        nodes = rig.start(arranged(rig, 4, '<cman last_man_standing="1" wait_for_all="1"/>'), 4)
         for left in (3, 2):
-            town.lab.kill(nodes[left].name)
+            rig.lab.kill(nodes[left].name)
             eventually(lambda: nodes[0].quorum()[0] == left, what=f"{left} expected votes")  # noqa: B023
         wait_owner(nodes[0], {"vapp1", "vapp2"})

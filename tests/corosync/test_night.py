@@ -13,7 +13,7 @@ from msgspec import Struct
 from tests.corosync.night import DEATHS, QUEUE, WORDS, Night, night
 from tests.corosync.storm_lab import need_corosync
 from tests.corosync.storm_report import check_report
-from tests.corosync.storm_town import SERVICE
+from tests.corosync.storm_rig import SERVICE
 
 pytestmark = pytest.mark.lab
 
@@ -102,13 +102,13 @@ QUESTIONS = (
     ),
     Question(
         "what happens if this node dies now?",
-        lambda n: (n.hit, f"forecast {n.town.owner()}"),
-        lambda n: (f"If {n.town.owner()} fails now", f"{WEB} .*vapp"),
+        lambda n: (n.hit, f"forecast {n.rig.owner()}"),
+        lambda n: (f"If {n.rig.owner()} fails now", f"{WEB} .*vapp"),
     ),
     Question(
         "which single failure would leave something down?",
         lambda n: (n.hit, "forecast"),
-        lambda n: ("If this fails", f"{n.town.owner()} {WEB} -> ", "fence device power"),
+        lambda n: ("If this fails", f"{n.rig.owner()} {WEB} -> ", "fence device power"),
     ),
     Question(
         "are the fence devices all right, and were they when they were needed?",
@@ -218,14 +218,14 @@ def ask(last_night: Night) -> Ask:
 
     @cache
     def told(node: str, command: str) -> tuple[int, str]:
-        found = last_night.town.node(node).run(["standfast", *command.split()], timeout_s=60)
+        found = last_night.rig.node(node).run(["standfast", *command.split()], timeout_s=60)
         return found.returncode, " ".join(f"{found.stdout}\n{found.stderr}".split())
 
     return told
 
 
 def test_every_node_tells_each_interruption_as_long_as_the_client_had_it(last_night: Night) -> None:
-    check_report(last_night.town, last_night.since_ms, at_least=3)
+    check_report(last_night.rig, last_night.since_ms, at_least=3)
 
 
 @pytest.mark.parametrize("question", QUESTIONS, ids=lambda question: question.text)

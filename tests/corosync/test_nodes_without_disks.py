@@ -7,8 +7,8 @@ from contextlib import contextmanager
 
 import pytest
 from tests.corosync.storm_audit import lost
-from tests.corosync.storm_lab import need_corosync, storm_town
-from tests.corosync.storm_town import Town
+from tests.corosync.storm_lab import need_corosync, storm_rig
+from tests.corosync.storm_rig import Rig
 from tests.corosync.waiting import eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
@@ -22,7 +22,7 @@ class BootServer:
 
     def __init__(self) -> None:
         self.copies: dict[str, str] = {}
-        self.town: Town | None = None
+        self.rig: Rig | None = None
 
     def answer(self, action: str, name: str, lab: Callable[[str, str], str]) -> str:
         """Switch a machine as it is asked for by fencing; without power it forgets."""
@@ -34,12 +34,12 @@ class BootServer:
 
     def forget(self, name: str) -> None:
         """Take everything from a machine that is off, and lay out what it will boot with."""
-        assert self.town is not None
-        root = self.town.lab.place.get_machine_root(name)
+        assert self.rig is not None
+        root = self.rig.lab.place.get_machine_root(name)
         key = (root / "etc/cluster" / KEY).read_bytes()
         for folder in FORGOTTEN:
             shutil.rmtree(root / folder, ignore_errors=True)
-        conf = self.town.lab.place.cluster_conf(name)
+        conf = self.rig.lab.place.cluster_conf(name)
         conf.parent.mkdir(parents=True)
         conf.write_text(self.copies[name])
         (conf.parent / KEY).write_bytes(key)
@@ -47,97 +47,97 @@ class BootServer:
 
 
 @contextmanager
-def diskless_town(nodes: int) -> Iterator[tuple[Town, BootServer]]:
+def diskless_rig(nodes: int) -> Iterator[tuple[Rig, BootServer]]:
     need_corosync()
     server = BootServer()
-    with storm_town(nodes, switch=server.answer) as town:
-        server.town = town
-        server.copies = dict.fromkeys(town.names, town.lab.place.cluster_conf(town.names[0]).read_text())
-        yield town, server
+    with storm_rig(nodes, switch=server.answer) as rig:
+        server.rig = rig
+        server.copies = dict.fromkeys(rig.names, rig.lab.place.cluster_conf(rig.names[0]).read_text())
+        yield rig, server
 
 
-def update(town: Town) -> str:
+def update(rig: Rig) -> str:
     """Put the next version in force, and return its text."""
-    conf = town.lab.place.cluster_conf(town.names[0])
+    conf = rig.lab.place.cluster_conf(rig.names[0])
     old = conf.read_text()
     version = int(re.findall(r'config_version="(\d+)"', old)[0])
     new = old.replace(f'config_version="{version}"', f'config_version="{version + 1}"')
     conf.write_text(new)
-    town.shell(town.names[0], "ccs_tool update /etc/cluster/cluster.conf")
+    rig.shell(rig.names[0], "ccs_tool update /etc/cluster/cluster.conf")
     return new
 
 
-def cut_power(town: Town, server: BootServer) -> None:
+def cut_power(rig: Rig, server: BootServer) -> None:
     """All machines lose their power at once."""
-    for name in town.names:
-        town.lab.kill(name)
-    for name in town.names:
+    for name in rig.names:
+        rig.lab.kill(name)
+    for name in rig.names:
         server.forget(name)
-    town.begin()
+    rig.begin()
 
 
-def versions(town: Town) -> list[int]:
-    return [town.config_version(name) for name in town.names]
+def versions(rig: Rig) -> list[int]:
+    return [rig.config_version(name) for name in rig.names]
 
 
-def files(town: Town) -> set[str]:
-    return {town.lab.place.cluster_conf(name).read_text() for name in town.names}
+def files(rig: Rig) -> set[str]:
+    return {rig.lab.place.cluster_conf(name).read_text() for name in rig.names}
 
 
 @pytest.mark.parametrize("first", [("vapp1", "vapp2", "vapp3"), ("vapp3", "vapp1", "vapp2")], ids=" ".join)
 def test_three_that_are_switched_on_again_have_the_newest_file_that_one_has(first: Sequence[str]) -> None:
-    with diskless_town(3) as (town, server):
-        newest = server.copies["vapp3"] = update(town)
-        cut_power(town, server)
+    with diskless_rig(3) as (rig, server):
+        newest = server.copies["vapp3"] = update(rig)
+        cut_power(rig, server)
         for name in first:
-            town.lab.power_on(name)
-        town.audit()
-        eventually(lambda: (versions(town), files(town)) == ([2, 2, 2], {newest}), what="the newest file")
+            rig.lab.power_on(name)
+        rig.audit()
+        eventually(lambda: (versions(rig), files(rig)) == ([2, 2, 2], {newest}), what="the newest file")
 
 
 def test_two_of_three_with_an_old_file_go_on_and_take_the_newer_one_of_the_third() -> None:
-    with diskless_town(3) as (town, server):
-        newest = server.copies["vapp3"] = update(town)
-        cut_power(town, server)
+    with diskless_rig(3) as (rig, server):
+        newest = server.copies["vapp3"] = update(rig)
+        cut_power(rig, server)
         for name in ("vapp1", "vapp2"):
-            town.lab.power_on(name)
-        town.logs("fence.done subject=vapp3")  # which switches it on
-        town.audit()
-        eventually(lambda: (versions(town), files(town)) == ([2, 2, 2], {newest}), what="the newest file")
-        assert town.events("vapp1").count(("fence.done", "vapp3")) == 1
+            rig.lab.power_on(name)
+        rig.logs("fence.done subject=vapp3")  # which switches it on
+        rig.audit()
+        eventually(lambda: (versions(rig), files(rig)) == ([2, 2, 2], {newest}), what="the newest file")
+        assert rig.events("vapp1").count(("fence.done", "vapp3")) == 1
 
 
 def test_one_of_two_with_an_old_file_goes_on_and_takes_the_newer_one_of_the_other() -> None:
-    with diskless_town(2) as (town, server):
-        newest = server.copies["vapp2"] = update(town)
-        cut_power(town, server)
-        town.lab.power_on("vapp1")
-        town.logs("fence.done subject=vapp2")
-        town.audit()
-        eventually(lambda: (versions(town), files(town)) == ([2, 2], {newest}), what="the newest file")
-        assert town.events("vapp1").count(("fence.done", "vapp2")) == 1
+    with diskless_rig(2) as (rig, server):
+        newest = server.copies["vapp2"] = update(rig)
+        cut_power(rig, server)
+        rig.lab.power_on("vapp1")
+        rig.logs("fence.done subject=vapp2")
+        rig.audit()
+        eventually(lambda: (versions(rig), files(rig)) == ([2, 2], {newest}), what="the newest file")
+        assert rig.events("vapp1").count(("fence.done", "vapp2")) == 1
 
 
 def test_node_that_is_fenced_comes_back_with_an_old_file_and_gets_the_one_in_force() -> None:
-    with diskless_town(3) as (town, _):
-        newest = update(town)
-        victim = town.owner()
-        town.begin().lab.kill(victim)
-        town.audit(explained=lost(victim))
-        eventually(lambda: (versions(town), files(town)) == ([2, 2, 2], {newest}), what="the newest file")
+    with diskless_rig(3) as (rig, _):
+        newest = update(rig)
+        victim = rig.owner()
+        rig.begin().lab.kill(victim)
+        rig.audit(explained=lost(victim))
+        eventually(lambda: (versions(rig), files(rig)) == ([2, 2, 2], {newest}), what="the newest file")
 
 
 def test_newer_file_that_corosync_cannot_take_while_it_runs_is_kept_and_told() -> None:
-    with diskless_town(2) as (town, server):
+    with diskless_rig(2) as (rig, server):
         old = server.copies["vapp1"]
         server.copies["vapp2"] = old.replace('version="1"', 'version="2"').replace(
             "<totem ", '<totem netmtu="1400" '
         )
-        cut_power(town, server)
-        town.lab.power_on("vapp1")
-        town.logs("fence.done subject=vapp2")
-        town.logs("config.not-taken subject=vapp2")
-        town.audit(explained=("config.not-taken subject=vapp2",))
-        assert (versions(town), files(town)) == ([1, 1], {old})
-        kept = town.lab.place.cluster_conf("vapp2").with_name("cluster.conf.rejected-2")
+        cut_power(rig, server)
+        rig.lab.power_on("vapp1")
+        rig.logs("fence.done subject=vapp2")
+        rig.logs("config.not-taken subject=vapp2")
+        rig.audit(explained=("config.not-taken subject=vapp2",))
+        assert (versions(rig), files(rig)) == ([1, 1], {old})
+        kept = rig.lab.place.cluster_conf("vapp2").with_name("cluster.conf.rejected-2")
         assert kept.read_text() == server.copies["vapp2"]

@@ -1,24 +1,24 @@
 """The power probe on real corosync. This also pins the undocumented effect of runtime.force_gather."""
 
 import pytest
-from tests.corosync.probe_campaign import Device, ProbedTown, probed_town
-from tests.corosync.storm_lab import need_corosync, start_with_second_link, storm_town
+from tests.corosync.probe_campaign import Device, ProbedRig, probed_rig
+from tests.corosync.storm_lab import need_corosync, start_with_second_link, storm_rig
 from tests.corosync.waiting import eventually
 
 pytestmark = pytest.mark.lab
 
 
-def read_statistic(town, node, key):
-    return int(town.shell(node, f"corosync-cmapctl -m stats -g stats.srp.{key}").split()[-1])
+def read_statistic(rig, node, key):
+    return int(rig.shell(node, f"corosync-cmapctl -m stats -g stats.srp.{key}").split()[-1])
 
 
 @pytest.mark.parametrize("nodes", [2, 3])
 def test_node_that_is_off_is_expelled_by_the_probe_and_a_stalled_one_stays(nodes):
     need_corosync()
-    with probed_town(nodes) as probed:
-        town = probed.town
-        assert f"  used for {', '.join(town.names)}" in probed.run("vapp2", "doctor")
-        assert "the power probe saves about" in probed.run("vapp2", "forecast", town.owner())
+    with probed_rig(nodes) as probed:
+        rig = probed.rig
+        assert f"  used for {', '.join(rig.names)}" in probed.run("vapp2", "doctor")
+        assert "the power probe saves about" in probed.run("vapp2", "forecast", rig.owner())
 
         assert probed.stall("vapp2", 1.5) == 1
         (asked,) = eventually(lambda: probed.list_events("vapp1", "power.probed"))
@@ -26,7 +26,7 @@ def test_node_that_is_off_is_expelled_by_the_probe_and_a_stalled_one_stays(nodes
 
         assert probed.cut_power("vapp1")[0]
         # corosync counts a token timeout in the GATHER state, which it has no timer for, only after a forced one.
-        assert read_statistic(town, "vapp2", "gather_token_lost") == 1
+        assert read_statistic(rig, "vapp2", "gather_token_lost") == 1
         story = probed.run("vapp2", "why", "vapp1")
         assert 'device "power" reports it as off' in story
         assert "(the power probe found it off)" in story
@@ -38,31 +38,31 @@ def test_node_that_is_off_is_expelled_by_the_probe_and_a_stalled_one_stays(nodes
 
 def test_probe_waits_for_a_survivor_that_has_just_stalled():
     need_corosync()
-    with probed_town(3) as probed:
-        town = probed.town.begin()
-        probed.device.before_status = lambda: town.lab.freeze("vapp3")
-        town.lab.kill("vapp2")
+    with probed_rig(3) as probed:
+        rig = probed.rig.begin()
+        probed.device.before_status = lambda: rig.lab.freeze("vapp3")
+        rig.lab.kill("vapp2")
         eventually(lambda: probed.list_events("vapp1", "power.found-off"))
         probed.device.before_status = lambda: None
-        town.passes(300)
-        is_forced = "Forcing into GATHER" in town.log()
-        town.lab.thaw("vapp3")
+        rig.passes(300)
+        is_forced = "Forcing into GATHER" in rig.log()
+        rig.lab.thaw("vapp3")
         eventually(lambda: probed.list_events("vapp1", "member.lost"))
         assert not is_forced
-        assert "quorum.lost" not in town.log()
+        assert "quorum.lost" not in rig.log()
 
 
 def test_device_without_labels_qualifies_after_a_drill():
     need_corosync()
     device = Device()
     device.has_labels = False
-    with storm_town(2, totem="", switch=device.answer) as town:
-        probed, owner = ProbedTown(town, device), town.owner()
-        (spare,) = town.others(owner)
-        town.shell(owner, "standfast config set power_probe=1")
+    with storm_rig(2, totem="", switch=device.answer) as rig:
+        probed, owner = ProbedRig(rig, device), rig.owner()
+        (spare,) = rig.others(owner)
+        rig.shell(owner, "standfast config set power_probe=1")
         assert "unproven" in probed.run(owner, "fence", "check")
         assert f"is not proven to control {spare}" in probed.run(owner, "doctor")
-        town.shell(owner, f"standfast fence drill {spare} --yes")
+        rig.shell(owner, f"standfast fence drill {spare} --yes")
         probed.run(owner, "fence", "check")
         assert f"  used for {spare}" in probed.run(owner, "doctor")
 
@@ -70,18 +70,18 @@ def test_device_without_labels_qualifies_after_a_drill():
 def test_power_loss_is_found_while_one_of_two_links_is_down():
     need_corosync()
     device = Device()
-    with storm_town(
+    with storm_rig(
         2, fence='action="off"', totem="", switch=device.answer, altnames=True, start=False
-    ) as town:
-        start_with_second_link(town)
-        probed, owner = ProbedTown(town, device), town.owner()
-        (spare,) = town.others(owner)
-        town.shell(owner, "standfast config set power_probe=1", "standfast fence check")
-        for name in town.names:
-            town.drop_input(name, "ip saddr 10.1.4.201-10.1.4.202 udp dport 5405-5410")
+    ) as rig:
+        start_with_second_link(rig)
+        probed, owner = ProbedRig(rig, device), rig.owner()
+        (spare,) = rig.others(owner)
+        rig.shell(owner, "standfast config set power_probe=1", "standfast fence check")
+        for name in rig.names:
+            rig.drop_input(name, "ip saddr 10.1.4.201-10.1.4.202 udp dport 5405-5410")
         for number in (1, 2):
-            town.logs(f"link: host: {number} link: 0 is down")
-        town.shell(owner, "clusvcadm -u")  # returns when a message has gone round the ring
-        town.lab.kill(spare)
+            rig.logs(f"link: host: {number} link: 0 is down")
+        rig.shell(owner, "clusvcadm -u")  # returns when a message has gone round the ring
+        rig.lab.kill(spare)
         eventually(lambda: probed.list_events(owner, "member.lost"))
         assert probed.list_events(owner, "power.found-off")

@@ -3,7 +3,7 @@
 import sys
 
 import pytest
-from tests.corosync.by_hand import town_by_hand
+from tests.corosync.by_hand import rig_by_hand
 from tests.corosync.waiting import eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
@@ -12,10 +12,10 @@ TOKEN_MS = 30_000  # with the consensus timeout, a silent node blocks the ring f
 
 
 def test_daemon_whose_join_is_delayed_exits_so_that_systemd_restarts_it() -> None:
-    with town_by_hand(2) as town:
-        first, second = town.machines
-        town.place(town.conf(2, token_ms=TOKEN_MS), town.machines)
-        for machine in town.machines:
+    with rig_by_hand(2) as rig:
+        first, second = rig.machines
+        rig.place(rig.conf(2, token_ms=TOKEN_MS), rig.machines)
+        for machine in rig.machines:
             machine.start_corosync()
         eventually(lambda: first.corosync_member_count() == second.corosync_member_count() == 2)
 
@@ -31,4 +31,4 @@ def test_daemon_whose_join_is_delayed_exits_so_that_systemd_restarts_it() -> Non
         )
         eventually(lambda: first.run("sh", "-c", restart).returncode == 0, what="a join", within_s=180)
         second.start_daemon()
-        town.wait_members(town.machines)
+        rig.wait_members(rig.machines)

@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 from msgspec import Struct
-from tests.corosync.mixed_town import MixedTown, mixed_town
-from tests.corosync.storm_town import SERVICE
+from tests.corosync.mixed_rig import MixedRig, mixed_rig
+from tests.corosync.storm_rig import SERVICE
 from tests.corosync.waiting import eventually
 from tests.releases import COMMITS, CURRENT
 
@@ -77,7 +77,7 @@ HANGS = "sleep 4444"
 class Takeover(Struct, frozen=True, kw_only=True):
     """The cluster afterwards, and what was so before: on each node the answers, the files, and the services' processes."""
 
-    mixed: MixedTown
+    mixed: MixedRig
     release: int
     answers: dict[str, dict[str, Any]]
     files: set[str]
@@ -87,34 +87,34 @@ class Takeover(Struct, frozen=True, kw_only=True):
     mule: str
 
 
-def answers(mixed: MixedTown, on: str) -> dict[str, Any]:
+def answers(mixed: MixedRig, on: str) -> dict[str, Any]:
     return {words: json.loads(mixed.typed(on, f"standfast {words} --json")) for words in QUESTIONS}
 
 
-def processes(mixed: MixedTown) -> dict[str, list[int]]:
-    town = mixed.town
+def processes(mixed: MixedRig) -> dict[str, list[int]]:
+    rig = mixed.rig
     return {
         name: [
-            *town.web_servers(name),
-            *(pid for pid, _, text in town.processes(name) if "sleep 432" in text),
+            *rig.web_servers(name),
+            *(pid for pid, _, text in rig.processes(name) if "sleep 432" in text),
         ]
-        for name in town.names
+        for name in rig.names
     }
 
 
-def epoch(mixed: MixedTown) -> int:
-    return int(mixed.town.shell("vapp1", "cat /var/lib/standfast/epoch").split()[0])
+def epoch(mixed: MixedRig) -> int:
+    return int(mixed.rig.shell("vapp1", "cat /var/lib/standfast/epoch").split()[0])
 
 
-def is_hanging(mixed: MixedTown, on: str) -> bool:
-    return any(text == HANGS for _, _, text in mixed.town.processes(on))
+def is_hanging(mixed: MixedRig, on: str) -> bool:
+    return any(text == HANGS for _, _, text in mixed.rig.processes(on))
 
 
 def services(status: dict[str, Any]) -> dict[str, tuple[str, str | None, bool]]:
     return {one["name"]: (one["state"], one["owner"], one["frozen"]) for one in status["services"]}
 
 
-def live(mixed: MixedTown) -> None:
+def live(mixed: MixedRig) -> None:
     """Three versions of cluster.conf, a fencing, and one of each decision of an operator."""
     mixed.typed("vapp1", UPDATE.format(1, 2) + UPDATE.format(2, 3) + "fence_node vapp3")
     mixed.comes_back("vapp3")
@@ -124,30 +124,30 @@ def live(mixed: MixedTown) -> None:
 
 @pytest.fixture(name="takeover", scope="module", params=COMMITS)
 def _takeover(request: pytest.FixtureRequest) -> Iterator[Takeover]:
-    with mixed_town(request.param, agent=AGENT, more=SERVICES) as mixed:
-        town = mixed.town
+    with mixed_rig(request.param, agent=AGENT, more=SERVICES) as mixed:
+        rig = mixed.rig
         live(mixed)
-        before = {name: answers(mixed, name) for name in town.names}
+        before = {name: answers(mixed, name) for name in rig.names}
         _, mule, _ = services(before["vapp1"]["status"])["service:mule"]
         assert mule is not None
-        town.shell(mule, "echo 4444 >/run/hang-status")
+        rig.shell(mule, "echo 4444 >/run/hang-status")
         eventually(lambda: is_hanging(mixed, mule), what="a check that hangs")
         running, last_epoch = processes(mixed), epoch(mixed)
-        for name in town.names:  # none of them sees another one end
-            town.signal("standfast.node.daemon", name, "STOP")
+        for name in rig.names:  # none of them sees another one end
+            rig.signal("standfast.node.daemon", name, "STOP")
         mixed.put("vapp1", CURRENT)
         last_word = mixed.typed("vapp1", "clustat 2>&1 || true")
-        for name in town.names:
-            town.lab.operate_daemon(name, DaemonAction.KILL)
+        for name in rig.names:
+            rig.lab.operate_daemon(name, DaemonAction.KILL)
         files = {
             path
-            for name in town.names
-            for path in town.shell(name, f"find {PLACES} -type f ! -name '*.lock'").split()
+            for name in rig.names
+            for path in rig.shell(name, f"find {PLACES} -type f ! -name '*.lock'").split()
         }
-        town.shell(mule, "rm /run/hang-status", "echo 4445 >/run/hang-meta-data")
-        town.begin()
+        rig.shell(mule, "rm /run/hang-status", "echo 4445 >/run/hang-meta-data")
+        rig.begin()
         mixed.start(CURRENT)
-        town.owner()
+        rig.owner()
         yield Takeover(
             mixed=mixed,
             release=request.param,
@@ -158,7 +158,7 @@ def _takeover(request: pytest.FixtureRequest) -> Iterator[Takeover]:
             last_word=last_word,
             mule=mule,
         )
-        print(town.log())
+        print(rig.log())
 
 
 def holds(now: Any, before: Any) -> bool:
@@ -207,7 +207,7 @@ def test_ledger_and_record_are_read(takeover: Takeover) -> None:
 def test_services_are_adopted_and_nothing_is_stopped_to_be_sure(takeover: Takeover) -> None:
     assert sum(map(len, takeover.processes.values())) == 3
     assert processes(takeover.mixed) == takeover.processes
-    assert re.findall(r".*operation=(?:start|stop).*", takeover.mixed.town.log()) == []
+    assert re.findall(r".*operation=(?:start|stop).*", takeover.mixed.rig.log()) == []
 
 
 def test_what_operators_decided_holds(takeover: Takeover) -> None:
@@ -227,7 +227,7 @@ def test_agent_that_was_at_work_is_ended(takeover: Takeover) -> None:
 
 
 def test_agent_that_is_silent_now_is_known_by_what_it_said_then(takeover: Takeover) -> None:
-    assert "using its previous metadata" in takeover.mixed.town.log()
+    assert "using its previous metadata" in takeover.mixed.rig.log()
 
 
 def test_clustat_tells_the_last_word_of_a_daemon_that_hangs(takeover: Takeover) -> None:
@@ -235,7 +235,7 @@ def test_clustat_tells_the_last_word_of_a_daemon_that_hangs(takeover: Takeover) 
 
 
 def test_nothing_is_called_damaged(takeover: Takeover) -> None:
-    takeover.mixed.town.check_log(explained=("agent.late", "agent.left-over"))
+    takeover.mixed.rig.check_log(explained=("agent.late", "agent.left-over"))
 
 
 def test_what_the_earlier_release_has_started_is_stopped(takeover: Takeover) -> None:
@@ -243,4 +243,4 @@ def test_what_the_earlier_release_has_started_is_stopped(takeover: Takeover) -> 
     takeover.mixed.typed("vapp3", "clusvcadm -u; clusvcadm -U frozen")
     takeover.mixed.typed("vapp3", f"clusvcadm -d frozen; clusvcadm -d enabled; clusvcadm -d {SERVICE}")
     assert processes(takeover.mixed) == {"vapp1": [], "vapp2": [], "vapp3": []}
-    assert takeover.mixed.town.holders() == ()
+    assert takeover.mixed.rig.holders() == ()

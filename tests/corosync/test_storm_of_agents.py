@@ -4,8 +4,8 @@ from subprocess import CompletedProcess
 
 import pytest
 from tests.corosync.storm_audit import lost
-from tests.corosync.storm_lab import need_corosync, storm_town
-from tests.corosync.storm_town import Town, now_ms
+from tests.corosync.storm_lab import need_corosync, storm_rig
+from tests.corosync.storm_rig import Rig, now_ms
 from tests.corosync.waiting import eventually
 
 pytestmark = pytest.mark.lab
@@ -53,39 +53,37 @@ def _needs() -> None:
 
 
 def test_service_whose_start_hangs_on_one_node_runs_on_the_other() -> None:
-    with storm_town(2, service=SERVICE, agent=STUBBORN) as town:
-        owner = town.audit()
-        (other,) = town.others(owner)
-        town.begin().shell(other, "touch /run/hang-start")
-        moved = town.node(owner).run(["clusvcadm", "-r", "VirtualHTTP", "-m", other], timeout_s=60)
+    with storm_rig(2, service=SERVICE, agent=STUBBORN) as rig:
+        owner = rig.audit()
+        (other,) = rig.others(owner)
+        rig.begin().shell(other, "touch /run/hang-start")
+        moved = rig.node(owner).run(["clusvcadm", "-r", "VirtualHTTP", "-m", other], timeout_s=60)
         assert moved.returncode != 0
-        assert (
-            town.audit(explained=(f"{other}  ", "agent.failed"), possible=("service.recoverable",)) == owner
-        )
+        assert rig.audit(explained=(f"{other}  ", "agent.failed"), possible=("service.recoverable",)) == owner
 
 
 def test_service_whose_stop_hangs_fails_and_is_started_nowhere() -> None:
-    with storm_town(2, service=SERVICE, agent=STUBBORN) as town:
-        owner = town.audit()
-        (other,) = town.others(owner)
-        town.begin().shell(owner, "touch /run/hang-stop")
-        moved = town.node(owner).run(["clusvcadm", "-r", "VirtualHTTP", "-m", other], timeout_s=60)
+    with storm_rig(2, service=SERVICE, agent=STUBBORN) as rig:
+        owner = rig.audit()
+        (other,) = rig.others(owner)
+        rig.begin().shell(owner, "touch /run/hang-stop")
+        moved = rig.node(owner).run(["clusvcadm", "-r", "VirtualHTTP", "-m", other], timeout_s=60)
         assert moved.returncode != 0
-        for name in town.names:
-            eventually(lambda name=name: town.service_state(name) == "failed", what="the failure")  # type: ignore[misc]
-        assert town.holders() in ((), (owner,))
-        assert town.web_servers(other) == []
-        town.check_address()
-        town.check_log(explained=("agent.failed", "service.failed"))
-        town.shell(owner, "rm /run/hang-stop")
-        town.node(owner).run(["clusvcadm", "-d", "VirtualHTTP"], timeout_s=60, check=True)
-        town.node(owner).run(["clusvcadm", "-e", "VirtualHTTP"], timeout_s=60, check=True)
-        town.audit(possible=("agent.failed", "service.failed"))
+        for name in rig.names:
+            eventually(lambda name=name: rig.service_state(name) == "failed", what="the failure")  # type: ignore[misc]
+        assert rig.holders() in ((), (owner,))
+        assert rig.web_servers(other) == []
+        rig.check_address()
+        rig.check_log(explained=("agent.failed", "service.failed"))
+        rig.shell(owner, "rm /run/hang-stop")
+        rig.node(owner).run(["clusvcadm", "-d", "VirtualHTTP"], timeout_s=60, check=True)
+        rig.node(owner).run(["clusvcadm", "-e", "VirtualHTTP"], timeout_s=60, check=True)
+        rig.audit(possible=("agent.failed", "service.failed"))
 
 
 @pytest.mark.parametrize("whose", ["owner", "bystander"])
 def test_update_that_a_full_disk_cannot_take_names_the_node_and_the_service_goes_on(
-    trio: Town, whose: str
+    trio: Rig, whose: str
 ) -> None:
     owner = trio.owner()
     full = owner if whose == "owner" else trio.others(owner)[0]
@@ -105,15 +103,15 @@ def test_update_that_a_full_disk_cannot_take_names_the_node_and_the_service_goes
     assert len(written) == 1
 
 
-def update(town: Town, on: str) -> CompletedProcess[str]:
+def update(rig: Rig, on: str) -> CompletedProcess[str]:
     """Have a node propose the configuration that it goes by with the next version."""
-    version = town.config_version(on)
+    version = rig.config_version(on)
     newer = f's/config_version="[0-9]*"/config_version="{version + 1}"/'
-    town.shell(on, f"sed '{newer}' /etc/cluster/cluster.conf >/run/new.conf")
-    return town.node(on).run(["ccs_tool", "update", "/run/new.conf"], timeout_s=60)
+    rig.shell(on, f"sed '{newer}' /etc/cluster/cluster.conf >/run/new.conf")
+    return rig.node(on).run(["ccs_tool", "update", "/run/new.conf"], timeout_s=60)
 
 
-def test_service_goes_on_where_the_disk_is_full(pair: Town) -> None:
+def test_service_goes_on_where_the_disk_is_full(pair: Rig) -> None:
     owner = pair.owner()
     (other,) = pair.others(owner)
     server, since_ms = pair.web_server(owner), now_ms()
@@ -126,7 +124,7 @@ def test_service_goes_on_where_the_disk_is_full(pair: Town) -> None:
     pair.make_room(owner, "/var/lib/standfast")
 
 
-def test_service_of_a_dead_node_is_taken_over_though_the_disks_of_all_others_are_full(trio: Town) -> None:
+def test_service_of_a_dead_node_is_taken_over_though_the_disks_of_all_others_are_full(trio: Rig) -> None:
     owner = trio.owner()
     others = trio.others(owner)
     for name in others:

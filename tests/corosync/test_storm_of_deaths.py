@@ -4,15 +4,15 @@ from functools import partial
 
 import pytest
 from tests.corosync.storm_audit import lost
-from tests.corosync.storm_lab import need_corosync, storm_town
+from tests.corosync.storm_lab import need_corosync, storm_rig
 from tests.corosync.storm_report import check_report
-from tests.corosync.storm_town import Town, now_ms
+from tests.corosync.storm_rig import Rig, now_ms
 from tests.corosync.waiting import eventually
 
 pytestmark = pytest.mark.lab
 
 
-def test_service_of_a_dead_node_moves_to_the_other_of_two(pair: Town) -> None:
+def test_service_of_a_dead_node_moves_to_the_other_of_two(pair: Rig) -> None:
     owner = pair.owner()
     (other,) = pair.others(owner)
     since_ms = now_ms()
@@ -22,7 +22,7 @@ def test_service_of_a_dead_node_moves_to_the_other_of_two(pair: Town) -> None:
     check_report(pair, since_ms)
 
 
-def test_service_of_a_dead_node_moves_to_another_of_three_and_it_is_fenced_once(trio: Town) -> None:
+def test_service_of_a_dead_node_moves_to_another_of_three_and_it_is_fenced_once(trio: Rig) -> None:
     owner = trio.owner()
     other = trio.others(owner)[0]
     before = trio.events(other)
@@ -32,7 +32,7 @@ def test_service_of_a_dead_node_moves_to_another_of_three_and_it_is_fenced_once(
     assert trio.events(other)[len(before) :].count(("fence.began", owner)) == 1
 
 
-def test_frozen_node_is_fenced_and_comes_back_without_the_service(trio: Town) -> None:
+def test_frozen_node_is_fenced_and_comes_back_without_the_service(trio: Rig) -> None:
     owner = trio.owner()
     since_ms = now_ms()
     trio.lab.freeze(owner)
@@ -43,7 +43,7 @@ def test_frozen_node_is_fenced_and_comes_back_without_the_service(trio: Town) ->
 
 def test_node_that_freezes_for_less_than_the_token_keeps_the_service() -> None:
     need_corosync()
-    with storm_town(2, totem='<totem token="10000"/>') as pair:
+    with storm_rig(2, totem='<totem token="10000"/>') as pair:
         owner = pair.audit()
         server, view = pair.web_server(owner), pair.view(owner)
         since_ms = now_ms()
@@ -55,7 +55,7 @@ def test_node_that_freezes_for_less_than_the_token_keeps_the_service() -> None:
         assert (pair.web_server(owner), pair.view(owner)) == (server, view)
 
 
-def test_node_that_thaws_before_it_could_be_fenced_goes_on_with_its_service(pair: Town) -> None:
+def test_node_that_thaws_before_it_could_be_fenced_goes_on_with_its_service(pair: Rig) -> None:
     owner = pair.owner()
     (other,) = pair.others(owner)
     power = pair.lab.place.power_socket
@@ -72,7 +72,7 @@ def test_node_that_thaws_before_it_could_be_fenced_goes_on_with_its_service(pair
     )
 
 
-def test_all_nodes_that_die_at_once_and_are_switched_on_serve_again(trio: Town) -> None:
+def test_all_nodes_that_die_at_once_and_are_switched_on_serve_again(trio: Rig) -> None:
     trio.owner()
     since_ms = now_ms()
     for name in trio.names:

@@ -5,9 +5,9 @@ from functools import partial
 
 import pytest
 from tests.corosync.storm_audit import lost, view_of
-from tests.corosync.storm_lab import need_corosync, start_with_second_link, storm_town
+from tests.corosync.storm_lab import need_corosync, start_with_second_link, storm_rig
 from tests.corosync.storm_report import check_report
-from tests.corosync.storm_town import Town, now_ms
+from tests.corosync.storm_rig import Rig, now_ms
 from tests.corosync.waiting import eventually
 
 from standfast.lab.client_protocol import DaemonAction
@@ -31,39 +31,39 @@ def _needs() -> None:
     need_corosync()
 
 
-def survivor(town: Town) -> str:
+def survivor(rig: Rig) -> str:
     """Wait until one of two nodes is off, and return the other."""
-    eventually(lambda: len(town.powered()) == 1, what="the fencing of one node")
-    (name,) = town.powered()
+    eventually(lambda: len(rig.powered()) == 1, what="the fencing of one node")
+    (name,) = rig.powered()
     return name
 
 
 def test_exactly_one_of_two_nodes_without_a_link_is_fenced() -> None:
-    with storm_town(2, fence=OFF) as town:
-        town.audit()
-        town.begin().lab.cut("vapp1", "vapp2")
-        winner = survivor(town)
-        (loser,) = town.others(winner)
-        town.audit(members=(winner,), explained=lost(loser), possible=lost(winner))
-        town.lab.heal()
-        town.lab.power_on(loser)
-        town.begin().audit()
+    with storm_rig(2, fence=OFF) as rig:
+        rig.audit()
+        rig.begin().lab.cut("vapp1", "vapp2")
+        winner = survivor(rig)
+        (loser,) = rig.others(winner)
+        rig.audit(members=(winner,), explained=lost(loser), possible=lost(winner))
+        rig.lab.heal()
+        rig.lab.power_on(loser)
+        rig.begin().audit()
 
 
 def test_exactly_one_of_two_nodes_is_fenced_where_one_does_not_hear_the_other() -> None:
-    with storm_town(2, fence=OFF) as town:
-        town.audit()
-        town.begin().drop_input("vapp1", "ip saddr 10.1.4.202")
-        winner = survivor(town)
-        (loser,) = town.others(winner)
-        town.audit(members=(winner,), explained=lost(loser), possible=lost(winner))
+    with storm_rig(2, fence=OFF) as rig:
+        rig.audit()
+        rig.begin().drop_input("vapp1", "ip saddr 10.1.4.202")
+        winner = survivor(rig)
+        (loser,) = rig.others(winner)
+        rig.audit(members=(winner,), explained=lost(loser), possible=lost(winner))
         if winner == "vapp1":
-            town.drop_nothing("vapp1")
-        town.lab.power_on(loser)
-        town.begin().audit()
+            rig.drop_nothing("vapp1")
+        rig.lab.power_on(loser)
+        rig.begin().audit()
 
 
-def test_node_without_links_stops_or_is_fenced_and_the_majority_takes_over(trio: Town) -> None:
+def test_node_without_links_stops_or_is_fenced_and_the_majority_takes_over(trio: Rig) -> None:
     owner = trio.owner()
     since_ms = now_ms()
     trio.isolate(owner)
@@ -74,7 +74,7 @@ def test_node_without_links_stops_or_is_fenced_and_the_majority_takes_over(trio:
     check_report(trio, since_ms, at_least=0)  # it serves until it notices, so it may be short
 
 
-def test_bystander_without_links_does_not_disturb_the_service(trio: Town) -> None:
+def test_bystander_without_links_does_not_disturb_the_service(trio: Rig) -> None:
     owner = trio.owner()
     bystander = trio.others(owner)[0]
     since_ms = now_ms()
@@ -85,7 +85,7 @@ def test_bystander_without_links_does_not_disturb_the_service(trio: Town) -> Non
     assert trio.silences(since_ms) == ()
 
 
-def test_of_two_nodes_that_do_not_hear_each_other_one_gives_way_until_they_do(trio: Town) -> None:
+def test_of_two_nodes_that_do_not_hear_each_other_one_gives_way_until_they_do(trio: Rig) -> None:
     trio.owner()
     trio.lab.cut("vapp1", "vapp2")
     # As a rule nothing goes on until one gives way; one time in five the others' first ring holds, and they fence it before.
@@ -100,7 +100,7 @@ def test_of_two_nodes_that_do_not_hear_each_other_one_gives_way_until_they_do(tr
     trio.audit(explained=lost(missing), possible=(APART, SAID, ENDED))
 
 
-def test_flapping_link_does_no_harm(pair: Town) -> None:
+def test_flapping_link_does_no_harm(pair: Rig) -> None:
     pair.owner()
     for _ in range(16):
         pair.lab.cut("vapp1", "vapp2")
@@ -110,7 +110,7 @@ def test_flapping_link_does_no_harm(pair: Town) -> None:
     pair.audit(possible=lost(*pair.names))
 
 
-def test_links_that_lose_every_fifth_packet_do_no_harm(trio: Town) -> None:
+def test_links_that_lose_every_fifth_packet_do_no_harm(trio: Rig) -> None:
     trio.owner()
     for name in trio.names:
         trio.drop_input(name, "udp dport 5405 numgen random mod 100 < 20")
@@ -122,7 +122,7 @@ def test_links_that_lose_every_fifth_packet_do_no_harm(trio: Town) -> None:
     trio.audit(possible=(*lost(*trio.names), SAID, APART, ENDED, GIVES_UP))
 
 
-def test_links_that_lose_every_hundredth_packet_carry_the_cluster(trio: Town) -> None:
+def test_links_that_lose_every_hundredth_packet_carry_the_cluster(trio: Rig) -> None:
     owner = trio.owner()
     since_ms = now_ms()
     for name in trio.names:
@@ -138,7 +138,7 @@ def test_links_that_lose_every_hundredth_packet_carry_the_cluster(trio: Town) ->
         trio.drop_nothing(name)
 
 
-def test_links_on_which_answers_take_a_tenth_of_a_second_carry_the_cluster(trio: Town) -> None:
+def test_links_on_which_answers_take_a_tenth_of_a_second_carry_the_cluster(trio: Rig) -> None:
     owner = trio.owner()
     since_ms = now_ms()
     with trio.slow_wires(delay_ms=20, jitter_ms=10):
@@ -154,67 +154,67 @@ def test_links_on_which_answers_take_a_tenth_of_a_second_carry_the_cluster(trio:
     trio.audit(explained=lost(owner), possible=(*lost(*trio.others(owner)), SAID))
 
 
-def links_told(town: Town) -> list[str]:
+def links_told(rig: Rig) -> list[str]:
     """What `standfast status` says of links, on each node."""
-    told = "".join(town.node(name).run(["standfast", "status"]).stdout for name in town.names)
+    told = "".join(rig.node(name).run(["standfast", "status"]).stdout for name in rig.names)
     return sorted(set(re.findall(r"vapp\d: link .*? is down", told)))
 
 
 def test_one_of_two_links_breaks_and_that_is_told_and_nobody_is_missed() -> None:
-    with storm_town(2, altnames=True, start=False, totem=QUICK_PINGS) as town:
-        start_with_second_link(town)
-        owner = town.audit()
-        for name in town.names:
-            eventually(partial(knows_its_links, town, name))
-        view = town.begin().view(owner)
+    with storm_rig(2, altnames=True, start=False, totem=QUICK_PINGS) as rig:
+        start_with_second_link(rig)
+        owner = rig.audit()
+        for name in rig.names:
+            eventually(partial(knows_its_links, rig, name))
+        view = rig.begin().view(owner)
         since_ms = now_ms()
-        for name in town.names:
-            town.drop_input(name, "ip saddr 10.1.4.201-10.1.4.202 udp dport 5405-5410")
+        for name in rig.names:
+            rig.drop_input(name, "ip saddr 10.1.4.201-10.1.4.202 udp dport 5405-5410")
         for number in (1, 2):
-            town.logs(f"link: host: {number} link: 0 is down")
-        eventually(lambda: len(links_told(town)) == 2, what="a word of the link that is down")
-        assert links_told(town) == ["vapp1: link 0 to vapp2 is down", "vapp2: link 0 to vapp1 is down"]
-        assert (town.audit(explained=("link.down",)), town.view(owner)) == (owner, view)
-        for name in town.names:
-            town.drop_nothing(name)
-        town.logs("link: 0 is up")
-        eventually(lambda: not links_told(town), what="the end of that word")
-        assert [line.event for line in town.history(owner) if line.event.startswith("link.")] == [
+            rig.logs(f"link: host: {number} link: 0 is down")
+        eventually(lambda: len(links_told(rig)) == 2, what="a word of the link that is down")
+        assert links_told(rig) == ["vapp1: link 0 to vapp2 is down", "vapp2: link 0 to vapp1 is down"]
+        assert (rig.audit(explained=("link.down",)), rig.view(owner)) == (owner, view)
+        for name in rig.names:
+            rig.drop_nothing(name)
+        rig.logs("link: 0 is up")
+        eventually(lambda: not links_told(rig), what="the end of that word")
+        assert [line.event for line in rig.history(owner) if line.event.startswith("link.")] == [
             "link.down",
             "link.up",
         ]
-        assert (town.audit(explained=("link.down",)), town.view(owner)) == (owner, view)
-        assert town.silences(since_ms) == ()
+        assert (rig.audit(explained=("link.down",)), rig.view(owner)) == (owner, view)
+        assert rig.silences(since_ms) == ()
 
 
 def test_cluster_and_service_on_ipv6_alone_survive_a_death() -> None:
-    with storm_town(2, address="fd00:10:1:4::150", start=False) as town:
-        for name in town.names:
-            alone_on_ipv6(town, name)
-            town.lab.operate_daemon(name, DaemonAction.START)
-        owner = town.audit()
-        (other,) = town.others(owner)
-        town.begin().lab.kill(owner)
-        town.answers(other)
-        eventually(lambda: len(town.powered()) == 2)
-        alone_on_ipv6(town, owner)
-        town.lab.operate_daemon(owner, DaemonAction.START)
-        assert town.audit(explained=lost(owner)) == other
+    with storm_rig(2, address="fd00:10:1:4::150", start=False) as rig:
+        for name in rig.names:
+            alone_on_ipv6(rig, name)
+            rig.lab.operate_daemon(name, DaemonAction.START)
+        owner = rig.audit()
+        (other,) = rig.others(owner)
+        rig.begin().lab.kill(owner)
+        rig.answers(other)
+        eventually(lambda: len(rig.powered()) == 2)
+        alone_on_ipv6(rig, owner)
+        rig.lab.operate_daemon(owner, DaemonAction.START)
+        assert rig.audit(explained=lost(owner)) == other
 
 
-def company(town: Town, on: str, size: int) -> tuple[str, ...]:
+def company(rig: Rig, on: str, size: int) -> tuple[str, ...]:
     """The members that a node sees, if it has quorum and they are so many."""
-    view = view_of(town.status(on))
+    view = view_of(rig.status(on))
     return view.members if view is not None and len(view.members) == size else ()
 
 
-def knows_its_links(town: Town, name: str) -> bool:
+def knows_its_links(rig: Rig, name: str) -> bool:
     """Whether both links have been up for long: knet is patient at first, and less so with each of ten pongs."""
-    stats = town.shell(name, "corosync-cmapctl -m stats")
+    stats = rig.shell(name, "corosync-cmapctl -m stats")
     samples = re.findall(r"stats.knet.node(\d).link\d.latency_samples \(u32\) = (\d+)", stats)
     return min(int(count) for number, count in samples if f"vapp{number}" != name) > PONGS
 
 
-def alone_on_ipv6(town: Town, name: str) -> None:
+def alone_on_ipv6(rig: Rig, name: str) -> None:
     """Take the node's IPv4 addresses, and what stands of them in its hosts file."""
-    town.shell(name, "sed -i '/^10\\./d' /etc/hosts", "ip -4 address flush dev eth0")
+    rig.shell(name, "sed -i '/^10\\./d' /etc/hosts", "ip -4 address flush dev eth0")

@@ -4,8 +4,8 @@ from contextlib import suppress
 
 import pytest
 from tests.corosync.storm_audit import lost
-from tests.corosync.storm_lab import need_corosync, storm_town
-from tests.corosync.storm_town import Town, now_ms
+from tests.corosync.storm_lab import need_corosync, storm_rig
+from tests.corosync.storm_rig import Rig, now_ms
 from tests.corosync.waiting import eventually
 
 from standfast.errors import StandfastError
@@ -20,7 +20,7 @@ DAEMON_THERE = f"{' '.join(corosync_daemon_command())} </dev/null >/proc/1/fd/1 
 AHEAD_S = 1_000_000
 
 
-def test_owner_whose_corosync_is_killed_stops_and_is_fenced(pair: Town) -> None:
+def test_owner_whose_corosync_is_killed_stops_and_is_fenced(pair: Rig) -> None:
     owner = pair.owner()
     pair.signal(COROSYNC, owner, "KILL")
     pair.logs(f"fence.done subject={owner}")
@@ -30,7 +30,7 @@ def test_owner_whose_corosync_is_killed_stops_and_is_fenced(pair: Town) -> None:
     )
 
 
-def test_bystander_whose_corosync_is_killed_does_not_disturb_the_service(trio: Town) -> None:
+def test_bystander_whose_corosync_is_killed_does_not_disturb_the_service(trio: Rig) -> None:
     owner = trio.owner()
     bystander = trio.others(owner)[0]
     since_ms = now_ms()
@@ -44,7 +44,7 @@ def test_bystander_whose_corosync_is_killed_does_not_disturb_the_service(trio: T
     assert trio.silences(since_ms) == ()
 
 
-def test_owner_whose_corosync_hangs_stops_and_is_fenced(pair: Town) -> None:
+def test_owner_whose_corosync_hangs_stops_and_is_fenced(pair: Rig) -> None:
     owner = pair.owner()
     pair.signal(COROSYNC, owner, "STOP")
     pair.logs(f"fence.done subject={owner}")
@@ -54,7 +54,7 @@ def test_owner_whose_corosync_hangs_stops_and_is_fenced(pair: Town) -> None:
     )
 
 
-def test_daemon_that_is_killed_and_started_again_adopts_the_service(pair: Town) -> None:
+def test_daemon_that_is_killed_and_started_again_adopts_the_service(pair: Rig) -> None:
     owner = pair.owner()
     server, since_ms = pair.web_server(owner), now_ms()
     pair.lab.operate_daemon(owner, DaemonAction.KILL)
@@ -65,7 +65,7 @@ def test_daemon_that_is_killed_and_started_again_adopts_the_service(pair: Town) 
     assert pair.silences(since_ms) == ()
 
 
-def test_daemon_that_runs_out_of_memory_ends_and_the_next_one_adopts_the_service(pair: Town) -> None:
+def test_daemon_that_runs_out_of_memory_ends_and_the_next_one_adopts_the_service(pair: Rig) -> None:
     owner = pair.owner()
     server, since_ms = pair.web_server(owner), now_ms()
     pid = pair.pid_of(DAEMON, owner)
@@ -100,15 +100,15 @@ def test_daemon_that_runs_out_of_memory_ends_and_the_next_one_adopts_the_service
 
 def test_daemon_that_is_started_again_joins_at_once_however_long_the_token_is() -> None:
     need_corosync()
-    with storm_town(2, totem='<totem token="10000"/>') as town:
-        owner = town.audit()
-        town.begin().lab.operate_daemon(owner, DaemonAction.KILL)
-        town.logs(f"member.away subject={owner}")
-        town.lab.operate_daemon(owner, DaemonAction.START)
-        assert town.audit(explained=(f"member.away subject={owner}", "lab: the daemon (pid")) == owner
+    with storm_rig(2, totem='<totem token="10000"/>') as rig:
+        owner = rig.audit()
+        rig.begin().lab.operate_daemon(owner, DaemonAction.KILL)
+        rig.logs(f"member.away subject={owner}")
+        rig.lab.operate_daemon(owner, DaemonAction.START)
+        assert rig.audit(explained=(f"member.away subject={owner}", "lab: the daemon (pid")) == owner
 
 
-def test_clock_of_one_node_that_is_days_ahead_of_the_others_changes_nothing(pair: Town) -> None:
+def test_clock_of_one_node_that_is_days_ahead_of_the_others_changes_nothing(pair: Rig) -> None:
     pair.owner()
     pair.lab.operate_daemon("vapp2", DaemonAction.KILL)
     pair.logs("member.away subject=vapp2")
@@ -123,14 +123,14 @@ def test_clock_of_one_node_that_is_days_ahead_of_the_others_changes_nothing(pair
     assert pair.audit(explained=lost("vapp2")) == "vapp1"
 
 
-def test_node_whose_daemon_hangs_is_fenced(trio: Town) -> None:
+def test_node_whose_daemon_hangs_is_fenced(trio: Rig) -> None:
     owner = trio.owner()
     trio.signal(DAEMON, owner, "STOP")
     trio.logs(f"fence.done subject={owner}")
     assert trio.audit(explained=lost(owner)) != owner
 
 
-def test_node_whose_daemon_is_killed_for_good_is_fenced_when_its_grace_is_over(pair: Town) -> None:
+def test_node_whose_daemon_is_killed_for_good_is_fenced_when_its_grace_is_over(pair: Rig) -> None:
     owner = pair.owner()
     (other,) = pair.others(owner)
     pair.lab.operate_daemon(owner, DaemonAction.KILL)
@@ -150,7 +150,7 @@ def test_node_whose_daemon_is_killed_for_good_is_fenced_when_its_grace_is_over(p
     )
 
 
-def test_node_that_leaves_hands_its_service_over_and_is_not_fenced(pair: Town) -> None:
+def test_node_that_leaves_hands_its_service_over_and_is_not_fenced(pair: Rig) -> None:
     owner = pair.owner()
     (other,) = pair.others(owner)
     before = len(pair.history(other))
@@ -162,7 +162,7 @@ def test_node_that_leaves_hands_its_service_over_and_is_not_fenced(pair: Town) -
     assert not any(event.startswith("fence.") for event, _ in pair.events(other, before))
 
 
-def test_service_stops_without_quorum_and_starts_with_it(trio: Town) -> None:
+def test_service_stops_without_quorum_and_starts_with_it(trio: Rig) -> None:
     owner = trio.owner()
     for name in trio.others(owner):
         trio.lab.kill(name)

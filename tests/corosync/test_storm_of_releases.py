@@ -5,7 +5,7 @@ import shutil
 from pathlib import Path
 
 import pytest
-from tests.corosync.storm_town import Town, now_ms
+from tests.corosync.storm_rig import Rig, now_ms
 
 import standfast
 from standfast.cluster.state import PROTOCOL_VERSION, PROTOCOL_VERSION_MIN
@@ -29,7 +29,7 @@ def release(folder: Path, *, oldest: int, newest: int) -> str:
     return f"PYTHONPATH={folder} setsid {daemon} </dev/null >/proc/1/fd/1 2>&1 &"
 
 
-def test_newer_release_joins_as_long_as_it_speaks_as_the_others_do(pair: Town, tmp_path: Path) -> None:
+def test_newer_release_joins_as_long_as_it_speaks_as_the_others_do(pair: Rig, tmp_path: Path) -> None:
     owner = pair.owner()
     (other,) = pair.others(owner)
     server, since_ms = pair.web_server(owner), now_ms()

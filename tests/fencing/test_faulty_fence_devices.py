@@ -9,9 +9,9 @@ from tests.fencing.grid import ClientSite, grid
 from tests.fencing.snmp_pdu import snmp_pdu
 from tests.fencing.telnet_pdu import telnet_pdu
 from tests.fencing.vmrun import install, vmx
+from tests.processes.daemon.rig import eventually
 from tests.processes.daemon.test_daemon_fence_devices import seen_in_proc
 from tests.processes.daemon.test_daemon_secrets import CANARY, holders
-from tests.processes.daemon.town import eventually
 
 from standfast.wire.control.fencing import FenceRecord, Result
 
@@ -34,16 +34,16 @@ def outcomes(record: FenceRecord) -> list[tuple[str, str, bool]]:
 def test_device_that_refuses_hangs_or_is_not_reached_leaves_it_to_the_next_method_or_to_another_node() -> (
     None
 ):
-    with grid(3) as town:
-        lab, folder = town.lab, town.folder
-        machine = town.plugs("machine", "vapp2")
-        new, old = town.plugs("new", "vapp1", "vapp2"), town.plugs("old", "vapp1", "vapp3")
+    with grid(3) as rig:
+        lab, folder = rig.lab, rig.folder
+        machine = rig.plugs("machine", "vapp2")
+        new, old = rig.plugs("new", "vapp1", "vapp2"), rig.plugs("old", "vapp1", "vapp3")
         for feed in (machine, new, old):
-            town.mains.connect(feed)
-        town.add(board(ClientSite(lab, "10.1.4.12"), folder / "bmc", machine.path, "vapp2", "right"))
-        town.add(snmp_pdu(ClientSite(lab, "10.1.4.21"), folder / "new", new.path, "private"))
-        pdu = town.add(telnet_pdu(ClientSite(lab, "10.1.4.22"), folder / "old", old.path, f"{CANARY}-pdu"))
-        town.start(
+            rig.mains.connect(feed)
+        rig.add(board(ClientSite(lab, "10.1.4.12"), folder / "bmc", machine.path, "vapp2", "right"))
+        rig.add(snmp_pdu(ClientSite(lab, "10.1.4.21"), folder / "new", new.path, "private"))
+        pdu = rig.add(telnet_pdu(ClientSite(lab, "10.1.4.22"), folder / "old", old.path, f"{CANARY}-pdu"))
+        rig.start(
             {
                 "vapp1": '<method name="old"><device name="old" port="1"/></method>'
                 '<method name="new"><device name="new" port="1"/></method>',
@@ -58,42 +58,42 @@ def test_device_that_refuses_hangs_or_is_not_reached_leaves_it_to_the_next_metho
 """,
         )
 
-        town.lose(vapp2=lab.kill)
-        (refused,) = town.fenced("vapp1", "vapp2")
-        town.wait_until_whole()
+        rig.lose(vapp2=lab.kill)
+        (refused,) = rig.fenced("vapp1", "vapp2")
+        rig.wait_until_whole()
 
         lab.cut("core", "vapp1")
-        town.lose(vapp3=lab.freeze)
-        (far,) = town.fenced("vapp1", "vapp3")
+        rig.lose(vapp3=lab.freeze)
+        (far,) = rig.fenced("vapp1", "vapp3")
         lab.heal()
-        town.wait_until_whole()
+        rig.wait_until_whole()
 
         pdu.hang()
-        town.lose(vapp1=lab.freeze)
-        eventually(lambda: town.run("vapp2", "pgrep", "-x", "telnet").returncode == 0, within_s=100)
+        rig.lose(vapp1=lab.freeze)
+        eventually(lambda: rig.run("vapp2", "pgrep", "-x", "telnet").returncode == 0, within_s=100)
         seen = seen_in_proc(f"{CANARY}-pdu")
-        (silent,) = town.fenced("vapp2", "vapp1")
+        (silent,) = rig.fenced("vapp2", "vapp1")
         pdu.go_on()
-        town.wait_until_whole()
+        rig.wait_until_whole()
 
         assert outcomes(refused) == [("bmc2", "off", False), ("new", "off", True), ("new", "on", True)]
         assert (far.by, outcomes(far)) == ("vapp2", [("old", "off", True), ("old", "on", True)])
         assert outcomes(silent) == [("old", "off", False), ("new", "off", True), ("new", "on", True)]
         assert seen == []
         assert {file.name for file in holders(lab.place.directory)} == {"cluster.conf", "1.conf"}
-        town.check_addresses()
+        rig.check_addresses()
 
 
 def test_swapped_plugs_are_found_and_not_switched_and_a_person_switches_the_node_off() -> None:
-    with grid(3) as town:
-        lab, folder = town.lab, town.folder
-        outlets, guests = town.plugs("outlets", "vapp1", "vapp2"), town.plugs("guests", "vapp3")
-        town.mains.connect(outlets)
-        town.mains.connect(guests)
-        town.add(telnet_pdu(ClientSite(lab, "10.1.4.22"), folder / "pdu", outlets.path, "secret"))
+    with grid(3) as rig:
+        lab, folder = rig.lab, rig.folder
+        outlets, guests = rig.plugs("outlets", "vapp1", "vapp2"), rig.plugs("guests", "vapp3")
+        rig.mains.connect(outlets)
+        rig.mains.connect(guests)
+        rig.add(telnet_pdu(ClientSite(lab, "10.1.4.22"), folder / "pdu", outlets.path, "secret"))
         vmrun = install(folder / "vmware", guests.path, "secret")
         by_hand = '<method name="person"><device name="person" nodename="{}"/></method>'
-        town.start(
+        rig.start(
             {
                 "vapp1": '<method name="power"><device name="pdu" port="2"/></method>'
                 + by_hand.format("vapp1"),
@@ -107,26 +107,26 @@ def test_swapped_plugs_are_found_and_not_switched_and_a_person_switches_the_node
 """,
         )
 
-        checked = town.run("vapp1", "standfast", "fence", "check")
-        town.lose(vapp3=lab.freeze)
-        (guest,) = town.fenced("vapp1", "vapp3")
-        town.wait_until_whole()
+        checked = rig.run("vapp1", "standfast", "fence", "check")
+        rig.lose(vapp3=lab.freeze)
+        (guest,) = rig.fenced("vapp1", "vapp3")
+        rig.wait_until_whole()
 
-        town.lose(vapp2=lab.kill)
+        rig.lose(vapp2=lab.kill)
         eventually(
-            lambda: "powered off manually" in town.run("vapp1", "standfast", "status").stdout,
+            lambda: "powered off manually" in rig.run("vapp1", "standfast", "status").stdout,
             within_s=100,
         )
-        waiting = town.holders("vapp2")
-        acknowledged = town.run("vapp1", "fence_ack_manual", "vapp2", text="absolutely\n")
-        (person,) = town.fenced("vapp1", "vapp2")
-        eventually(lambda: town.holders("vapp2") != waiting, within_s=100)
+        waiting = rig.holders("vapp2")
+        acknowledged = rig.run("vapp1", "fence_ack_manual", "vapp2", text="absolutely\n")
+        (person,) = rig.fenced("vapp1", "vapp2")
+        eventually(lambda: rig.holders("vapp2") != waiting, within_s=100)
         lab.power_on("vapp2")
-        town.wait_until_whole()
+        rig.wait_until_whole()
 
         assert checked.returncode == 1
         assert 'labels plug 1 "vapp1", not "vapp2", so it was not switched' in checked.stdout
         assert (guest.how, outcomes(guest)) == ("agent", [("vmware", "off", True), ("vmware", "on", True)])
         assert (waiting, acknowledged.returncode, person.how) == (["vapp2"], 0, "override")
         assert [asked for asked in outlets.asked if asked.startswith(("on", "off"))] == []
-        town.check_addresses()
+        rig.check_addresses()

@@ -43,23 +43,23 @@ DEVICES = """
 """
 
 
-def equip(town: Grid, program: Path) -> str:
+def equip(rig: Grid, program: Path) -> str:
     """Install the devices; returns how cluster.conf has them."""
-    lab, folder = town.lab, town.folder
+    lab, folder = rig.lab, rig.folder
     machine, left, right = (
-        town.plugs("bmc", "vapp2"),
-        town.plugs("left", "vapp3"),
-        town.plugs("right", "vapp3"),
+        rig.plugs("bmc", "vapp2"),
+        rig.plugs("left", "vapp3"),
+        rig.plugs("right", "vapp3"),
     )
-    old, guests = town.plugs("old", "vapp4"), town.plugs("guests", "vapp1", "vapp5")
+    old, guests = rig.plugs("old", "vapp4"), rig.plugs("guests", "vapp1", "vapp5")
     for feeds in ((machine,), (left, right), (old,), (guests,)):
-        town.mains.connect(*feeds)
-    town.add(board(ClientSite(lab, "10.1.4.12"), folder / "bmc", machine.path, "vapp2", SECRET))
-    town.add(snmp_pdu(ClientSite(lab, "10.1.4.21"), folder / "left", left.path, SECRET))
-    town.add(snmp_pdu(ClientSite(lab, "10.1.4.22"), folder / "right", right.path, SECRET))
-    town.add(telnet_pdu(ClientSite(lab, "10.1.4.23"), folder / "old", old.path, SECRET))
+        rig.mains.connect(*feeds)
+    rig.add(board(ClientSite(lab, "10.1.4.12"), folder / "bmc", machine.path, "vapp2", SECRET))
+    rig.add(snmp_pdu(ClientSite(lab, "10.1.4.21"), folder / "left", left.path, SECRET))
+    rig.add(snmp_pdu(ClientSite(lab, "10.1.4.22"), folder / "right", right.path, SECRET))
+    rig.add(telnet_pdu(ClientSite(lab, "10.1.4.23"), folder / "old", old.path, SECRET))
     host = ClientSite(lab, "10.1.4.30")
-    town.add(vsphere.vsphere(host, folder / "esxi", guests.path, SECRET, program))
+    rig.add(vsphere.vsphere(host, folder / "esxi", guests.path, SECRET, program))
     show = (sys.executable, vsphere.__file__, host.address, "443")
     known = lab.core.run(show, environment={"PYTHONPATH": str(CHECKOUT)}, check=True).stdout.strip()
     return DEVICES.format(secret=SECRET, known=known)
@@ -79,20 +79,20 @@ def test_lost_nodes_are_switched_off_by_their_devices_and_come_back_when_these_s
     tmp_path: Path,
 ) -> None:
     program = vsphere.build(tmp_path)
-    with grid(5) as town:
-        town.start(METHODS, equip(town, program))
+    with grid(5) as rig:
+        rig.start(METHODS, equip(rig, program))
 
-        town.lose(vapp1=town.lab.freeze, vapp2=town.lab.kill)
-        first, second = town.fenced("vapp5", "vapp1", "vapp2")
-        town.wait_until_whole()
-        town.lose(vapp3=town.lab.freeze, vapp4=town.cut_off)
-        third, fourth = town.fenced("vapp5", "vapp3", "vapp4")
-        town.lab.heal()
-        town.wait_until_whole()
-        town.lose(vapp5=town.lab.freeze)
-        (fifth,) = town.fenced("vapp1", "vapp5")
-        explained = town.run("vapp1", "standfast", "why-fenced", "vapp5").stdout
-        town.wait_until_whole()
+        rig.lose(vapp1=rig.lab.freeze, vapp2=rig.lab.kill)
+        first, second = rig.fenced("vapp5", "vapp1", "vapp2")
+        rig.wait_until_whole()
+        rig.lose(vapp3=rig.lab.freeze, vapp4=rig.cut_off)
+        third, fourth = rig.fenced("vapp5", "vapp3", "vapp4")
+        rig.lab.heal()
+        rig.wait_until_whole()
+        rig.lose(vapp5=rig.lab.freeze)
+        (fifth,) = rig.fenced("vapp1", "vapp5")
+        explained = rig.run("vapp1", "standfast", "why-fenced", "vapp5").stdout
+        rig.wait_until_whole()
 
         off, on = "off: Success: Powered OFF", "on: Success: Powered ON"
         left, right = "left fence_apc_snmp", "right fence_apc_snmp"
@@ -108,6 +108,6 @@ def test_lost_nodes_are_switched_off_by_their_devices_and_come_back_when_these_s
         assert (first.by, fifth.by) == ("vapp3", "vapp1")
         assert "vapp5: fenced at" in explained
         assert '0.0 "esxi" fence_esxi off, ' in explained
-        for node in town.names:
-            assert (town.holders(node)[0], len(town.holders(node)), town.holders(node)[-1]) == (node, 3, node)
-        town.check_addresses()
+        for node in rig.names:
+            assert (rig.holders(node)[0], len(rig.holders(node)), rig.holders(node)[-1]) == (node, 3, node)
+        rig.check_addresses()

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 from tests.daemon_calls import status_at
-from tests.processes.daemon.town import eventually
+from tests.processes.daemon.rig import eventually
 from tests.shared_disks import needs_shared_disks
 
 from standfast.lab.client_protocol import DaemonAction, DiskState

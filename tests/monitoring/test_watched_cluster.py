@@ -21,7 +21,7 @@ from tests.monitoring.watchers import (
     serving,
     snmpd,
 )
-from tests.processes.daemon.town import Node, Town, eventually, town
+from tests.processes.daemon.rig import Node, Rig, eventually, rig
 
 from standfast.console.tests.test_mail import MailServer
 from standfast.ids import ServiceName
@@ -35,7 +35,7 @@ pytestmark = pytest.mark.lab
 PATIENT_MS = 120_000  # a daemon that a test stops is not missed by the cluster
 
 
-def start(cluster: Town) -> None:
+def start(cluster: Rig) -> None:
     """Two services, of which one waits for an operator; a node that is fenced stays off."""
     conf = cluster.conf(cluster.service("web") + cluster.service("spare", attributes='autostart="0"'))
     cluster.start(conf.replace('<device name="power"', '<device name="power" action="off"'))
@@ -44,11 +44,11 @@ def start(cluster: Town) -> None:
 def board_queries() -> list[str]:
     board = json.loads((FILES / "standfast.grafana.json").read_text())
     found = [target["expr"] for panel in board["panels"] for target in panel["targets"]]
-    return [text.replace("$cluster", "town").replace("$window", "24h") for text in found]
+    return [text.replace("$cluster", "rig").replace("$window", "24h") for text in found]
 
 
 def test_prometheus_sees_a_takeover_and_every_panel_of_the_board_has_figures() -> None:
-    with town() as cluster, ExitStack() as stack:
+    with rig() as cluster, ExitStack() as stack:
         start(cluster)
         ports = [stack.enter_context(metrics_of(node)) for node in cluster.nodes]
         query = stack.enter_context(prometheus(cluster.folder, *ports))
@@ -75,7 +75,7 @@ def test_prometheus_sees_a_takeover_and_every_panel_of_the_board_has_figures() -
 
 
 def test_metrics_and_snmp_say_when_the_daemon_hangs_or_is_dead() -> None:
-    with town("vapp1", token_ms=PATIENT_MS) as cluster, ExitStack() as stack:
+    with rig("vapp1", token_ms=PATIENT_MS) as cluster, ExitStack() as stack:
         start(cluster)
         node = cluster.owner("web")
         port, snmp = stack.enter_context(metrics_of(node)), stack.enter_context(snmpd(node))
@@ -96,7 +96,7 @@ def test_metrics_and_snmp_say_when_the_daemon_hangs_or_is_dead() -> None:
 
 WALK = """\
 rhcMIBVersion.0 = 1
-rhcClusterName.0 = "town"
+rhcClusterName.0 = "rig"
 rhcClusterStatusCode.0 = 4
 rhcClusterStatusDesc.0 = "Some services not running"
 rhcClusterVotesNeededForQuorum.0 = 1
@@ -140,7 +140,7 @@ def alerts_of(node: Node):
 
 
 def test_only_a_requested_stop_of_the_daemon_is_marked_as_planned() -> None:
-    with town("vapp1", token_ms=PATIENT_MS) as cluster:
+    with rig("vapp1", token_ms=PATIENT_MS) as cluster:
         start(cluster)
         node = cluster.owner("web")
         marker = Path(paths_under(str(node.root)).planned_stop)
@@ -154,7 +154,7 @@ def test_only_a_requested_stop_of_the_daemon_is_marked_as_planned() -> None:
 def test_survivor_tells_of_a_takeover_though_the_chat_is_away_and_it_is_restarted() -> None:
     mails: list[bytes] = []
     with (
-        town() as cluster,
+        rig() as cluster,
         serving(Chat) as chat,
         serving(type("Mail", (MailServer,), {"taken": mails})) as mail,
     ):
@@ -163,7 +163,7 @@ def test_survivor_tells_of_a_takeover_though_the_chat_is_away_and_it_is_restarte
         other = cluster.other(first)
         other.conf.with_name("alerts.toml").write_text(
             f'[mail]\nhost = "127.0.0.1"\nport = {mail.server_address[1]}\nprotection = "none"\n'
-            'sender = "town@example.com"\nrecipients = ["anna@example.com"]\n'
+            'sender = "rig@example.com"\nrecipients = ["anna@example.com"]\n'
             f'[[hook]]\nurl = "http://127.0.0.1:{chat.server_address[1]}/secret"\n'
         )
         test = subprocess.run(

@@ -9,6 +9,7 @@ from msgspec import Struct
 
 from standfast.alerting.problem_builder import shorten_service_name
 from standfast.alerting.status_problems import assess_status
+from standfast.ids import InstanceKind, get_instance_kind
 from standfast.wire.bans import Ban, list_bans
 from standfast.wire.control.protocol import CloneStatus, ServiceStatus, Status
 from standfast.wire.control.replicas import CopyStatus
@@ -72,7 +73,7 @@ def summarize_services(status: Status, known: Iterable[str] = ()) -> list[Servic
     status = assess_status(status)
     bans: dict[str, list[Ban]] = {}
     for ban in list_bans(status.attributes):
-        is_role = ban.service.startswith("primary")
+        is_role = get_instance_kind(ban.service) is InstanceKind.PRIMARY
         bans.setdefault(f"service:{ban.service.partition(':')[2]}" if is_role else ban.service, []).append(
             ban
         )

@@ -1,5 +1,6 @@
 """Service and node names, and service states and flags, in the formats of the RHCS commands. Pure."""
 
+from standfast.ids import InstanceKind, get_instance_kind
 from standfast.wire.control.protocol import ServiceStatus
 
 STATE_NUMBERS = {
@@ -25,8 +26,8 @@ RUNNING_STATES = frozenset({"starting", "started", "stopping"})
 
 def qualify_service_name(name: str) -> str:
     """Return the service's name with its type, which is "service" where none is given."""
-    if name.startswith(("copy:", "primary")) and ":" in name:  # longer than the name of their clone
-        return name
+    if get_instance_kind(name) in (InstanceKind.COPY, InstanceKind.PRIMARY) and ":" in name:
+        return name  # longer than the name of its clone
     return (name if ":" in name else f"service:{name}")[:SERVICE_NAME_MAX]
 
 

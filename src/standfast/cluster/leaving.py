@@ -93,7 +93,7 @@ def describe_leave_obstacle(state: ClusterState, nodeid: NodeId) -> Reason:
     """Return which service prevents a node from leaving, if any."""
     for record in state.services:
         # The node will report whether it runs the service.
-        is_being_probed = record.is_new or record.sought == record.generation
+        is_being_probed = record.is_new or record.probed_generation == record.generation
         if is_being_probed and record.state is ServiceState.DISABLED:
             continue
         if nodeid in record.may_run_on and record.state in (ServiceState.FAILED, ServiceState.DISABLED):

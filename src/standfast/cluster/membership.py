@@ -418,7 +418,11 @@ def _retry_failed_starts(state: ClusterState) -> ClusterState:
 
 def _forget_probe(record: ServiceRecord) -> ServiceRecord:
     """Invalidate a finished probe of all nodes."""
-    return record if record.may_run_on or record.sought == -1 else replace(record, sought=-1)
+    return (
+        record
+        if record.may_run_on or record.probed_generation == -1
+        else replace(record, probed_generation=-1)
+    )
 
 
 def apply_link_or_mount_change(state: ClusterState, member: Member, fingerprint: str) -> ClusterState:

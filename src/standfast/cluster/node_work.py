@@ -61,9 +61,8 @@ class NodeWork(Struct, frozen=True, kw_only=True):
     fenced: tuple[FenceAttemptWork, ...] = ()  # the last success per victim, possibly not fully reported yet
     inventory_asked: bool = False
     inventory_taken: bool = False
-    brought: effects.OfferConfig | None = (
-        None  # the startup configuration, while the cluster may still accept it
-    )
+    # The startup configuration, while the cluster may still accept it.
+    startup_offer: effects.OfferConfig | None = field(default=None, name="brought")
     offering: bool = False
     offer_again_ms: int | None = None
     staged: str = ""  # the request whose configuration is staged

@@ -102,7 +102,7 @@ class Participant(Struct, frozen=True, kw_only=True):
     Until `gap_until_ms`, the engine's report of quorum loss is ignored. `grace_until_ms` limits that period when only
     daemons are missing, and is None while there is quorum. Both are on the local clock.
 
-    `arrivals` and `turns` are the Unix times at which this node saw members join and services change state; the
+    `arrivals` and `transition_times` are the Unix times at which this node saw members join and services change state; the
     replicated time advances only with decisions. `inherited` holds the nodes that were already estranged when this
     daemon started. `outdated_failures` has the service and time of each last failure that a change of that service's
     definition has followed.
@@ -118,7 +118,7 @@ class Participant(Struct, frozen=True, kw_only=True):
     gap_until_ms: int | None = None
     grace_until_ms: int | None = None
     arrivals: tuple[tuple[NodeId, int], ...] = ()
-    turns: Mapping[str, int] = {}
+    transition_times: Mapping[str, int] = field(default={}, name="turns")
     outdated_failures: tuple[tuple[ServiceName, int], ...] = ()
     inherited: frozenset[NodeId] | None = None
     stop_deadlines: Mapping[ServiceName, int] = {}  # when each unplanned stop ceases to wait for dependents
@@ -133,11 +133,11 @@ class Participant(Struct, frozen=True, kw_only=True):
 def create(me: Identity, config: Cluster, document: str) -> Participant:
     """Return the initial participant of a starting daemon. `config` is the configuration on its disk."""
     session = Session(me=me, config=config, document=document, store=me.store)
-    brought = OfferConfig(cluster=config, document=document)
+    offer = OfferConfig(cluster=config, document=document)
     own_work = NodeWork(
         disk_version=config.config_version,
         epoch_kept=me.epoch_seen,
-        brought=brought,
+        startup_offer=offer,
         manager_stopped=me.manager_stopped,
     )
     return Participant(session=session, own_work=own_work, engine_votes=build_vote_table(config))
@@ -372,13 +372,15 @@ def _announce_changes(
         effects.append(UseConfig(cluster=after.config, document=after.document))
         if before is not None and after.fail_counts:
             node = replace(node, outdated_failures=_list_outdated_failures(node, before, after))
-    transition_times = {} if before is None else node.turns
+    transition_times = {} if before is None else node.transition_times
     if changes := state_change_text.list_log_events_since(before, session):
         effects += map(_to_log_event, state_change_text.collapse_new_service_events(changes, before, after))
         transition_times = state_change_text.update_transition_times(transition_times, changes, wall_s)
-    elif had_quorum is node.had_quorum and transition_times is node.turns:
+    elif had_quorum is node.had_quorum and transition_times is node.transition_times:
         return node
-    return replace(node, session=replace(session, notes=()), turns=transition_times, had_quorum=had_quorum)
+    return replace(
+        node, session=replace(session, notes=()), transition_times=transition_times, had_quorum=had_quorum
+    )
 
 
 def _list_outdated_failures(
@@ -587,8 +589,8 @@ def apply_work_event(own_work: NodeWork, event: WorkEvent, local_ms: int) -> Nod
             return node_work.record_config_staged(own_work, event.request, ok=event.ok, text=event.text)
         case events.ConfigOffered():
             again_ms = local_ms + OFFER_RETRY_MS if event.again else None
-            offer = own_work.brought if event.again else None
-            return replace(own_work, brought=offer, offering=False, offer_again_ms=again_ms)
+            offer = own_work.startup_offer if event.again else None
+            return replace(own_work, startup_offer=offer, offering=False, offer_again_ms=again_ms)
         case events.ConfigStored():
             return node_work.record_config_stored(
                 own_work, event.version, ok=event.ok, text=event.text, local_ms=local_ms

@@ -298,7 +298,7 @@ def _reconcile_joining(
         outdated=tuple(w.name for w in own_work.services if w.outdated),
         watchdog_ms=me.watchdog_ms,
         manager_stopped=own_work.manager_stopped,
-        newer_config=0 if own_work.brought is None else own_work.brought.cluster.config_version,
+        newer_config=0 if own_work.startup_offer is None else own_work.startup_offer.cluster.config_version,
     )
     return ReconcileResult(entries=(*requests, inventory))
 

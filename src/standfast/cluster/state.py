@@ -88,7 +88,7 @@ class ConfigRequest(Struct, frozen=True, tag=True, kw_only=True):
     """A request to activate a complete new configuration.
 
     If `plan` is set, the update is accepted only while the state matches that fingerprint (plan_staleness.py).
-    `brought` means that node `asked_by` offers its startup configuration and no operator is involved. `checked_by`
+    `is_startup_offer` means that node `asked_by` offers its startup configuration and no operator is involved. `checked_by`
     identifies the program that validated the whole file; a node with the same program cannot find further errors.
     """
 
@@ -97,7 +97,7 @@ class ConfigRequest(Struct, frozen=True, tag=True, kw_only=True):
     document: str
     cluster: Cluster
     plan: str = ""
-    brought: bool = False
+    is_startup_offer: bool = field(default=False, name="brought")
     checked_by: str = ""
 
 

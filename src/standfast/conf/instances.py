@@ -11,12 +11,17 @@ from msgspec.structs import replace
 
 from standfast.conf.model import Cluster, Service
 from standfast.conf.policy_model import AttributeRule, Clone, Constraint, OrderMode, Relation, Role
-from standfast.ids import ServiceName
+from standfast.ids import InstanceKind, ServiceName, get_instance_kind
 
 
 def make_copy_name(clone: ServiceName, node: str) -> ServiceName:
     """Return the name of the clone's copy on a node."""
-    return ServiceName(f"copy:{clone.partition(':')[2]}@{node}")
+    return ServiceName(f"{make_copy_prefix(clone)}{node}")
+
+
+def make_copy_prefix(name: str) -> str:
+    """Return how the names of all copies begin, given the name of their clone or of one of its primaries."""
+    return f"copy:{name.partition(':')[2]}@"
 
 
 def make_primary_name(clone: ServiceName, number: int = 1) -> ServiceName:
@@ -26,12 +31,12 @@ def make_primary_name(clone: ServiceName, number: int = 1) -> ServiceName:
 
 def is_copy(name: str) -> bool:
     """Return True if the instance is a copy of a clone."""
-    return name.startswith("copy:")
+    return get_instance_kind(name) is InstanceKind.COPY
 
 
 def is_primary(name: str) -> bool:
     """Return True if the instance is a primary role of a clone."""
-    return name.startswith("primary")
+    return get_instance_kind(name) is InstanceKind.PRIMARY
 
 
 def get_copy_node(name: str) -> str | None:

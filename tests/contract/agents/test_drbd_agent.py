@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from tests.contract.agents.fork_server import fork_server
 from tests.contract.agents.standing import Bench
-from tests.processes.daemon.town import Town, eventually, town
+from tests.processes.daemon.rig import Rig, eventually, rig
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root can give an agent a view of its own")
 
@@ -17,14 +17,14 @@ R0 = {"resource": "r0"}
 
 
 @pytest.fixture(name="cluster", scope="module")
-def _cluster() -> Iterator[Town]:
-    with town("vapp1", "vapp2") as cluster:
+def _cluster() -> Iterator[Rig]:
+    with rig("vapp1", "vapp2") as cluster:
         cluster.start(cluster.conf())
         yield cluster
 
 
 @pytest.fixture(name="bench", scope="module")
-def _bench(cluster: Town) -> Iterator[Bench]:
+def _bench(cluster: Rig) -> Iterator[Bench]:
     with fork_server() as server:
         bench = Bench(cluster.nodes[0].root, server, "drbdadm", "drbdsetup")
         (bench.programs / "clustat").symlink_to(Path(sys.executable).with_name("clustat"))
@@ -100,7 +100,7 @@ def test_node_whose_data_somebody_has_changed_since_its_stop_leaves_the_choice_t
 
 
 def test_node_that_was_away_since_it_wrote_alone_leaves_the_choice_to_a_person(
-    cluster: Town, bench: Bench, release: str
+    cluster: Rig, bench: Bench, release: str
 ) -> None:
     """Meanwhile the other one may have written alone, too: DRBD calls that a split brain, and knows it of both."""
     bench.set_state(drbd(release, "Primary", peer="", alone=True))
@@ -197,7 +197,7 @@ def run_handler(bench: Bench, host: str, *arguments: str) -> tuple[int, str]:
     ],
 )
 def test_handler_refuses_to_fence(
-    cluster: Town, bench: Bench, state: dict[str, object], host: str, why: str
+    cluster: Rig, bench: Bench, state: dict[str, object], host: str, why: str
 ) -> None:
     bench.set_state(state)
     status, text = run_handler(bench, host)
@@ -205,7 +205,7 @@ def test_handler_refuses_to_fence(
     assert cluster.nodes[1].daemon is not None
 
 
-def test_handler_fences_the_peer_of_a_primary_once(cluster: Town, bench: Bench) -> None:
+def test_handler_fences_the_peer_of_a_primary_once(cluster: Rig, bench: Bench) -> None:
     here, other = cluster.nodes
     bench.set_state(drbd("9", "Primary", peer=""))
     assert run_handler(bench, "storage2", "storage2")[0] == 2
@@ -217,7 +217,7 @@ def test_handler_fences_the_peer_of_a_primary_once(cluster: Town, bench: Bench) 
     assert [line.event for line in here.history()].count("fence.by-hand") == 1
 
 
-def test_node_goes_on_alone_when_the_other_is_fenced(cluster: Town, bench: Bench, release: str) -> None:
+def test_node_goes_on_alone_when_the_other_is_fenced(cluster: Rig, bench: Bench, release: str) -> None:
     other = cluster.nodes[1]
     other.power_off()
     eventually(lambda: (seen := cluster.nodes[0].sees(other.name)) and not (seen.online or seen.victim))

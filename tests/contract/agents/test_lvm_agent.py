@@ -11,7 +11,7 @@ import pytest
 from tests.contract.agents.fork_server import fork_server
 from tests.contract.agents.standing import Bench
 from tests.processes.agents.disks import disk
-from tests.processes.daemon.town import Town, eventually, town
+from tests.processes.daemon.rig import Rig, eventually, rig
 
 from standfast.agents.storage import shared_volumes
 from standfast.cli.doctor.lvm_checks import check_lvm
@@ -28,7 +28,7 @@ SYSTEM_ID = 'global/system_id_source="lvmlocal" local/system_id="host1"'
 class Site(NamedTuple):
     """The cluster, its first node, and a volume group that both nodes reach."""
 
-    cluster: Town
+    cluster: Rig
     bench: Bench
     group: str
 
@@ -69,14 +69,14 @@ def wrap_programs(bench: Bench) -> None:
 
 
 @pytest.fixture(name="cluster", scope="module")
-def _cluster() -> Iterator[Town]:
-    with town("vapp1", "vapp2", "vapp3") as cluster:
+def _cluster() -> Iterator[Rig]:
+    with rig("vapp1", "vapp2", "vapp3") as cluster:
         cluster.start(cluster.conf())
         yield cluster
 
 
 @pytest.fixture(name="bench", scope="module")
-def _bench(cluster: Town) -> Iterator[Bench]:
+def _bench(cluster: Rig) -> Iterator[Bench]:
     with fork_server() as server:
         bench = Bench(cluster.nodes[0].root, server)
         (bench.programs / "clustat").symlink_to(Path(sys.executable).with_name("clustat"))
@@ -85,7 +85,7 @@ def _bench(cluster: Town) -> Iterator[Bench]:
 
 
 @pytest.fixture(name="site")
-def _site(tmp_path: Path, cluster: Town, bench: Bench, monkeypatch: pytest.MonkeyPatch) -> Iterator[Site]:
+def _site(tmp_path: Path, cluster: Rig, bench: Bench, monkeypatch: pytest.MonkeyPatch) -> Iterator[Site]:
     monkeypatch.setenv("LVM_SYSTEM_DIR", str(tmp_path))
     group = f"sf{os.getpid()}"
     with disk(tmp_path, "volume", "ext4") as device:

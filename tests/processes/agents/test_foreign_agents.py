@@ -6,7 +6,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
-from tests.processes.agents.shelter import AGENTS, FIRST, SECOND, Shelter, shelter
+from tests.processes.agents.shared_disk_pair import AGENTS, FIRST, SECOND, Shelter, shelter
 
 HEARTBEAT = Path("/usr/lib/ocf/resource.d/heartbeat")
 

@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 from tests.processes.agents.applications import DATA, SERVERS, set_up
 from tests.processes.agents.disks import disk
-from tests.processes.agents.shelter import FIRST, SECOND, Shelter, shelter
-from tests.processes.daemon.town import eventually
+from tests.processes.agents.shared_disk_pair import FIRST, SECOND, Shelter, shelter
+from tests.processes.daemon.rig import eventually
 
 pytestmark = [
     pytest.mark.lab,

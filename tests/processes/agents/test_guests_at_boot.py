@@ -9,8 +9,8 @@ from xml.sax.saxutils import quoteattr
 import pytest
 from tests.processes.agents import small_guest
 from tests.processes.agents.guests import Hosts, libvirts
-from tests.processes.agents.shelter import FIRST
-from tests.processes.daemon.town import eventually
+from tests.processes.agents.shared_disk_pair import FIRST
+from tests.processes.daemon.rig import eventually
 
 RESUMER = Path("/usr/lib/libvirt/libvirt-guests.sh")
 UNITS = Path(__file__).resolve().parents[3] / "systemd"

@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 from tests.processes.agents import small_guest
 from tests.processes.agents.guests import Hosts, libvirts
-from tests.processes.agents.shelter import FIRST, SECOND
-from tests.processes.daemon.town import eventually
+from tests.processes.agents.shared_disk_pair import FIRST, SECOND
+from tests.processes.daemon.rig import eventually
 
 from standfast.wire.agent_calls import DEADLINE_VARIABLE
 

@@ -5,7 +5,7 @@ import sys
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 
-from tests.processes.daemon.town import WAIT_S_MAX, Node, Town, eventually, town
+from tests.processes.daemon.rig import WAIT_S_MAX, Node, Rig, eventually, rig
 
 from standfast.client import Client
 
@@ -22,8 +22,8 @@ for number in range(32):
 
 
 @contextmanager
-def start_cluster(count: int) -> Iterator[Town]:
-    with town(*(f"vapp{number + 1}" for number in range(count))) as cluster:
+def start_cluster(count: int) -> Iterator[Rig]:
+    with rig(*(f"vapp{number + 1}" for number in range(count))) as cluster:
         cluster.start(cluster.conf(join_s=120))
         yield cluster
 

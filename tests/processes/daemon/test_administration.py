@@ -9,14 +9,14 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from tests.processes.daemon.town import Node, Town, eventually, town
+from tests.processes.daemon.rig import Node, Rig, eventually, rig
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
 
 
 @pytest.fixture
-def cluster() -> Iterator[Town]:
-    with town() as started:
+def cluster() -> Iterator[Rig]:
+    with rig() as started:
         started.start(started.conf("<!-- the shop -->\n" + started.service("web")))
         started.owner("web")
         yield started
@@ -60,7 +60,7 @@ def start_until_prompt(node: Node, line: str) -> subprocess.Popen[str]:
     return process
 
 
-def test_service_is_created_placed_cloned_and_deleted(cluster: Town) -> None:
+def test_service_is_created_placed_cloned_and_deleted(cluster: Rig) -> None:
     node = cluster.nodes[0]
     create = f"service create app --resource script file={cluster.script('app')} --json"
     assert json.loads(run(node, f"{create} --dry-run"))["changed"]
@@ -89,7 +89,7 @@ def test_service_is_created_placed_cloned_and_deleted(cluster: Town) -> None:
     assert "<!-- the shop -->" in other.conf.read_text()
 
 
-def test_rename_keeps_a_disable_and_a_replacement_asks(cluster: Town) -> None:
+def test_rename_keeps_a_disable_and_a_replacement_asks(cluster: Rig) -> None:
     node, path = cluster.nodes[0], cluster.folder / "replaced.conf"
     assert ", and restarted as service:shop" in run(node, "service rename web shop --dry-run")
     check = json.loads(run(node, "node healthcheck add up script=/nonexistent --dry-run --json"))
@@ -102,7 +102,7 @@ def test_rename_keeps_a_disable_and_a_replacement_asks(cluster: Town) -> None:
     assert "to discard the decisions about service:shop" in run(node, f"apply --auto-version {path}", 1)
 
 
-def test_resources_run_in_their_new_order_and_move_to_another_service(cluster: Town) -> None:
+def test_resources_run_in_their_new_order_and_move_to_another_service(cluster: Rig) -> None:
     node, log = cluster.nodes[0], cluster.folder / "order"
     a, b = (cluster.script(name, f'[ "$1" = status ] || echo "$1 {name}" >>{log}') for name in "ab")
 
@@ -125,7 +125,7 @@ def test_resources_run_in_their_new_order_and_move_to_another_service(cluster: T
     assert cluster.owner("web").runs("b")
 
 
-def test_wait_reports_slow_and_failed_starts(cluster: Town) -> None:
+def test_wait_reports_slow_and_failed_starts(cluster: Rig) -> None:
     node, gate = cluster.nodes[0], cluster.folder / "gate"
     slow = cluster.script("slow", f'while [ "$1" = start ] && [ ! -e {gate} ]; do sleep 0.1; done')
     assert "timed out" in run(
@@ -144,7 +144,7 @@ def test_wait_reports_slow_and_failed_starts(cluster: Town) -> None:
     assert 'did you mean "web"' in run(node, "wait wep", 1)
 
 
-def test_concurrent_changes_are_all_kept(cluster: Town) -> None:
+def test_concurrent_changes_are_all_kept(cluster: Rig) -> None:
     names = [f"job{number}" for number in range(6)]
     processes = [
         start(
@@ -158,7 +158,7 @@ def test_concurrent_changes_are_all_kept(cluster: Town) -> None:
         assert [name for name in names if f'<service name="{name}"' in node.conf.read_text()] == names
 
 
-def test_changes_during_a_prompt_survive_and_an_interrupt_changes_nothing(cluster: Town) -> None:
+def test_changes_during_a_prompt_survive_and_an_interrupt_changes_nothing(cluster: Rig) -> None:
     first, second = cluster.nodes[:2]
     before, template = first.conf.read_text(), cluster.folder / "template.conf"
     interrupted = start_until_prompt(first, "service delete web")
@@ -177,7 +177,7 @@ def test_changes_during_a_prompt_survive_and_an_interrupt_changes_nothing(cluste
     assert "<service" not in first.conf.read_text()
 
 
-def test_command_that_is_killed_while_it_activates_can_be_repeated(cluster: Town) -> None:
+def test_command_that_is_killed_while_it_activates_can_be_repeated(cluster: Rig) -> None:
     first, second = cluster.nodes[:2]
     line = f"service create app --resource script file={cluster.script('app')} --wait"
     killed = start(first, line)
@@ -190,7 +190,7 @@ def test_command_that_is_killed_while_it_activates_can_be_repeated(cluster: Town
 
 @pytest.mark.parametrize("daemon_returns", [True, False])
 def test_command_finds_out_the_result_after_it_has_lost_the_daemon(*, daemon_returns: bool) -> None:
-    with town(token_ms=60_000) as cluster:
+    with rig(token_ms=60_000) as cluster:
         cluster.start(cluster.conf(daemon='post_fail_delay="300"'))
         first, second = cluster.nodes
         second.freeze()  # holds the update after the first node has staged it
@@ -207,7 +207,7 @@ def test_command_finds_out_the_result_after_it_has_lost_the_daemon(*, daemon_ret
         eventually(lambda: all('token="7000"' in node.conf.read_text() for node in cluster.nodes))
 
 
-def test_apply_is_idempotent(cluster: Town) -> None:
+def test_apply_is_idempotent(cluster: Rig) -> None:
     node, template = cluster.nodes[0], cluster.folder / "template.conf"
     assert "unchanged" in run(node, f"plan {node.conf}")
     assert not json.loads(run(node, f"apply --yes --json {node.conf}"))["changed"]
@@ -220,7 +220,7 @@ def test_apply_is_idempotent(cluster: Town) -> None:
     assert "service:bad is stopped" in run(node, f"apply --yes --wait {template}", 1)
 
 
-def test_editor_keeps_the_text_after_an_error_and_merges_concurrent_changes(cluster: Town) -> None:
+def test_editor_keeps_the_text_after_an_error_and_merges_concurrent_changes(cluster: Rig) -> None:
     first, second = cluster.nodes[:2]
     editor, seen, drafts = (cluster.folder / name for name in ("editor", "seen", "drafts"))
     drafts.mkdir()

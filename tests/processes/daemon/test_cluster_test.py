@@ -4,8 +4,8 @@ import signal
 import subprocess
 
 import pytest
+from tests.processes.daemon.rig import eventually, rig
 from tests.processes.daemon.test_service_commands import FAIL_ON_REQUEST, STANDFAST, run
-from tests.processes.daemon.town import eventually, town
 
 pytestmark = pytest.mark.timeout(600)
 
@@ -22,7 +22,7 @@ def cluster(tmp_path, monkeypatch):
     (tmp_path / "ssh").write_text(SSH % STANDFAST)
     (tmp_path / "ssh").chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
-    with town() as made:
+    with rig() as made:
         made.start(made.conf(made.service("web", f"{FAIL_ON_REQUEST}\n{HOLD_START}"), join_s=120))
         eventually(lambda: not made.owner("web").service("web").under_way)
         yield made

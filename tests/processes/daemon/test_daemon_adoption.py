@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 from tests.processes.daemon.marked_processes import is_alive
-from tests.processes.daemon.town import eventually, town
+from tests.processes.daemon.rig import eventually, rig
 
 from standfast.ids import ServiceName
 from standfast.wire.control.config import UpdateConfig
@@ -19,7 +19,7 @@ HANG_ON_STOP = 'if [ "$1" = stop ] && [ -f "$place.trap" ]; then rm "$place.trap
 
 
 def test_service_that_still_runs_is_adopted_without_a_restart() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         cluster.start(cluster.conf(cluster.service("web")))
         owner = cluster.owner("web")
         pid = owner.pid_of("web")
@@ -34,7 +34,7 @@ def test_service_that_still_runs_is_adopted_without_a_restart() -> None:
 
 
 def test_nobody_takes_a_service_over_while_the_daemon_of_a_living_machine_is_away() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         cluster.start(cluster.conf(cluster.service("web")))
         owner = cluster.owner("web")
         other = cluster.other(owner)
@@ -47,7 +47,7 @@ def test_nobody_takes_a_service_over_while_the_daemon_of_a_living_machine_is_awa
 
 
 def test_frozen_service_is_left_as_the_operator_has_it() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         cluster.start(cluster.conf(cluster.service("web")))
         owner = cluster.owner("web")
         freeze = OperateService(operation=Operation.FREEZE, service=ServiceName("service:web"))
@@ -62,7 +62,7 @@ def test_frozen_service_is_left_as_the_operator_has_it() -> None:
 
 
 def test_service_that_died_together_with_the_daemon_is_stopped_and_started_again() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         cluster.start(cluster.conf(cluster.service("web")))
         owner = cluster.owner("web")
         pid = owner.pid_of("web")
@@ -75,7 +75,7 @@ def test_service_that_died_together_with_the_daemon_is_stopped_and_started_again
 
 
 def test_start_that_was_under_way_is_ended_and_stopped_before_anything_else_is_done() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         service = cluster.service("web", HANG_ON_START)
         for node in cluster.nodes:
             node.root.mkdir(exist_ok=True)
@@ -98,7 +98,7 @@ def test_start_that_was_under_way_is_ended_and_stopped_before_anything_else_is_d
 
 
 def test_stop_that_was_under_way_is_carried_out_by_the_next_daemon() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         cluster.start(cluster.conf(cluster.service("web", HANG_ON_STOP)))
         owner = cluster.owner("web")
         (owner.root / "service-web.trap").touch()
@@ -114,7 +114,7 @@ def test_stop_that_was_under_way_is_carried_out_by_the_next_daemon() -> None:
 
 
 def test_what_an_earlier_boot_has_started_is_not_believed_to_run() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         cluster.start(cluster.conf(cluster.service("web")))
         owner = cluster.owner("web")
         other = cluster.other(owner)
@@ -130,7 +130,7 @@ def test_what_an_earlier_boot_has_started_is_not_believed_to_run() -> None:
 
 
 def test_services_are_stopped_once_when_a_machine_has_booted() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         cluster.start(cluster.conf(cluster.service("web", attributes='autostart="0"')))
         first = cluster.nodes[0]
         assert first.calls("web") == ["stop"]
@@ -141,7 +141,7 @@ def test_services_are_stopped_once_when_a_machine_has_booted() -> None:
 
 
 def test_node_whose_agents_server_died_goes_on_with_a_new_one() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         cluster.start(cluster.conf(cluster.service("web")))
         owner = cluster.owner("web")
         assert owner.daemon is not None

@@ -6,7 +6,7 @@ import shlex
 import subprocess
 
 import pytest
-from tests.processes.daemon.town import eventually, town
+from tests.processes.daemon.rig import eventually, rig
 
 from standfast.command_line.dispatch import dispatch_command
 
@@ -15,7 +15,7 @@ pytestmark = pytest.mark.lab
 
 @pytest.fixture(name="cluster", scope="module")
 def _cluster():
-    with town() as cluster:
+    with rig() as cluster:
         cluster.start(
             cluster.conf(join_s=300).replace("<fence>", '<attribute name="site" value="a"/><fence>', 1)
         )
@@ -133,7 +133,7 @@ def test_bad_input(cluster, line, status, message):
 
 
 def test_lifetimes_and_writes_without_quorum():
-    with town("vapp1", "vapp2", "vapp3") as cluster:
+    with rig("vapp1", "vapp2", "vapp3") as cluster:
         cluster.start(cluster.conf(join_s=300))
         first, *others = nodes = cluster.nodes
         for line in ("crm_master -v 7", "crm_master -l forever -v 1", "attrd_updater -n old -v 1"):
@@ -157,7 +157,7 @@ def test_lifetimes_and_writes_without_quorum():
 
 
 def test_durable_write_fails_while_a_disk_does_not_store_it():
-    with town() as cluster:
+    with rig() as cluster:
         cluster.start(cluster.conf(join_s=300))
         first, second = cluster.nodes
         assert run_attribute(first, "set a 1") == (0, "")

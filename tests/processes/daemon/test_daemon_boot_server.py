@@ -9,7 +9,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-from tests.processes.daemon.town import Node, Town, eventually, town
+from tests.processes.daemon.rig import Node, Rig, eventually, rig
 
 from standfast.alerting.status_problems import assess_status
 from standfast.boot.cluster_conf_nodes import read_configuration, write_configuration
@@ -35,7 +35,7 @@ STANDFAST_PREFIX=${root:?} exec sh -c "$*"
 class BootServer:
     """The files of a boot server, and the two nodes that have booted with them."""
 
-    def __init__(self, directory: Path, cluster: Town) -> None:
+    def __init__(self, directory: Path, cluster: Rig) -> None:
         self.cluster = cluster
         self.proposed: dict[int, str] = {}
         self.paths = boot_paths_under(str(directory))
@@ -118,7 +118,7 @@ def list_alerts(node: Node) -> list[str]:
 
 @pytest.fixture
 def server(tmp_path: Path) -> Iterator[BootServer]:
-    with town() as cluster:
+    with rig() as cluster:
         yield BootServer(tmp_path, cluster)
 
 

@@ -6,7 +6,7 @@ import threading
 import time
 
 import pytest
-from tests.processes.daemon.town import Node, Town, eventually, town
+from tests.processes.daemon.rig import Node, Rig, eventually, rig
 
 from standfast.engine.local.sequencer import TOKEN_MS
 
@@ -19,7 +19,7 @@ SEEDS = (1, 2)
 class Watch:
     """Looks all the time on how many nodes the service runs."""
 
-    def __init__(self, cluster: Town) -> None:
+    def __init__(self, cluster: Rig) -> None:
         self.doubles: list[tuple[str, ...]] = []
         self._cluster = cluster
         self._ended = threading.Event()
@@ -66,7 +66,7 @@ def disturb(node: Node, chance: random.Random) -> None:
         node.thaw()
 
 
-def has_one_owner(cluster: Town) -> bool:
+def has_one_owner(cluster: Rig) -> bool:
     """Bring all nodes back, also one that ends or is fenced only now; tell whether the service runs where it is said to."""
     for node in cluster.nodes:
         revive(node)
@@ -79,7 +79,7 @@ def has_one_owner(cluster: Town) -> bool:
 @pytest.mark.parametrize("seed", SEEDS)
 def test_service_has_one_owner_whatever_happens_to_daemons_and_machines(seed: int) -> None:
     chance = random.Random(seed)
-    with town("vapp1", "vapp2", "vapp3", token_ms=TOKEN_MS) as cluster:
+    with rig("vapp1", "vapp2", "vapp3", token_ms=TOKEN_MS) as cluster:
         action = '<action name="status" interval="1s"/>'
         path = cluster.script("web")
         service = f'<service name="web"><script name="web" file="{path}">{action}</script></service>'

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from tests.processes.daemon.town import CALL_S_MAX, Node, Town, town
+from tests.processes.daemon.rig import CALL_S_MAX, Node, Rig, rig
 
 from standfast.wire.control.config import CheckConfig
 from standfast.wire.control.protocol import Failure
@@ -22,9 +22,9 @@ DEVICE = '<fencedevice name="own" agent="fence_own" colour="red"/></fencedevices
 
 
 @pytest.fixture(name="cluster")
-def _cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Town]:
+def _cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Rig]:
     monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
-    with town("vapp1") as cluster:
+    with rig("vapp1") as cluster:
         cluster.start(cluster.conf())
         yield cluster
 
@@ -42,7 +42,7 @@ def run(node: Node, program: str, *words: str | Path) -> subprocess.CompletedPro
 
 
 @pytest.mark.parametrize("start", ["", "\ufeff"], ids=["plain", "of-windows"])
-def test_update_warns_as_check_does(cluster: Town, tmp_path: Path, start: str) -> None:
+def test_update_warns_as_check_does(cluster: Rig, tmp_path: Path, start: str) -> None:
     install(tmp_path)
     (node,) = cluster.nodes
     service = '<service name="a" autostart="0"><ocf.nobody.Nothing name="a"/></service>'
@@ -58,7 +58,7 @@ def test_update_warns_as_check_does(cluster: Town, tmp_path: Path, start: str) -
     assert done.stdout == "Config file updated from version 1 to 2\n\nUpdate complete.\n"
 
 
-def test_command_of_an_earlier_release_is_told_to_check_the_file_itself(cluster: Town) -> None:
+def test_command_of_an_earlier_release_is_told_to_check_the_file_itself(cluster: Rig) -> None:
     answer = cluster.nodes[0].ask(CheckConfig(cluster.conf(), "f"))
     assert isinstance(answer, Failure)
     assert "use: standfast config check" in answer.text

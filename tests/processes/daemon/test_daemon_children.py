@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 from tests.processes.daemon.marked_processes import children_of
-from tests.processes.daemon.town import Node, Town, eventually, town
+from tests.processes.daemon.rig import Node, Rig, eventually, rig
 
 pytestmark = pytest.mark.lab
 
@@ -60,7 +60,7 @@ os.execve(sys.argv[1], sys.argv[1:], {**os.environ, "SECRET": "x", "NOTIFY_SOCKE
 """
 
 
-def make_probe(cluster: Town, name: str, also: str = "") -> Path:
+def make_probe(cluster: Rig, name: str, also: str = "") -> Path:
     """Make a program that notes what it runs under in a file beside it."""
     path = cluster.folder / name
     path.write_text(PROBE % {"python": sys.executable, "file": f"{path}.said", "also": also})
@@ -79,7 +79,7 @@ def said(probe: Path) -> dict[str, object]:
     return found
 
 
-def start_spoilt(cluster: Town, node: Node, *options: str) -> int:
+def start_spoilt(cluster: Rig, node: Node, *options: str) -> int:
     """Start a node's daemon carelessly and return its number."""
     node.power_on()
     with (cluster.folder / f"{node.name}.log").open("ab") as log:
@@ -113,7 +113,7 @@ def judge(found: dict[str, object]) -> None:
 
 
 def test_agents_inherit_nothing_of_a_daemon_that_was_started_carelessly() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         node = cluster.nodes[0]
         script = make_probe(cluster, "script")
         folder = cluster.folder / "agents"
@@ -134,7 +134,7 @@ def test_agents_inherit_nothing_of_a_daemon_that_was_started_carelessly() -> Non
 
 
 def test_what_an_agent_says_about_itself_is_asked_of_an_ordinary_process() -> None:
-    with town("vapp1") as cluster:
+    with rig("vapp1") as cluster:
         node = cluster.nodes[0]
         folder = cluster.folder / "agents"
         folder.mkdir()
@@ -146,7 +146,7 @@ def test_what_an_agent_says_about_itself_is_asked_of_an_ordinary_process() -> No
 
 @pytest.mark.skipif(os.getuid() != 0, reason="only root may lock its memory")
 def test_memory_of_the_daemon_is_locked_and_it_is_spared_when_memory_is_short() -> None:
-    with town("vapp1") as cluster:
+    with rig("vapp1") as cluster:
         cluster.start(cluster.conf(cluster.service("web")))
         node = cluster.nodes[0]
         owner = cluster.owner("web")
@@ -158,7 +158,7 @@ def test_memory_of_the_daemon_is_locked_and_it_is_spared_when_memory_is_short() 
 
 
 def test_daemon_without_privileges_says_once_that_it_goes_on_without() -> None:
-    with town("vapp1") as cluster:
+    with rig("vapp1") as cluster:
         node = cluster.nodes[0]
         node.conf.write_text(cluster.conf(cluster.service("web")))
         node.power_on()

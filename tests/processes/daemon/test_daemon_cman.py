@@ -7,7 +7,7 @@ import time
 from collections.abc import Sequence
 
 import pytest
-from tests.processes.daemon.town import TOKEN_MS, WAIT_S_MAX, Node, Town, eventually, town
+from tests.processes.daemon.rig import TOKEN_MS, WAIT_S_MAX, Node, Rig, eventually, rig
 from tests.processes.lab.test_lab_end import can_run
 
 from standfast.engine.local import link_faults
@@ -58,14 +58,14 @@ def quorum(node: Node) -> str:
     return state(node).get("Quorum", "")
 
 
-def founding(cluster: Town) -> str:
+def founding(cluster: Rig) -> str:
     """A configuration with the name, version and nodes of the founding document."""
-    text = cluster.conf(version=4).replace('name="town"', 'name="VMCluster"')
+    text = cluster.conf(version=4).replace('name="rig"', 'name="VMCluster"')
     assert 'two_node="1" expected_votes="1"' in text
     return text
 
 
-def start_alone(cluster: Town, conf: str) -> Node:
+def start_alone(cluster: Rig, conf: str) -> Node:
     """Start the first node only."""
     first = cluster.nodes[0]
     first.conf.write_text(conf)
@@ -75,13 +75,13 @@ def start_alone(cluster: Town, conf: str) -> Node:
     return first
 
 
-def no_power(cluster: Town) -> None:
+def no_power(cluster: Rig) -> None:
     """Let no node be fenced from here on."""
     cluster.power.answer = lambda _action, _name: "error no power here"
 
 
 def test_m01_one_node_of_the_founding_cluster_alone_is_quorate_at_once() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         first = start_alone(cluster, founding(cluster))
         eventually(lambda: state(first).get("Flags") == "2node Dirty ")
         seen = state(first)
@@ -97,7 +97,7 @@ def test_m01_one_node_of_the_founding_cluster_alone_is_quorate_at_once() -> None
 
 
 def test_m02_node_that_is_lost_is_dead_and_a_victim_and_the_other_stays_quorate() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         cluster.start(founding(cluster))
         first, second = cluster.nodes
         rows = lines(first, "nodes")
@@ -117,7 +117,7 @@ def test_m02_node_that_is_lost_is_dead_and_a_victim_and_the_other_stays_quorate(
 
 
 def test_m03_and_m13_one_of_three_is_blocked_and_waits_in_vain() -> None:
-    with town(*THREE) as cluster:
+    with rig(*THREE) as cluster:
         first = start_alone(cluster, cluster.conf(cluster.service("web")))
         assert quorum(first) == "2 Activity blocked"
         began = time.monotonic()
@@ -128,7 +128,7 @@ def test_m03_and_m13_one_of_three_is_blocked_and_waits_in_vain() -> None:
 
 
 def test_m04_crash_after_a_removal_blocks() -> None:
-    with town(*THREE) as cluster:
+    with rig(*THREE) as cluster:
         cluster.start(cluster.conf())
         first, second, third = cluster.nodes
         text = "the others will need 2 votes for quorum, and have 2\n"
@@ -142,7 +142,7 @@ def test_m04_crash_after_a_removal_blocks() -> None:
 
 
 def test_m05_cluster_that_shrank_to_two_takes_one_back() -> None:
-    with town(*FIVE) as cluster:
+    with rig(*FIVE) as cluster:
         cluster.start(cluster.conf())
         first = cluster.nodes[0]
         for node in cluster.nodes[:1:-1]:
@@ -157,7 +157,7 @@ def test_m05_cluster_that_shrank_to_two_takes_one_back() -> None:
 
 
 def test_m06_m07_expected_votes() -> None:
-    with town(*THREE) as cluster:
+    with rig(*THREE) as cluster:
         cluster.start(cluster.conf())
         first, second, third = cluster.nodes
         before = [state(node) for node in cluster.nodes]
@@ -175,7 +175,7 @@ def test_m06_m07_expected_votes() -> None:
 
 
 def test_m08_expected_votes_below_the_total() -> None:
-    with town(*FIVE) as cluster:
+    with rig(*FIVE) as cluster:
         cluster.start(cluster.conf())
         assert cman(cluster.nodes[3], "expected", "-e", "3") == (0, "", "")
         for node in cluster.nodes:
@@ -184,7 +184,7 @@ def test_m08_expected_votes_below_the_total() -> None:
 
 
 def test_m09_changes_without_a_number_change_nothing() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         cluster.start(founding(cluster))
         first = cluster.nodes[0]
         before = state(first)
@@ -194,7 +194,7 @@ def test_m09_changes_without_a_number_change_nothing() -> None:
 
 
 def test_m10_kill_goes_on_after_an_unknown_name() -> None:
-    with town(*THREE) as cluster:
+    with rig(*THREE) as cluster:
         cluster.start(cluster.conf())
         first, second, _ = cluster.nodes
         expected = "Can't kill node nosuch : No such file or directory\n"
@@ -206,7 +206,7 @@ def test_m10_kill_goes_on_after_an_unknown_name() -> None:
 
 
 def test_m11_m12_nodes_that_are_chosen() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         cluster.start(founding(cluster))
         first = cluster.nodes[0]
         assert lines(first, "nodes", "-n", "nosuch") == ["Node  Sts   Inc   Joined               Name"]
@@ -214,14 +214,14 @@ def test_m11_m12_nodes_that_are_chosen() -> None:
 
 
 def test_m15_every_operation_without_a_daemon() -> None:
-    with town("vapp1") as cluster:
+    with rig("vapp1") as cluster:
         node = cluster.nodes[0]
         for argv in (["status"], ["nodes"], ["services"], ["version"], ["wait"], ["leave"], ["debug"]):
             assert cman(node, *argv) == GONE
 
 
 def test_m16_five_nodes_in_two_parts_have_one_owner_and_the_smaller_part_restarts() -> None:
-    with town(*FIVE, token_ms=TOKEN_MS) as cluster:
+    with rig(*FIVE, token_ms=TOKEN_MS) as cluster:
         cluster.start(cluster.conf(cluster.service("web")))
         no_power(cluster)
         pair, rest = cluster.nodes[:2], cluster.nodes[2:]
@@ -239,7 +239,7 @@ def test_m16_five_nodes_in_two_parts_have_one_owner_and_the_smaller_part_restart
 
 
 def test_m17_the_half_of_two_that_can_fence_goes_on_and_the_other_is_reset() -> None:
-    with town(token_ms=TOKEN_MS) as cluster:
+    with rig(token_ms=TOKEN_MS) as cluster:
         cluster.start(founding(cluster).replace("<rm >", f"<rm >{cluster.service('web')}"))
         first, second = cluster.nodes
         switch = cluster.power.answer
@@ -253,7 +253,7 @@ def test_m17_the_half_of_two_that_can_fence_goes_on_and_the_other_is_reset() -> 
         eventually(first.has_seen_a_fencing)
 
 
-def cut(cluster: Town, one: Sequence[Node], other: Sequence[Node]) -> None:
+def cut(cluster: Rig, one: Sequence[Node], other: Sequence[Node]) -> None:
     """Break every link between the two parts."""
     for a in one:
         for b in other:
@@ -266,7 +266,7 @@ def started(node: Node) -> int:
 
 
 def test_m18_third_node_does_not_get_into_a_two_node_cluster() -> None:
-    with town(*THREE) as cluster:
+    with rig(*THREE) as cluster:
         conf = cluster.conf().replace("<cman/>", '<cman two_node="1" expected_votes="1"/>')
         first = cluster.nodes[0]
         first.conf.write_text(conf)
@@ -280,7 +280,7 @@ def test_m18_third_node_does_not_get_into_a_two_node_cluster() -> None:
 
 
 def test_m21_leave_is_vetoed_while_a_service_runs_and_force_stops_it_first() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         cluster.start(cluster.conf(cluster.service("web")))
         owner = cluster.owner("web")
         pid = owner.pid_of("web")
@@ -296,7 +296,7 @@ def test_m21_leave_is_vetoed_while_a_service_runs_and_force_stops_it_first() -> 
 
 
 def test_services_lists_the_fence_domain_and_the_manager() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         cluster.start(cluster.conf(cluster.service("web")))
         cluster.owner("web")
         assert [line.split() for line in lines(cluster.nodes[0], "services")] == [
@@ -309,7 +309,7 @@ def test_services_lists_the_fence_domain_and_the_manager() -> None:
 
 
 def test_version_makes_the_file_of_one_node_the_cluster_s() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         cluster.start(founding(cluster))
         first, second = cluster.nodes
         assert cman(first, "version") == (0, "6.2.0 config 4\n", "")
@@ -321,7 +321,7 @@ def test_version_makes_the_file_of_one_node_the_cluster_s() -> None:
 
 
 def test_debug_makes_the_log_longer_until_it_is_off_again() -> None:
-    with town("vapp1") as cluster:
+    with rig("vapp1") as cluster:
         cluster.start(cluster.conf())
         node = cluster.nodes[0]
         assert cman(node, "debug", "-d4") == (0, "", "")
@@ -335,7 +335,7 @@ def test_debug_makes_the_log_longer_until_it_is_off_again() -> None:
 
 
 def test_node_removed_from_the_configuration_after_it_left_is_estranged_until_a_restart() -> None:
-    with town(*THREE) as cluster:
+    with rig(*THREE) as cluster:
         cluster.start(cluster.conf())
         first, second, third = cluster.nodes
         assert cman(third, "leave", "remove", "-w")[0] == 0
@@ -376,7 +376,7 @@ def clustat(node: Node) -> list[list[str]]:
 def test_anybody_may_look_and_only_operators_may_change() -> None:
     if not can_run([sys.executable], user=NOBODY, group=NOBODY):
         pytest.skip("the checkout lies in a folder that other users cannot enter")
-    with town() as cluster:
+    with rig() as cluster:
         cluster.start(founding(cluster))
         first = cluster.nodes[0]
         before = state(first)

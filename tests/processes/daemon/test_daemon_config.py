@@ -7,7 +7,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-from tests.processes.daemon.town import Node, Town, eventually, town
+from tests.processes.daemon.rig import Node, Rig, eventually, rig
 
 from standfast.ids import ServiceName
 from standfast.wire.control.config import (
@@ -44,7 +44,7 @@ def update(node: Node, document: str) -> Answer:
     return node.ask(UpdateConfig(document))
 
 
-def rejection(cluster: Town, document: str) -> UpdateRejected:
+def rejection(cluster: Rig, document: str) -> UpdateRejected:
     """Propose a configuration that must be refused, and find that nothing has changed."""
     first = cluster.nodes[0]
     before = [node.conf.read_text() for node in cluster.nodes]
@@ -55,7 +55,7 @@ def rejection(cluster: Town, document: str) -> UpdateRejected:
 
 
 def test_update_is_on_both_disks_with_the_old_file_beside_it_when_it_is_acknowledged() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         old = cluster.conf()
         new = cluster.conf(cluster.service("web"), version=2)
         cluster.start(old)
@@ -69,14 +69,14 @@ def test_update_is_on_both_disks_with_the_old_file_beside_it_when_it_is_acknowle
         assert cluster.owner("web").runs("web")
 
 
-def _changed(cluster: Town, name: str) -> bool:
+def _changed(cluster: Rig, name: str) -> bool:
     """Whether the owner of a service has changed it while it ran."""
     lines = (line for node in cluster.nodes for line in node.history())
     return any((line.event, line.subject) == ("service.changed", f"service:{name}") for line in lines)
 
 
 def test_only_the_changed_resource_of_a_running_service_is_restarted() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         web, mail = cluster.service("web"), cluster.service("mail")
         both = web.replace("</service>", mail[mail.index("<script") :])
         cluster.start(cluster.conf(both))
@@ -99,7 +99,7 @@ def test_only_the_changed_resource_of_a_running_service_is_restarted() -> None:
 
 
 def test_policy_of_a_running_service_changes_without_a_call_of_its_agents() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         web = cluster.service("web")
         cluster.start(cluster.conf(web))
         owner = cluster.owner("web")
@@ -111,7 +111,7 @@ def test_policy_of_a_running_service_changes_without_a_call_of_its_agents() -> N
 
 
 def test_service_with_a_change_that_cannot_be_started_is_recovered_and_the_other_one_goes_on() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         web, mail = cluster.service("web"), cluster.service("mail")
         cluster.start(cluster.conf(web + mail))
         mail_pid = cluster.owner("mail").pid_of("mail")
@@ -123,20 +123,20 @@ def test_service_with_a_change_that_cannot_be_started_is_recovered_and_the_other
         eventually(lambda: _state(cluster, "web") == "started")
 
 
-def _state(cluster: Town, name: str) -> str:
+def _state(cluster: Rig, name: str) -> str:
     found = cluster.nodes[0].service(name)
     return "" if found is None else found.state
 
 
 def test_version_that_is_not_newer_is_refused() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         cluster.start(cluster.conf(version=5))
         answer = rejection(cluster, cluster.conf(version=5))
         assert (answer.reason, answer.current, answer.proposed) == ("not-newer", 5, 5)
 
 
 def test_document_that_is_not_valid_is_refused_with_all_findings() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         cluster.start(cluster.conf())
         broken = cluster.conf(version=2).replace('nodeid="2"', 'nodeid="1"')
         answer = rejection(cluster, broken)
@@ -145,14 +145,14 @@ def test_document_that_is_not_valid_is_refused_with_all_findings() -> None:
 
 
 def test_configuration_of_another_cluster_is_refused() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         cluster.start(cluster.conf())
-        other = cluster.conf(version=2).replace('name="town"', 'name="village"')
+        other = cluster.conf(version=2).replace('name="rig"', 'name="village"')
         assert rejection(cluster, other).reason == "other-name"
 
 
 def test_configuration_that_is_too_long_for_the_log_is_refused() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         cluster.start(cluster.conf())
         noise = random.Random(1).randbytes(3_500_000).hex()  # it cannot be compressed to less than its half
         padded = cluster.conf(version=2).replace("</cluster>", f"<!-- {noise} --></cluster>")
@@ -161,7 +161,7 @@ def test_configuration_that_is_too_long_for_the_log_is_refused() -> None:
 
 
 def test_update_that_one_member_cannot_store_is_taken_nowhere_and_says_on_which() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         cluster.start(cluster.conf())
         second = cluster.nodes[1]
         before = sorted(path.name for path in second.conf.parent.iterdir())
@@ -183,7 +183,7 @@ def _names(node: Node) -> list[str]:
 
 
 def test_service_is_not_started_where_that_cannot_be_noted() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         addresses = "".join(f'<ip address="127.9.9.{number}"/>' for number in range(1, 41))
         cluster.start(cluster.conf(f'<service name="web" autostart="0">{addresses}</service>'))
         first, second = cluster.nodes
@@ -197,7 +197,7 @@ def test_service_is_not_started_where_that_cannot_be_noted() -> None:
 
 
 def test_node_that_was_away_gets_the_configuration_and_keeps_a_file_that_claims_more() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         cluster.start(cluster.conf(cluster.service("web", attributes='autostart="0"')))
         first, second = cluster.nodes
         second.kill()
@@ -211,7 +211,7 @@ def test_node_that_was_away_gets_the_configuration_and_keeps_a_file_that_claims_
 
 
 def test_full_stop_puts_the_file_on_every_disk_and_ends_every_daemon() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         cluster.start(cluster.conf(cluster.service("web")))
         first, second = cluster.nodes
         owner = cluster.owner("web")
@@ -229,7 +229,7 @@ def test_full_stop_puts_the_file_on_every_disk_and_ends_every_daemon() -> None:
 
 
 def test_full_stop_for_a_version_that_is_not_newer_is_refused() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         cluster.start(cluster.conf(version=5))
         answer = cluster.nodes[0].ask(Reconfigure(cluster.conf(version=5)))
         assert isinstance(answer, UpdateRejected)

@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-from tests.processes.daemon.town import WAIT_S_MAX, Node, eventually, town
+from tests.processes.daemon.rig import WAIT_S_MAX, Node, eventually, rig
 
 from standfast.ids import NodeId
 from standfast.wire.control.fencing import ConfirmFenced
@@ -37,7 +37,7 @@ def run_storage_status(node: Node, *options: str) -> subprocess.CompletedProcess
 
 
 def test_proxy_waits_for_the_clusters_fencing() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         cluster.start(cluster.conf(daemon='post_fail_delay="-1"', join_s=300))
         first, second = cluster.nodes
         assert "is a member" in first.ask(ConfirmFenced(NodeId(2))).text
@@ -59,7 +59,7 @@ def test_proxy_waits_for_the_clusters_fencing() -> None:
 
 
 def test_node_without_a_working_lock_manager_runs_services_and_leaves_cleanly() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         cluster.start(
             cluster.conf(cluster.service("web"), join_s=300).replace("<rm", '<dlm enabled="1"/><rm')
         )

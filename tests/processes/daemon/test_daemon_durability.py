@@ -1,8 +1,8 @@
 """What real daemons keep through a power loss of all nodes, and what the commands say about it."""
 
 import pytest
+from tests.processes.daemon.rig import Node, Rig, eventually, rig
 from tests.processes.daemon.test_daemon_plan import run
-from tests.processes.daemon.town import Node, Town, eventually, town
 
 from standfast.ids import ServiceName
 from standfast.wire.control.protocol import OperatePermanently, OperateService, ServiceOperationResult
@@ -11,7 +11,7 @@ from standfast.wire.operations import Code, Operation
 pytestmark = pytest.mark.lab
 
 
-def cold_start(cluster: Town, *nodes: Node) -> None:
+def cold_start(cluster: Rig, *nodes: Node) -> None:
     """Cut the power of all nodes, then start these one after the other."""
     for node in cluster.nodes:
         node.freeze()
@@ -25,7 +25,7 @@ def cold_start(cluster: Town, *nodes: Node) -> None:
 
 
 def test_only_a_permanent_disable_survives_a_power_loss_and_the_commands_say_so() -> None:
-    with town("vapp1") as cluster:
+    with rig("vapp1") as cluster:
         cluster.start(cluster.conf(cluster.service("web") + cluster.service("old")))
         node = cluster.owner("web")
         for call, name in ((OperateService, "service:web"), (OperatePermanently, "service:old")):
@@ -47,7 +47,7 @@ def test_only_a_permanent_disable_survives_a_power_loss_and_the_commands_say_so(
 
 
 def test_drifted_file_does_not_found_the_cluster_and_every_node_warns() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         active = cluster.conf(cluster.service("web"), join_s=60)
         cluster.start(active)
         first, second = cluster.nodes
@@ -66,7 +66,7 @@ def test_drifted_file_does_not_found_the_cluster_and_every_node_warns() -> None:
 
 @pytest.mark.parametrize(("edited", "expected"), [(1, "web"), (3, "edit")])
 def test_edit_of_a_stopped_cluster_is_used_only_if_no_unedited_file_competes(edited, expected) -> None:
-    with town("vapp1", "vapp2", "vapp3") as cluster:
+    with rig("vapp1", "vapp2", "vapp3") as cluster:
         cluster.start(cluster.conf(cluster.service("web"), join_s=60))
         eventually(lambda: all((node.state_dir / "versions/1.conf").exists() for node in cluster.nodes))
         cluster.owner("web")

@@ -6,7 +6,7 @@ from contextlib import suppress
 
 import pytest
 from tests.processes.daemon.marked_processes import is_alive
-from tests.processes.daemon.town import WAIT_S_MAX, Node, eventually, town
+from tests.processes.daemon.rig import WAIT_S_MAX, Node, eventually, rig
 
 from standfast.node.daemon.exit_reason import ExitStatus
 from standfast.wire.control.protocol import Acknowledged, Failure, LeaveCluster, OperateService
@@ -21,7 +21,7 @@ SLOW_STOP = 'if [ "$1" = stop ] && [ -f "$place.pid" ]; then touch "$place.stopp
 
 
 def test_daemon_that_is_told_to_end_gives_its_services_away_first_and_is_no_victim() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         cluster.start(cluster.conf(cluster.service("web")))
         owner = cluster.owner("web")
         other = cluster.other(owner)
@@ -32,7 +32,7 @@ def test_daemon_that_is_told_to_end_gives_its_services_away_first_and_is_no_vict
 
 
 def test_operator_who_asks_a_node_to_leave_hears_when_it_has_left() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         cluster.start(cluster.conf(cluster.service("web")))
         owner = cluster.owner("web")
         answer = owner.ask(LeaveCluster())
@@ -43,7 +43,7 @@ def test_operator_who_asks_a_node_to_leave_hears_when_it_has_left() -> None:
 
 
 def test_node_that_left_comes_back() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         cluster.start(cluster.conf(cluster.service("web")))
         second = cluster.nodes[1]
         assert second.end(signal.SIGINT) == 0
@@ -53,7 +53,7 @@ def test_node_that_left_comes_back() -> None:
 
 
 def test_second_signal_ends_the_daemon_at_once_and_leaves_its_services_to_the_next_one() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         cluster.start(cluster.conf(cluster.service("web", SLOW_STOP)))
         owner = cluster.owner("web")
         pid = owner.pid_of("web")
@@ -65,7 +65,7 @@ def test_second_signal_ends_the_daemon_at_once_and_leaves_its_services_to_the_ne
 
 
 def test_last_node_of_a_cluster_that_is_shut_down_ends_without_quorum() -> None:
-    with town("vapp1", "vapp2", "vapp3") as cluster:
+    with rig("vapp1", "vapp2", "vapp3") as cluster:
         cluster.start(cluster.conf(cluster.service("web", HELD_STOP)))
         owner = cluster.owner("web")
         assert owner.daemon is not None
@@ -78,7 +78,7 @@ def test_last_node_of_a_cluster_that_is_shut_down_ends_without_quorum() -> None:
 
 
 def test_node_with_a_frozen_service_stays_and_says_why() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         cluster.start(cluster.conf(cluster.service("web")))
         owner = cluster.owner("web")
         freeze = OperateService(operation=Operation.FREEZE, service=owner.service("web").name)  # type: ignore[union-attr]
@@ -90,7 +90,7 @@ def test_node_with_a_frozen_service_stays_and_says_why() -> None:
 
 
 def test_services_are_stopped_when_the_engine_is_gone_and_the_daemon_ends_with_a_sentence() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         cluster.start(cluster.conf(cluster.service("web")))
         owner = cluster.owner("web")
         cluster._sequencer.kill()
@@ -110,7 +110,7 @@ def stays(node: Node) -> bool:
 
 
 def test_a_stop_without_the_cluster_goes_on_when_the_daemon_is_also_told_to_end() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         cluster.start(cluster.conf(cluster.service("web", HELD_STOP)))
         owner = cluster.owner("web")
         cluster._sequencer.kill()
@@ -125,7 +125,7 @@ def test_a_stop_without_the_cluster_goes_on_when_the_daemon_is_also_told_to_end(
 
 @pytest.mark.parametrize("is_patient", [True, False])
 def test_a_stop_without_quorum_outlasts_the_engine_but_not_a_second_signal(is_patient: bool) -> None:
-    with town("vapp1", "vapp2", "vapp3") as cluster:
+    with rig("vapp1", "vapp2", "vapp3") as cluster:
         cluster.start(cluster.conf(cluster.service("web", HELD_STOP)))
         owner = cluster.owner("web")
         for node in cluster.nodes:
@@ -146,7 +146,7 @@ def test_a_stop_without_quorum_outlasts_the_engine_but_not_a_second_signal(is_pa
 
 
 def test_node_without_quorum_that_cannot_stop_a_service_has_not_left() -> None:
-    with town("vapp1", "vapp2", "vapp3") as cluster:
+    with rig("vapp1", "vapp2", "vapp3") as cluster:
         cluster.power.answer = lambda action, name: "error no power here"
         cluster.start(cluster.conf(cluster.service("web", FAIL_ON_STOP)))
         owner = cluster.owner("web")
@@ -164,7 +164,7 @@ def test_node_without_quorum_that_cannot_stop_a_service_has_not_left() -> None:
 
 
 def test_operator_hears_that_a_node_which_cannot_stop_a_service_stays() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         cluster.start(cluster.conf(cluster.service("web", FAIL_ON_STOP)))
         owner = cluster.owner("web")
         (owner.root / "service-web.stuck").touch()
@@ -175,7 +175,7 @@ def test_operator_hears_that_a_node_which_cannot_stop_a_service_stays() -> None:
 
 
 def test_services_are_stopped_when_quorum_is_lost_and_started_when_it_is_regained() -> None:
-    with town("vapp1", "vapp2", "vapp3") as cluster:
+    with rig("vapp1", "vapp2", "vapp3") as cluster:
         cluster.power.answer = lambda action, name: "error no power here"
         cluster.start(
             cluster.conf(cluster.service("web", attributes='domain="d"'), rm="").replace(
@@ -200,7 +200,7 @@ def test_services_are_stopped_when_quorum_is_lost_and_started_when_it_is_regaine
 
 
 def test_hangup_changes_nothing_and_is_noted() -> None:
-    with town("vapp1") as cluster:
+    with rig("vapp1") as cluster:
         cluster.start(cluster.conf())
         node = cluster.nodes[0]
         assert node.daemon is not None
@@ -210,7 +210,7 @@ def test_hangup_changes_nothing_and_is_noted() -> None:
 
 
 def test_history_survives_the_daemon() -> None:
-    with town("vapp1") as cluster:
+    with rig("vapp1") as cluster:
         cluster.start(cluster.conf())
         node = cluster.nodes[0]
         assert node.end() == 0

@@ -3,7 +3,7 @@
 from pathlib import Path
 
 import pytest
-from tests.processes.daemon.town import Town, eventually, town
+from tests.processes.daemon.rig import Rig, eventually, rig
 
 pytestmark = pytest.mark.lab
 
@@ -31,13 +31,13 @@ def events(folder: Path, **scripts: tuple[str, str]) -> str:
     return f"<events>{elements}</events>"
 
 
-def told(cluster: Town, name: str) -> list[tuple[str, str]]:
+def told(cluster: Rig, name: str) -> list[tuple[str, str]]:
     """What the first node's history says of a script."""
     return [(line.event, line.text) for line in cluster.nodes[0].history() if line.subject == name]
 
 
 def test_scripts_hear_of_a_lost_node_in_their_order_until_one_stops_that() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         log = cluster.folder / "heard"
         scripts = events(
             cluster.folder,
@@ -57,7 +57,7 @@ def test_scripts_hear_of_a_lost_node_in_their_order_until_one_stops_that() -> No
 
 
 def test_server_takes_over_where_its_replica_ran_and_both_stay_apart() -> None:
-    with town("vapp1", "vapp2", "vapp3") as cluster:
+    with rig("vapp1", "vapp2", "vapp3") as cluster:
         scripts = events(cluster.folder, follow=('class="service"', FOLLOW))
         cluster.start(cluster.conf(scripts + cluster.service("db") + cluster.service("replica")))
         server, replica = cluster.owner("db"), cluster.owner("replica")

@@ -3,8 +3,8 @@
 import os
 
 import pytest
+from tests.processes.daemon.rig import eventually, rig
 from tests.processes.daemon.test_service_command import run_rg_test
-from tests.processes.daemon.town import eventually, town
 
 from standfast.ids import ServiceName
 from standfast.wire.control.config import UpdateConfig, Updated
@@ -30,7 +30,7 @@ DOMAINS = "<failoverdomains>{}</failoverdomains>".format(
 
 @pytest.fixture
 def cluster():
-    with town() as made:
+    with rig() as made:
         for name in ("db", "web", "mail"):
             made.script(name, CONTROLS)
         yield made

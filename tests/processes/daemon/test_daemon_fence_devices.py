@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 from tests.plugs import Plugs
-from tests.processes.daemon.town import Node, Town, eventually, town
+from tests.processes.daemon.rig import Node, Rig, eventually, rig
 
 from standfast.node.files.record_reader import RecordReader
 from standfast.wire.control.fencing import CheckFencing, Fenced, FenceNode, FenceReport, GetFencing, Proof
@@ -16,7 +16,7 @@ pytestmark = pytest.mark.lab
 SECRET = "canary-4711"
 
 
-def with_plugs(cluster: Town, names: str, more: str = "", *services: str) -> tuple[Plugs, str]:
+def with_plugs(cluster: Rig, names: str, more: str = "", *services: str) -> tuple[Plugs, str]:
     """Return a device whose plugs 1 and 2 are the nodes', as cluster.conf has it, and that file."""
     plugs = Plugs(cluster.folder / "plugs", "1", "2", names=names)
     (plugs.folder / "password").write_text(SECRET)
@@ -49,7 +49,7 @@ def seen_in_proc(secret: str) -> list[str]:
 
 
 def test_check_finds_two_swapped_plugs_before_they_are_needed_and_they_are_never_switched() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         plugs, conf = with_plugs(cluster, "1,vapp2\n2,vapp1\n", f'passwd="{SECRET}"')
         cluster.start(conf)
         first, second = cluster.nodes
@@ -66,7 +66,7 @@ def test_check_finds_two_swapped_plugs_before_they_are_needed_and_they_are_never
 
 
 def test_secret_is_in_no_argument_environment_log_or_history_while_an_agent_runs() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         secret_file = cluster.folder / "secret"
         secret_file.write_text(f"{SECRET}\n")
         plugs, conf = with_plugs(cluster, "", f'passwd_file="{secret_file}"')
@@ -89,7 +89,7 @@ def test_secret_is_in_no_argument_environment_log_or_history_while_an_agent_runs
 
 
 def test_node_that_was_fenced_by_hand_is_not_fenced_again_and_all_remember_it() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         cluster.start(cluster.conf(cluster.service("web")))
         owner = cluster.owner("web")
         other = cluster.other(owner)
@@ -109,7 +109,7 @@ def test_node_that_was_fenced_by_hand_is_not_fenced_again_and_all_remember_it() 
 
 
 def test_node_gets_its_access_back_before_it_takes_part() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         plugs, conf = with_plugs(cluster, "", f'passwd="{SECRET}"')
         unfence = '<unfence><device name="power" plug="2" action="on"/></unfence></clusternode>'
         head, tail = conf.rsplit("</clusternode>", 1)

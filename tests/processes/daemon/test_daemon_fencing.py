@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 from tests.processes.daemon.marked_processes import is_alive
-from tests.processes.daemon.town import TOKEN_MS, Town, eventually, town
+from tests.processes.daemon.rig import TOKEN_MS, Rig, eventually, rig
 
 from standfast.engine.local import link_faults
 from standfast.ids import NodeId
@@ -17,13 +17,13 @@ pytestmark = pytest.mark.lab
 PACKAGED = Path("/usr/sbin/fence_ack_manual")
 
 
-def events(cluster: Town, number: int) -> list[str]:
+def events(cluster: Rig, number: int) -> list[str]:
     """Return the names of what a node remembers."""
     return [line.event for line in cluster.nodes[number].history()]
 
 
 def test_services_of_a_dead_node_start_on_the_survivor_after_it_was_fenced() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         cluster.start(cluster.conf(cluster.service("web")))
         owner = cluster.owner("web")
         other = cluster.other(owner)
@@ -36,7 +36,7 @@ def test_services_of_a_dead_node_start_on_the_survivor_after_it_was_fenced() -> 
 
 
 def test_fencing_begins_within_milliseconds_of_its_decision_and_the_takeover_follows_at_once() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         cluster.start(cluster.conf(cluster.service("web")))
         owner = cluster.owner("web")
         other = cluster.other(owner)
@@ -49,7 +49,7 @@ def test_fencing_begins_within_milliseconds_of_its_decision_and_the_takeover_fol
 
 
 def test_victim_whose_agent_fails_is_tried_again_until_an_operator_acknowledges() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         cluster.start(cluster.conf(cluster.service("web")))
         owner = cluster.owner("web")
         other = cluster.other(owner)
@@ -65,7 +65,7 @@ def test_victim_whose_agent_fails_is_tried_again_until_an_operator_acknowledges(
 
 @pytest.mark.parametrize("place", ["", "override/file"])
 def test_name_in_the_override_file_acknowledges_a_victim_whose_fencing_fails(place: str) -> None:
-    with town() as cluster:
+    with rig() as cluster:
         named = f'override_path="{cluster.folder / place}"' if place else ""
         cluster.start(cluster.conf(cluster.service("web"), daemon=named))
         owner = cluster.owner("web")
@@ -85,7 +85,7 @@ def test_name_in_the_override_file_acknowledges_a_victim_whose_fencing_fails(pla
 
 @pytest.mark.skipif(os.geteuid() != 0 or not PACKAGED.exists(), reason="it takes root, and fence-agents")
 def test_fence_ack_manual_of_the_package_never_waits_for_a_later_fencing() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         cluster.start(cluster.conf(cluster.service("web")))
         owner = cluster.owner("web")
         other = cluster.other(owner)
@@ -113,7 +113,7 @@ def test_fence_ack_manual_of_the_package_never_waits_for_a_later_fencing() -> No
 
 
 def test_file_that_is_in_the_place_of_the_override_file_is_not_touched() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         path = cluster.folder / "notes"
         path.write_text("mine\n")
         cluster.start(cluster.conf(daemon=f'override_path="{path}"'))
@@ -125,7 +125,7 @@ def test_file_that_is_in_the_place_of_the_override_file_is_not_touched() -> None
 
 
 def test_acknowledging_a_node_that_is_no_victim_is_refused() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         cluster.start(cluster.conf())
         first = cluster.nodes[0]
         answer = first.ask(AcknowledgeFencing("vapp2"))
@@ -136,7 +136,7 @@ def test_acknowledging_a_node_that_is_no_victim_is_refused() -> None:
 
 
 def test_victim_without_a_fence_method_is_said_to_need_a_person() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         conf = cluster.conf(cluster.service("web")).replace('<device name="power" plug="vapp1"/>', "")
         conf = conf.replace('<device name="power" plug="vapp2"/>', "")
         conf = conf.replace('<method name="power"></method>', "")
@@ -151,7 +151,7 @@ def test_victim_without_a_fence_method_is_said_to_need_a_person() -> None:
 
 
 def test_password_of_a_fence_device_is_in_no_log_and_no_answer() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         agent = cluster.folder / "fence_talker"
         agent.write_text("#!/bin/sh\ngrep passwd\nexit 1\n")
         agent.chmod(0o755)
@@ -164,7 +164,7 @@ def test_password_of_a_fence_device_is_in_no_log_and_no_answer() -> None:
 
 
 def test_fence_agent_that_never_ends_is_killed_once_its_victim_is_declared_off() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         agent = cluster.folder / "fence_sleeper"
         mark = cluster.folder / "sleeps"
         agent.write_text(
@@ -179,7 +179,7 @@ def test_fence_agent_that_never_ends_is_killed_once_its_victim_is_declared_off()
 
 
 def test_exactly_one_half_of_a_cut_pair_survives_and_serves() -> None:
-    with town(token_ms=TOKEN_MS) as cluster:
+    with rig(token_ms=TOKEN_MS) as cluster:
         cluster.start(cluster.conf(cluster.service("web")))
         cluster.owner("web")
         link_faults.cut(str(cluster.sequencer_path), NodeId(1), NodeId(2))
@@ -191,7 +191,7 @@ def test_exactly_one_half_of_a_cut_pair_survives_and_serves() -> None:
 
 
 def test_daemon_that_was_frozen_and_taken_over_from_stops_its_services_and_restarts() -> None:
-    with town(token_ms=TOKEN_MS) as cluster:
+    with rig(token_ms=TOKEN_MS) as cluster:
         cluster.power.answer = lambda action, name: "ok off" if action in {"off", "status"} else "ok on"
         cluster.start(cluster.conf(cluster.service("web")))
         owner = cluster.owner("web")

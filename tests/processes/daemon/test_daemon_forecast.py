@@ -4,8 +4,8 @@ import json
 import subprocess
 
 import pytest
+from tests.processes.daemon.rig import Node, Rig, eventually, rig
 from tests.processes.daemon.test_daemon_plan import run
-from tests.processes.daemon.town import Node, Town, eventually, town
 
 from standfast.wire.control.protocol import ServiceStatus
 
@@ -47,7 +47,7 @@ def _is_moving(service: ServiceStatus) -> bool:
     return service.under_way or service.state not in ("started", "stopped")
 
 
-def conf(cluster: Town) -> str:
+def conf(cluster: Rig) -> str:
     """Four services, of which one has one node, and one depends on another."""
     domains = (
         '<failoverdomains><failoverdomain name="one" restricted="1"><failoverdomainnode name="vapp1"/></failoverdomain>'
@@ -67,7 +67,7 @@ def conf(cluster: Town) -> str:
 
 @pytest.mark.parametrize("number", [0, 1, 2])
 def test_death_of_a_node_has_the_consequences_that_were_foretold(number: int) -> None:
-    with town("vapp1", "vapp2", "vapp3") as cluster:
+    with rig("vapp1", "vapp2", "vapp3") as cluster:
         cluster.start(conf(cluster))
         lost, other = cluster.nodes[number], cluster.other(cluster.nodes[number])
         for name in SERVICES:
@@ -83,7 +83,7 @@ def test_death_of_a_node_has_the_consequences_that_were_foretold(number: int) ->
 
 
 def test_what_cannot_be_foretold_is_refused_in_a_sentence() -> None:
-    with town("vapp1", "vapp2", "vapp3") as cluster:
+    with rig("vapp1", "vapp2", "vapp3") as cluster:
         cluster.start(cluster.conf(cluster.service("web")))
         first, second, third = cluster.nodes
         assert "choose one of: vapp1, vapp2, vapp3" in refusal(run(first, "forecast", "vapp9"))

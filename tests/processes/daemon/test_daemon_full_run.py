@@ -7,7 +7,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import pytest
-from tests.processes.daemon.town import Node, town
+from tests.processes.daemon.rig import Node, rig
 
 from standfast.ids import ServiceName
 from standfast.wire.control.protocol import OperateService, ServiceOperationResult
@@ -44,7 +44,7 @@ def operate(node: Node, operation: Operation) -> Code:
 
 
 def test_service_is_adopted_stopped_and_started_although_run_is_full() -> None:
-    with town("vapp1") as cluster, small_disk(cluster.nodes[0].run_dir):
+    with rig("vapp1") as cluster, small_disk(cluster.nodes[0].run_dir):
         node = cluster.nodes[0]
         cluster.start(cluster.conf(cluster.service("web")))
         pid = cluster.owner("web").pid_of("web")

@@ -5,7 +5,7 @@ from getpass import getuser
 from itertools import chain
 
 import pytest
-from tests.processes.daemon.town import TOKEN_MS, Node, eventually, town
+from tests.processes.daemon.rig import TOKEN_MS, Node, eventually, rig
 
 from standfast.wire.control.protocol import OperateService
 from standfast.wire.ledger import GAP_FILE, LedgerLine, merge_log_lines, read_lines
@@ -33,7 +33,7 @@ def is_whole(node: Node) -> bool:
 
 
 def test_node_that_was_away_gets_what_it_missed_and_tells_what_it_alone_saw() -> None:
-    with town(*THREE) as cluster:
+    with rig(*THREE) as cluster:
         cluster.start(cluster.conf(cluster.service("web")))
         one, two, three = cluster.nodes
         owner = cluster.owner("web")
@@ -66,7 +66,7 @@ def test_node_that_was_away_gets_what_it_missed_and_tells_what_it_alone_saw() ->
 
 
 def test_loss_of_quorum_stands_in_every_ledger() -> None:
-    with town(*THREE, token_ms=TOKEN_MS) as cluster:
+    with rig(*THREE, token_ms=TOKEN_MS) as cluster:
         cluster.start(cluster.conf(cluster.service("web"), daemon='post_fail_delay="30"'))
         one, two, three = cluster.nodes
         for node in (two, three):  # one after the other; the first is not to be fenced meanwhile

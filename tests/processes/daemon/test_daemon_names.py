@@ -6,7 +6,7 @@ import sys
 from xml.sax.saxutils import quoteattr
 
 import pytest
-from tests.processes.daemon.town import SCRIPT, Node, town
+from tests.processes.daemon.rig import SCRIPT, Node, rig
 
 pytestmark = pytest.mark.lab
 
@@ -40,7 +40,7 @@ def command(node: Node, name: str, *arguments: str) -> subprocess.CompletedProce
 
 
 def test_service_with_an_odd_name_lives_like_any_other() -> None:
-    with town("vapp1") as made:
+    with rig("vapp1") as made:
         node = made.nodes[0]
         elements = []
         names = [name.removeprefix("service:") for name in NAMES]

@@ -3,7 +3,7 @@
 import subprocess
 
 import pytest
-from tests.processes.daemon.town import WAIT_S_MAX, Town, eventually, town
+from tests.processes.daemon.rig import WAIT_S_MAX, Rig, eventually, rig
 
 from standfast.cluster.reconcile import INITIALIZE_BATCH_SIZE
 from standfast.wire.control.config import UpdateConfig, Updated
@@ -11,7 +11,7 @@ from standfast.wire.control.config import UpdateConfig, Updated
 pytestmark = pytest.mark.lab
 
 
-def by_hand(cluster: Town, number: int, name: str) -> None:
+def by_hand(cluster: Rig, number: int, name: str) -> None:
     """Start a service's script on a node, past the cluster."""
     node = cluster.nodes[number]
     subprocess.run([str(cluster.script(name)), "start"], env=node.environment, check=True)
@@ -19,7 +19,7 @@ def by_hand(cluster: Town, number: int, name: str) -> None:
 
 
 def test_new_service_is_stopped_where_it_runs_before_it_is_started() -> None:
-    with town("vapp1", "vapp2", "vapp3") as cluster:
+    with rig("vapp1", "vapp2", "vapp3") as cluster:
         cluster.start(cluster.conf(cluster.service("web")))
         cluster.owner("web")
         by_hand(cluster, 2, "mail")
@@ -31,7 +31,7 @@ def test_new_service_is_stopped_where_it_runs_before_it_is_started() -> None:
 
 
 def test_what_a_running_service_shares_with_a_new_one_is_not_stopped() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         common = f'<resources><script name="common" file="{cluster.script("common")}"/></resources>'
         web = '<service name="web"><script ref="common"/></service>'
         cluster.start(cluster.conf(common + web))
@@ -47,7 +47,7 @@ def test_what_a_running_service_shares_with_a_new_one_is_not_stopped() -> None:
 
 
 def test_daemon_that_starts_anew_stops_only_what_is_new_since_an_earlier_one() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         cluster.start(cluster.conf(cluster.service("web")))
         owner = cluster.owner("web")
         other = cluster.other(owner)
@@ -69,7 +69,7 @@ def test_daemon_that_starts_anew_stops_only_what_is_new_since_an_earlier_one() -
 
 
 def test_node_that_ends_without_quorum_stops_what_it_has_not_looked_for_yet() -> None:
-    with town("vapp1", "vapp2", "vapp3") as cluster:
+    with rig("vapp1", "vapp2", "vapp3") as cluster:
         cluster.start(cluster.conf())
         last, *others = cluster.nodes
         by_hand(cluster, 0, "web")

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 import pytest
-from tests.processes.daemon.town import WAIT_S_MAX, Node, Town, eventually, town
+from tests.processes.daemon.rig import WAIT_S_MAX, Node, Rig, eventually, rig
 
 from standfast.ids import ServiceName
 from standfast.node.daemon.exit_reason import ExitStatus
@@ -24,14 +24,14 @@ SLOW_STOP = 'if [ "$1" = stop ] && [ -f "$place.pid" ]; then sleep 1; fi'
 class Manager:
     """A service manager that writes down what it is told."""
 
-    def __init__(self, cluster: Town) -> None:
+    def __init__(self, cluster: Rig) -> None:
         self.path = cluster.folder / "notify"
         self.told: list[str] = []
         self._socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
         self._socket.bind(str(self.path))
         self._socket.settimeout(WAIT_S_MAX)
 
-    def start(self, cluster: Town, node: Node, alive_s: float = ALIVE_S) -> int:
+    def start(self, cluster: Rig, node: Node, alive_s: float = ALIVE_S) -> int:
         """Start the node's daemon as a service manager does, and return its number."""
         environment = {
             **node.environment,
@@ -67,7 +67,7 @@ class Manager:
 
 
 @contextmanager
-def managed(cluster: Town) -> Iterator[Manager]:
+def managed(cluster: Rig) -> Iterator[Manager]:
     """A service manager for one node of this cluster."""
     manager = Manager(cluster)
     try:
@@ -77,7 +77,7 @@ def managed(cluster: Town) -> Iterator[Manager]:
 
 
 def test_daemon_tells_what_it_waits_for_and_what_runs() -> None:
-    with town("vapp1") as cluster, managed(cluster) as manager:
+    with rig("vapp1") as cluster, managed(cluster) as manager:
         node = cluster.nodes[0]
         node.conf.write_text(cluster.conf(cluster.service("web")))
         pid = manager.start(cluster, node)
@@ -90,7 +90,7 @@ def test_daemon_tells_what_it_waits_for_and_what_runs() -> None:
 
 
 def test_daemon_without_quorum_is_ready_and_says_that_it_waits() -> None:
-    with town("vapp1", "vapp2", "vapp3") as cluster, managed(cluster) as manager:
+    with rig("vapp1", "vapp2", "vapp3") as cluster, managed(cluster) as manager:
         node = cluster.nodes[0]
         node.conf.write_text(cluster.conf())
         pid = manager.start(cluster, node)
@@ -99,7 +99,7 @@ def test_daemon_without_quorum_is_ready_and_says_that_it_waits() -> None:
 
 
 def test_daemon_says_that_it_lives_until_it_hangs() -> None:
-    with town("vapp1") as cluster, managed(cluster) as manager:
+    with rig("vapp1") as cluster, managed(cluster) as manager:
         node = cluster.nodes[0]
         node.conf.write_text(cluster.conf())
         pid = manager.start(cluster, node)
@@ -115,7 +115,7 @@ def test_daemon_says_that_it_lives_until_it_hangs() -> None:
 
 
 def test_daemon_that_ends_asks_for_the_time_that_its_services_take() -> None:
-    with town("vapp1") as cluster, managed(cluster) as manager:
+    with rig("vapp1") as cluster, managed(cluster) as manager:
         node = cluster.nodes[0]
         node.conf.write_text(cluster.conf(cluster.service("web", SLOW_STOP)))
         manager.start(cluster, node, alive_s=20)  # or signs of life fill the queue while the test is held up
@@ -129,7 +129,7 @@ def test_daemon_that_ends_asks_for_the_time_that_its_services_take() -> None:
 
 
 def test_node_with_a_frozen_service_stays_and_asks_for_no_more_time() -> None:
-    with town("vapp1") as cluster, managed(cluster) as manager:
+    with rig("vapp1") as cluster, managed(cluster) as manager:
         node = cluster.nodes[0]
         node.conf.write_text(cluster.conf(cluster.service("web")))
         manager.start(cluster, node)
@@ -148,7 +148,7 @@ def test_node_with_a_frozen_service_stays_and_asks_for_no_more_time() -> None:
 
 
 def test_daemon_that_begins_anew_is_not_killed_while_it_loads() -> None:
-    with town("vapp1") as cluster, managed(cluster) as manager:
+    with rig("vapp1") as cluster, managed(cluster) as manager:
         node = cluster.nodes[0]
         node.conf.write_text(cluster.conf())
         pid = manager.start(cluster, node)

@@ -6,7 +6,7 @@ import signal
 
 import pytest
 from tests.processes.daemon.marked_processes import children_of
-from tests.processes.daemon.town import Node, Town, eventually, town
+from tests.processes.daemon.rig import Node, Rig, eventually, rig
 
 from standfast.ids import ServiceName
 from standfast.node.tests.undying import undying
@@ -42,7 +42,7 @@ def history(node: Node, service: str) -> list[str]:
     return [line.event for line in answer.lines if line.subject == f"service:{service}"]
 
 
-def two_parts(cluster: Town, attributes: str) -> str:
+def two_parts(cluster: Rig, attributes: str) -> str:
     """A service of a script that matters and of one that contains its failures."""
     scripts = "".join(
         f'<script name="{name}" file="{cluster.script(name)}" {more}>{OFTEN}</script>'
@@ -59,7 +59,7 @@ def die(node: Node, name: str) -> int:
 
 
 def test_independent_part_is_restarted_in_place_while_the_rest_goes_on() -> None:
-    with town("vapp1") as cluster:
+    with rig("vapp1") as cluster:
         cluster.start(two_parts(cluster, '__independent_subtree="1"'))
         owner = cluster.owner("web")
         main, side = owner.pid_of("main"), die(owner, "side")
@@ -72,7 +72,7 @@ def test_independent_part_is_restarted_in_place_while_the_rest_goes_on() -> None
 
 
 def test_what_is_killed_for_a_restart_in_place_is_told() -> None:
-    with town("vapp1") as cluster:
+    with rig("vapp1") as cluster:
         command = (
             f"/bin/sh -c 'trap : TERM; echo $$ >>{cluster.nodes[0].root}/deaf; while :; do sleep 1; done'"
         )
@@ -87,7 +87,7 @@ def test_what_is_killed_for_a_restart_in_place_is_told() -> None:
 
 def test_cause_of_a_failed_stop_has_the_whole_message_of_the_agent() -> None:
     message = "busy; fix the cause in the application"  # resembles the advice in a legacy text
-    with town("vapp1") as cluster:
+    with rig("vapp1") as cluster:
         script = cluster.nodes[0].root / "app"
         script.write_text(
             f"#!/bin/sh\ncase $1 in start) touch $0.up;; status) test -e $0.up;;\n"
@@ -104,7 +104,7 @@ def test_cause_of_a_failed_stop_has_the_whole_message_of_the_agent() -> None:
 
 
 def test_warning_of_a_start_is_in_history_and_status_until_the_stop() -> None:
-    with town("vapp1") as cluster:
+    with rig("vapp1") as cluster:
         (cluster.nodes[0].run_dir / "output/process%3Anap").mkdir(parents=True)
         cluster.start(
             cluster.conf('<service name="web"><process name="nap" command="/bin/sleep 1000"/></service>')
@@ -117,7 +117,7 @@ def test_warning_of_a_start_is_in_history_and_status_until_the_stop() -> None:
 
 
 def test_part_that_is_not_critical_is_stopped_until_an_operator_convalesces_the_service() -> None:
-    with town("vapp1") as cluster:
+    with rig("vapp1") as cluster:
         cluster.start(two_parts(cluster, '__independent_subtree="2"'))
         owner = cluster.owner("web")
         main = owner.pid_of("main")
@@ -132,7 +132,7 @@ def test_part_that_is_not_critical_is_stopped_until_an_operator_convalesces_the_
 
 
 def test_check_that_was_only_late_once_stops_nothing() -> None:
-    with town("vapp1") as cluster:
+    with rig("vapp1") as cluster:
         path = cluster.script("web", HANG_ONCE)
         action = '<action name="status" interval="1s" timeout="5s"/>'
         script = f'<script name="web" file="{path}" __enforce_timeouts="1">{action}</script>'
@@ -146,7 +146,7 @@ def test_check_that_was_only_late_once_stops_nothing() -> None:
 
 
 def test_checks_that_cannot_be_run_for_want_of_descriptors_stop_nothing() -> None:
-    with town("vapp1") as cluster:
+    with rig("vapp1") as cluster:
         path = cluster.script("web")
         script = f'<script name="web" file="{path}">{OFTEN}</script>'
         cluster.start(cluster.conf(f'<service name="web">{script}</service>', rm=POLL))
@@ -162,7 +162,7 @@ def test_checks_that_cannot_be_run_for_want_of_descriptors_stop_nothing() -> Non
 
 
 def test_service_whose_start_hangs_in_the_kernel_starts_nowhere_else() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         path = cluster.script("web", f'[ -f "$place.free" ] || {{ {HANG_ON_START}; }}')
         script = f'<script name="web" file="{path}"><action name="start" timeout="5s"/></script>'
         cluster.start(cluster.conf(f'<service name="web">{script}</service>'))
@@ -192,7 +192,7 @@ def test_service_whose_start_hangs_in_the_kernel_starts_nowhere_else() -> None:
 
 
 def test_start_that_hangs_delays_no_other_service() -> None:
-    with town("vapp1") as cluster:
+    with rig("vapp1") as cluster:
         services = cluster.service("slow", HANG_ON_START)
         path = cluster.script("web")
         services += f'<service name="web"><script name="web" file="{path}">{OFTEN}</script></service>'
@@ -209,7 +209,7 @@ def test_start_that_hangs_delays_no_other_service() -> None:
 
 
 def test_drained_node_is_empty_and_is_filled_again_when_it_is_undrained() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         cluster.start(cluster.conf(cluster.service("web") + cluster.service("mail")))
         first = cluster.owner("web")
         other = cluster.other(first)

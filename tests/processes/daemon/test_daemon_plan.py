@@ -5,7 +5,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from tests.processes.daemon.town import Node, Town, eventually, town
+from tests.processes.daemon.rig import Node, Rig, eventually, rig
 
 from standfast.ids import ServiceName
 from standfast.wire.control.protocol import OperateService, ServiceOperationResult
@@ -32,7 +32,7 @@ def run(node: Node, *arguments: str) -> subprocess.CompletedProcess[str]:
     )
 
 
-def written(cluster: Town, text: str) -> str:
+def written(cluster: Rig, text: str) -> str:
     """Put a new cluster.conf into a file, and return its name."""
     path = Path(cluster.folder / "new.conf")
     path.write_text(text)
@@ -40,7 +40,7 @@ def written(cluster: Town, text: str) -> str:
 
 
 def test_plan_names_who_is_interrupted_and_apply_does_just_that() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         web, mail, old = (cluster.service(name) for name in ("web", "mail", "old"))
         cluster.start(cluster.conf(web + mail + old))
         first = cluster.nodes[0]
@@ -82,7 +82,7 @@ def test_plan_names_who_is_interrupted_and_apply_does_just_that() -> None:
 
 
 def test_plan_that_was_overtaken_by_events_is_refused_and_nothing_changes() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         web = cluster.service("web")
         cluster.start(cluster.conf(web))
         first = cluster.nodes[0]
@@ -102,7 +102,7 @@ def test_plan_that_was_overtaken_by_events_is_refused_and_nothing_changes() -> N
 
 
 def test_plan_of_a_file_that_cannot_be_taken_says_why() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         cluster.start(cluster.conf())
         first = cluster.nodes[0]
         same = run(first, "plan", written(cluster, cluster.conf(cluster.service("web"))))
@@ -116,7 +116,7 @@ def test_plan_of_a_file_that_cannot_be_taken_says_why() -> None:
 
 
 def test_old_version_comes_back_with_a_new_number_and_a_changed_file_is_shown() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         web = cluster.service("web", attributes='autostart="0"')
         cluster.start(cluster.conf(web))
         first, second = cluster.nodes
@@ -140,7 +140,7 @@ def test_old_version_comes_back_with_a_new_number_and_a_changed_file_is_shown() 
 
 
 def test_plan_knows_an_ocf_agent_that_no_configuration_has_named_before() -> None:
-    with town("vapp1") as cluster:
+    with rig("vapp1") as cluster:
         cluster.start(cluster.conf())
         service = '<service name="lamp"><ocf.heartbeat.Dummy name="lamp"/></service>'
         planned = run(cluster.nodes[0], "plan", written(cluster, cluster.conf(service, version=2)))
@@ -152,7 +152,7 @@ def test_plan_promises_nothing_of_an_agent_to_which_ours_has_given_way(tmp_path:
     agent = tmp_path / "nginx.sh"
     agent.write_text(OWN_NGINX)
     agent.chmod(0o755)
-    with town("vapp1") as cluster:
+    with rig("vapp1") as cluster:
         cluster.start(
             cluster.conf('<service name="web"><nginx name="front"/></service>'), "--agents", str(tmp_path)
         )

@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 from tests.plugs import Plugs
+from tests.processes.daemon.rig import eventually, rig
 from tests.processes.daemon.test_daemon_boot_server import run
-from tests.processes.daemon.town import eventually, town
 
 
 @pytest.mark.parametrize("ending", ["restart", "crash", "power failure"])
@@ -13,7 +13,7 @@ def test_interrupted_power_on_is_resumed(tmp_path: Path, ending: str) -> None:
     names = ("vapp1", "vapp2", "vapp3")
     plugs = Plugs(tmp_path, *names)
     plugs.has_fault("late")
-    with town(*names) as cluster:
+    with rig(*names) as cluster:
         conf = cluster.conf().replace("fence_lab", str(tmp_path / "fence_plugs"))
         if ending == "power failure":  # the witness needs quorum alone
             conf = conf.replace('"vapp3" votes="1"', '"vapp3" votes="3"')

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 from tests.processes.daemon.marked_processes import is_alive
-from tests.processes.daemon.town import Node, Town, eventually, town
+from tests.processes.daemon.rig import Node, Rig, eventually, rig
 
 from standfast.wire.control.config import UpdateConfig, Updated
 from standfast.wire.paths import paths_under
@@ -28,7 +28,7 @@ def main_process(node: Node) -> int | None:
     return None
 
 
-def kill_and_await_successor(made: Town, node: Node) -> None:
+def kill_and_await_successor(made: Rig, node: Node) -> None:
     pid = main_process(node)
     assert pid is not None
     os.kill(pid, signal.SIGKILL)
@@ -37,7 +37,7 @@ def kill_and_await_successor(made: Town, node: Node) -> None:
 
 
 def test_process_that_dies_is_restarted_without_waiting_for_a_check() -> None:
-    with town("vapp1") as made:
+    with rig("vapp1") as made:
         made.start(made.conf(SLEEPER, rm=NEVER))
         node = made.owner("nap")
         kill_and_await_successor(made, node)
@@ -45,7 +45,7 @@ def test_process_that_dies_is_restarted_without_waiting_for_a_check() -> None:
 
 
 def test_program_that_a_script_has_started_is_restarted_without_waiting_for_a_check() -> None:
-    with town("vapp1") as made:
+    with rig("vapp1") as made:
         made.start(made.conf(made.service("nap"), rm=NEVER))
         node = made.owner("nap")
         pid = node.pid_of("nap")
@@ -55,7 +55,7 @@ def test_program_that_a_script_has_started_is_restarted_without_waiting_for_a_ch
 
 
 def test_process_of_an_adopted_service_is_watched_too() -> None:
-    with town("vapp1") as made:
+    with rig("vapp1") as made:
         made.start(made.conf(SLEEPER, rm=NEVER))
         node = made.owner("nap")
         pid = main_process(node)
@@ -68,7 +68,7 @@ def test_process_of_an_adopted_service_is_watched_too() -> None:
 
 
 def test_process_that_ends_while_its_service_is_changed_is_missed_afterwards() -> None:
-    with town("vapp1") as made:
+    with rig("vapp1") as made:
         made.start(made.conf(SLEEPER, rm=NEVER))
         node = made.owner("nap")
         pid = main_process(node)
@@ -86,7 +86,7 @@ def test_process_that_ends_while_its_service_is_changed_is_missed_afterwards() -
 def test_agent_of_the_ocf_kind_is_used_as_it_is() -> None:
     if not Path("/usr/lib/ocf/resource.d/heartbeat/Dummy").exists():
         pytest.skip("the package resource-agents is not installed")
-    with town("vapp1") as made:
+    with rig("vapp1") as made:
         made.start(made.conf('<service name="nap"/>'))
         node = made.owner("nap")
         # The daemon hears of the agent by an update.

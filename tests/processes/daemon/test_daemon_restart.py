@@ -8,7 +8,7 @@ import sys
 from contextlib import suppress
 
 import pytest
-from tests.processes.daemon.town import eventually, town
+from tests.processes.daemon.rig import eventually, rig
 
 from standfast.command_line.dispatch import dispatch_command
 from standfast.ids import ServiceName
@@ -21,7 +21,7 @@ pytestmark = pytest.mark.lab
 
 
 def test_daemon_begins_anew_and_its_services_are_neither_stopped_nor_started() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         for node in cluster.nodes:  # the clock has been set back since an earlier start
             line = {"at_ms": 4 * 10**12, "event": "daemon.started", "subject": node.name, "text": ""}
             node.state_dir.mkdir(parents=True, exist_ok=True)
@@ -44,7 +44,7 @@ def test_daemon_begins_anew_and_its_services_are_neither_stopped_nor_started() -
 
 
 def test_hangups_do_not_end_a_daemon_that_begins_anew() -> None:
-    with town("vapp1") as cluster:
+    with rig("vapp1") as cluster:
         cluster.start(cluster.conf(cluster.service("web")))
         node = cluster.owner("web")
         pid = node.pid_of("web")
@@ -63,7 +63,7 @@ def test_hangups_do_not_end_a_daemon_that_begins_anew() -> None:
 
 
 def test_lone_daemon_that_was_killed_remembers_what_operators_decided() -> None:
-    with town("vapp1") as cluster:
+    with rig("vapp1") as cluster:
         cluster.start(cluster.conf(cluster.service("web") + cluster.service("mail")))
         node = cluster.owner("web")
         cluster.owner("mail")
@@ -82,7 +82,7 @@ def test_lone_daemon_that_was_killed_remembers_what_operators_decided() -> None:
 
 
 def test_clustat_shows_what_a_hanging_daemon_knew_last_and_its_age() -> None:
-    with town("vapp1") as cluster:
+    with rig("vapp1") as cluster:
         cluster.start(cluster.conf(cluster.service("web")))
         node = cluster.owner("web")
         last_word = node.run_dir / "status.json"

@@ -8,7 +8,7 @@ import sys
 from collections.abc import Iterator
 
 import pytest
-from tests.processes.daemon.town import Node, Town, eventually, town
+from tests.processes.daemon.rig import Node, Rig, eventually, rig
 
 from standfast.wire.control.protocol import DrainNode, LeaveCluster, OperateService
 from standfast.wire.operations import Operation
@@ -37,8 +37,8 @@ DOMAINS = """<failoverdomains>
 
 
 @pytest.fixture(name="three", scope="module")
-def _three() -> Iterator[Town]:
-    with town("vapp1", "vapp2", "vapp3") as cluster:
+def _three() -> Iterator[Rig]:
+    with rig("vapp1", "vapp2", "vapp3") as cluster:
         pinned = cluster.service("pinned", attributes='domain="only" autostart="0"')
         cluster.start(cluster.conf(DOMAINS + cluster.service("web", BROKEN) + pinned))
         cluster.script("update", text=UPDATE)
@@ -46,7 +46,7 @@ def _three() -> Iterator[Town]:
 
 
 @pytest.fixture(name="cluster")
-def _cluster(three: Town) -> Town:
+def _cluster(three: Rig) -> Rig:
     """Three nodes at rest, with the service on vapp2."""
     first = three.nodes[0]
     rollout(first, "--cancel")
@@ -69,21 +69,21 @@ def rollout(node: Node, *words: str) -> subprocess.CompletedProcess[str]:
     )
 
 
-def update(cluster: Town, *options: str) -> subprocess.CompletedProcess[str]:
+def update(cluster: Rig, *options: str) -> subprocess.CompletedProcess[str]:
     program = str(cluster.folder / "update.sh")
     return rollout(cluster.nodes[0], "--settle", "0", *options, "--", program, "$a; b")
 
 
-def updated(cluster: Town) -> list[str]:
+def updated(cluster: Rig) -> list[str]:
     """The nodes on which the command has begun; none had a service then, and the argument has met no shell."""
     return [line.removesuffix(" $a; b") for line in (cluster.folder / "updates").read_text().splitlines()]
 
 
-def drained(cluster: Town) -> list[str]:
+def drained(cluster: Rig) -> list[str]:
     return [node.name for node in cluster.nodes[0].status().nodes if node.drained]
 
 
-def test_command_runs_on_each_empty_node_and_on_this_one_last(cluster: Town) -> None:
+def test_command_runs_on_each_empty_node_and_on_this_one_last(cluster: Rig) -> None:
     done = update(cluster)
     assert (done.returncode, done.stderr) == (0, ""), done.stdout
     assert updated(cluster) == ["vapp2", "vapp3", "vapp1"]
@@ -94,7 +94,7 @@ def test_command_runs_on_each_empty_node_and_on_this_one_last(cluster: Town) -> 
     assert not any("$a" in line.text for node in cluster.nodes for line in node.history())
 
 
-def test_failed_command_stops_it_until_an_operator_lets_it_go_on(cluster: Town) -> None:
+def test_failed_command_stops_it_until_an_operator_lets_it_go_on(cluster: Rig) -> None:
     vapp1, vapp2, vapp3 = cluster.nodes
     (vapp2.root / "fail").touch()
     stopped = update(cluster, "--without", "vapp1")
@@ -109,7 +109,7 @@ def test_failed_command_stops_it_until_an_operator_lets_it_go_on(cluster: Town) 
     assert (updated(cluster), drained(cluster)) == (["vapp2", "vapp2", "vapp3"], [])
 
 
-def test_it_goes_on_when_the_daemon_begins_anew_beside_the_command(cluster: Town) -> None:
+def test_it_goes_on_when_the_daemon_begins_anew_beside_the_command(cluster: Rig) -> None:
     _, vapp2, vapp3 = cluster.nodes
     (vapp2.root / "hold").touch()
     assert update(cluster, "--no-wait", "--without", "vapp1,vapp3").returncode == 0
@@ -121,7 +121,7 @@ def test_it_goes_on_when_the_daemon_begins_anew_beside_the_command(cluster: Town
     assert (updated(cluster), cluster.owner("web").name) == (["vapp2"], "vapp2")
 
 
-def test_command_whose_end_nobody_has_seen_is_not_run_again_unasked(cluster: Town) -> None:
+def test_command_whose_end_nobody_has_seen_is_not_run_again_unasked(cluster: Rig) -> None:
     vapp1, vapp2, _ = cluster.nodes
     (vapp2.root / "hold").touch()
     update(cluster, "--no-wait")
@@ -140,7 +140,7 @@ def test_command_whose_end_nobody_has_seen_is_not_run_again_unasked(cluster: Tow
     assert updated(cluster) == ["vapp2"]
 
 
-def test_service_that_does_not_start_on_the_updated_node_stops_it(cluster: Town) -> None:
+def test_service_that_does_not_start_on_the_updated_node_stops_it(cluster: Rig) -> None:
     (cluster.nodes[1].root / "broken").touch()
     stopped = update(cluster)
     assert "vapp2: service:web did not return to this node" in stopped.stdout
@@ -148,7 +148,7 @@ def test_service_that_does_not_start_on_the_updated_node_stops_it(cluster: Town)
     assert (stopped.returncode, cluster.owner("web").name != "vapp2") == (1, True)
 
 
-def test_node_whose_service_starts_nowhere_else_keeps_it_and_is_not_touched(cluster: Town) -> None:
+def test_node_whose_service_starts_nowhere_else_keeps_it_and_is_not_touched(cluster: Rig) -> None:
     vapp1, vapp2, vapp3 = cluster.nodes
     (vapp1.root / "broken").touch()
     (vapp3.root / "broken").touch()
@@ -157,13 +157,13 @@ def test_node_whose_service_starts_nowhere_else_keeps_it_and_is_not_touched(clus
     assert (stopped.returncode, updated(cluster), cluster.owner("web")) == (1, [], vapp2)
 
 
-def test_step_that_takes_too_long_stops_it(cluster: Town) -> None:
+def test_step_that_takes_too_long_stops_it(cluster: Rig) -> None:
     (cluster.nodes[2].root / "hold").touch()
     stopped = update(cluster, "--limit", "3", "--without", "vapp1,vapp2")
     assert (stopped.returncode, "vapp3: after 3 s, it" in stopped.stdout) == (1, True)
 
 
-def test_service_that_would_be_down_or_is_frozen_refuses_it(cluster: Town) -> None:
+def test_service_that_would_be_down_or_is_frozen_refuses_it(cluster: Rig) -> None:
     vapp1 = cluster.nodes[0]
     vapp1.ask(OperateService(operation=Operation.ENABLE, service="service:pinned", target="vapp2"))
     assert "cannot start the rollout: service:pinned would be down without vapp2" in update(cluster).stderr
@@ -194,19 +194,19 @@ def test_service_that_would_be_down_or_is_frozen_refuses_it(cluster: Town) -> No
     ],
     ids=lambda value: value if isinstance(value, str) else "",
 )
-def test_wrong_call_is_told_what_is_wrong(three: Town, words: tuple[str, ...], said: str) -> None:
+def test_wrong_call_is_told_what_is_wrong(three: Rig, words: tuple[str, ...], said: str) -> None:
     refused = rollout(three.nodes[0], *words)
     assert (refused.returncode, said in refused.stderr) == (1, True), refused.stderr
 
 
-def test_command_that_is_too_long_or_not_there_is_named(cluster: Town) -> None:
+def test_command_that_is_too_long_or_not_there_is_named(cluster: Rig) -> None:
     vapp1 = cluster.nodes[0]
     assert "put the command into a script" in rollout(vapp1, "--", "echo", "x" * 40_000).stderr
     stopped = rollout(vapp1, "--without", "vapp2,vapp3", "--", "no-such-program")
     assert "vapp1: no-such-program: No such file or directory" in stopped.stdout
 
 
-def test_no_second_node_goes_out_and_none_that_quorum_needs(cluster: Town) -> None:
+def test_no_second_node_goes_out_and_none_that_quorum_needs(cluster: Rig) -> None:
     vapp1, _, vapp3 = cluster.nodes
     vapp1.ask(DrainNode(nodename="vapp3", drained=True))
     assert "vapp3 is in standby; end that" in update(cluster).stderr

@@ -4,7 +4,7 @@ from contextlib import suppress
 from pathlib import Path
 
 import pytest
-from tests.processes.daemon.town import eventually, town
+from tests.processes.daemon.rig import eventually, rig
 
 from standfast.wire.control.daemon import GetDaemon
 from standfast.wire.control.protocol import GetHistory, GetStatus, encode_answer
@@ -16,7 +16,7 @@ CANARY = "c4n4ry"
 
 
 def test_password_is_in_no_log_no_answer_and_no_file_but_cluster_conf_and_its_kept_versions() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         conf = cluster.conf(cluster.service("web"))
         conf = conf.replace(
             'agent="fence_lab"', f'agent="fence_lab" passwd="{CANARY}1" community="{CANARY}2"'

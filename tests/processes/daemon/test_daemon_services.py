@@ -4,7 +4,7 @@ import time
 
 import pytest
 from tests.processes.daemon.marked_processes import is_alive
-from tests.processes.daemon.town import Town, eventually, town
+from tests.processes.daemon.rig import Rig, eventually, rig
 
 from standfast.ids import ServiceName
 from standfast.linux.control_client import send_daemon_request
@@ -21,7 +21,7 @@ FAIL_ON_START = 'if [ "$1" = start ]; then echo "no licence"; exit 3; fi'
 FAIL_ON_STOP = 'if [ "$1" = stop ] && [ -f "$place.stuck" ]; then echo "it will not go"; exit 1; fi'
 
 
-def operate(cluster: Town, operation: Operation, target: str | None = None) -> ServiceOperationResult:
+def operate(cluster: Rig, operation: Operation, target: str | None = None) -> ServiceOperationResult:
     """Ask the first node for an operation on the service."""
     answer = cluster.nodes[0].ask(OperateService(operation=operation, service=WEB, target=target))
     assert isinstance(answer, ServiceOperationResult)
@@ -29,14 +29,14 @@ def operate(cluster: Town, operation: Operation, target: str | None = None) -> S
 
 
 def test_service_runs_on_exactly_one_node() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         cluster.start(cluster.conf(cluster.service("web")))
         owner = cluster.owner("web")
         assert (owner.runs("web"), cluster.other(owner).runs("web")) == (True, False)
 
 
 def test_service_is_stopped_here_and_started_there_when_an_operator_relocates_it() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         cluster.start(cluster.conf(cluster.service("web")))
         owner = cluster.owner("web")
         other = cluster.other(owner)
@@ -47,7 +47,7 @@ def test_service_is_stopped_here_and_started_there_when_an_operator_relocates_it
 
 
 def test_service_is_disabled_and_enabled_as_the_operator_asks() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         cluster.start(cluster.conf(cluster.service("web")))
         owner = cluster.owner("web")
         assert operate(cluster, Operation.DISABLE).code is Code.SUCCESS
@@ -58,7 +58,7 @@ def test_service_is_disabled_and_enabled_as_the_operator_asks() -> None:
 
 
 def test_operation_on_an_unknown_node_is_refused_with_the_names_to_choose_from() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         cluster.start(cluster.conf(cluster.service("web")))
         answer = cluster.nodes[0].ask(
             OperateService(operation=Operation.RELOCATE, service=WEB, target="vapp9")
@@ -68,7 +68,7 @@ def test_operation_on_an_unknown_node_is_refused_with_the_names_to_choose_from()
 
 
 def test_service_whose_check_fails_is_restarted() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         action = '<action name="status" interval="1s"/>'
         path = cluster.script("web")
         service = f'<service name="web"><script name="web" file="{path}">{action}</script></service>'
@@ -81,7 +81,7 @@ def test_service_whose_check_fails_is_restarted() -> None:
 
 
 def test_start_that_fails_everywhere_is_stopped_and_told_with_the_agents_own_words() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         cluster.start(cluster.conf(cluster.service("web", FAIL_ON_START, 'autostart="0"')))
         outcome = operate(cluster, Operation.ENABLE)
         assert outcome.code is not Code.SUCCESS
@@ -90,7 +90,7 @@ def test_start_that_fails_everywhere_is_stopped_and_told_with_the_agents_own_wor
 
 
 def test_start_that_hangs_is_given_up_when_the_operator_disables_the_service() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         cluster.start(cluster.conf(cluster.service("web", HANG_ON_START)))
         hung = eventually(lambda: next((n for n in cluster.nodes if "start" in n.calls("web")), None))
         marker = hung.root / "service-web.hangs"
@@ -101,7 +101,7 @@ def test_start_that_hangs_is_given_up_when_the_operator_disables_the_service() -
 
 
 def test_operator_is_told_on_every_node_what_his_stop_has_killed() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         stubborn = "/bin/sh -c 'trap &quot;&quot; TERM; echo $$ >self; while :; do sleep 1000; done'"
         given = f'directory="{cluster.folder}" shutdown_wait="1"'
         cluster.start(
@@ -121,7 +121,7 @@ def test_operator_is_told_on_every_node_what_his_stop_has_killed() -> None:
 
 
 def test_agent_that_prints_megabytes_works_like_any_other() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         cluster.start(cluster.conf(cluster.service("web", MEGABYTES)))
         owner = cluster.owner("web")
         assert owner.runs("web")
@@ -130,7 +130,7 @@ def test_agent_that_prints_megabytes_works_like_any_other() -> None:
 
 
 def test_script_that_does_not_exist_is_said_by_name_and_the_service_is_not_started() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         missing = '<service name="web" autostart="0"><script name="web" file="/nonexistent/http"/></service>'
         cluster.start(cluster.conf(missing))
         assert operate(cluster, Operation.ENABLE).code is not Code.SUCCESS
@@ -138,7 +138,7 @@ def test_script_that_does_not_exist_is_said_by_name_and_the_service_is_not_start
 
 
 def test_stop_that_fails_leaves_the_service_failed_and_started_nowhere_else() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         cluster.start(cluster.conf(cluster.service("web", FAIL_ON_STOP)))
         owner = cluster.owner("web")
         (owner.root / "service-web.stuck").touch()
@@ -149,7 +149,7 @@ def test_stop_that_fails_leaves_the_service_failed_and_started_nowhere_else() ->
 
 
 def test_agent_that_takes_longer_than_cluster_conf_allows_is_killed_with_all_its_children() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         path = cluster.script("web", HANG_ON_START)
         action = '<action name="start" timeout="4s"/>'
         script = f'<script name="web" file="{path}">{action}</script>'
@@ -163,7 +163,7 @@ def test_agent_that_takes_longer_than_cluster_conf_allows_is_killed_with_all_its
 
 
 def test_frozen_service_is_not_checked() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         action = '<action name="status" interval="1s"/>'
         path = cluster.script("web")
         service = f'<service name="web"><script name="web" file="{path}">{action}</script></service>'

@@ -9,7 +9,7 @@ from contextlib import suppress
 from pathlib import Path
 
 import pytest
-from tests.processes.daemon.town import Node, eventually, town
+from tests.processes.daemon.rig import Node, eventually, rig
 
 from standfast.ids import ServiceName
 from standfast.node.control.control_socket import BUFFERED_BYTES_MAX
@@ -74,14 +74,14 @@ def ask_as_nobody(node: Node, call: Call) -> object:
 
 
 def test_any_user_may_look() -> None:
-    with town("vapp1") as cluster:
+    with rig("vapp1") as cluster:
         cluster.start(cluster.conf())
         assert isinstance(ask_as_nobody(cluster.nodes[0], GetStatus()), Status)
         assert isinstance(ask_as_nobody(cluster.nodes[0], GetHistory()), History)
 
 
 def test_ordinary_user_may_not_act() -> None:
-    with town("vapp1") as cluster:
+    with rig("vapp1") as cluster:
         cluster.start(cluster.conf())
         first = cluster.nodes[0]
         operate = OperateService(operation=Operation.DISABLE, service=ServiceName("service:web"))
@@ -124,7 +124,7 @@ def test_ordinary_user_may_not_act() -> None:
     ],
 )
 def test_line_that_is_no_call_gets_a_sentence_and_harms_nobody(line: bytes, code: str) -> None:
-    with town("vapp1") as cluster:
+    with rig("vapp1") as cluster:
         cluster.start(cluster.conf())
         first = cluster.nodes[0]
         answer = exchange_or_hang_up(first, line)
@@ -142,7 +142,7 @@ def exchange_or_hang_up(node: Node, data: bytes) -> object:
 
 
 def test_call_that_arrives_in_pieces_is_answered() -> None:
-    with town("vapp1") as cluster:
+    with rig("vapp1") as cluster:
         cluster.start(cluster.conf())
         line = encode_call(GetStatus())
         with cluster.nodes[0].connect() as connection, connection.makefile("rb") as lines:
@@ -153,7 +153,7 @@ def test_call_that_arrives_in_pieces_is_answered() -> None:
 
 
 def test_several_calls_on_one_connection_are_answered_in_order() -> None:
-    with town("vapp1") as cluster:
+    with rig("vapp1") as cluster:
         cluster.start(cluster.conf())
         with cluster.nodes[0].connect() as connection, connection.makefile("rb") as lines:
             connection.sendall(
@@ -164,7 +164,7 @@ def test_several_calls_on_one_connection_are_answered_in_order() -> None:
 
 
 def test_clients_that_never_read_or_never_speak_do_not_keep_others_waiting() -> None:
-    with town("vapp1") as cluster:
+    with rig("vapp1") as cluster:
         cluster.start(cluster.conf())
         first = cluster.nodes[0]
         silent = [first.connect() for _ in range(50)]
@@ -181,7 +181,7 @@ def test_clients_that_never_read_or_never_speak_do_not_keep_others_waiting() -> 
 
 
 def test_more_clients_than_the_daemon_takes_are_told_so() -> None:
-    with town("vapp1") as cluster:
+    with rig("vapp1") as cluster:
         cluster.start(cluster.conf())
         first = cluster.nodes[0]
         crowd = [first.connect() for _ in range(256)]
@@ -194,7 +194,7 @@ def test_more_clients_than_the_daemon_takes_are_told_so() -> None:
 
 
 def test_calls_that_are_never_whole_take_a_limited_part_of_the_memory() -> None:
-    with town("vapp1") as cluster:
+    with rig("vapp1") as cluster:
         cluster.start(cluster.conf())
         first = cluster.nodes[0]
         before = resident_bytes(first)
@@ -234,7 +234,7 @@ def resident_bytes(node: Node) -> int:
 
 
 def test_daemon_without_a_free_descriptor_says_so_once_and_starts_services() -> None:
-    with town("vapp1") as cluster:
+    with rig("vapp1") as cluster:
         cluster.start(cluster.conf(cluster.service("web", attributes='autostart="0"')))
         first = cluster.nodes[0]
         assert first.daemon is not None
@@ -252,7 +252,7 @@ def test_daemon_without_a_free_descriptor_says_so_once_and_starts_services() -> 
 
 
 def test_client_sees_the_end_of_a_daemon_that_dies() -> None:
-    with town("vapp1") as cluster:
+    with rig("vapp1") as cluster:
         cluster.start(cluster.conf())
         first = cluster.nodes[0]
         with first.connect() as connection:
@@ -262,7 +262,7 @@ def test_client_sees_the_end_of_a_daemon_that_dies() -> None:
 
 
 def test_socket_is_open_to_all_and_its_folder_cannot_be_written() -> None:
-    with town("vapp1") as cluster:
+    with rig("vapp1") as cluster:
         cluster.start(cluster.conf())
         path = Path(cluster.nodes[0].run_dir, "control.sock")
         assert (path.stat().st_mode & 0o777, path.parent.stat().st_mode & 0o022) == (0o666, 0)

@@ -6,8 +6,8 @@ import subprocess
 from collections.abc import Iterator
 
 import pytest
+from tests.processes.daemon.rig import Node, Rig, eventually, rig
 from tests.processes.daemon.test_daemon_rollout import STANDFAST
-from tests.processes.daemon.town import Node, Town, eventually, town
 
 from standfast.cli.membership import reboot
 from standfast.wire.control.protocol import DrainNode, LockServices, OperatePermanently, OperateService
@@ -29,9 +29,9 @@ NEEDED = "service:db needs vapp2: the only copy"
 
 
 @pytest.fixture(name="cluster")
-def _cluster() -> Iterator[Town]:
+def _cluster() -> Iterator[Rig]:
     """Two nodes, with the service on vapp1."""
-    with town("vapp1", "vapp2") as cluster:
+    with rig("vapp1", "vapp2") as cluster:
         agent = cluster.folder / "agents/replica.sh"
         agent.parent.mkdir()
         agent.write_text(AGENT)
@@ -50,7 +50,7 @@ def run(node: Node, *words: str) -> subprocess.CompletedProcess[str]:
     )
 
 
-def test_rollouts_wait_and_other_commands_warn_while_a_node_is_needed(cluster: Town) -> None:
+def test_rollouts_wait_and_other_commands_warn_while_a_node_is_needed(cluster: Rig) -> None:
     vapp1, vapp2 = cluster.nodes
     needed, updated = vapp2.root / "needed", cluster.folder / "updated"
     needed.touch()
@@ -79,7 +79,7 @@ def test_rollouts_wait_and_other_commands_warn_while_a_node_is_needed(cluster: T
     assert (down.returncode, warning in down.stdout) == (0, True)
 
 
-def test_drain_of_a_stopped_rollout_is_lifted_when_the_other_node_dies(cluster: Town) -> None:
+def test_drain_of_a_stopped_rollout_is_lifted_when_the_other_node_dies(cluster: Rig) -> None:
     vapp1, vapp2 = cluster.nodes
     assert run(vapp1, "rollout", "--", "false").returncode == 1
     assert vapp1.sees("vapp2").drained
@@ -103,7 +103,7 @@ def test_drain_of_a_stopped_rollout_is_lifted_when_the_other_node_dies(cluster: 
 
 
 def test_last_node_to_stop_lists_the_decisions_that_will_be_forgotten() -> None:
-    with town("vapp1", "vapp2") as cluster:
+    with rig("vapp1", "vapp2") as cluster:
         cluster.start(
             cluster.conf(cluster.service("old") + cluster.service("kept") + cluster.service("idle"))
         )

@@ -4,7 +4,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from tests.processes.daemon.town import Node, Town, eventually, town
+from tests.processes.daemon.rig import Node, Rig, eventually, rig
 
 from standfast.node.daemon.exit_reason import ExitStatus
 from standfast.wire.control.config import Changes, GetChanges, UpdateConfig, UpdateRejected
@@ -21,7 +21,7 @@ def start_and_fail(node: Node, *options: str, status: int = ExitStatus.REFUSED) 
     return said
 
 
-def one_node(cluster: Town) -> Node:
+def one_node(cluster: Rig) -> Node:
     """Return the first node, with its file in place."""
     node = cluster.nodes[0]
     node.conf.write_text(cluster.conf())
@@ -29,14 +29,14 @@ def one_node(cluster: Town) -> Node:
 
 
 def test_missing_cluster_conf_is_named() -> None:
-    with town("vapp1") as cluster:
+    with rig("vapp1") as cluster:
         node = cluster.nodes[0]
         said = start_and_fail(node)
         assert f"{node.conf}: error: cannot read: No such file or directory [I03]" in said
 
 
 def test_all_findings_of_a_bad_cluster_conf_are_printed() -> None:
-    with town("vapp1", "vapp2") as cluster:
+    with rig("vapp1", "vapp2") as cluster:
         node = one_node(cluster)
         node.conf.write_text(
             cluster.conf().replace('nodeid="2"', 'nodeid="1"').replace('votes="1"', 'votes="x"')
@@ -51,14 +51,14 @@ def test_all_findings_of_a_bad_cluster_conf_are_printed() -> None:
     ids=["empty", "torn", "bomb", "bytes"],
 )
 def test_file_that_is_no_cluster_conf_is_refused(text: str) -> None:
-    with town("vapp1") as cluster:
+    with rig("vapp1") as cluster:
         node = cluster.nodes[0]
         node.conf.write_text(text)
         assert f"{node.conf}:1" in start_and_fail(node)
 
 
 def test_emptied_cluster_conf_comes_back_by_the_command_that_is_named() -> None:
-    with town("vapp1") as cluster:
+    with rig("vapp1") as cluster:
         cluster.start(cluster.conf().replace("<fencedevice ", '<fencedevice passwd="Zq7" '))
         node = cluster.nodes[0]
         eventually(lambda: list(node.state_dir.glob("versions/1.conf")))
@@ -73,7 +73,7 @@ def test_emptied_cluster_conf_comes_back_by_the_command_that_is_named() -> None:
 
 
 def test_daemon_closes_its_copies_of_cluster_conf_that_a_backup_has_opened() -> None:
-    with town("vapp1") as cluster:
+    with rig("vapp1") as cluster:
         node = cluster.nodes[0]
         copies = (node.conf.with_name("cluster.conf.old"), node.state_dir / "versions/1.conf")
         for file in copies:
@@ -85,14 +85,14 @@ def test_daemon_closes_its_copies_of_cluster_conf_that_a_backup_has_opened() -> 
 
 
 def test_name_that_the_file_does_not_have_is_refused_with_those_that_it_has() -> None:
-    with town("vapp1", "vapp2") as cluster:
+    with rig("vapp1", "vapp2") as cluster:
         node = one_node(cluster)
         said = start_and_fail(node, "--name", "vapp9")
         assert 'Overridden node name is not in CCS: "vapp9" is not one of vapp1, vapp2' in said
 
 
 def test_second_daemon_on_a_node_is_refused_and_the_first_goes_on() -> None:
-    with town("vapp1") as cluster:
+    with rig("vapp1") as cluster:
         cluster.start(cluster.conf())
         node = cluster.nodes[0]
         first = node.daemon
@@ -105,14 +105,14 @@ def test_second_daemon_on_a_node_is_refused_and_the_first_goes_on() -> None:
 
 
 def test_missing_sequencer_is_said_with_the_command_that_starts_it() -> None:
-    with town("vapp1") as cluster:
+    with rig("vapp1") as cluster:
         node = one_node(cluster)
         said = start_and_fail(node, "--sequencer", "/nonexistent/seq.sock", status=ExitStatus.FAILURE)
         assert "python3 -m standfast.engine.local.sequencer /nonexistent/seq.sock" in said
 
 
 def test_node_id_that_another_daemon_uses_is_refused() -> None:
-    with town("vapp1", "vapp2") as cluster:
+    with rig("vapp1", "vapp2") as cluster:
         cluster.start(cluster.conf())
         second = cluster.nodes[1]
         imposter = Node(cluster, "imposter", 1)
@@ -123,7 +123,7 @@ def test_node_id_that_another_daemon_uses_is_refused() -> None:
 
 
 def test_cluster_starts_although_a_loss_of_power_has_emptied_all_epochs() -> None:
-    with town("vapp1", "vapp2", "vapp3") as cluster:
+    with rig("vapp1", "vapp2", "vapp3") as cluster:
         for node in cluster.nodes:
             node.state_dir.mkdir(parents=True)
             (node.state_dir / "epoch").touch()
@@ -132,7 +132,7 @@ def test_cluster_starts_although_a_loss_of_power_has_emptied_all_epochs() -> Non
 
 
 def test_folder_that_cannot_be_made_is_named() -> None:
-    with town("vapp1") as cluster:
+    with rig("vapp1") as cluster:
         node = one_node(cluster)
         Path(node.root, "run").write_text("a file in the way")
         said = start_and_fail(node, status=ExitStatus.FAILURE)
@@ -140,7 +140,7 @@ def test_folder_that_cannot_be_made_is_named() -> None:
 
 
 def test_socket_path_that_is_too_long_for_the_kernel_is_named() -> None:
-    with town("vapp1") as cluster:
+    with rig("vapp1") as cluster:
         deep = Node(cluster, "d" * 120, 1)
         deep.conf.write_text(cluster.conf())
         said = start_and_fail(deep, "--name", "vapp1")
@@ -148,7 +148,7 @@ def test_socket_path_that_is_too_long_for_the_kernel_is_named() -> None:
 
 
 def test_options_that_do_not_belong_together_are_refused() -> None:
-    with town("vapp1") as cluster:
+    with rig("vapp1") as cluster:
         node = one_node(cluster)
         command = [*cluster.command("vapp1")[:6], "--engine", "local"]
         done = subprocess.run(command, env=node.environment, capture_output=True, check=False, text=True)
@@ -156,7 +156,7 @@ def test_options_that_do_not_belong_together_are_refused() -> None:
 
 
 def test_daemon_of_a_cluster_of_one_needs_no_sequencer_and_takes_no_second_node_while_it_runs() -> None:
-    with town("vapp1") as cluster:
+    with rig("vapp1") as cluster:
         node = one_node(cluster)
         node.conf.write_text(cluster.conf(cluster.service("web")))
         command = [*cluster.command("vapp1")[:6], "--engine", "solo"]
@@ -176,7 +176,7 @@ def test_daemon_of_a_cluster_of_one_needs_no_sequencer_and_takes_no_second_node_
 
 
 def test_daemon_goes_to_the_background_when_it_is_ready() -> None:
-    with town("vapp1") as cluster:
+    with rig("vapp1") as cluster:
         node = one_node(cluster)
         command = [part for part in cluster.command("vapp1") if part != "--foreground"]
         with (cluster.folder / "background.log").open("wb") as log:
@@ -188,7 +188,7 @@ def test_daemon_goes_to_the_background_when_it_is_ready() -> None:
 
 
 def test_daemon_that_cannot_start_in_the_background_says_so_in_the_foreground() -> None:
-    with town("vapp1") as cluster:
+    with rig("vapp1") as cluster:
         node = cluster.nodes[0]
         command = [part for part in cluster.command("vapp1") if part != "--foreground"]
         done = subprocess.run(
@@ -198,7 +198,7 @@ def test_daemon_that_cannot_start_in_the_background_says_so_in_the_foreground() 
 
 
 def test_other_peoples_agents_are_found_in_the_folders_that_are_named() -> None:
-    with town("vapp1") as cluster:
+    with rig("vapp1") as cluster:
         node = one_node(cluster)
         folder = cluster.folder / "agents"
         folder.mkdir()
@@ -243,7 +243,7 @@ esac
 
 
 def test_watchdog_of_the_settings_file_is_used_without_systemd() -> None:
-    with town("vapp1") as cluster:
+    with rig("vapp1") as cluster:
         node = one_node(cluster)
         (node.root / "etc/default").mkdir(parents=True, exist_ok=True)
         (node.root / "etc/default/standfast").write_text("STANDFAST_WATCHDOG=/dev/null\n")
@@ -251,7 +251,7 @@ def test_watchdog_of_the_settings_file_is_used_without_systemd() -> None:
 
 
 def test_node_without_the_sbd_daemon_neither_starts_with_fence_sbd_nor_accepts_it() -> None:
-    with town("vapp1") as cluster:
+    with rig("vapp1") as cluster:
         node = one_node(cluster)
         conf = node.conf.read_text()
         with_sbd = conf.replace('agent="fence_lab"', 'agent="fence_sbd" devices="/dev/null"')

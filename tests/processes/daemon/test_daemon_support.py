@@ -9,7 +9,7 @@ import tarfile
 from pathlib import Path
 
 import pytest
-from tests.processes.daemon.town import TOKEN_MS, Node, Town, eventually, town
+from tests.processes.daemon.rig import TOKEN_MS, Node, Rig, eventually, rig
 
 pytestmark = pytest.mark.lab
 
@@ -61,7 +61,7 @@ def support_in_time(node: Node, archive: Path, *wanted: str) -> subprocess.Compl
     return eventually(attempt, what="an archive with the files of all nodes")
 
 
-def secret_conf(cluster: Town) -> str:
+def secret_conf(cluster: Rig) -> str:
     """A cluster.conf with a password at every place where one can be."""
     told = cluster.folder / "tell-password"
     told.write_text(f"#!/bin/sh\necho {CANARY}-told\n")
@@ -83,7 +83,7 @@ def secret_conf(cluster: Town) -> str:
 
 
 def test_archive_has_what_all_nodes_tell_and_no_password() -> None:
-    with town(*THREE) as cluster:
+    with rig(*THREE) as cluster:
         cluster.start(secret_conf(cluster))
         owner = cluster.owner("web")
         asker = cluster.other(owner)
@@ -119,7 +119,7 @@ def test_archive_has_what_all_nodes_tell_and_no_password() -> None:
 
 
 def test_node_that_does_not_answer_is_named_on_the_screen_and_in_the_archive() -> None:
-    with town(*THREE, token_ms=TOKEN_MS) as cluster:
+    with rig(*THREE, token_ms=TOKEN_MS) as cluster:
         cluster.start(cluster.conf(cluster.service("web")))
         one, _, three = cluster.nodes
         cluster.power.answer = lambda _action, _name: "error the power switch is jammed"
@@ -129,7 +129,7 @@ def test_node_that_does_not_answer_is_named_on_the_screen_and_in_the_archive() -
         done = support(one, "--yes", str(cluster.folder))
 
         assert (done.returncode, done.stderr) == (0, "")
-        (archive,) = cluster.folder.glob("standfast-town-*.tar.gz")
+        (archive,) = cluster.folder.glob("standfast-rig-*.tar.gz")
         found = contents(archive)
         assert "vapp3: not included: " in done.stdout
         assert b"vapp3  not included: " in found["README.txt"]
@@ -139,7 +139,7 @@ def test_node_that_does_not_answer_is_named_on_the_screen_and_in_the_archive() -
 
 
 def test_without_a_daemon_and_without_quorum_this_node_is_told_of() -> None:
-    with town(*THREE, token_ms=TOKEN_MS) as cluster:
+    with rig(*THREE, token_ms=TOKEN_MS) as cluster:
         cluster.power.answer = lambda _action, _name: (
             "error no current"
         )  # or the command is fenced with its node

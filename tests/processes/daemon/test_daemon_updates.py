@@ -9,7 +9,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-from tests.processes.daemon.town import TOKEN_MS, WAIT_S_MAX, Node, Town, eventually, town
+from tests.processes.daemon.rig import TOKEN_MS, WAIT_S_MAX, Node, Rig, eventually, rig
 
 from standfast.wire.control.config import UpdateConfig, Updated, UpdateRejected
 
@@ -19,7 +19,7 @@ PATIENT_MS = 60_000  # how long a frozen node is waited for, however slow this m
 CCS_TOOL = "import sys; from standfast.cli.rhcs.ccs_tool import run; sys.exit(run())"
 
 
-def files(cluster: Town) -> list[str]:
+def files(cluster: Rig) -> list[str]:
     """What stands on the disks."""
     return [node.conf.read_text() for node in cluster.nodes]
 
@@ -60,7 +60,7 @@ def bring_back(node: Node) -> None:
 
 
 @contextmanager
-def halfway(cluster: Town) -> Iterator[Path]:
+def halfway(cluster: Rig) -> Iterator[Path]:
     """Let an update stand still when the first node has checked it, since the second one is frozen; yields its file."""
     first, second = cluster.nodes
     new = cluster.folder / "new.conf"
@@ -75,7 +75,7 @@ def halfway(cluster: Town) -> Iterator[Path]:
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGKILL], ids=["Ctrl-C", "SIGKILL"])
 def test_update_whose_command_is_interrupted_goes_on(number: signal.Signals) -> None:
-    with town(token_ms=PATIENT_MS) as cluster:
+    with rig(token_ms=PATIENT_MS) as cluster:
         cluster.start(cluster.conf())
         first = cluster.nodes[0]
         with halfway(cluster) as new:
@@ -96,7 +96,7 @@ def test_update_whose_command_is_interrupted_goes_on(number: signal.Signals) -> 
 
 
 def test_daemon_that_is_killed_in_the_middle_leaves_whole_files_that_become_the_same() -> None:
-    with town(token_ms=PATIENT_MS) as cluster:
+    with rig(token_ms=PATIENT_MS) as cluster:
         cluster.start(cluster.conf())
         first = cluster.nodes[0]
         with halfway(cluster) as new, ThreadPoolExecutor() as pool:
@@ -112,7 +112,7 @@ def test_daemon_that_is_killed_in_the_middle_leaves_whole_files_that_become_the_
 
 
 def test_of_two_updates_at_once_one_wins_and_the_other_is_told() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         cluster.start(cluster.conf())
         texts = [
             cluster.conf(version=2).replace('name="power"/>', f'name="power"/><!-- {n} -->') for n in "ab"
@@ -127,7 +127,7 @@ def test_of_two_updates_at_once_one_wins_and_the_other_is_told() -> None:
 
 
 def test_update_while_a_node_joins_reaches_it_too() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         cluster.start(cluster.conf())
         first, second = cluster.nodes
         second.kill()
@@ -139,7 +139,7 @@ def test_update_while_a_node_joins_reaches_it_too() -> None:
 
 
 def test_update_during_a_failover_and_the_failover_both_come_to_their_end() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         web = cluster.service("web")
         cluster.start(cluster.conf(web))
         owner = cluster.owner("web")
@@ -152,7 +152,7 @@ def test_update_during_a_failover_and_the_failover_both_come_to_their_end() -> N
 
 
 def test_update_without_quorum_is_refused_and_changes_nothing() -> None:
-    with town("vapp1", "vapp2", "vapp3", token_ms=TOKEN_MS) as cluster:
+    with rig("vapp1", "vapp2", "vapp3", token_ms=TOKEN_MS) as cluster:
         cluster.start(cluster.conf())
         first, *others = cluster.nodes
         for node in others:
@@ -165,7 +165,7 @@ def test_update_without_quorum_is_refused_and_changes_nothing() -> None:
 
 
 def test_nodes_that_share_one_folder_all_take_an_update() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         first, second = cluster.nodes
         second.conf.parent.rmdir()
         second.conf.parent.symlink_to(first.conf.parent)

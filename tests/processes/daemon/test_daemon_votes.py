@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 import pytest
 from tests.processes.daemon.marked_processes import is_alive
-from tests.processes.daemon.town import Node, Town, eventually, town
+from tests.processes.daemon.rig import Node, Rig, eventually, rig
 
 from standfast.node.daemon.exit_reason import ExitStatus
 from standfast.wire.control.config import UpdateConfig, Updated
@@ -48,7 +48,7 @@ def counts(nodes: Sequence[Node], wanted: str) -> None:
         eventually(lambda node=node: count(node) == wanted, what=f"{wanted} on {node.name}")  # type: ignore[misc]
 
 
-def away(cluster: Town, *nodes: Node) -> None:
+def away(cluster: Rig, *nodes: Node) -> None:
     """Power these nodes off, with a power switch that refuses to say so."""
     cluster.power.answer = lambda _action, _name: "error no power here"
     for node in nodes:
@@ -67,7 +67,7 @@ def state_of(node: Node, name: str) -> NodeState | None:
 
 
 def test_expected_votes_rise_block_and_fall_also_without_quorum() -> None:
-    with town(*THREE) as cluster:
+    with rig(*THREE) as cluster:
         cluster.start(cluster.conf())
         first, second, third = cluster.nodes
         counts(cluster.nodes, "3/3/2")
@@ -84,7 +84,7 @@ def test_expected_votes_rise_block_and_fall_also_without_quorum() -> None:
 
 
 def test_operator_vouches_for_absent_nodes_and_the_service_starts_after_fencing() -> None:
-    with town(*THREE) as cluster:
+    with rig(*THREE) as cluster:
         first = cluster.nodes[0]
         first.conf.write_text(cluster.conf(cluster.service("web"), join_s=3))
         first.power_on()
@@ -100,7 +100,7 @@ def test_operator_vouches_for_absent_nodes_and_the_service_starts_after_fencing(
 
 
 def test_joiner_learns_what_operators_changed_and_brings_its_own_expected_votes() -> None:
-    with town(*THREE) as cluster:
+    with rig(*THREE) as cluster:
         cluster.start(cluster.conf())
         first, second, third = cluster.nodes
         assert isinstance(first.ask(SetNodeVotes(votes=3)), Acknowledged)
@@ -118,7 +118,7 @@ def test_joiner_learns_what_operators_changed_and_brings_its_own_expected_votes(
 
 
 def test_votes_that_would_cost_the_quorum_are_refused_and_change_nothing() -> None:
-    with town(*THREE) as cluster:
+    with rig(*THREE) as cluster:
         cluster.start(cluster.conf())
         first, second, third = cluster.nodes
         away(cluster, third)
@@ -130,7 +130,7 @@ def test_votes_that_would_cost_the_quorum_are_refused_and_change_nothing() -> No
 
 
 def test_next_configuration_takes_the_place_of_what_operators_changed() -> None:
-    with town(*THREE) as cluster:
+    with rig(*THREE) as cluster:
         cluster.start(cluster.conf())
         first = cluster.nodes[0]
         assert isinstance(first.ask(SetNodeVotes(votes=3)), Acknowledged)
@@ -141,7 +141,7 @@ def test_next_configuration_takes_the_place_of_what_operators_changed() -> None:
 
 
 def test_nodes_that_leave_for_good_take_their_votes_along_and_quorum_is_never_lost() -> None:
-    with town(*FIVE) as cluster:
+    with rig(*FIVE) as cluster:
         cluster.start(cluster.conf())
         first, second, third, fourth, fifth = cluster.nodes
         counts(cluster.nodes, "5/5/3")
@@ -164,7 +164,7 @@ def test_nodes_that_leave_for_good_take_their_votes_along_and_quorum_is_never_lo
 
 
 def test_crash_after_a_removal_blocks_the_one_that_is_left() -> None:
-    with town(*THREE) as cluster:
+    with rig(*THREE) as cluster:
         cluster.start(cluster.conf())
         first, second, third = cluster.nodes
         assert isinstance(third.ask(LeaveCluster(remove=True)), Acknowledged)
@@ -174,7 +174,7 @@ def test_crash_after_a_removal_blocks_the_one_that_is_left() -> None:
 
 
 def test_leave_with_a_service_on_the_node_is_vetoed_and_names_who_objects() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         cluster.start(cluster.conf(cluster.service("web")))
         owner = cluster.owner("web")
         answer = owner.ask(LeaveCluster(unless_busy=True))
@@ -184,7 +184,7 @@ def test_leave_with_a_service_on_the_node_is_vetoed_and_names_who_objects() -> N
 
 
 def test_killed_node_ends_with_its_services_and_is_fenced() -> None:
-    with town(*THREE) as cluster:
+    with rig(*THREE) as cluster:
         cluster.start(cluster.conf(cluster.service("web")))
         owner = cluster.owner("web")
         asker = cluster.other(owner)
@@ -204,7 +204,7 @@ def test_killed_node_ends_with_its_services_and_is_fenced() -> None:
 
 
 def test_node_kills_itself_with_every_process_of_its_services_and_is_not_to_be_started_again() -> None:
-    with town() as cluster:
+    with rig() as cluster:
         cluster.start(cluster.conf(cluster.service("web")))
         owner = cluster.owner("web")
         cluster.power.answer = lambda _action, _name: "error no power here"
@@ -216,7 +216,7 @@ def test_node_kills_itself_with_every_process_of_its_services_and_is_not_to_be_s
 
 
 def test_node_without_quorum_leaves_alone() -> None:
-    with town(*THREE) as cluster:
+    with rig(*THREE) as cluster:
         first = cluster.nodes[0]
         first.conf.write_text(cluster.conf())
         first.power_on()

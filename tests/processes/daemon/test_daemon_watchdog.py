@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 from tests.processes.daemon.hardware import Hardware
 from tests.processes.daemon.marked_processes import is_alive
+from tests.processes.daemon.rig import Node, Rig, eventually, rig
 from tests.processes.daemon.test_daemon_start import start_and_fail
-from tests.processes.daemon.town import Node, Town, eventually, town
 
 from standfast.engine.local import link_faults
 from standfast.engine.local.sequencer import TOKEN_MS
@@ -33,13 +33,13 @@ HANGS = 'if [ "$1" = stop ] && [ -f "$place.pid" ]; then touch "$place.stopping"
 
 
 @contextmanager
-def watched(cluster: Town, node: Node, timeout_ms: int = TIMEOUT_MS) -> Iterator[Hardware]:
+def watched(cluster: Rig, node: Node, timeout_ms: int = TIMEOUT_MS) -> Iterator[Hardware]:
     """A watchdog that cuts this node's power."""
     with Hardware(cluster.folder / "wd", timeout_ms, node.power_off) as hardware:
         yield hardware
 
 
-def start(cluster: Town, node: Node, hardware: Hardware) -> subprocess.Popen[bytes]:
+def start(cluster: Rig, node: Node, hardware: Hardware) -> subprocess.Popen[bytes]:
     """Start the node's daemon with its watchdog."""
     with (cluster.folder / f"{node.name}.log").open("ab") as log:
         node.daemon = subprocess.Popen(
@@ -48,7 +48,7 @@ def start(cluster: Town, node: Node, hardware: Hardware) -> subprocess.Popen[byt
     return node.daemon
 
 
-def start_alone(cluster: Town, hardware: Hardware, extra: str = "") -> subprocess.Popen[bytes]:
+def start_alone(cluster: Rig, hardware: Hardware, extra: str = "") -> subprocess.Popen[bytes]:
     """Start a cluster of one that runs a service."""
     node = cluster.nodes[0]
     node.conf.write_text(cluster.conf(cluster.service("web", extra)))
@@ -65,7 +65,7 @@ def by_watchdog(conf: str) -> str:
     )
 
 
-def start_three(cluster: Town, hardware: Hardware, extra: str, change: Callable[[str], str] = str) -> Node:
+def start_three(cluster: Rig, hardware: Hardware, extra: str, change: Callable[[str], str] = str) -> Node:
     """Start three nodes, the service on the first, which has the watchdog."""
     cluster.power.answer = lambda action, name: "error no power here"
     first = cluster.nodes[0]
@@ -95,7 +95,7 @@ def pettings_go_on(hardware: Hardware) -> None:
 
 
 def test_daemon_pets_its_watchdog_as_long_as_it_lives_and_disarms_it_when_it_has_left() -> None:
-    with town("vapp1") as cluster, watched(cluster, cluster.nodes[0]) as hardware:
+    with rig("vapp1") as cluster, watched(cluster, cluster.nodes[0]) as hardware:
         start_alone(cluster, hardware)
         pettings_go_on(hardware)
         assert cluster.nodes[0].end() == ExitStatus.CLEAN
@@ -105,7 +105,7 @@ def test_daemon_pets_its_watchdog_as_long_as_it_lives_and_disarms_it_when_it_has
 
 @pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGSTOP], ids=["killed", "hung"])
 def test_daemon_that_is_killed_or_hangs_costs_the_node(number: signal.Signals) -> None:
-    with town("vapp1") as cluster:
+    with rig("vapp1") as cluster:
         node = cluster.nodes[0]
         with watched(cluster, node) as hardware:
             daemon = start_alone(cluster, hardware)
@@ -116,7 +116,7 @@ def test_daemon_that_is_killed_or_hangs_costs_the_node(number: signal.Signals) -
 
 
 def test_daemon_that_comes_back_takes_the_watchdog_over_with_its_services() -> None:
-    with town("vapp1") as cluster:
+    with rig("vapp1") as cluster:
         node = cluster.nodes[0]
         with watched(cluster, node, PATIENT_MS) as hardware:
             start_alone(cluster, hardware)
@@ -131,7 +131,7 @@ def test_daemon_that_comes_back_takes_the_watchdog_over_with_its_services() -> N
 
 
 def test_daemon_that_finds_a_damaged_note_of_its_deadline_leaves_the_node_to_the_watchdog() -> None:
-    with town("vapp1") as cluster:
+    with rig("vapp1") as cluster:
         node = cluster.nodes[0]
         with watched(cluster, node, PATIENT_MS) as hardware:
             start_alone(cluster, hardware)
@@ -144,7 +144,7 @@ def test_daemon_that_finds_a_damaged_note_of_its_deadline_leaves_the_node_to_the
 
 
 def test_node_that_stops_its_services_when_quorum_is_lost_is_not_reset() -> None:
-    with town("vapp1", "vapp2", "vapp3") as cluster, watched(cluster, cluster.nodes[0]) as hardware:
+    with rig("vapp1", "vapp2", "vapp3") as cluster, watched(cluster, cluster.nodes[0]) as hardware:
         first = start_three(cluster, hardware, "")
         for node in cluster.nodes[1:]:
             node.power_off()
@@ -155,7 +155,7 @@ def test_node_that_stops_its_services_when_quorum_is_lost_is_not_reset() -> None
 
 @pytest.mark.parametrize("extra", [STUCK, HANGS], ids=["stop fails", "stop hangs"])
 def test_node_that_cannot_stop_its_services_when_quorum_is_lost_is_reset(extra: str) -> None:
-    with town("vapp1", "vapp2", "vapp3") as cluster, watched(cluster, cluster.nodes[0]) as hardware:
+    with rig("vapp1", "vapp2", "vapp3") as cluster, watched(cluster, cluster.nodes[0]) as hardware:
         # The service's first stop, after the boot, is let pass.
         first = start_three(cluster, hardware, f'if [ -f "$place.pid" ]; then {extra}; fi')
         service = first.pid_of("web")
@@ -172,7 +172,7 @@ def test_service_of_a_node_without_a_fence_device_starts_elsewhere_only_after_it
     None
 ):
     with (
-        town("vapp1", "vapp2", "vapp3", token_ms=TOKEN_MS) as cluster,
+        rig("vapp1", "vapp2", "vapp3", token_ms=TOKEN_MS) as cluster,
         watched(cluster, cluster.nodes[0]) as hardware,
     ):
         first = start_three(cluster, hardware, f'if [ -f "$place.pid" ]; then {HANGS}; fi', by_watchdog)
@@ -188,7 +188,7 @@ def test_service_of_a_node_without_a_fence_device_starts_elsewhere_only_after_it
 
 
 def test_daemon_that_dies_again_and_again_gets_no_more_time_than_one_that_lives() -> None:
-    with town("vapp1") as cluster:
+    with rig("vapp1") as cluster:
         node = cluster.nodes[0]
         with watched(cluster, node, PATIENT_MS) as hardware:
             start_alone(cluster, hardware, SLOW_CHECK)
@@ -203,7 +203,7 @@ def test_daemon_that_dies_again_and_again_gets_no_more_time_than_one_that_lives(
             assert "the watchdog will reset this node" in node.log
 
 
-def die_as_soon_as_it_pets(cluster: Town, node: Node, hardware: Hardware) -> None:
+def die_as_soon_as_it_pets(cluster: Rig, node: Node, hardware: Hardware) -> None:
     """Start the daemon and kill it before it has brought anything in order, unless it ends by itself."""
     before = hardware.openings
     daemon = start(cluster, node, hardware)
@@ -213,7 +213,7 @@ def die_as_soon_as_it_pets(cluster: Town, node: Node, hardware: Hardware) -> Non
 
 
 def test_daemon_that_was_told_to_end_at_once_leaves_the_watchdog_counting() -> None:
-    with town("vapp1") as cluster:
+    with rig("vapp1") as cluster:
         node = cluster.nodes[0]
         with watched(cluster, node, PATIENT_MS) as hardware:
             daemon = start_alone(cluster, hardware, HANGS)
@@ -225,7 +225,7 @@ def test_daemon_that_was_told_to_end_at_once_leaves_the_watchdog_counting() -> N
 
 
 def test_daemon_without_a_watchdog_says_so_once() -> None:
-    with town("vapp1") as cluster:
+    with rig("vapp1") as cluster:
         cluster.start(cluster.conf())
         assert cluster.nodes[0].log.count("watchdog.none") == 1
         report = cluster.nodes[0].ask(GetDaemon())
@@ -234,7 +234,7 @@ def test_daemon_without_a_watchdog_says_so_once() -> None:
 
 
 def test_daemon_reports_what_it_has_of_the_machine() -> None:
-    with town("vapp1") as cluster, watched(cluster, cluster.nodes[0], PATIENT_MS) as hardware:
+    with rig("vapp1") as cluster, watched(cluster, cluster.nodes[0], PATIENT_MS) as hardware:
         daemon = start_alone(cluster, hardware)
         report = cluster.nodes[0].ask(GetDaemon())
         assert isinstance(report, DaemonReport)
@@ -248,7 +248,7 @@ def test_daemon_reports_what_it_has_of_the_machine() -> None:
 
 
 def test_watchdog_that_cannot_be_used_is_refused_and_nothing_is_done() -> None:
-    with town("vapp1") as cluster:
+    with rig("vapp1") as cluster:
         node = cluster.nodes[0]
         node.conf.write_text(cluster.conf())
         said = start_and_fail(node, "--watchdog", "/dev/null")

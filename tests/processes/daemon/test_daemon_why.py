@@ -6,7 +6,7 @@ import time
 from functools import partial
 
 import pytest
-from tests.processes.daemon.town import Node, eventually, town
+from tests.processes.daemon.rig import Node, eventually, rig
 
 from standfast.cli.ledger.query_context import QueryContext
 from standfast.command_line.dispatch import dispatch_command
@@ -29,7 +29,7 @@ def told(node: Node, command: str, *argv: str) -> tuple[int, str]:
 
 
 def test_night_is_explained_on_each_node_and_without_its_daemon() -> None:
-    with town("vapp1", "vapp2", "vapp3") as cluster:
+    with rig("vapp1", "vapp2", "vapp3") as cluster:
         failing = 'test "$1" = start -a -e "$place.broken" && { echo "port 80 is taken" >&2; exit 1; }'
         cluster.start(cluster.conf(cluster.service("web", failing, 'recovery="relocate"')))
         owner = cluster.owner("web")

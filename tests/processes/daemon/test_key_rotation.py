@@ -4,8 +4,8 @@ import os
 import shlex
 
 import pytest
+from tests.processes.daemon.rig import eventually, rig
 from tests.processes.daemon.test_service_commands import STANDFAST, run
-from tests.processes.daemon.town import eventually, town
 
 from standfast.wire.control.maintenance import ChangeMaintenance, MaintenanceAction
 
@@ -21,7 +21,7 @@ printf %s "$step" | STANDFAST_PREFIX=$root {standfast} node step
 
 
 def test_only_its_own_unfinished_rotation_is_resumed(tmp_path, monkeypatch):
-    with town() as cluster:
+    with rig() as cluster:
         cluster.start(cluster.conf(cluster.service("web"), join_s=120))
         owner, (node, other) = cluster.owner("web"), cluster.nodes
         pid, keys = owner.pid_of("web"), [one.conf.with_name("authkey") for one in cluster.nodes]

@@ -3,9 +3,9 @@
 from pathlib import Path
 
 import pytest
+from tests.processes.daemon.rig import eventually, rig
 from tests.processes.daemon.test_daemon_config import update
 from tests.processes.daemon.test_daemon_why import told
-from tests.processes.daemon.town import eventually, town
 
 from standfast.ids import ServiceName
 from standfast.wire.control.config import Updated, UpdateRejected
@@ -26,7 +26,7 @@ MISSING = 'there is no agent for "lamp"'
 
 
 def test_service_starts_only_where_all_of_it_can_be_loaded() -> None:
-    with town("vapp1", "vapp2") as cluster:
+    with rig("vapp1", "vapp2") as cluster:
         agents = cluster.folder / "agents"
         agents.mkdir()
         web = f'<service name="web"><script name="web" file="{cluster.script("web")}"/><lamp name="red"/></service>'
@@ -47,7 +47,7 @@ def test_service_starts_only_where_all_of_it_can_be_loaded() -> None:
 
 
 def test_running_service_goes_on_where_a_new_file_adds_what_cannot_be_loaded() -> None:
-    with town("vapp1", "vapp2") as cluster:
+    with rig("vapp1", "vapp2") as cluster:
         script = f'<script name="web" file="{cluster.script("web")}"/>'
         cluster.start(cluster.conf(f'<service name="web">{script}</service>'))
         owner = cluster.owner("web")
@@ -68,7 +68,7 @@ def install_sap(agents: Path) -> None:
 
 
 def test_agent_that_was_installed_meanwhile_counts_for_a_new_file(tmp_path: Path) -> None:
-    with town("vapp1") as cluster:
+    with rig("vapp1") as cluster:
         cluster.start(cluster.conf(), "--agents", str(tmp_path))
         install_sap(tmp_path)
         refused = update(cluster.nodes[0], cluster.conf(SAP, version=2))
@@ -77,7 +77,7 @@ def test_agent_that_was_installed_meanwhile_counts_for_a_new_file(tmp_path: Path
 
 
 def test_node_with_an_agent_finds_the_error_that_the_proposing_one_cannot() -> None:
-    with town("vapp1", "vapp2") as cluster:
+    with rig("vapp1", "vapp2") as cluster:
         agents = cluster.folder / "agents"
         agents.mkdir()
         install_sap(agents)

@@ -4,14 +4,14 @@ import os
 import signal
 
 import pytest
+from tests.processes.daemon.rig import eventually, rig
 from tests.processes.daemon.test_service_commands import run
-from tests.processes.daemon.town import eventually, town
 
 pytestmark = pytest.mark.timeout(300)
 
 
 def test_only_the_services_of_that_node_are_left_alone():
-    with town() as cluster:
+    with rig() as cluster:
         cluster.start(cluster.conf(cluster.service("web") + cluster.service("mail"), join_s=120))
         node = cluster.owner("web")
         other = cluster.other(node)
@@ -51,7 +51,7 @@ def test_only_the_services_of_that_node_are_left_alone():
 
 
 def test_end_of_maintenance_after_a_cold_start_unfreezes_only_what_it_froze():
-    with town("vapp1") as cluster:
+    with rig("vapp1") as cluster:
         (node,), idle = cluster.nodes, cluster.service("idle", attributes='autostart="0"')
         cluster.start(cluster.conf(f"{cluster.service('web')}{idle}<clone>{cluster.service('app')}</clone>"))
         run(node, "wait")

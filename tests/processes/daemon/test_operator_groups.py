@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from tests.processes.daemon.town import Town, town
+from tests.processes.daemon.rig import Rig, rig
 
 pytestmark = [pytest.mark.lab, pytest.mark.skipif(os.geteuid() != 0, reason="only root can switch users")]
 
@@ -17,9 +17,9 @@ SECRET = "canary-password"
 
 
 @pytest.fixture(scope="module")
-def cluster() -> Iterator[Town]:
+def cluster() -> Iterator[Rig]:
     """A node whose daemon sees a group file of its own."""
-    with town("vapp1") as made:
+    with rig("vapp1") as made:
         (node,), groups = made.nodes, made.folder / "group"
         groups.write_text(f"root:x:0:\nstandfast:x:{ADMINS}:\nstandfast-services:x:{OPERATORS}:\n")
         device = f'<fencedevice name="bmc" agent="fence_ipmilan" passwd="{SECRET}"/></fencedevices>'
@@ -35,7 +35,7 @@ def cluster() -> Iterator[Town]:
         yield made
 
 
-def run_as(cluster: Town, group: int, line: str, status: int = 0) -> str:
+def run_as(cluster: Rig, group: int, line: str, status: int = 0) -> str:
     done = subprocess.run(
         [Path(sys.executable).with_name("standfast"), *shlex.split(line)],
         env=cluster.nodes[0].environment,
@@ -67,16 +67,16 @@ def run_as(cluster: Town, group: int, line: str, status: int = 0) -> str:
         ("names services", "web"),
     ],
 )
-def test_operator_sees_the_configuration_without_secrets(cluster: Town, line: str, expected: str) -> None:
+def test_operator_sees_the_configuration_without_secrets(cluster: Rig, line: str, expected: str) -> None:
     assert expected in run_as(cluster, OPERATORS, line)
 
 
-def test_user_outside_the_groups_is_told_which_group_to_join(cluster: Town) -> None:
+def test_user_outside_the_groups_is_told_which_group_to_join(cluster: Rig) -> None:
     assert "standfast-services" in run_as(cluster, OTHERS, "service list", 1)
     assert "standfast-services" in run_as(cluster, OTHERS, "config show", 1)
 
 
-def test_operator_can_neither_edit_nor_test_a_guess(cluster: Town) -> None:
+def test_operator_can_neither_edit_nor_test_a_guess(cluster: Rig) -> None:
     assert "group standfast" in run_as(cluster, OPERATORS, "service set web max_restarts=3 -n", 1)
     assert "group standfast" in run_as(cluster, OPERATORS, "config rollback -n 1", 1)
     assert "Permission denied" in run_as(cluster, OPERATORS, "config check", 2)
@@ -89,7 +89,7 @@ def test_operator_can_neither_edit_nor_test_a_guess(cluster: Town) -> None:
     assert outputs[0] == outputs[1]
 
 
-def test_administrator_changes_the_configuration_and_the_secrets_survive(cluster: Town) -> None:
+def test_administrator_changes_the_configuration_and_the_secrets_survive(cluster: Rig) -> None:
     conf = cluster.nodes[0].conf
     assert "Configuration validates" in run_as(cluster, ADMINS, "config check")
     assert "Version 2 is active" in run_as(
@@ -102,7 +102,7 @@ def test_administrator_changes_the_configuration_and_the_secrets_survive(cluster
     assert ("max_restarts" in conf.read_text(), conf.read_text().count(SECRET)) == (False, 2)
 
 
-def test_node_maintenance_changes_nothing_for_an_operator_who_may_only_freeze(cluster: Town) -> None:
+def test_node_maintenance_changes_nothing_for_an_operator_who_may_only_freeze(cluster: Rig) -> None:
     def read_state() -> tuple[object, ...]:
         status = cluster.nodes[0].status()
         return status.services[0].frozen, status.nodes[0].drained, status.attributes

@@ -4,8 +4,8 @@ import json
 from io import StringIO
 
 import pytest
+from tests.processes.daemon.rig import Node, eventually, rig
 from tests.processes.daemon.test_daemon_parts import die, two_parts
-from tests.processes.daemon.town import Node, eventually, town
 
 from standfast.command_line.dispatch import dispatch_command
 from standfast.wire.control.protocol import LockServices, Status
@@ -25,7 +25,7 @@ def fetch_status(node: Node) -> Status:
 
 
 def test_repair_unlock_unfence_and_debug() -> None:
-    with town("vapp1") as cluster:
+    with rig("vapp1") as cluster:
         unfence = '</fence><unfence><device name="power" plug="vapp1" action="on"/></unfence>'
         cluster.start(two_parts(cluster, '__independent_subtree="2"').replace("</fence>", unfence))
         node = cluster.owner("web")
@@ -64,7 +64,7 @@ def test_repair_unlock_unfence_and_debug() -> None:
 
 
 def test_expected_votes_restore_quorum_only_after_confirmation() -> None:
-    with town("a", "b", "c") as cluster:
+    with rig("a", "b", "c") as cluster:
         cluster.start(cluster.conf())
         node, *others = cluster.nodes
         assert "has no unfence device" in run(node, "fence unfence", status=2)

@@ -6,7 +6,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from tests.processes.daemon.town import eventually, town
+from tests.processes.daemon.rig import eventually, rig
 
 from standfast.ids import ServiceName
 from standfast.node.services.restart_backoff import EVENT, compute_backoff_s
@@ -23,7 +23,7 @@ def test_pause_begins_after_five_failures_and_grows_to_half_a_minute() -> None:
 @pytest.mark.lab
 @pytest.mark.parametrize(("place", "what"), [("", "it"), ('__independent_subtree="1"', "a resource")])
 def test_pauses_between_restarts_grow_are_told_and_end_with_the_service(place: str, what: str) -> None:
-    with town("vapp1") as cluster:
+    with rig("vapp1") as cluster:
         service = f'<service name="crane"><process name="crane" command="/bin/sleep 0.3" {place}/></service>'
         cluster.start(cluster.conf(service))
         (node,) = cluster.nodes
@@ -43,7 +43,7 @@ def test_pauses_between_restarts_grow_are_told_and_end_with_the_service(place: s
 
 
 def test_status_names_the_script_that_is_restarted_because_it_knows_no_status() -> None:
-    with town("vapp1") as cluster:
+    with rig("vapp1") as cluster:
         script = cluster.script("web", text='#!/bin/sh\ncase "$1" in start|stop) ;; *) exit 3 ;; esac\n')
         checked = f'<script name="web" file="{script}"><action name="status" interval="1"/></script>'
         cluster.start(cluster.conf(f'<service name="web">{checked}</service>', rm='status_poll_interval="1"'))
@@ -63,7 +63,7 @@ def test_status_names_the_script_that_is_restarted_because_it_knows_no_status() 
 
 @pytest.mark.lab
 def test_crash_loop_names_its_cause_and_a_new_definition_ends_the_backoff() -> None:
-    with town("vapp1") as cluster:
+    with rig("vapp1") as cluster:
         script = cluster.script("crash", text="#!/bin/sh\nsleep 0.5; echo bad setting; exit 3\n")
         text = cluster.conf(f'<service name="crane"><process name="crane" command="{script}"/></service>')
         cluster.start(text)

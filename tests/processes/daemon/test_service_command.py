@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from tests.processes.daemon.town import Node, Town, town
+from tests.processes.daemon.rig import Node, Rig, rig
 
 from standfast.command_line.dispatch import dispatch_command
 from standfast.node import rg_test
@@ -15,8 +15,8 @@ pytestmark = pytest.mark.lab
 
 
 @pytest.fixture(name="cluster", scope="module")
-def _cluster() -> Iterator[Town]:
-    with town() as cluster:
+def _cluster() -> Iterator[Rig]:
+    with rig() as cluster:
         services = "".join(map(cluster.service, ("web", "db", "mail", "ftp")))
         cluster.start(cluster.conf(services + cluster.service("batch", attributes='autostart="0"')))
         for name in ("web", "db", "mail", "ftp"):
@@ -47,24 +47,24 @@ def run_rg_test(node: Node, file: Path, line: str) -> tuple[int, str]:
         ("enable web --node vapp9", "choose one of: vapp1, vapp2"),
     ],
 )
-def test_bad_input_is_refused(cluster: Town, line: str, message: str) -> None:
+def test_bad_input_is_refused(cluster: Rig, line: str, message: str) -> None:
     status, text = run_service(cluster.nodes[0], line)
     assert (status, message in text) == (1, True), text
     assert cluster.owner("web").runs("web")
 
 
-def test_unknown_subcommand_is_a_usage_error(cluster: Town) -> None:
+def test_unknown_subcommand_is_a_usage_error(cluster: Rig) -> None:
     status, text = run_service(cluster.nodes[0], "disabel web")
     assert (status, 'did you mean "disable"' in text) == (2, True), text
 
 
-def test_dry_run_changes_nothing(cluster: Town) -> None:
+def test_dry_run_changes_nothing(cluster: Rig) -> None:
     status, text = run_service(cluster.nodes[0], "disable web --dry-run --json")
     assert (status, [move["service"] for move in json.loads(text)["moves"]]) == (0, ["service:web"])
     assert cluster.owner("web").runs("web")
 
 
-def test_rg_test_starts_no_second_copy(cluster: Town, tmp_path: Path) -> None:
+def test_rg_test_starts_no_second_copy(cluster: Rig, tmp_path: Path) -> None:
     owner = cluster.owner("ftp")
     other = cluster.other(owner)
     renamed = tmp_path / "renamed.conf"
@@ -85,7 +85,7 @@ def test_rg_test_starts_no_second_copy(cluster: Town, tmp_path: Path) -> None:
 
 
 def test_rg_test_needs_force_on_a_node_without_a_daemon() -> None:
-    with town() as stopped:
+    with rig() as stopped:
         node = stopped.nodes[0]
         node.conf.write_text(stopped.conf(stopped.service("web")))
         status, text = run_rg_test(node, node.conf, "start service web")
@@ -93,7 +93,7 @@ def test_rg_test_needs_force_on_a_node_without_a_daemon() -> None:
         assert (run_rg_test(node, node.conf, "start service web --force")[0], node.runs("web")) == (0, True)
 
 
-def test_decisions_can_be_repeated_and_survive_a_power_loss(cluster: Town) -> None:
+def test_decisions_can_be_repeated_and_survive_a_power_loss(cluster: Rig) -> None:
     first = cluster.nodes[0]
     for line, result in (
         ("disable db", "service:db is disabled permanently"),

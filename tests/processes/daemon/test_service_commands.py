@@ -9,7 +9,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from tests.processes.daemon.town import eventually, town
+from tests.processes.daemon.rig import eventually, rig
 
 pytestmark = pytest.mark.timeout(600)
 
@@ -33,7 +33,7 @@ def run(node, command, status=0):
 
 @pytest.fixture
 def cluster():
-    with town() as made:
+    with rig() as made:
         script = made.script("web", FAIL_ON_REQUEST)
         service = f"""<service name="web" max_restarts="3" restart_expire_time="3600">
         <script name="web" file="{script}"><action name="status" interval="1"/></script></service>"""
@@ -200,7 +200,7 @@ def answer_on_terminal(node, command, answer):
 
 
 def test_stopping_a_node_asks_on_a_terminal_only_if_it_costs_quorum():
-    with town("a", "b", "c") as cluster:
+    with rig("a", "b", "c") as cluster:
         cluster.start(cluster.conf(join_s=120))
         first, second, third = cluster.nodes
         assert answer_on_terminal(third, "down", b"no\n")[0] == 0

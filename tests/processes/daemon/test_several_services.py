@@ -6,8 +6,8 @@ import signal
 import subprocess
 
 import pytest
+from tests.processes.daemon.rig import eventually, rig
 from tests.processes.daemon.test_service_commands import FAIL_ON_REQUEST, STANDFAST, run
-from tests.processes.daemon.town import eventually, town
 
 pytestmark = pytest.mark.timeout(300)
 
@@ -18,7 +18,7 @@ HOLD_ON_REQUEST = 'while [ -e "$place.hold-$1" ]; do sleep 0.05; done'
 
 @pytest.fixture(scope="module")
 def cluster():
-    with town() as made:
+    with rig() as made:
         services = "".join(
             f'<service name="{name}" {RULES.get(name, "")}>'
             f'<script name="{name}" file="{made.script(name, f"{HOLD_ON_REQUEST}; {FAIL_ON_REQUEST}")}"/></service>'

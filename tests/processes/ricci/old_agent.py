@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from tests.processes.daemon.town import Node, eventually
+from tests.processes.daemon.rig import Node, eventually
 from tests.processes.ricci.old_client import OldClient
 
 

@@ -12,13 +12,13 @@ from xml.etree import ElementTree as ET
 import pytest
 from msgspec import Struct
 from tests.monitoring.watchers import snmpd
-from tests.processes.daemon.town import Node, eventually, town
+from tests.processes.daemon.rig import Node, eventually, rig
 from tests.processes.ricci.old_agent import OldAgent, old_agent
 from tests.processes.ricci.old_client import DECLARATION, OldClient, request, variable
 
 pytestmark = pytest.mark.lab
 
-NAMES = 'clusteralias="town" clustername="town" hostname="vapp1"'
+NAMES = 'clusteralias="rig" clustername="rig" hostname="vapp1"'
 STRANGER = f'authenticated="false" {NAMES}'
 NOTHING = "<batch/>"
 VIRT_GUEST = request("cluster", "virt_guest")
@@ -35,7 +35,7 @@ def told(text: str) -> str:
 
 
 def test_greeting_and_refusals_are_those_of_old_to_the_byte() -> None:
-    with town("vapp1") as cluster, old_agent(node := cluster.nodes[0]) as agent:
+    with rig("vapp1") as cluster, old_agent(node := cluster.nodes[0]) as agent:
         node.conf.write_text(cluster.conf())
         with socket.create_connection(("127.0.0.1", agent.port)) as plain:
             plain.sendall(b"GET / HTTP/1.0\r\n\r\n")
@@ -57,7 +57,7 @@ def test_greeting_and_refusals_are_those_of_old_to_the_byte() -> None:
 
 
 def test_each_success_code_is_that_of_old_to_the_byte() -> None:
-    with town("vapp1") as cluster, old_agent(node := cluster.nodes[0]) as agent:
+    with rig("vapp1") as cluster, old_agent(node := cluster.nodes[0]) as agent:
         node.conf.write_text(cluster.conf())
         with agent.client() as client:
             client.hear()
@@ -87,7 +87,7 @@ def test_each_success_code_is_that_of_old_to_the_byte() -> None:
 
 
 def test_fourth_wrong_code_closes_and_the_right_one_is_remembered_until_it_is_taken_back() -> None:
-    with town("vapp1") as cluster, old_agent(cluster.nodes[0], "--hide-cluster") as agent:
+    with rig("vapp1") as cluster, old_agent(cluster.nodes[0], "--hide-cluster") as agent:
         cluster.nodes[0].conf.write_text(cluster.conf())
         code = agent.code()
         with agent.client(address="127.0.0.2") as client:
@@ -101,7 +101,7 @@ def test_fourth_wrong_code_closes_and_the_right_one_is_remembered_until_it_is_ta
             assert client.ask("authenticate", password=code).get("success") == "0"
         with agent.client() as client:
             greeting = ET.fromstring(client.hear())
-            assert (greeting.get("authenticated"), greeting.get("clustername")) == ("true", "town")
+            assert (greeting.get("authenticated"), greeting.get("clustername")) == ("true", "rig")
             assert client.ask("unauthenticate").get("authenticated") == "false"
             assert client.ask("list_modules").get("success") == "5"
         with agent.client() as client:
@@ -119,7 +119,7 @@ def ended(client: OldClient, number: str) -> ET.Element:
 
 
 def test_batch_whose_second_module_fails() -> None:
-    with town("vapp1") as cluster, old_agent(cluster.nodes[0]) as agent, agent.paired() as client:
+    with rig("vapp1") as cluster, old_agent(cluster.nodes[0]) as agent, agent.paired() as client:
         agent.has_program("systemd-detect-virt", "echo kvm")
         modules = (
             VIRT_GUEST
@@ -155,7 +155,7 @@ CMAN = variable("services", "list_xml", "", '<service name="cman"/>')
 
 
 def test_batch_goes_on_after_the_agent_was_killed() -> None:
-    with town("vapp1") as cluster, old_agent(cluster.nodes[0]) as agent:
+    with rig("vapp1") as cluster, old_agent(cluster.nodes[0]) as agent:
         gate = cluster.nodes[0].root / "gate"
         agent.has_program("systemctl", "")
         agent.has_program("systemd-detect-virt", "while ! [ -e gate ]; do sleep 0.05; done; echo kvm")
@@ -172,7 +172,7 @@ def test_batch_goes_on_after_the_agent_was_killed() -> None:
 
 
 def test_batch_goes_on_after_the_reboot_that_it_asked_for() -> None:
-    with town("vapp1") as cluster, old_agent(cluster.nodes[0]) as agent:
+    with rig("vapp1") as cluster, old_agent(cluster.nodes[0]) as agent:
         agent.has_program("systemctl", f'[ "$1" != reboot ] || kill -9 {agent.pid}')
         begun = begin(agent, request("reboot", "reboot_now"), request("service", "enable", CMAN))
         agent.ended()
@@ -235,7 +235,7 @@ def by_snmp(ask: Callable[..., str]) -> View:
 
 def test_status_agrees_with_clustat_whatever_happens() -> None:
     with (
-        town("vapp1", "vapp2", "vapp3") as cluster,
+        rig("vapp1", "vapp2", "vapp3") as cluster,
         old_agent(node := cluster.nodes[0]) as agent,
         snmpd(node) as snmp,
     ):
@@ -274,7 +274,7 @@ def version(client: OldClient) -> str | None:
 
 def test_lucis_way_of_changing_the_configuration() -> None:
     """It sends the file to every node, and its activation to every node, in batches that nobody waits for."""
-    with town() as cluster, old_agent(cluster.nodes[0]) as one, old_agent(cluster.nodes[1]) as two:
+    with rig() as cluster, old_agent(cluster.nodes[0]) as one, old_agent(cluster.nodes[1]) as two:
         cluster.start(cluster.conf(cluster.service("web")))
         new = cluster.conf(cluster.service("web") + cluster.service("mail"), version=2).partition("\n")[2]
         with one.paired() as first, two.paired() as second:
@@ -295,7 +295,7 @@ def test_lucis_way_of_changing_the_configuration() -> None:
 
 
 def test_services_and_nodes_are_operated_as_ccs_and_luci_do() -> None:
-    with town("vapp1") as cluster, old_agent(node := cluster.nodes[0]) as agent:
+    with rig("vapp1") as cluster, old_agent(node := cluster.nodes[0]) as agent:
         agent.has_program("systemctl", "")
         cluster.start(cluster.conf(cluster.service("web")))
         cluster.owner("web")
@@ -325,7 +325,7 @@ def test_services_and_nodes_are_operated_as_ccs_and_luci_do() -> None:
 
 
 def test_nodes_that_are_stopped_at_once_hand_no_service_over() -> None:
-    with town() as cluster, old_agent(cluster.nodes[0]) as one, old_agent(cluster.nodes[1]) as two:
+    with rig() as cluster, old_agent(cluster.nodes[0]) as one, old_agent(cluster.nodes[1]) as two:
         gate = cluster.folder / "gate"
         held = f'while [ -e "$place.pid" ] && [ "$1" = stop ] && [ ! -e {gate} ]; do sleep 0.05; done'
         cluster.start(cluster.conf(cluster.service("web", held)))

@@ -11,7 +11,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 import pytest
-from tests.processes.daemon.town import Node, eventually, town
+from tests.processes.daemon.rig import Node, eventually, rig
 from tests.processes.ricci.remote_console import ALL, Link, open_tls
 
 from standfast.ricci.server import STRANGERS_MAX
@@ -81,7 +81,7 @@ def new_code(node: Node) -> str:
 
 
 def test_console_is_paired_and_follows_and_commands_until_it_is_removed() -> None:
-    with town("vapp1") as cluster, agent(node := cluster.nodes[0]) as port:
+    with rig("vapp1") as cluster, agent(node := cluster.nodes[0]) as port:
         cluster.start(cluster.conf(cluster.service("web")))
         cluster.owner("web")
         identity = cluster.folder / "console.pem"
@@ -97,7 +97,7 @@ def test_console_is_paired_and_follows_and_commands_until_it_is_removed() -> Non
             assert ("Success" in text, status) == (True, 0)
             assert operators(node) == ["anna from 10.1.4.9 by the console at 127.0.0.1: clusvcadm -R web"]
         with Link(identity, port) as console:
-            assert (console.greeting.paired, console.greeting.cluster) == (True, "town")
+            assert (console.greeting.paired, console.greeting.cluster) == (True, "rig")
             console.say(SubscribeToReports())
             report = console.hear(NodeReport)
             assert (report.nodename, report.daemon, report.config_version) == ("vapp1", Daemon.RUNNING, 1)
@@ -109,7 +109,7 @@ def test_console_is_paired_and_follows_and_commands_until_it_is_removed() -> Non
             node.kill()
             down = eventually(lambda: (report := console.hear(NodeReport)).daemon is Daemon.DOWN and report)
             assert (down.cluster, down.config_version, down.because) == (
-                "town",
+                "rig",
                 1,
                 "the daemon is not running",
             )
@@ -120,7 +120,7 @@ def test_console_is_paired_and_follows_and_commands_until_it_is_removed() -> Non
 
 
 def test_fourth_wrong_code_ends_the_connection_and_locks_the_address() -> None:
-    with town("vapp1") as cluster, agent(node := cluster.nodes[0]) as port:
+    with rig("vapp1") as cluster, agent(node := cluster.nodes[0]) as port:
         code = new_code(node)
         with Link(cluster.folder / "console.pem", port) as console:
             answers = [console.pair(WRONG) for _ in range(4)]
@@ -133,7 +133,7 @@ def test_fourth_wrong_code_ends_the_connection_and_locks_the_address() -> None:
 
 
 def test_node_without_cluster_gets_its_first_files_whole_or_not_at_all() -> None:
-    with town("vapp1") as cluster, agent(node := cluster.nodes[0]) as port:
+    with rig("vapp1") as cluster, agent(node := cluster.nodes[0]) as port:
         key = bytes(range(256))
 
         def found(document: str, rights: frozenset[Right] = ALL) -> object:
@@ -166,7 +166,7 @@ def test_node_without_cluster_gets_its_first_files_whole_or_not_at_all() -> None
 
 
 def test_who_is_not_paired_hears_a_greeting_and_nothing_else() -> None:
-    with town("vapp1") as cluster, agent(cluster.nodes[0]) as port:
+    with rig("vapp1") as cluster, agent(cluster.nodes[0]) as port:
         identity = cluster.folder / "console.pem"
         for call in (
             SubscribeToReports(),
@@ -190,7 +190,7 @@ def test_who_is_not_paired_hears_a_greeting_and_nothing_else() -> None:
 
 
 def test_agent_that_is_told_to_end_lets_a_command_finish() -> None:
-    with town("vapp1") as cluster, agent_process(node := cluster.nodes[0]) as (process, port):
+    with rig("vapp1") as cluster, agent_process(node := cluster.nodes[0]) as (process, port):
         cluster.start(cluster.conf(cluster.service("web", '[ "$1" = stop ] && sleep 1')))
         cluster.owner("web")
         with Link(cluster.folder / "console.pem", port) as console:
@@ -206,7 +206,7 @@ def test_agent_that_is_told_to_end_lets_a_command_finish() -> None:
 
 def test_strangers_who_say_nothing_keep_no_console_out() -> None:
     with (
-        town("vapp1") as cluster,
+        rig("vapp1") as cluster,
         agent(node := cluster.nodes[0]) as port,
         Link(cluster.folder / "console.pem", port) as console,
         ExitStack() as strangers,

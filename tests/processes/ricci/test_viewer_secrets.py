@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Iterator, Sequence
 
 import pytest
-from tests.processes.daemon.town import Node, Town, eventually, town
+from tests.processes.daemon.rig import Node, Rig, eventually, rig
 
 from standfast.command_line.declaration import load_command
 from standfast.command_line.remote_table import REMOTE_FORMS
@@ -48,7 +48,7 @@ esac
 SERVER = '#!/bin/sh\necho "error: cannot log in with $* $DB_PASSWORD $API_TOKEN" >&2\nexit 1\n'
 
 
-def build_conf(cluster: Town, version: int) -> str:
+def build_conf(cluster: Rig, version: int) -> str:
     """Return a configuration whose secrets differ in each version."""
     secret, folder = f"{CANARY}{version}", cluster.folder
     services = f"""
@@ -105,9 +105,9 @@ def run_one(node: Node, line: str, right: Right, stdin: str = "") -> str:
 
 
 @pytest.fixture(scope="module")
-def cluster() -> Iterator[Town]:
+def cluster() -> Iterator[Rig]:
     """A cluster in which a service and four fence agents have failed and printed their secrets."""
-    with town() as found:
+    with rig() as found:
         found.script("fence_debug", text=FENCE_AGENT)
         found.script("server", text=SERVER)
         found.script("password", text=f"#!/bin/sh\necho {CANARY}-script\n")
@@ -150,7 +150,7 @@ def iter_viewer_command_lines() -> Iterator[list[str]]:
             yield [*start, flag, *([VALUES[placeholder]] if placeholder else [])]
 
 
-def test_viewer_reads_no_secret(cluster: Town) -> None:
+def test_viewer_reads_no_secret(cluster: Rig) -> None:
     lines = list(iter_viewer_command_lines())
     changed = build_conf(cluster, 3).replace(CANARY, "guess")
     outputs = asyncio.run(run_remotely(cluster.nodes[0], lines, Right.VIEW, changed))

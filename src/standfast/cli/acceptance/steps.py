@@ -14,6 +14,7 @@ from standfast.cli.rollout.cluster_client import ANSWER_S_MAX, ClusterClient
 from standfast.cli.services.wait import assess_progress, wait_until_settled
 from standfast.command_line.declaration import Invocation
 from standfast.errors import StandfastError, UnreachableError
+from standfast.ids import InstanceKind, get_instance_kind
 from standfast.ledger.clone_outages import get_outage_subject
 from standfast.ledger.report import build_report
 from standfast.linux.waiting import wait_for_no_obstacle
@@ -167,7 +168,7 @@ class StepRunner:
         row = min(rows, key=lambda one: (one.owner in kept, one.state != "started"))
         move = control.PlanOperation(operation=Operation.MIGRATE, service=row.name, target=node)
         if (
-            row.name.startswith("vm:")
+            get_instance_kind(row.name) is InstanceKind.VM
             and isinstance(plan := fetch_planned_moves(move, self._ask), control.Moves)
             and not plan.refusal
         ):

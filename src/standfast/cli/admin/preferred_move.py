@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 from standfast.cli.service_state import qualify_service_name
 from standfast.command_line.declaration import Invocation
-from standfast.ids import ServiceName
+from standfast.ids import InstanceKind, ServiceName, get_instance_kind
 from standfast.operations.daemon_client import (
     ANSWER_S_MAX,
     describe_unexpected_response,
@@ -31,7 +31,9 @@ class PreferredMove:
     def __init__(self, args: Invocation, service: str, nodes: Sequence[str]) -> None:
         self._ask = make_daemon_client(args.environ)
         self._service, self._nodes = ServiceName(qualify_service_name(service)), nodes
-        self._operation = Operation.MIGRATE if service.startswith("vm:") else Operation.RELOCATE
+        self._operation = (
+            Operation.MIGRATE if get_instance_kind(service) is InstanceKind.VM else Operation.RELOCATE
+        )
         self._target: str | None = None
 
     def plan(self) -> tuple[ServicePlan, ...]:

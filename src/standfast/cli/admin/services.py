@@ -36,7 +36,7 @@ from standfast.conf.instances import get_configured_name
 from standfast.conf.redact import redact_document
 from standfast.conf.syntax.document import Document
 from standfast.conf.syntax.service_elements import CLONE
-from standfast.ids import ServiceName
+from standfast.ids import InstanceKind, ServiceName, get_instance_kind
 from standfast.operations.daemon_client import ANSWER_S_MAX, extract_status, make_daemon_client
 from standfast.operations.services.selection import find_unfreeze_command, select_services
 from standfast.wire.control.protocol import GetStatus, ServiceStatus
@@ -216,7 +216,11 @@ def _refuse_resource_parameters(
 ) -> None:
     """Raise ConfError if a new service is given a parameter of one of its resources."""
     keys = {key for key in settings if key != "name" and not service_edits.is_service_setting(key)}
-    for spec in resources if keys and not args.force and not args.service.startswith("vm:") else ():
+    for spec in (
+        resources
+        if keys and not args.force and get_instance_kind(args.service) is not InstanceKind.VM
+        else ()
+    ):
         agent = query_agent_metadata(spec.kind, args.environ)
         for parameter in agent.parameters if agent else ():
             if parameter.name in keys:

@@ -13,7 +13,7 @@ from standfast.cli.operation_plan import show_forecast
 from standfast.cli.options import Option, OptionError, read_options, render_usage
 from standfast.cli.service_state import qualify_service_name
 from standfast.errors import StandfastError, UnreachableError
-from standfast.ids import ServiceName
+from standfast.ids import InstanceKind, ServiceName, get_instance_kind
 from standfast.linux.command_wrapper import INTERRUPTED, run_cli_main
 from standfast.operations.daemon_client import DaemonRequestSender, make_daemon_client, make_mismatch_error
 from standfast.operations.operation import Context
@@ -239,7 +239,7 @@ def _describe_new_owner(order: ServiceOperation, outcome: control.ServiceOperati
     is_elsewhere = order.target is not None and outcome.owner.lower() != order.target.lower()
     name = (
         f"{order.service.rpartition('@')[0]}@{outcome.owner}"
-        if order.service.startswith("copy:")
+        if get_instance_kind(order.service) is InstanceKind.COPY
         else order.service
     )
     return f"{'Warning: ' if is_elsewhere else ''}{name} is now running on {outcome.owner}\n"

@@ -96,7 +96,7 @@ def activate_config(state: ClusterState, proposal: ActivateConfig) -> ClusterSta
         drained=tuple(d for d in state.drained if d.nodeid in kept),
         staging=None,
         awaited_configs=tuple(n for n in state.awaited_configs or () if n != request.asked_by)
-        if request.brought
+        if request.is_startup_offer
         else None,
         requests=tuple(r for r in state.requests if r.id != request.id),
         distribution=Distribution(

@@ -44,7 +44,7 @@ def _reconcile_written_version(step: Reconciliation) -> None:
     # A failure to write another version does not delay this one: an operator may have freed disk space.
     is_pausing = own_work.write_again_ms is not None and own_work.write_failed == version
     # A newer local file is kept until its offer is decided, unless another version is being distributed.
-    keeps_newer_file = own_work.brought is not None and distribution is None
+    keeps_newer_file = own_work.startup_offer is not None and distribution is None
     is_written = version == own_work.disk_version or is_pausing or keeps_newer_file
     if not is_written and own_work.writing is None and step.allowed.may_write_config:
         step.tasks.append(WriteConfig(version=version, document=document))

@@ -28,20 +28,25 @@ def is_transient_rejection(reason: str) -> bool:
 
 def drop_obsolete_config_offer(state: ClusterState | None, me: NodeId, own_work: NodeWork) -> NodeWork:
     """Drop this node's offer of its startup configuration once the cluster can no longer accept it."""
-    if own_work.brought is None or state is None or _is_offer_acceptable(state, me, own_work.brought):
+    if (
+        own_work.startup_offer is None
+        or state is None
+        or _is_offer_acceptable(state, me, own_work.startup_offer)
+    ):
         return own_work
     is_draft = (
-        own_work.disk_version == state.config.config_version and own_work.brought.document != state.document
+        own_work.disk_version == state.config.config_version
+        and own_work.startup_offer.document != state.document
     )
     if is_draft and state.distribution is not None:
         # The local file has the same version but different content.
         own_work = replace(own_work, disk_version=0)
-    return replace(own_work, brought=None, offering=False, offer_again_ms=None)
+    return replace(own_work, startup_offer=None, offering=False, offer_again_ms=None)
 
 
 def get_due_config_offer(own_work: NodeWork) -> OfferConfig | None:
     """Return the configuration to offer now, or None if there is none, an offer is pending, or the retry is not due."""
-    return None if own_work.offering or own_work.offer_again_ms is not None else own_work.brought
+    return None if own_work.offering or own_work.offer_again_ms is not None else own_work.startup_offer
 
 
 def is_offer_pending(state: ClusterState) -> bool:
@@ -54,7 +59,7 @@ def is_offer_pending(state: ClusterState) -> bool:
 
 def has_offer_failed(state: ClusterState, me: Member, own_work: NodeWork) -> bool:
     """Whether the cluster still waits for this node's configuration, although the first attempt is over."""
-    is_over = own_work.brought is None or own_work.offer_again_ms is not None
+    is_over = own_work.startup_offer is None or own_work.offer_again_ms is not None
     return is_over and me.offered_version > state.config.config_version
 
 

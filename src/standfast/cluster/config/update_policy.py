@@ -48,7 +48,7 @@ def propose_config_step(
 
 def _describe_origin(state: ClusterState, request: ConfigRequest | HaltRequest) -> Reason:
     version = request.cluster.config_version
-    if isinstance(request, ConfigRequest) and request.brought:
+    if isinstance(request, ConfigRequest) and request.is_startup_offer:
         return ReasonCode.CONFIG_OFFERED(node=state.name_of(request.asked_by), version=version)
     return ReasonCode.CONFIG_PROPOSED(version=version)
 
@@ -65,7 +65,7 @@ def _decide_activation(state: ClusterState, request: ConfigRequest) -> ActivateC
         return RejectConfig(request=request.id, reason="lost-race", because=text)
     if request.plan and request.plan != compute_plan_fingerprint(state):
         return RejectConfig(request=request.id, reason="moved", because=ReasonCode.STALE_PLAN())
-    if request.brought and state.awaited_configs is None:
+    if request.is_startup_offer and state.awaited_configs is None:
         return RejectConfig(request=request.id, reason="lost-race", because=ReasonCode.CONFIG_CHANGED())
     objection = (
         _describe_nodeid_conflict(state, request.cluster)
@@ -80,7 +80,7 @@ def _decide_activation(state: ClusterState, request: ConfigRequest) -> ActivateC
             staging.is_staged_on_all_members(state, request.id)
             and describe_handover_conflict(state, request.cluster)
         )
-        or (not request.brought and _describe_missing_replicas(state, request.cluster))
+        or (not request.is_startup_offer and _describe_missing_replicas(state, request.cluster))
         or ReasonCode.TEXT(text=explain_changed_keys(state.config, request.cluster))
     )
     if text := objection:

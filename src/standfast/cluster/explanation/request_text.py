@@ -81,8 +81,8 @@ def describe_request(request: OperatorRequest, state: ClusterState) -> str:
         case ServiceRequest(operation=operation, target=target):
             where = "" if target is None else f" to {state.name_of(target)}"
             return f"{operation.value} {name}{where}"
-        case ConfigRequest(cluster=cluster, brought=brought):
-            how = ", with which its node started" if brought else ""
+        case ConfigRequest(cluster=cluster, is_startup_offer=is_startup_offer):
+            how = ", with which its node started" if is_startup_offer else ""
             return f"use version {cluster.config_version} of cluster.conf{how}"
         case HaltRequest(cluster=cluster):
             return f"stop the cluster; its next start uses version {cluster.config_version} of cluster.conf"

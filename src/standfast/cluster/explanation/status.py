@@ -96,7 +96,7 @@ def build_cluster_status(
                 record,
                 state,
                 context,
-                node.turns.get(record.name),
+                node.transition_times.get(record.name),
                 default=defaults.get(record.name),
                 fail_count=fail_counts.get(record.name, 0),
             )

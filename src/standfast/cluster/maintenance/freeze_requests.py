@@ -10,7 +10,7 @@ from msgspec import Struct
 
 from standfast.cluster.replication.releases import SUSPENSION_SINCE
 from standfast.cluster.state import ClusterState, MemberStatus, OperatorRequest
-from standfast.conf.instances import get_configured_name, is_primary
+from standfast.conf.instances import get_configured_name, is_primary, make_copy_prefix
 from standfast.conf.policy_model import OnFail
 from standfast.ids import ServiceName
 from standfast.services.instance_index import index_instances
@@ -78,7 +78,7 @@ def needs_survey(state: ClusterState, record: ServiceRecord) -> bool:
 
 def list_clone_instances(state: ClusterState, clone: ServiceName) -> list[ServiceRecord]:
     """Return the records of the primaries and copies of a present or former clone."""
-    copies = select_by_prefix(state.services, f"copy:{clone.partition(':')[2]}@")
+    copies = select_by_prefix(state.services, make_copy_prefix(clone))
     found = (*select_by_prefix(state.services, "primary"), *copies)
     return [record for record in found if get_configured_name(record.name) == clone]
 

@@ -20,7 +20,7 @@ from standfast.cluster.store.durable_store import (
     select_kind,
 )
 from standfast.cluster.store.store_replication import write_record_if_changed
-from standfast.conf.instances import get_configured_name
+from standfast.conf.instances import get_configured_name, make_copy_prefix
 from standfast.conf.model import ResourceElement
 from standfast.conf.syntax.values import read_flag
 from standfast.ids import NodeId, ServiceName
@@ -99,7 +99,7 @@ def _list_limited(state: ClusterState) -> list[ServiceName]:
 
 
 def _list_instances(state: ClusterState, name: ServiceName) -> list[ServiceRecord]:
-    copies = select_by_prefix(state.services, f"copy:{name.partition(':')[2]}@")
+    copies = select_by_prefix(state.services, make_copy_prefix(name))
     found = (state.service(name), *copies, *select_by_prefix(state.services, "primary"))
     return [record for record in found if record and get_configured_name(record.name) == name]
 

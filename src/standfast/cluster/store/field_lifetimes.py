@@ -94,7 +94,7 @@ _SERVICE_RECORD: Mapping[str, Lifetime] = {
     "last_demand": STORED,
     "failed_change": Stored(unit=Unit.DEFINITION, select=lasting.select_unproven_change),
     "flags": Rebuilt("the stored freeze, and the owner's status checks"),
-    **_declare(_LOG, "generation sought"),
+    **_declare(_LOG, "generation probed_generation"),
     **_declare(_INVENTORY, "may_run_on running_definition removed delays change_interrupts interrupted"),
     **_declare(_INVENTORY, "takes_from leftovers"),
     **_declare(Rebuilt("the inventories and the stored versions of handovers"), "removed_in added_in"),

@@ -250,7 +250,7 @@ class StoryWorld:
                     asked_by=nodeid,
                     document=document,
                     cluster=cluster,
-                    brought=True,
+                    is_startup_offer=True,
                 )
                 self.open_requests[request.id] = nodeid
                 machine.waiting.append(RequestSubmitted(request))

@@ -44,7 +44,7 @@ async def confirm_unregister(visit: RequestContext) -> Response:
         title=f"Remove {found.name} from this console",
         found=None,
         notes=("The boot server keeps running and is unpaired from this console.",),
-        oath="",
+        acknowledgement="",
         verb="Remove from console",
         action=f"/boot-servers/{found.id}/forget",
         back=f"/boot-servers/{found.id}",

@@ -128,7 +128,7 @@ class BatchRunner(Struct, eq=False):
         self,
         cluster: str,
         title: str,
-        turns: Sequence[BatchCommand],
+        batch_commands: Sequence[BatchCommand],
         asker: Requester,
         *,
         is_at_once: bool,
@@ -136,16 +136,18 @@ class BatchRunner(Struct, eq=False):
         target: str = "",
     ) -> Task:
         """Start a batch as a task; `action` and `target` are as in Task. Raises ForbiddenError."""
-        for turn in turns:
+        for turn in batch_commands:
             build_command_call(turn.arguments, asker)
 
         async def work(progress: RunningTask) -> TaskOutcome:
             batch, status = (
-                _RunningBatch(self, cluster, tuple(turns), asker, progress),
+                _RunningBatch(self, cluster, tuple(batch_commands), asker, progress),
                 self._clusters.get_status(cluster).status,
             )
             members = rolling_reboot.list_rollout_nodes(status) if status else ()
-            if status and (names := [turn.about for turn in turns if turn.returns and turn.about in members]):
+            if status and (
+                names := [turn.about for turn in batch_commands if turn.returns and turn.about in members]
+            ):
                 reboot = RollingReboot(self._clusters, self._commands, cluster, asker)
                 if not await reboot.start(status, names):
                     await progress.print(
@@ -162,11 +164,13 @@ class BatchRunner(Struct, eq=False):
             account=asker.account,
             host=asker.host,
             token_id=asker.token_id,
-            permissions=[authorize_remote_command(turn.arguments).right for turn in turns],
-            steps=tuple(Step(node=turn.about, what=turn.what, subjects=turn.subjects) for turn in turns),
+            permissions=[authorize_remote_command(turn.arguments).right for turn in batch_commands],
+            steps=tuple(
+                Step(node=turn.about, what=turn.what, subjects=turn.subjects) for turn in batch_commands
+            ),
             action=action,
             target=target,
-            is_cancellable=not is_at_once and not any(turn.returns for turn in turns),
+            is_cancellable=not is_at_once and not any(turn.returns for turn in batch_commands),
         )
 
     def settle_interrupted_batches(self) -> None:
@@ -235,13 +239,13 @@ class _RunningBatch:
         self,
         series: BatchRunner,
         cluster: str,
-        turns: tuple[BatchCommand, ...],
+        batch_commands: tuple[BatchCommand, ...],
         asker: Requester,
         progress: RunningTask,
     ) -> None:
         self._series = series
         self._cluster = cluster
-        self._turns = turns
+        self._batch_commands = batch_commands
         self._asker = asker
         self._progress = progress
         self._steps = list(progress.task.steps)
@@ -249,10 +253,10 @@ class _RunningBatch:
     async def run(self, *, is_at_once: bool) -> TaskOutcome:
         if is_at_once:
             async with asyncio.TaskGroup() as tasks:
-                for number in range(len(self._turns)):
+                for number in range(len(self._batch_commands)):
                     tasks.create_task(self._run_step(number))
         else:
-            for number, turn in enumerate(self._turns):
+            for number, turn in enumerate(self._batch_commands):
                 if self._progress.cancelled.is_set():
                     break
                 if self._steps[number].state is not None or await self._run_step(number):
@@ -283,7 +287,7 @@ class _RunningBatch:
         """Run one command of the batch and return whether it succeeded."""
         await self._update_step_state(number, TaskState.RUNNING)
         outcome = await self._series.run_command(
-            self._cluster, self._turns[number], self._asker, self._progress
+            self._cluster, self._batch_commands[number], self._asker, self._progress
         )
         status = f"exit status {outcome.status}" if outcome.status else ""
         await self._update_step_state(number, outcome.state, outcome.text or status)

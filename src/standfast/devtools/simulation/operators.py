@@ -87,7 +87,7 @@ class Operators:
                 asked_by=machine.nodeid,
                 document=offer.document,
                 cluster=offer.cluster,
-                brought=True,
+                is_startup_offer=True,
             )
         )
 
@@ -199,7 +199,7 @@ class Operators:
             self._chronicle.append(
                 steps.ConfigUpdateAcknowledged(at_ms, version, content, _list_active_members(machine))
             )
-        if isinstance(request, ConfigRequest) and request.brought:
+        if isinstance(request, ConfigRequest) and request.is_startup_offer:
             return ConfigOffered(again=is_transient_rejection(outcome.reason))
         return None
 

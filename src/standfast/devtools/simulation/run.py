@@ -407,7 +407,7 @@ def _collect_exemptions(world: World) -> ServiceExemptions:
 
 def _has_pending_config(machine: Machine) -> bool:
     """Whether the daemon still has a newer configuration than the cluster, which may be taken."""
-    return machine.daemon is not None and machine.daemon.participant.own_work.brought is not None
+    return machine.daemon is not None and machine.daemon.participant.own_work.startup_offer is not None
 
 
 def _synced_state(machine: Machine) -> ClusterState | None:

@@ -4,7 +4,7 @@ import pytest
 
 from standfast.ledger.causes import trace_causes
 from standfast.ledger.service_location import describe_state_cause, locate_service
-from standfast.ledger.tests.nights import UNANSWERED, started, told
+from standfast.ledger.tests.small_ledgers import UNANSWERED, started, told
 from standfast.wire.ledger import Cause, CauseKind
 
 WEB = "service:web"

@@ -3,7 +3,7 @@
 import pytest
 
 from standfast.ledger.report import build_report
-from standfast.ledger.tests.nights import START_MS, started, told
+from standfast.ledger.tests.small_ledgers import START_MS, started, told
 
 
 def start_copy(at_s, node):

@@ -1,5 +1,5 @@
 from standfast.ledger.interruptions import find_interruptions
-from standfast.ledger.tests.nights import START_MS, night, started, told
+from standfast.ledger.tests.small_ledgers import START_MS, night, started, told
 from standfast.wire.ledger import Cause, CauseKind, encode_line, read_lines
 
 

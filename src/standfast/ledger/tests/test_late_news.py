@@ -3,7 +3,7 @@
 from standfast.ledger.absences import exclude_removed_nodes
 from standfast.ledger.interruptions import find_interruptions
 from standfast.ledger.report import build_report
-from standfast.ledger.tests.nights import START_MS, UNANSWERED, started, told
+from standfast.ledger.tests.small_ledgers import START_MS, UNANSWERED, started, told
 from standfast.ledger.tests.test_unseen_ends import DB, RUNS, Entry, lost, of_log, own, spans
 from standfast.wire.ledger import (
     DAEMON_STARTED,

@@ -1,7 +1,7 @@
 """One fencing, told from a small ledger."""
 
 from standfast.ledger.fencing_timeline import find_last_fencing
-from standfast.ledger.tests.nights import START_MS, UNANSWERED, told
+from standfast.ledger.tests.small_ledgers import START_MS, UNANSWERED, told
 from standfast.wire.ledger import DAEMON_STARTED
 
 NODES = ("vapp1", "vapp2", "vapp3")

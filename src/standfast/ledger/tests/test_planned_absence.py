@@ -1,7 +1,7 @@
 """What the report says about a node that was shut down cleanly."""
 
 from standfast.ledger.absences import find_absences
-from standfast.ledger.tests.nights import START_MS, told
+from standfast.ledger.tests.small_ledgers import START_MS, told
 
 
 def test_absence_begins_at_the_exit_and_ignores_removed_services():

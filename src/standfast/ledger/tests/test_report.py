@@ -1,5 +1,5 @@
 from standfast.ledger.report import UNRECORDED_FENCING, Report, build_report
-from standfast.ledger.tests.nights import START_MS, night, told
+from standfast.ledger.tests.small_ledgers import START_MS, night, told
 from standfast.ledger.timeline_rows import build_node_rows, build_service_rows
 from standfast.wire.ledger import DAEMON_STARTED, MISSED
 

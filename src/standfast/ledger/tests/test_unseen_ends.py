@@ -4,7 +4,7 @@ from standfast.ledger.causes import trace_causes
 from standfast.ledger.interruptions import MISSED_MS, find_interruptions
 from standfast.ledger.sentences import describe_root_cause
 from standfast.ledger.service_location import locate_service
-from standfast.ledger.tests.nights import START_MS, UNANSWERED, started, told
+from standfast.ledger.tests.small_ledgers import START_MS, UNANSWERED, started, told
 from standfast.wire.ledger import (
     DAEMON_STARTED,
     MISSED,

@@ -7,7 +7,7 @@ from standfast.alerting.events import HOLD_MS_MAX, LISTED_MAX
 from standfast.alerting.webhook_formats import HookFormat, build_body, format_text, select_notifications
 from standfast.alerting.webhook_queue import WAITING_MAX, enqueue_notifications
 from standfast.ledger.report import build_report
-from standfast.ledger.tests.nights import START_MS, started, told
+from standfast.ledger.tests.small_ledgers import START_MS, started, told
 from standfast.monitoring.node_notifications import NodeAlertState, list_occurrences, update_alert_state
 from standfast.monitoring.tests.looks import look, service
 from standfast.wire.ledger import WAIT_BEGAN, Cause, CauseKind, WaitKind

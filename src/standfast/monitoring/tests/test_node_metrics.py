@@ -11,7 +11,7 @@ from standfast.console.api.metrics import render_metrics
 from standfast.console.cluster_view import build_cluster_status_view
 from standfast.console.status_source import NodeObservation
 from standfast.ids import NodeId
-from standfast.ledger.tests.nights import START_MS, night
+from standfast.ledger.tests.small_ledgers import START_MS, night
 from standfast.monitoring.history_metrics import compute_history_statistics
 from standfast.monitoring.ledger_summary_cache import (
     BYTES_MAX,

@@ -8,7 +8,7 @@ from standfast.alerting.mail_message import format_body
 from standfast.alerting.webhook_formats import format_text
 from standfast.ledger.absences import find_absences
 from standfast.ledger.tests import nights
-from standfast.ledger.tests.nights import START_MS, night
+from standfast.ledger.tests.small_ledgers import START_MS, night
 from standfast.monitoring.daemon_poll import PollResult
 from standfast.monitoring.node_notifications import NodeAlertState, list_occurrences, update_alert_state
 from standfast.monitoring.tests.looks import DEAD, look, lose_node, service

@@ -157,7 +157,7 @@ class ConfigHandler:
             document=document,
             cluster=cluster,
             plan=plan,
-            brought=is_startup_config,
+            is_startup_offer=is_startup_config,
             checked_by=format_validator_version(session.me.release) if is_for_all else "",
         )
         if (text := await self._check_size(request)) is not None:

@@ -195,10 +195,10 @@ class LocalServiceManager:
 
     async def survey(self, key: str, scope: tuple[ServiceName, ...] = ()) -> None:
         """Probe the services in `scope`, or else all, without changing anything, and report the result."""
-        turns = asyncio.Semaphore(INITIALIZE_BATCH_SIZE)
+        slots = asyncio.Semaphore(INITIALIZE_BATCH_SIZE)
 
         async def probe(service: ServiceName) -> ProbeResult:
-            async with turns:
+            async with slots:
                 await self.time_slice.acquire()
                 return await self.get_runner(service).survey()
 
@@ -291,11 +291,11 @@ class LocalServiceManager:
         )
         if is_exiting and self._startup_probes is not None:
             await asyncio.wait([self._startup_probes])  # the startup probes may have begun meanwhile
-            turns = asyncio.Semaphore(INITIALIZE_BATCH_SIZE)
+            slots = asyncio.Semaphore(INITIALIZE_BATCH_SIZE)
             async with asyncio.TaskGroup() as tasks:
                 for service in self.definitions.services:
                     if service not in self._stopped and results.get(service) is not False:
-                        end = partial(_stop_unprobed_service, self.get_runner(service), turns)
+                        end = partial(_stop_unprobed_service, self.get_runner(service), slots)
                         tasks.create_task(self._collect_probe_result(results, service, end))
         left = tuple(sorted(service for service, ok in results.items() if not ok))
         for service in left:
@@ -342,9 +342,9 @@ class LocalServiceManager:
         }
         if new := sum(action is StartupAction.STOP for action in actions.values()):
             logger.info("services.initializing", extra={"services": new})
-        turns = asyncio.Semaphore(INITIALIZE_BATCH_SIZE)
+        slots = asyncio.Semaphore(INITIALIZE_BATCH_SIZE)
         probes = {
-            name: self.tasks.create_task(self._probe(name, action, turns, is_passive))
+            name: self.tasks.create_task(self._probe(name, action, slots, is_passive))
             for name, action in actions.items()
         }
         held = filter(None, (self._runners[name].tree.primary for name in left))
@@ -358,7 +358,7 @@ class LocalServiceManager:
         return await self.get_runner(primary).run_initial_stop()
 
     async def _probe(
-        self, service: ServiceName, action: StartupAction, turns: asyncio.Semaphore, is_passive: bool
+        self, service: ServiceName, action: StartupAction, slots: asyncio.Semaphore, is_passive: bool
     ) -> tuple[bool | None, str]:
         await self.time_slice.acquire()
         runner = self.get_runner(service)
@@ -366,7 +366,7 @@ class LocalServiceManager:
             return await runner.adopt(is_frozen=is_passive or self._is_frozen(service))
         if action is StartupAction.SEEK:
             return await runner.adopt_guest_if_running()
-        async with turns:
+        async with slots:
             stop = self.tasks.create_task(runner.run_initial_stop())
             await asyncio.wait([stop], timeout=DELAY_S)
         return await stop
@@ -468,8 +468,8 @@ async def _await_probes_until_stalled(probes: Collection[Probe]) -> None:
             return
 
 
-async def _stop_unprobed_service(runner: ServiceRunner, turns: asyncio.Semaphore) -> bool:
+async def _stop_unprobed_service(runner: ServiceRunner, slots: asyncio.Semaphore) -> bool:
     """Probe and stop a service that was never probed, even a running guest. Return True if it is fully stopped."""
-    async with turns:
+    async with slots:
         runs, _ = await runner.run_initial_stop()
     return runs is not False and await runner.stop_without_reporting()

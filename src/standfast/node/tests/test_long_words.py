@@ -81,7 +81,7 @@ def test_node_can_join_when_all_services_of_a_large_configuration_have_failed(
 
 
 def test_long_uncompressed_entry_keeps_the_newer_fields_that_it_uses():
-    entry = Request(view_id=1, request=replace(many_services(800), brought=True))
+    entry = Request(view_id=1, request=replace(many_services(800), is_startup_offer=True))
     payload = pack_entry(entry, 1)
     assert b"on_fail" not in payload
     assert unpack_entry(payload) == entry

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from standfast.conf.instances import get_configured_name, make_copy_name
 from standfast.errors import StandfastError, UnreachableError
-from standfast.ids import ServiceName
+from standfast.ids import InstanceKind, ServiceName, get_instance_kind
 from standfast.operations.daemon_client import describe_unexpected_response, extract_status
 from standfast.operations.operation import Context
 from standfast.operations.services.selection import require_services, resolve_node_name
@@ -200,7 +200,7 @@ def _plan_change(
 def _plan_move(
     service: ServiceName, target: str | None, rows: dict[str, list[ServiceStatus]], status: Status
 ) -> Step:
-    operation = Operation.MIGRATE if service.startswith("vm:") else Operation.RELOCATE
+    operation = Operation.MIGRATE if get_instance_kind(service) is InstanceKind.VM else Operation.RELOCATE
     request = ServiceOperation(operation=operation, service=service, target=target)
     names = (service, service.replace("service:", "primary:", 1))  # moving a clone moves its primary
     row = next((one for one in rows.get(service, ()) if one.name in names), None)

@@ -7,6 +7,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.errors import StandfastError
+from standfast.ids import InstanceKind, get_instance_kind
 from standfast.operations.daemon_client import (
     DaemonRequestSender,
     describe_unexpected_response,
@@ -99,7 +100,11 @@ def _wait_for_moves(moves: Sequence[Move], nodes: Sequence[str], context: Contex
 
     A dependent service is stopped while the one that it needs is moving, so a stop is final only when nothing is moving.
     """
-    planned = {move.service: move for move in moves if move.source or move.service.startswith("copy:")}
+    planned = {
+        move.service: move
+        for move in moves
+        if move.source or get_instance_kind(move.service) is InstanceKind.COPY
+    }
     waiting = dict(planned)
     has_begun: set[str] = set()
     is_complete, quiet_polls = True, 0

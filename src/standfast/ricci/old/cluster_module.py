@@ -15,6 +15,7 @@ from standfast.conf.syntax.document import Document, Element
 from standfast.conf.syntax.parse import BYTES_MAX
 from standfast.conf.syntax.write import render_canonical_xml
 from standfast.decoding import UnreadableError
+from standfast.ids import InstanceKind, get_instance_kind
 from standfast.linux.systemd import DAEMON_UNIT
 from standfast.node.files.cluster_conf import write_config
 from standfast.node.files.files import read_file, remove_file, replace_file
@@ -183,7 +184,9 @@ class ClusterModule:
             )
             raise call.FunctionError(f"{name}: {why}")
         service = find_service(name, list_all_rows(status))
-        if service is None or (wish is ServiceAction.MIGRATE and not service.name.startswith("vm:")):
+        if service is None or (
+            wish is ServiceAction.MIGRATE and get_instance_kind(service.name) is not InstanceKind.VM
+        ):
             kind = "virtual machine" if wish is ServiceAction.MIGRATE else "cluster"
             raise call.FunctionError(f"{name}: no such {kind} service")
         if node and not any(known.name.lower() == node.lower() and known.manager for known in status.nodes):

@@ -123,7 +123,11 @@ def decide_services(context: SchedulerContext) -> tuple[ServiceProposal, ...]:
             continue
         if isinstance(proposal, Start) and find_awaited_start(proposal, context, decide_next_step):
             continue
-        if isinstance(proposal, Start) and is_guest(record.name) and record.sought != record.generation:
+        if (
+            isinstance(proposal, Start)
+            and is_guest(record.name)
+            and record.probed_generation != record.generation
+        ):
             proposal = ProbeNodes(
                 service=record.name,
                 generation=record.generation,
@@ -215,7 +219,7 @@ def _decide_instance(
     ):
         return preempting
     if (
-        record.sought == record.generation
+        record.probed_generation == record.generation
         and record.may_run_on
         and _are_possible_hosts_reachable(record, context)
     ):

@@ -165,9 +165,9 @@ class Enforcer:
         overflow = (name for nodeid in counts.claimed for name in constraints.find_overflow(nodeid))
         self._displaced = sorted(map(self._index.get_order, overflow))
 
-    def add_displaced(self, turns: Iterable[PlacementOrder]) -> Iterator[PlacementOrder]:
-        """Merge the displaced instances, including those found meanwhile, into the sorted `turns`."""
-        for turn in turns:
+    def add_displaced(self, orders: Iterable[PlacementOrder]) -> Iterator[PlacementOrder]:
+        """Merge the displaced instances, including those found meanwhile, into the sorted `orders`."""
+        for turn in orders:
             while self._displaced and self._displaced[0] < turn:
                 yield heappop(self._displaced)
             yield turn

@@ -53,7 +53,7 @@ def prepare_scheduler_context(
         rules = get_counts(context.placement).rules
         pending_index = PendingServiceIndex(
             dependents=_index_dependents(context.placement),
-            turns={
+            sort_keys={
                 name: rules.get_order(name) if rules.units else get_placement_order(name, placement.services)
                 for name in placement.services
             },
@@ -119,9 +119,9 @@ def _update_index(
     placement = context.placement
     records = {} if placement.places is None else placement.places.records
     affected = {record.name: record for record in new}
-    sought = {name for name, record in affected.items() if _is_being_probed(record)}
-    was_probing = bool(pending_index.sought)
-    pending_index = replace(pending_index, sought=pending_index.sought.difference(affected).union(sought))
+    probing = {name for name, record in affected.items() if _is_being_probed(record)}
+    was_probing = bool(pending_index.probing)
+    pending_index = replace(pending_index, probing=pending_index.probing.difference(affected).union(probing))
     context = replace(context, overview=pending_index)
     if was_probing != context.is_probing:
         affected |= {record.name: record for record in placement.records if record.is_new}

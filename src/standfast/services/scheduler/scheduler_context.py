@@ -15,18 +15,18 @@ from standfast.wire.reasons import Reason
 class PendingServiceIndex(Struct, frozen=True, kw_only=True):
     """An index of the services that the scheduler needs to examine.
 
-    `open` lists the services that may need a decision, in placement order. `sought` holds the new services that are
-    still being probed. `dependents` maps a service to those that depend on it, and `turns` to its sort key.
+    `open` lists the services that may need a decision, in placement order. `probing` holds the new services that are
+    still being probed. `dependents` maps a service to those that depend on it, and `sort_keys` to its sort key.
     """
 
     open: tuple[PlacementOrder, ...] = ()
-    sought: frozenset[ServiceName] = frozenset()
+    probing: frozenset[ServiceName] = frozenset()
     dependents: Mapping[ServiceName, tuple[ServiceName, ...]] = {}
-    turns: Mapping[ServiceName, PlacementOrder] = {}
+    sort_keys: Mapping[ServiceName, PlacementOrder] = {}
 
     def get_sort_key(self, name: ServiceName) -> PlacementOrder:
         """Return a service's placement sort key, even if the service is no longer configured."""
-        return self.turns.get(name) or (0, name)
+        return self.sort_keys.get(name) or (0, name)
 
 
 class SchedulerContext(Struct, frozen=True, kw_only=True):
@@ -54,7 +54,7 @@ class SchedulerContext(Struct, frozen=True, kw_only=True):
     @property
     def is_probing(self) -> bool:
         """Whether any new service is still being probed."""
-        return self.overview is not None and bool(self.overview.sought)
+        return self.overview is not None and bool(self.overview.probing)
 
     def awaits_other_probes(self, record: ServiceRecord) -> bool:
         """Return True for a service that the active configuration has added, while any new service is being probed.

@@ -2,12 +2,12 @@
 
 from enum import IntFlag, StrEnum
 
-from msgspec import Struct
+from msgspec import Struct, field
 from msgspec.structs import replace
 
 from standfast.conf.policy_model import Amounts
 from standfast.conf.resource_identity import Identifier
-from standfast.ids import NodeId, ServiceName
+from standfast.ids import InstanceKind, NodeId, ServiceName, get_instance_kind
 from standfast.wire.health import AgentFailure
 from standfast.wire.reasons import NO_REASON, Reason
 
@@ -92,7 +92,7 @@ class ServiceRecord(Struct, frozen=True, kw_only=True):
 
     `definition` is the config_version that defined the service, and `running_definition` the one that it runs or
     last ran with (0: unknown). `leftovers` are old resources that it may hold until it runs its current definition.
-    `takes_from` names the services that must release a resource before this one starts. `sought` is the generation
+    `takes_from` names the services that must release a resource before this one starts. `probed_generation` is the one
     for which all nodes were probed for an instance started outside the cluster.
 
     Times are cluster milliseconds, except `transition_s`, which is Unix time for display and tie-breaking (0: never).
@@ -130,7 +130,7 @@ class ServiceRecord(Struct, frozen=True, kw_only=True):
     last_demand: Amounts = ()  # of a removed service, which uses it until it has stopped
     because: Reason = NO_REASON
     agent_failure: AgentFailure | None = None  # the latest that `because` has quoted; only displayed
-    sought: int = -1
+    probed_generation: int = field(default=-1, name="sought")
     takes_from: tuple[ServiceName, ...] = ()
     leftovers: tuple[Identifier, ...] = ()
     removed_in: int = 0  # the config_version that removed a whole resource among the leftovers; 0: none
@@ -180,7 +180,7 @@ class ServiceRecord(Struct, frozen=True, kw_only=True):
 
 def is_guest(name: ServiceName) -> bool:
     """Return True if the service is a virtual machine, which may run on a node where the cluster never started it."""
-    return name.startswith("vm:")
+    return get_instance_kind(name) is InstanceKind.VM
 
 
 def get_migration_target(record: ServiceRecord) -> NodeId | None:

@@ -79,7 +79,7 @@ def apply_service_proposal(
         case service_proposal.ProbeNodes():
             for nodeid in proposal.nodes:
                 record = add_possible_host(record, nodeid)
-            return replace(record, generation=following, sought=following)
+            return replace(record, generation=following, probed_generation=following)
         case service_proposal.FinishOperation():
             state = record.state if proposal.state is None else proposal.state
             is_inactive = state not in RUNNING_STATES
@@ -151,8 +151,8 @@ def apply_service_report(
                 return record
             return mark_gone_from_node(record, sender, ReasonCode.TEXT(text=fact.text), wall_s)
         case service_proposal.FoundRunning():
-            is_sought = record.owner is None and record.sought == record.generation
-            return _adopt_probed_guest(record, sender) if is_sought else adopt_running_service(record, sender)
+            is_probed = record.owner is None and record.probed_generation == record.generation
+            return _adopt_probed_guest(record, sender) if is_probed else adopt_running_service(record, sender)
         case service_proposal.ConfirmedStopped():
             if record.state in RUNNING_STATES and sender in (record.owner, get_migration_target(record)):
                 return record

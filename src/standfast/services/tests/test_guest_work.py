@@ -41,7 +41,7 @@ RECORDS = {
     "is on its way": replace(
         _HERE, state=ServiceState.MIGRATING, owner=OTHER, intent=replace(_INTENT, target=ME)
     ),
-    "is looked for": replace(_HERE, owner=None, intent=None, sought=NOW),
+    "is looked for": replace(_HERE, owner=None, intent=None, probed_generation=NOW),
     "may be here": replace(_HERE, owner=OTHER, state=ServiceState.STARTED, intent=None),
     "started here": replace(_HERE, state=ServiceState.STARTED, intent=None),
     "not configured": None,

@@ -393,8 +393,8 @@ def _reconcile_not_owned(
         return ConfirmedStopped(service=record.name, generation=record.generation)
     if is_left_untouched(record, me):
         return None
-    is_sought = record.is_new or (record.owner is None and record.sought == record.generation)
-    if work.phase is Phase.RUNNING and is_sought and me in record.may_run_on and not record.removed:
+    is_probed = record.is_new or (record.owner is None and record.probed_generation == record.generation)
+    if work.phase is Phase.RUNNING and is_probed and me in record.may_run_on and not record.removed:
         return FoundRunning(service=record.name, generation=record.generation)
     if work.phase is Phase.BROKEN:
         if me in record.confirmed_stopped:

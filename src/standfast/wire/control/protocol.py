@@ -9,7 +9,7 @@ from enum import StrEnum
 from msgspec import Struct, json
 
 from standfast.decoding import from_json
-from standfast.ids import NodeId, ServiceName
+from standfast.ids import InstanceKind, NodeId, ServiceName, get_instance_kind
 from standfast.wire.attributes import AttributeCall, CommandOutput, NodeAttribute
 from standfast.wire.control.capacity import CapacityUsage
 from standfast.wire.control.config import ConfigAnswer, ConfigCall, GetConfig
@@ -303,7 +303,7 @@ class ServiceStatus(Struct, frozen=True, kw_only=True):
     @property
     def is_copy(self) -> bool:
         """Whether the row is a copy of a clone."""
-        return self.name.startswith("copy:")
+        return get_instance_kind(self.name) is InstanceKind.COPY
 
     @property
     def unfreeze_name(self) -> str:

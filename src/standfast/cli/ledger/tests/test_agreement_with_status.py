@@ -11,7 +11,7 @@ from standfast.cli.ledger.tests.test_report import keep, run
 from standfast.cli.ledger.why import explain_service, render_explanation
 from standfast.cli.tests.daemon_double import Answers, seen, service
 from standfast.ledger.report import Report, build_report
-from standfast.ledger.tests.nights import START_MS, started, told
+from standfast.ledger.tests.small_ledgers import START_MS, started, told
 from standfast.wire import health
 from standfast.wire.control.protocol import History
 from standfast.wire.control.why_not_elsewhere import AlternativeNode, AlternativeNodes

@@ -7,7 +7,7 @@ from standfast.cli.ledger.query_context import QueryContext
 from standfast.cli.tests.daemon_double import Answers
 from standfast.command_line.dispatch import dispatch_command
 from standfast.errors import UnreachableError
-from standfast.ledger.tests.nights import START_MS, told
+from standfast.ledger.tests.small_ledgers import START_MS, told
 from standfast.node.agents.output import save_failure_output
 from standfast.node.files.node_paths import build_node_paths
 from standfast.wire.control.protocol import Answer, History, HistoryLine

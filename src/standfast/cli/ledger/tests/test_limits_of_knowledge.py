@@ -25,7 +25,7 @@ from standfast.ledger.isolation import NO_DAEMON, NO_QUORUM, cut_rows, mark_unkn
 from standfast.ledger.report import build_report
 from standfast.ledger.sentences import describe_failure
 from standfast.ledger.service_location import describe_state_cause, locate_service
-from standfast.ledger.tests.nights import START_MS, started, told
+from standfast.ledger.tests.small_ledgers import START_MS, started, told
 from standfast.ledger.timeline_rows import build_rows
 from standfast.wire.ledger import HEARTBEAT_FILE, NODE_REMOVED, STOPPED_ALONE
 from standfast.wire.paths import paths_under

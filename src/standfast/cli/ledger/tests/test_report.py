@@ -8,7 +8,7 @@ from msgspec import json
 from standfast.cli.ledger.query_context import QueryContext
 from standfast.command_line.dispatch import dispatch_command
 from standfast.errors import UnreachableError
-from standfast.ledger.tests.nights import START_MS, UNANSWERED, night, started, told
+from standfast.ledger.tests.small_ledgers import START_MS, UNANSWERED, night, started, told
 from standfast.wire.ledger import (
     DAEMON_STARTED,
     DAY_MS,

@@ -20,7 +20,7 @@ from standfast.console.pages.timeline_events import list_events
 from standfast.ledger.last_states import find_last_states
 from standfast.ledger.report import build_report
 from standfast.ledger.service_location import find_freeze_requester
-from standfast.ledger.tests.nights import START_MS, night, started, told
+from standfast.ledger.tests.small_ledgers import START_MS, night, started, told
 from standfast.monitoring.history_metrics import build_history_samples, compute_history_statistics
 from standfast.wire.control.protocol import encode_answer
 from standfast.wire.ledger import Cause, CauseKind, LedgerLine, encode_line

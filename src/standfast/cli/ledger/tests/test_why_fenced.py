@@ -10,7 +10,7 @@ from standfast.cli.ledger.query_context import QueryContext
 from standfast.cli.tests.daemon_double import Answers
 from standfast.command_line.dispatch import dispatch_command
 from standfast.errors import UnreachableError
-from standfast.ledger.tests.nights import START_MS, UNANSWERED, night, told
+from standfast.ledger.tests.small_ledgers import START_MS, UNANSWERED, night, told
 from standfast.wire.control.fencing import FenceRecord, FenceReport
 from standfast.wire.ledger import DAY_MS, encode_line, make_log_file_name
 

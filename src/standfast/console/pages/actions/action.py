@@ -37,7 +37,7 @@ class Action(Struct, frozen=True, kw_only=True):
     """An action that a user can start. `key` and `name` identify it in URLs, and `verb` is its button label.
 
     The command runs on `node`, and those of `followed_by` afterwards, in the same task. `targets` lists the selectable
-    nodes and `target` is the selected one. `oath` is what the user must confirm having verified. `forecast` is only for a
+    nodes and `target` is the selected one. `acknowledgement` is what the user must confirm having verified. `forecast` is only for a
     command that has no dry run in some release: it is the query that predicts its effects, or empty if there is none.
     """
 
@@ -53,7 +53,7 @@ class Action(Struct, frozen=True, kw_only=True):
     notes: tuple[str, ...] = ()
     targets: tuple[str, ...] = ()
     target: str = ""
-    oath: str = ""
+    acknowledgement: str = ""
     is_grave: bool = False  # disruptive or irreversible
     has_slow_checks: bool = False  # may be confirmed although its dry run takes too long for a page
     preset: Values = {}  # the values of `fields` with which its link opens the confirmation

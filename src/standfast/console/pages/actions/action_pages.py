@@ -61,8 +61,8 @@ async def start_action(visit: RequestContext) -> Response:
     parts = (action, *action.followed_by)
     visit.audit_action = "; ".join(part.command for part in parts)
     _validate_fields(action, fields)
-    if action.oath and fields.get("oath") != "yes":
-        raise RequestError(f'confirmation required: "{action.oath}"', code="oath-missing")
+    if action.acknowledgement and fields.get("oath") != "yes":
+        raise RequestError(f'confirmation required: "{action.acknowledgement}"', code="oath-missing")
     if action.followed_by:
         commands = [
             BatchCommand(arguments=part.arguments, about=part.node, what=part.command, node=part.node)

@@ -102,7 +102,7 @@ def _iter_replica_actions(cluster: ClusterPicture, replica: ReplicaStatus, node:
             forecast=None if has_dry_run else (),
             fields=fields,
             notes=(f"The secondary's data is replaced with a copy of the primary's on {replica.primary}.",),
-            oath=f"I understand that the data of {label} on {node} will be deleted",
+            acknowledgement=f"I understand that the data of {label} on {node} will be deleted",
             is_grave=True,
         )
     else:
@@ -118,6 +118,6 @@ def _iter_replica_actions(cluster: ClusterPicture, replica: ReplicaStatus, node:
                 "Use this only if the data that the cluster is waiting for will not return.",
                 "The other copies are rewound to match, including those that return later.",
             ),
-            oath=f"I accept the loss of every write that {node} lacks, even if it was acknowledged",
+            acknowledgement=f"I accept the loss of every write that {node} lacks, even if it was acknowledged",
             is_grave=True,
         )

@@ -134,7 +134,7 @@ def _iter_cluster_test_action(cluster: ClusterPicture, skipped: str) -> Iterator
             "The test stops at the first failure, and always moves the services back.",
             "If this console runs on one of the nodes, skip that node.",
         ),
-        oath="I understand that all services will be interrupted, and nodes powered off without a shutdown",
+        acknowledgement="I understand that all services will be interrupted, and nodes powered off without a shutdown",
         is_grave=True,
     )
 
@@ -182,7 +182,7 @@ def _iter_node_actions(
                 "Its services fail over immediately.",
                 f"If {name} is still running, they will run twice and corrupt their data.",
             ),
-            oath=f"I have physically verified that {name} is powered off",
+            acknowledgement=f"I have physically verified that {name} is powered off",
             is_grave=True,
         )
     in_maintenance = cluster.status is not None and cluster.status.maintenance is not None

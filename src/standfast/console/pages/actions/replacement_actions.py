@@ -19,7 +19,9 @@ def iter_replacement_actions(status: Status, clone: ReplicaStatus, values: Value
     entered, journal = defaultdict(str, values), find_journal(status, clone)
     label, nodes = clone.service.removeprefix("service:"), {copy.node: copy.node for copy in clone.copies}
 
-    def build(verb: str, button: str, title: str, oath: str, *fields: ActionField, note: str) -> Action:
+    def build(
+        verb: str, button: str, title: str, acknowledgement: str, *fields: ActionField, note: str
+    ) -> Action:
         words = [entered[one.name] for one in fields if one.name == "source"]
         words += [
             f"--{one.name}={entered[one.name]}"
@@ -40,7 +42,7 @@ def iter_replacement_actions(status: Status, clone: ReplicaStatus, values: Value
             node=clone.primary or "",
             fields=fields,
             notes=(note, _ACCESS_NOTE),
-            oath=oath,
+            acknowledgement=acknowledgement,
             is_grave=True,
             has_slow_checks=verb in ("restore", "upgrade"),
         )
@@ -96,12 +98,12 @@ def iter_replacement_actions(status: Status, clone: ReplicaStatus, values: Value
         return
     kind = journal.kind
     if journal.is_finished:
-        oath = f"Delete the data from before the {kind}"
+        acknowledgement = f"Delete the data from before the {kind}"
         yield build(
             "confirm",
             f"Confirm {kind}",
             f"Confirm the {kind} of {label}",
-            oath,
+            acknowledgement,
             note="This cannot be undone.",
         )
     is_final = journal.is_confirmed or (
@@ -109,5 +111,7 @@ def iter_replacement_actions(status: Status, clone: ReplicaStatus, values: Value
     )
     if not is_final:
         what = journal.earlier.kind if kind is ReplacementKind.REVERT and journal.earlier else kind
-        oath = f"I understand that {label} loses every write since the {what}"
-        yield build("revert", f"Revert {what}", f"Revert the {what} of {label}", oath, note=_KEPT_NOTE)
+        acknowledgement = f"I understand that {label} loses every write since the {what}"
+        yield build(
+            "revert", f"Revert {what}", f"Revert the {what} of {label}", acknowledgement, note=_KEPT_NOTE
+        )

@@ -15,6 +15,7 @@ from standfast.console.pages.actions.action import (
     supports_protocol,
 )
 from standfast.console.pages.badges import label_service
+from standfast.ids import InstanceKind, get_instance_kind
 from standfast.wire.bans import list_bans
 from standfast.wire.control.protocol import CloneStatus, ServiceStatus
 from standfast.wire.health import CauseKind, ServiceCondition
@@ -133,7 +134,7 @@ def _iter_service_actions(cluster: ClusterPicture, service: ServiceStatus, targe
                 arguments=("standfast", "move", name, *to),
                 targets=elsewhere,
                 target=target,
-                is_grave=not name.startswith("vm:"),
+                is_grave=get_instance_kind(name) is not InstanceKind.VM,
             )
         yield Action(
             key="restart",
@@ -215,7 +216,7 @@ def _iter_failure_actions(cluster: ClusterPicture, service: ServiceStatus) -> It
             notes=(
                 f"The service failed to stop, so resources may still be running{where}. Check this first.",
             ),
-            oath=f"I have verified that no resource of {label} is running{where}",
+            acknowledgement=f"I have verified that no resource of {label} is running{where}",
             is_grave=True,
         )
         if not has_cleanup:
@@ -240,7 +241,7 @@ def _iter_failure_actions(cluster: ClusterPicture, service: ServiceStatus) -> It
                 "No agent is called and no node is fenced. The service may then start elsewhere at once.",
                 "If it is in fact still running, it runs twice and can corrupt its data.",
             ),
-            oath=f"I have verified that no resource of {label} is active on {where}",
+            acknowledgement=f"I have verified that no resource of {label} is active on {where}",
             is_grave=True,
         )
 

@@ -76,7 +76,7 @@ def _build_gfs2_action(values: Values) -> Action:
             ActionField(name="lvm", label="New shared volume group"),
         ),
         notes=("The disk must be empty. After an interruption, repeat this with the same values.",),
-        oath=f"Format {values['device']}",
+        acknowledgement=f"Format {values['device']}",
     )
 
 
@@ -97,7 +97,7 @@ def _build_mirror_action(values: Values, nodes: Mapping[str, str]) -> Action:
         ),
         notes=("Both disks must be empty.", _ACCESS_NOTE),
         node=nodes.get(values["node1"], ANYWHERE),
-        oath=f"Format {' and '.join(disks)}",
+        acknowledgement=f"Format {' and '.join(disks)}",
     )
 
 
@@ -150,7 +150,7 @@ def _build_action(
     *,
     notes: tuple[str, ...],
     node: str = ANYWHERE,
-    oath: str = "",
+    acknowledgement: str = "",
 ) -> Action:
     return Action(
         key=key,
@@ -161,7 +161,7 @@ def _build_action(
         node=node,
         fields=fields,
         notes=notes,
-        oath=oath,
+        acknowledgement=acknowledgement,
         is_grave=True,
     )
 

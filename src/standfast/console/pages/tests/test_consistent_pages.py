@@ -17,7 +17,7 @@ from standfast.console.pages.tests.test_problem_pages import CHECKS, HEALTHY, NO
 from standfast.console.pages.timeline import TimelineReport
 from standfast.console.pages.timeline_events import list_events
 from standfast.ledger.report import build_report
-from standfast.ledger.tests.nights import START_MS, started, told
+from standfast.ledger.tests.small_ledgers import START_MS, started, told
 from standfast.ledger.timeline_rows import build_node_rows, build_service_rows
 from standfast.wire.control.maintenance import Maintenance
 from standfast.wire.control.protocol import CloneStatus

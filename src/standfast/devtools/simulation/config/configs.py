@@ -16,7 +16,7 @@ from standfast.devtools.simulation.faults.fault import UpdateFile
 from standfast.devtools.simulation.fencing.device_wiring import AGENT, build_fence_methods
 from standfast.devtools.simulation.scenario import Scenario
 from standfast.devtools.simulation.trees import CHECK_S, STATEFUL
-from standfast.ids import NodeId, ServiceName
+from standfast.ids import InstanceKind, NodeId, ServiceName, get_instance_kind
 
 FIRST_GUEST = 100
 FENCE_DISKS = tuple(FenceDisk(f"/dev/shared{n}", f"00000000-0000-0000-0000-{n:012}") for n in range(3))
@@ -178,7 +178,7 @@ def _generate_service(rng: Random, scenario: Scenario, k: int) -> model.Service:
 
 
 def _build_service_element(name: str, edition: int) -> model.ResourceElement:
-    if name.startswith("vm:"):
+    if get_instance_kind(name) is InstanceKind.VM:
         return model.ResourceElement(
             type="vm", attributes=(("name", name), ("path", f"/etc/guests/{edition}"))
         )

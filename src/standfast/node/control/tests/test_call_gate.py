@@ -11,7 +11,7 @@ from standfast.node.control.call_gate import Caller, CallGate
 from standfast.node.control.call_policy import CALL_POLICIES
 from standfast.node.control.operator_requests import PendingRequests
 from standfast.node.control.peer_credentials import AccessLevel, OperatorGroups
-from standfast.node.control.tests.test_desk import CONF, starting
+from standfast.node.control.tests.test_call_handler import CONF, starting
 from standfast.wire.attributes import AttributeKind, NodeAttribute, SetAttribute
 from standfast.wire.bans import Ban, build_ban_write
 from standfast.wire.control import config, daemon, fencing, locks, rollout

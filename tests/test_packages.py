@@ -1,10 +1,10 @@
-"""What the import rules cannot see of the rooms: folders that are no packages, and built-in functions that do I/O."""
+"""What the import rules cannot see of the packages: directories that are no packages, and built-in functions that do I/O."""
 
 import ast
 from pathlib import Path
 
 SOURCE = Path(__file__).resolve().parents[1] / "src" / "standfast"
-PURE_ROOMS = ("cluster", "conf", "fencing", "membership", "pacemaker", "resources", "services", "wire")
+PURE_PACKAGES = ("cluster", "conf", "fencing", "membership", "pacemaker", "resources", "services", "wire")
 IMPURE_BUILTINS = {"__import__", "breakpoint", "eval", "exec", "input", "open", "print"}
 
 
@@ -17,9 +17,12 @@ def impure_calls(path: Path) -> list[str]:
     ]
 
 
-def test_pure_rooms_call_no_builtin_that_does_io() -> None:
+def test_pure_packages_call_no_builtin_that_does_io() -> None:
     modules = (
-        path for room in PURE_ROOMS for path in (SOURCE / room).rglob("*.py") if "tests" not in path.parts
+        path
+        for package in PURE_PACKAGES
+        for path in (SOURCE / package).rglob("*.py")
+        if "tests" not in path.parts
     )
     assert [call for path in modules for call in impure_calls(path)] == []
 

@@ -31,7 +31,7 @@ SILENCE_MS_MAX = 2000.0  # longest time between two answers of an untouched serv
 SERVICE = "VirtualHTTP"
 
 
-class Town:
+class Rig:
     """A running lab with one service: an address and a web server."""
 
     def __init__(self, lab: Lab, names: Sequence[str], address: str) -> None:

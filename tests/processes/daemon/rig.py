@@ -78,13 +78,13 @@ def eventually(look: Callable[[], T | None], *, within_s: float = WAIT_S_MAX, wh
 class Node:
     """One node: its files, its machine, its daemon."""
 
-    def __init__(self, town: "Town", name: str, nodeid: int) -> None:
+    def __init__(self, rig: "Rig", name: str, nodeid: int) -> None:
         self.name = name
         self.nodeid = nodeid
-        self.root = town.folder / name
+        self.root = rig.folder / name
         self.boot_id = f"{name}-boot-1"
         self.daemon: subprocess.Popen[bytes] | None = None
-        self._town = town
+        self._rig = rig
         self.machine: subprocess.Popen[bytes] | None = None
         self._paths = paths_under(str(self.root))
         self.conf.parent.mkdir(parents=True)
@@ -97,7 +97,7 @@ class Node:
     @property
     def log(self) -> str:
         """What its daemons have logged."""
-        return (self._town.folder / f"{self.name}.log").read_text()
+        return (self._rig.folder / f"{self.name}.log").read_text()
 
     @property
     def run_dir(self) -> Path:
@@ -116,13 +116,13 @@ class Node:
             "PATH": os.environ["PATH"],
             "STANDFAST_PREFIX": str(self.root),
             "STANDFAST_BOOT_ID": self.boot_id,
-            "STANDFAST_SEQUENCER": str(self._town.sequencer_path),
+            "STANDFAST_SEQUENCER": str(self._rig.sequencer_path),
         }
 
     def power_on(self) -> None:
         """Boot the machine: it answers, and nothing of it runs."""
         self.machine = subprocess.Popen(
-            [sys.executable, "-c", HOLD, str(self._town.sequencer_path), str(self.nodeid)],
+            [sys.executable, "-c", HOLD, str(self._rig.sequencer_path), str(self.nodeid)],
             stderr=subprocess.DEVNULL,
         )
 
@@ -152,9 +152,9 @@ class Node:
 
     def start(self, *options: str, log: str = "") -> subprocess.Popen[bytes]:
         """Start the daemon."""
-        with (self._town.folder / (log or f"{self.name}.log")).open("ab") as output:
+        with (self._rig.folder / (log or f"{self.name}.log")).open("ab") as output:
             self.daemon = subprocess.Popen(
-                self._town.command(self.name, *options),
+                self._rig.command(self.name, *options),
                 env=self.environment,
                 stdin=subprocess.DEVNULL,
                 stdout=output,
@@ -257,7 +257,7 @@ class Node:
         return (self.root / f"service-{service}.calls").read_text().splitlines()
 
 
-class Town:
+class Rig:
     """All nodes, and what they share."""
 
     def __init__(
@@ -308,7 +308,7 @@ class Town:
         )
         cman = '<cman two_node="1" expected_votes="1"/>' if len(names) == 2 else "<cman/>"
         return f"""<?xml version="1.0"?>
-<cluster name="town" config_version="{version}">
+<cluster name="rig" config_version="{version}">
 <clusternodes>{nodes}</clusternodes>
 {cman}
 <fence_daemon post_join_delay="{join_s}" {daemon}/>
@@ -374,7 +374,7 @@ class Town:
 
 
 @contextmanager
-def town(*names: str, token_ms: int = PATIENT_TOKEN_MS) -> Iterator[Town]:
+def rig(*names: str, token_ms: int = PATIENT_TOKEN_MS) -> Iterator[Rig]:
     """Make a cluster of these nodes, with nothing started; everything goes away with the block.
 
     `token_ms` is how long a node may be silent.
@@ -383,7 +383,7 @@ def town(*names: str, token_ms: int = PATIENT_TOKEN_MS) -> Iterator[Town]:
     with ExitStack() as stack:
         stack.callback(shutil.rmtree, folder, ignore_errors=True)
         folder.chmod(0o755)
-        made = Town(
+        made = Rig(
             folder,
             names or ("vapp1", "vapp2"),
             stack.enter_context(power_socket(folder / "power")),

@@ -1,4 +1,4 @@
-"""The operators' desk of a node that the cluster cannot speak for: one that starts, or has no quorum."""
+"""The call handler of a node that the cluster cannot speak for: one that starts, or has no quorum."""
 
 from pathlib import Path
 from typing import cast

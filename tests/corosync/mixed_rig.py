@@ -11,8 +11,8 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from tests.corosync.booted import ROOT
-from tests.corosync.storm_lab import TOTEM, need_corosync, storm_town
-from tests.corosync.storm_town import Town
+from tests.corosync.storm_lab import TOTEM, need_corosync, storm_rig
+from tests.corosync.storm_rig import Rig
 from tests.corosync.waiting import WAIT_S_MAX, eventually
 from tests.releases import COMMITS, CURRENT, extract_release, has_history
 
@@ -46,24 +46,24 @@ class Releases:
             program.chmod(0o755)
 
 
-class MixedTown:
-    """The town, and what is done to its nodes' releases."""
+class MixedRig:
+    """The rig, and what is done to its nodes' releases."""
 
-    def __init__(self, town: Town, releases: Releases) -> None:
-        self.town = town
+    def __init__(self, rig: Rig, releases: Releases) -> None:
+        self.rig = rig
         self.releases = releases
         self.installed: dict[str, int] = {}
 
     def typed(self, on: str, line: str) -> str:
         """Run a command of the release that a node has; it has to succeed."""
         path = f"PATH={self.releases.python.parent}:$PATH"
-        done = self.town.node(on).run(["sh", "-ec", f"{path}\n{line}"], timeout_s=WAIT_S_MAX)
+        done = self.rig.node(on).run(["sh", "-ec", f"{path}\n{line}"], timeout_s=WAIT_S_MAX)
         assert done.returncode == 0, f"{on}: {line}\n{done.stdout}{done.stderr}"
         return done.stdout
 
     def put(self, on: str, release: int) -> None:
         """Replace the files, as a package does; the daemon does not know yet."""
-        self.town.shell(on, f"ln -sfn {self.releases.sources[release]} {INSTALLED}")
+        self.rig.shell(on, f"ln -sfn {self.releases.sources[release]} {INSTALLED}")
         self.installed[on] = release
 
     def install(self, on: str, release: int) -> None:
@@ -75,7 +75,7 @@ class MixedTown:
 
     def install_all(self, releases: Sequence[int]) -> None:
         """Give each node its release, restarting only the daemons whose release changes."""
-        for name, release in zip(self.town.names, releases, strict=True):
+        for name, release in zip(self.rig.names, releases, strict=True):
             if self.installed[name] != release:
                 self.install(name, release)
 
@@ -85,57 +85,57 @@ class MixedTown:
         It imports the unused agents 10 s after its start, and fails if its files are replaced at that time.
         """
         states = (
-            self.town.node(on).run(["ps", "-e", "-ww", "-o", "stat,etimes,args"], timeout_s=WAIT_S_MAX).stdout
+            self.rig.node(on).run(["ps", "-e", "-ww", "-o", "stat,etimes,args"], timeout_s=WAIT_S_MAX).stdout
         )
         found = re.search(r"^S\S* +(\d+) .* -m standfast\.agents\.(fork_)?server$", states, re.MULTILINE)
         return found is not None and not 5 <= int(found[1]) <= 12
 
     def start(self, release: int) -> None:
         """Start all daemons, of this release."""
-        for name in self.town.names:
+        for name in self.rig.names:
             self.put(name, release)
-        for name in self.town.names:
-            self.town.lab.operate_daemon(name, DaemonAction.START)
+        for name in self.rig.names:
+            self.rig.lab.operate_daemon(name, DaemonAction.START)
         self.all_take_part()
 
     def comes_back(self, name: str) -> None:
         """Start the daemon of a node that was fenced, when it has booted."""
         eventually(lambda: ("fence.done", name) == self._last_of_fencing(name), what=f"the fencing of {name}")
-        eventually(lambda: name in self.town.powered(), what=f"the boot of {name}")
-        self.town.lab.operate_daemon(name, DaemonAction.START)
+        eventually(lambda: name in self.rig.powered(), what=f"the boot of {name}")
+        self.rig.lab.operate_daemon(name, DaemonAction.START)
         self.all_take_part()
 
     def _last_of_fencing(self, name: str) -> tuple[str, str] | None:
-        events = reversed(self.town.events(self.town.others(name)[0]))
+        events = reversed(self.rig.events(self.rig.others(name)[0]))
         return next(
             (one for one in events if one[1] == name and one[0].startswith(("fence.", "member."))), None
         )
 
     def all_take_part(self) -> None:
         def are_all_seen(on: str) -> bool:
-            status = self.town.status(on)
+            status = self.rig.status(on)
             return (
                 status is not None and status.synced and all(n.manager and not n.victim for n in status.nodes)
             )
 
-        eventually(lambda: all(are_all_seen(name) for name in self.town.names), what="a whole cluster")
+        eventually(lambda: all(are_all_seen(name) for name in self.rig.names), what="a whole cluster")
 
 
 @contextmanager
-def mixed_town(
+def mixed_rig(
     release: int, *, agent: str = "", more: str = "", nodes: int = 3, totem: str = TOTEM, edit: str = ""
-) -> Iterator[MixedTown]:
+) -> Iterator[MixedRig]:
     """Nodes of one release, whose service runs. `edit` is a sed script for their cluster.conf."""
     need_corosync()
     with tempfile.TemporaryDirectory(prefix="sf-releases-", dir="/tmp") as folder:
         Path(folder).chmod(0o755)
         releases = Releases(Path(folder))
-        with storm_town(
+        with storm_rig(
             nodes, totem=totem, start=False, python=str(releases.python), agent=agent, more=more
-        ) as town:
-            mixed = MixedTown(town, releases)
-            for name in town.names if edit else ():
-                town.shell(name, f"sed -i '{edit}' /etc/cluster/cluster.conf")
+        ) as rig:
+            mixed = MixedRig(rig, releases)
+            for name in rig.names if edit else ():
+                rig.shell(name, f"sed -i '{edit}' /etc/cluster/cluster.conf")
             mixed.start(release)
-            town.owner()
+            rig.owner()
             yield mixed
