@@ -8,8 +8,9 @@ from standfast.cli.rollout.obstacles import (
     find_awaited_secondaries,
 )
 from standfast.wire.control.replicas import CopyStatus, FailoverRisk, ReplicaStatus
+from standfast.wire.protocol_versions import REPLICA_CONDITIONS_SINCE
 from standfast.wire.replica_agent import ConditionKind, ReplicaCondition, ReplicaReport, ReplicaState
-from standfast.wire.replica_stalls import STALLS_SINCE, measure_progress
+from standfast.wire.replica_stalls import measure_progress
 
 REFUSED = ReplicaCondition(kind=ConditionKind.NOT_STREAMING, text="connection refused")
 INVALID = ReplicaCondition(kind=ConditionKind.CONFIG_INVALID, text="line 9 is invalid", remedy="correct it")
@@ -46,9 +47,11 @@ def test_stalled_secondary_does_not_matter_while_another_catches_up_or_can_take_
 
 def test_progress_counts_only_where_a_stall_would_be_detected() -> None:
     later = replace(SEEDING, report=ReplicaReport(state=ReplicaState.SEEDING, progress=6))
-    assert measure_progress(SEEDING, STALLS_SINCE) != measure_progress(later, STALLS_SINCE)
-    assert measure_progress(STALLED, STALLS_SINCE) is None
-    assert measure_progress(later, STALLS_SINCE - 1) is None
+    assert measure_progress(SEEDING, REPLICA_CONDITIONS_SINCE) != measure_progress(
+        later, REPLICA_CONDITIONS_SINCE
+    )
+    assert measure_progress(STALLED, REPLICA_CONDITIONS_SINCE) is None
+    assert measure_progress(later, REPLICA_CONDITIONS_SINCE - 1) is None
 
 
 def test_invalid_files_are_named_for_the_nodes_that_restart() -> None:

@@ -11,8 +11,8 @@ from tests.corosync.storm_rig import SERVICE, now_ms
 from tests.corosync.waiting import eventually
 from tests.releases import COMMITS, CURRENT, EARLY_RELEASES
 
-from standfast.cluster.replication.releases import STORE_SINCE
 from standfast.lab.client_protocol import DaemonAction
+from standfast.wire.protocol_versions import STORE_SINCE
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
 

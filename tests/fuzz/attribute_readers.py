@@ -8,10 +8,10 @@ from tests.fuzz.reader import Reader, made
 from tests.fuzz.reading import BOOT, from_file, plain
 
 from standfast.cluster.tests.test_durable_store import THREE, Cluster
+from standfast.linux import files
 from standfast.node.agents.executor import AgentOutcome
 from standfast.node.agents.replica_report import REPORT_BYTES_MAX, parse_replica_report
 from standfast.node.attributes.pacemaker_commands import COMMAND_CHARS_MAX, CommandError, interpret_command
-from standfast.node.files import files
 from standfast.node.files.attribute_file import SavedAttributes, read_saved_attributes
 from standfast.node.files.node_paths import build_node_paths
 from standfast.wire.attributes import NodeAttribute, RunPacemakerCommand

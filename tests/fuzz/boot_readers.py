@@ -12,7 +12,7 @@ from standfast.boot.site.paths import boot_paths_under
 from standfast.boot.site.settings import BootNode, Site
 from standfast.boot.site.settings_file import FILE_BYTES_MAX, render_settings
 from standfast.errors import ConfError
-from standfast.node.files import files
+from standfast.linux import files
 
 NODE = BootNode(name="vapp1", macs=("00:0c:29:10:52:d4",), address="10.1.4.201")
 SITE = Site(network="10.1.4.0/24", address="10.1.4.1", interface="eth0", domain="x", nodes=(NODE,))

@@ -6,7 +6,7 @@ from tests.fuzz.reader import Reader
 from tests.fuzz.reading import from_file, plain
 
 from standfast.conf.messaging import QuorumDisk
-from standfast.node.files.files import FILE_BYTES_MAX
+from standfast.linux.files import FILE_BYTES_MAX
 from standfast.node.quorum_disk.run_files import Settings, State, read_run_file
 from standfast.wire import quorum_disk as layout
 

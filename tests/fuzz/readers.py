@@ -47,11 +47,11 @@ from standfast.ids import Incarnation
 from standfast.lab.client_protocol import MESSAGE_BYTES_MAX, Answer, Call, Report, Signal
 from standfast.lab.layout import LAYOUT_BYTES_MAX, LabLayout, read_layout
 from standfast.lab.machine_protocol import Boot, MachineMessage, SupervisorMessage
+from standfast.linux import files
 from standfast.node.agents import metadata_query, output
 from standfast.node.agents.output import OUTPUT_BYTES_MAX
 from standfast.node.corosync import node_list_server, node_list_sharing
 from standfast.node.fencing import race
-from standfast.node.files import files
 from standfast.node.ledger import event_log_sync
 from standfast.resources import metadata
 from standfast.resources.pacemaker_only import explain_pacemaker_dependency

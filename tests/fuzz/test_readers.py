@@ -51,7 +51,7 @@ NOT_LISTED = {
     "devtools/emulated/hardware.py": "a file of the same lab",
     "devtools/emulated/monitor.py": "QEMU, which the lab started",
     "devtools/demos/demo_output.py": "a command of ours",
-    "node/files/files.py": "what the others in the list read with",
+    "linux/files.py": "what the others in the list read with",
     "ricci/old/log_module.py": "a report of journalctl, by from_json alone",
     "ricci/old/machine.py": "commands of ours",
     "replay/password_masks.py": "lines of a record that was read before",

@@ -22,10 +22,11 @@ from standfast.cluster.participant_events import (
     WorkDelayed,
     WorkEnded,
 )
-from standfast.cluster.replication.releases import EXCLUSION_SINCE, REASONS_SINCE, get_record_name
+from standfast.cluster.replication.releases import get_record_name
 from standfast.cluster.replication.replica import Identity, Session
 from standfast.cluster.state import ClusterState, digest
 from standfast.conf.model import Cluster
+from standfast.wire.protocol_versions import EXCLUSION_SINCE, REASONS_SINCE
 from standfast.wire.reason_encoding import decode_reason_hook, encode_reason, to_legacy_text
 
 EFFECTS = {get_record_name(kind): kind for kind in get_args(Effect)}

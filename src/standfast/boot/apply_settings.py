@@ -26,7 +26,8 @@ from standfast.boot.site.settings import Site
 from standfast.boot.site_key import make_site_key
 from standfast.decoding import UnreadableError
 from standfast.errors import StandfastError
-from standfast.node.files.files import read_file, read_typed_json, replace_file
+from standfast.linux.file_replacement import replace_file
+from standfast.linux.files import read_file, read_typed_json
 
 KEPT = ".before-standfast"  # suffix of the backup of a foreign file that was replaced
 

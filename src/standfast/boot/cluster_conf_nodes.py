@@ -21,8 +21,9 @@ from standfast.conf.model import Cluster
 from standfast.conf.syntax.document import Document
 from standfast.conf.syntax.parse import parse
 from standfast.errors import ConfError
+from standfast.linux.file_replacement import replace_file_durably
+from standfast.linux.files import read_file
 from standfast.node.corosync.corosync_process import get_key_path, make_key
-from standfast.node.files.files import read_file, replace_file_durably
 from standfast.wire.paths import paths_under
 
 FILE = paths_under("").cluster_conf  # as messages name it

@@ -20,8 +20,9 @@ from standfast.conf.load import load
 from standfast.conf.syntax.parse import BYTES_MAX
 from standfast.decoding import UnreadableError, from_json
 from standfast.errors import ConfError, StandfastError
+from standfast.linux.file_replacement import replace_file, sync_directory
+from standfast.linux.files import read_file
 from standfast.node.files.cluster_conf import parse_config_version
-from standfast.node.files.files import read_file, replace_file, sync_directory
 from standfast.wire.boot_receipt import make_receipt
 from standfast.wire.paths import VERSION_SUFFIX, paths_under
 

@@ -12,7 +12,7 @@ from standfast.boot.program_call import call
 from standfast.boot.served.loader_files import GRUB
 from standfast.boot.site.settings import Site
 from standfast.errors import StandfastError
-from standfast.node.files.files import read_file
+from standfast.linux.files import read_file
 
 PACKAGES = ("pxelinux", "syslinux-common", "shim-signed", "grub-efi-amd64-signed")
 _REBOOT_LIBRARY = "libcom32.c32"  # reboot.c32 links to it

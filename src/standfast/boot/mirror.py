@@ -18,8 +18,9 @@ from standfast.boot.site.paths import BootPaths
 from standfast.boot.site.settings import Site
 from standfast.boot.site.settings_file import parse_settings
 from standfast.errors import StandfastError
+from standfast.linux.file_replacement import replace_file_durably
+from standfast.linux.files import read_file
 from standfast.node.files.cluster_conf import parse_config_version
-from standfast.node.files.files import read_file, replace_file_durably
 
 COPY_S_MAX = 3600.0  # of images, over a slow line
 PULLED = "mirror-pulled"  # its modification time is that of the last complete copy

@@ -17,12 +17,13 @@ from standfast.boot.served import units
 from standfast.boot.site.paths import BootPaths
 from standfast.boot.site.settings import JOURNAL_PORT, RootMode, Site
 from standfast.errors import StandfastError
+from standfast.linux.file_replacement import replace_file
+from standfast.linux.files import read_file
 from standfast.linux.kernel_calls import open_pidfd, signal_pidfd, wait_for_process_exit
 from standfast.linux.process_table import read_start_time
 from standfast.linux.programs import FULL_PATH
 from standfast.linux.systemd import RUNTIME_UNIT_DIR
 from standfast.linux.waiting import poll
-from standfast.node.files.files import read_file, replace_file
 from standfast.node.startstop.launcher import read_log_tail
 
 UNITS = Path("/etc/systemd/system")

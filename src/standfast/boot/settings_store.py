@@ -16,7 +16,8 @@ from standfast.boot.site.settings_file import (
 )
 from standfast.conf.toml_reader import TomlError, decode_file_text
 from standfast.errors import ConfError
-from standfast.node.files.files import read_file, replace_file_durably
+from standfast.linux.file_replacement import replace_file_durably
+from standfast.linux.files import read_file
 
 MODE = 0o644  # it has no secret in it
 

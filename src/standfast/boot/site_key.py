@@ -7,7 +7,7 @@ from pathlib import Path
 
 from standfast.boot.program_call import call, call_checked
 from standfast.boot.site.paths import BootPaths
-from standfast.node.files.files import replace_file_durably
+from standfast.linux.file_replacement import replace_file_durably
 
 OPENSSL = "openssl"
 _OAEP = ("-pkeyopt", "rsa_padding_mode:oaep", "-pkeyopt", "rsa_oaep_md:sha256")

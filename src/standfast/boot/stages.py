@@ -9,7 +9,8 @@ from msgspec import Struct, json
 from standfast.boot.site.paths import BootPaths
 from standfast.decoding import UnreadableError, collapse_to_line
 from standfast.errors import RefusedError
-from standfast.node.files.files import read_typed_json, replace_file
+from standfast.linux.file_replacement import replace_file
+from standfast.linux.files import read_typed_json
 
 JOINED, FAILED = "joined", "failed"
 STAGES = {

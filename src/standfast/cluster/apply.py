@@ -1,6 +1,14 @@
 """Applies one entry of the ordered log to the replicated state, with the same result on every node.
 
 An entry that does not match the state (an older generation, another incarnation, an unknown request) is ignored.
+
+Before: the entry is the next one of the log, and its sender is synced in the current view.
+After: `index` has risen by one, unless an older member cannot read the entry. Cluster time has not decreased. A request that
+has left `requests` has an outcome. A node leaves a service's `may_run_on` only on evidence that it runs no part
+of it, such as its own report or its fencing.
+
+The result depends only on the state and the entry. A change to it must be gated on `state.protocol`, because members
+of earlier releases apply the same entries and compare digests.
 """
 
 from msgspec.structs import replace
@@ -24,17 +32,7 @@ from standfast.cluster.maintenance.withdrawal import RequestWithdrawn, withdraw_
 from standfast.cluster.proposal import Proposal
 from standfast.cluster.replicas.replica_set import ReplicaReported
 from standfast.cluster.replicas.replica_state import apply_replica_report
-from standfast.cluster.replication.releases import (
-    CLONES_SINCE,
-    EXCLUSION_SINCE,
-    HEALTH_SINCE,
-    ROLLOUT_SINCE,
-    STORE_SINCE,
-    SUSPENSION_SINCE,
-    UNIT_PLACEMENT_SINCE,
-    get_min_protocol_for_type,
-    reset_newer_protocol_fields,
-)
+from standfast.cluster.replication.releases import get_min_protocol_for_type, reset_newer_protocol_fields
 from standfast.cluster.roles.facts import BarrierFact
 from standfast.cluster.roles.role_state import (
     apply_barrier_fact,
@@ -89,6 +87,15 @@ from standfast.services.state.sorted_records import (
 )
 from standfast.wire.control.fencing import AgentRun
 from standfast.wire.operations import Code
+from standfast.wire.protocol_versions import (
+    CLONES_SINCE,
+    EXCLUSION_SINCE,
+    HEALTH_SINCE,
+    ROLLOUT_SINCE,
+    STORE_SINCE,
+    SUSPENSION_SINCE,
+    UNIT_PLACEMENT_SINCE,
+)
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 
 

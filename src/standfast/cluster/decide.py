@@ -40,7 +40,6 @@ from standfast.cluster.proposal import (
 )
 from standfast.cluster.replicas.availability import find_missing_successor
 from standfast.cluster.replication.feature_level import find_required_feature_level
-from standfast.cluster.replication.releases import NEGOTIATION_SINCE
 from standfast.cluster.rollout.rollout_drain import propose_undrain_for_outage
 from standfast.cluster.services.scheduler_input import SchedulerContextCache, update_context_cache
 from standfast.cluster.state import ClusterState, MemberStatus
@@ -62,6 +61,7 @@ from standfast.services.state.on_fail import (
 from standfast.services.state.proposal import Answer, ServiceRequest, Start, Stop
 from standfast.services.state.record import ServiceState
 from standfast.wire.operations import Code
+from standfast.wire.protocol_versions import NEGOTIATION_SINCE
 from standfast.wire.reasons import Reason, ReasonCode
 
 _is_leaving = attrgetter("leaving")
@@ -90,6 +90,12 @@ def decide(
 
     `now_ms` is cluster time. A repeated caller can pass its cached `update_context_cache` result for this state and time
     as `services`.
+
+    Before: this node coordinates a quorate view. After: nothing has changed. Proposals take effect only when the log
+    delivers them, and `apply` drops those that are stale by then, so a decision may be lost or repeated.
+
+    The first three cases return alone, because every other proposal depends on their result: which members the epoch
+    has, which records they can read, and whether maintenance mode allows anything.
     """
     if state.begun_view != view.view_id:
         return (

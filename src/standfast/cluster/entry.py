@@ -16,7 +16,6 @@ from standfast.cluster.proposal import Proposal
 from standfast.cluster.replicas.replica_set import ReplicaReported
 from standfast.cluster.replication.epoch import Epoch
 from standfast.cluster.replication.query_entries import StatelessEntry
-from standfast.cluster.replication.releases import REASONS_SINCE
 from standfast.cluster.roles.facts import BarrierFact
 from standfast.cluster.rollout.rollout_state import RolloutReported
 from standfast.cluster.state import (
@@ -36,6 +35,7 @@ from standfast.services.state.proposal import ServiceFact
 from standfast.wire.attributes import NodeAttribute
 from standfast.wire.control.fencing import AgentRun
 from standfast.wire.ledger import Requester
+from standfast.wire.protocol_versions import REASONS_SINCE
 from standfast.wire.reason_encoding import decode_reason_hook, encode_reason, to_legacy_text
 
 

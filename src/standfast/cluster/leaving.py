@@ -9,7 +9,6 @@ from msgspec.structs import replace
 
 from standfast.cluster.membership import reevaluate_placement, replace_member
 from standfast.cluster.replication.feature_level import Requirement, describe_unmet_requirement
-from standfast.cluster.replication.releases import MANAGER_SINCE
 from standfast.cluster.services.scheduler_input import build_scheduler_context
 from standfast.cluster.services.service_order import get_dependency_graph
 from standfast.cluster.state import ClusterState, Drained
@@ -20,6 +19,7 @@ from standfast.services.scheduler.operator_advice import describe_hold, format_c
 from standfast.services.scheduler.placement import make_constraints
 from standfast.services.state import transitions
 from standfast.services.state.record import ServiceState
+from standfast.wire.protocol_versions import MANAGER_SINCE
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 
 

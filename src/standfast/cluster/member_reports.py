@@ -7,12 +7,8 @@ from standfast.cluster.entry import (
 from standfast.cluster.health_entries import HealthReported, LinksAndMountsReported
 from standfast.cluster.participant_events import DlmPhase
 from standfast.cluster.reconciliation import Reconciliation
-from standfast.cluster.replication.releases import (
-    HEALTH_SINCE,
-    MANAGER_SINCE,
-    STORAGE_SINCE,
-    reset_newer_protocol_fields,
-)
+from standfast.cluster.replication.releases import reset_newer_protocol_fields
+from standfast.wire.protocol_versions import HEALTH_SINCE, MANAGER_SINCE, STORAGE_SINCE
 
 
 def reconcile_member_record(step: Reconciliation) -> None:

@@ -42,6 +42,7 @@ from standfast.services.state import transitions
 from standfast.services.state.failed_nodes import forget_departed_node
 from standfast.services.state.handover import mark_joining_node_handovers
 from standfast.services.state.record import Flag, ServiceRecord, ServiceState, add_possible_host, is_guest
+from standfast.wire import protocol_versions
 from standfast.wire.control.fencing import AgentRun
 from standfast.wire.reasons import Reason, ReasonCode
 
@@ -81,7 +82,9 @@ def _has_left_cleanly(state: ClusterState, member: Member) -> bool:
     if may_hold_dlm_locks(state, member) or member.uses_locks:
         return False
     held_for = (r for r in state.services if member.nodeid in r.may_run_on)
-    return member.leaving and all(r.is_new and state.protocol < releases.EXCLUSION_SINCE for r in held_for)
+    return member.leaving and all(
+        r.is_new and state.protocol < protocol_versions.EXCLUSION_SINCE for r in held_for
+    )
 
 
 def mark_member_lost(state: ClusterState, member: Member, reason: Reason) -> ClusterState:
@@ -225,14 +228,14 @@ def admit_node(state: ClusterState, joiner: Joiner, now_ms: int) -> ClusterState
 
 def _was_online_before_restart(state: ClusterState, joiner: Joiner) -> bool:
     """Return True if the node was online when all daemons exited, and has not rebooted since."""
-    is_stored = min(state.protocol, joiner.protocol) >= releases.STORED_RECORDS_SINCE
+    is_stored = min(state.protocol, joiner.protocol) >= protocol_versions.STORED_RECORDS_SINCE
     return is_stored and get_record(state.store, MEMBER, str(joiner.nodeid)).value == joiner.boot_id
 
 
 def negotiate_protocol(state: ClusterState, protocol: int) -> ClusterState:
     """Change the protocol version, if all members can follow and no feature in use needs a higher one."""
     lowest = min((m.protocol for m in state.members), default=0)
-    if protocol == state.protocol or lowest < max(protocol, releases.NEGOTIATION_SINCE):
+    if protocol == state.protocol or lowest < max(protocol, protocol_versions.NEGOTIATION_SINCE):
         return state
     return (
         state
@@ -243,16 +246,16 @@ def negotiate_protocol(state: ClusterState, protocol: int) -> ClusterState:
 
 def _set_protocol_and_reset_fields(state: ClusterState, protocol: int) -> ClusterState:
     """Reset the fields that an older member drops: it may pass the state on without them, so copies could differ."""
-    if protocol < releases.HEALTH_SINCE:  # exactly the fields that version 2 of the protocol resets
+    if protocol < protocol_versions.HEALTH_SINCE:  # exactly the fields that version 2 of the protocol resets
         members = tuple(replace(m, remarks=(), links_and_mounts="") for m in state.members)
         state = replace(reset_protocol_2_fields(state), members=members)
     state = releases.reset_newer_protocol_fields(
-        state, max(releases.HEALTH_SINCE, min(protocol, state.protocol))
+        state, max(protocol_versions.HEALTH_SINCE, min(protocol, state.protocol))
     )
     return replace(
         state,
         protocol=protocol,
-        awaited_configs=state.awaited_configs if protocol >= releases.CONFIG_OFFER_SINCE else None,
+        awaited_configs=state.awaited_configs if protocol >= protocol_versions.CONFIG_OFFER_SINCE else None,
     )
 
 
@@ -292,7 +295,7 @@ def bring_member_online(state: ClusterState, sender: NodeId, inventory: Inventor
     online = replace(
         member, status=MemberStatus.ONLINE, has_been_online=True, watchdog_ms=inventory.watchdog_ms
     )
-    if state.protocol >= releases.CONTENT_SINCE:
+    if state.protocol >= protocol_versions.CONTENT_SINCE:
         online = replace(online, offered_version=inventory.newer_config)
     state = replace(replace_member(state, online), services=merge_inventory(state, sender, inventory))
     state = set_service_manager_state(state, sender, stopped=inventory.manager_stopped)
@@ -319,13 +322,21 @@ def _is_late_after_restart(state: ClusterState, member: Member) -> bool:
     """
     victim = state.fence.victim(member.nodeid)
     is_absent_at_startup = victim is not None and victim.reason.code is ReasonCode.ABSENT_AT_STARTUP
-    return state.protocol >= releases.STORED_RECORDS_SINCE and is_absent_at_startup and member.has_been_online
+    return (
+        state.protocol >= protocol_versions.STORED_RECORDS_SINCE
+        and is_absent_at_startup
+        and member.has_been_online
+    )
 
 
 def set_service_manager_state(state: ClusterState, nodeid: NodeId, *, stopped: bool) -> ClusterState:
     """Record that a member's service manager has stopped or started. For placement, a start is like a node joining."""
     member = state.member(nodeid)
-    if member is None or member.manager_stopped == stopped or state.protocol < releases.MANAGER_SINCE:
+    if (
+        member is None
+        or member.manager_stopped == stopped
+        or state.protocol < protocol_versions.MANAGER_SINCE
+    ):
         return state
     state = replace_member(state, replace(member, manager_stopped=stopped))
     return state if stopped else reevaluate_placement(state)
@@ -335,7 +346,7 @@ def record_dlm_use(state: ClusterState, member: Member, *, in_use: bool) -> Clus
     """Record whether a member may have kernel lockspaces."""
     return (
         state
-        if state.protocol < releases.STORAGE_SINCE
+        if state.protocol < protocol_versions.STORAGE_SINCE
         else replace_member(state, replace(member, uses_dlm=in_use))
     )
 
@@ -365,7 +376,7 @@ def remove_departed_node(
     domain = fencing.drop_attempts_run_by(domain, nodeid)
     state = replace(state, services=tuple(forget_departed_node(s, nodeid) for s in state.services))
     services = tuple(transitions.mark_gone_from_node(s, nodeid, reason, state.wall_s) for s in state.services)
-    if state.protocol >= releases.EXCLUSION_SINCE:
+    if state.protocol >= protocol_versions.EXCLUSION_SINCE:
         services = tuple(map(transitions.update_state_dependent_fields, state.services, services))
     state = reset_transient_attributes(state, nodeid)
     state = replace(_remove_member(state, nodeid), fence=domain, services=services)
@@ -406,7 +417,7 @@ def reevaluate_placement(state: ClusterState) -> ClusterState:
 
 def _continue_with_same_nodes(state: ClusterState) -> ClusterState:
     """Handle a new view or inventory that is no membership change. Failed starts keep their retry times."""
-    if state.protocol < releases.STORED_RECORDS_SINCE:
+    if state.protocol < protocol_versions.STORED_RECORDS_SINCE:
         return _retry_failed_starts(state)
     return replace(state, services=tuple(map(_forget_probe, state.services)))
 
@@ -427,7 +438,7 @@ def _forget_probe(record: ServiceRecord) -> ServiceRecord:
 
 def apply_link_or_mount_change(state: ClusterState, member: Member, fingerprint: str) -> ClusterState:
     """Record the fingerprint of a node's links and mounts. If it has changed, retry failed starts and failed fencing."""
-    if state.protocol < releases.HEALTH_SINCE:
+    if state.protocol < protocol_versions.HEALTH_SINCE:
         return state
     state = replace_member(state, replace(member, links_and_mounts=fingerprint))
     if member.links_and_mounts in {"", fingerprint}:
@@ -479,7 +490,7 @@ def _remove_member(state: ClusterState, nodeid: NodeId) -> ClusterState:
 
 def merge_inventory(state: ClusterState, sender: NodeId, inventory: Inventory) -> tuple[ServiceRecord, ...]:
     """Return the records of all services after a node has reported what it runs."""
-    is_current = state.protocol >= releases.EXCLUSION_SINCE
+    is_current = state.protocol >= protocol_versions.EXCLUSION_SINCE
     running, broken = frozenset(inventory.running), frozenset(inventory.broken)
     pending = frozenset(inventory.pending if is_current else ())
     records, not_running = [], ReasonCode.NOT_RUNNING_AT_JOIN()
@@ -507,7 +518,7 @@ def merge_inventory(state: ClusterState, sender: NodeId, inventory: Inventory) -
             merged = replace(merged, has_left_last_owner=sender not in merged.may_run_on)
         records.append(transitions.update_state_dependent_fields(record, merged) if is_current else merged)
     found = set(inventory.resources)
-    if state.protocol >= releases.STORED_RECORDS_SINCE:
+    if state.protocol >= protocol_versions.STORED_RECORDS_SINCE:
         found |= running  # a primary role has no resources of its own, so only its copy can wait for one
         records = [replace(r, added_in=0) if is_primary(r.name) else r for r in records]
     if not is_current or not found:
@@ -518,7 +529,7 @@ def merge_inventory(state: ClusterState, sender: NodeId, inventory: Inventory) -
         if state.service(name) is None and not is_guest(name)
     )
     records.sort(key=lambda record: record.name)
-    if state.protocol >= releases.STORED_RECORDS_SINCE:
+    if state.protocol >= protocol_versions.STORED_RECORDS_SINCE:
         records = restore_removal_versions(state, records, inventory.resources)
     return mark_joining_node_handovers(
         records, inventory.resources, resolve_instance_definitions(state.config), sender
@@ -527,7 +538,7 @@ def merge_inventory(state: ClusterState, sender: NodeId, inventory: Inventory) -
 
 def has_failed_stops(state: ClusterState, inventory: Inventory) -> bool:
     """Return True if the node reports a service that it could not stop."""
-    pending = inventory.pending if state.protocol >= releases.EXCLUSION_SINCE else ()
+    pending = inventory.pending if state.protocol >= protocol_versions.EXCLUSION_SINCE else ()
     return not frozenset(pending).issuperset(inventory.broken)
 
 

@@ -148,6 +148,11 @@ def step(
 ) -> tuple[Participant, tuple[Effect, ...]]:
     """Process one event and return the new participant and its effects. `local_ms` is the local monotonic clock.
 
+    Before: the caller has begun all effects of the previous step. After: the effects are to be begun in order, and
+    each result returns as an event. Once `ended` is set, no event has an effect.
+
+    The event is applied first, so that `decide` and `reconcile` never see an outdated state. A refused or killed node
+    ends before either runs. Answers that depend on the durable store are released last, once it is on the disk.
     The helper functions all add to one shared list of effects.
     """
     if node.ended:

@@ -31,12 +31,7 @@ from standfast.cluster.participant_effects import (
 )
 from standfast.cluster.participant_events import DlmPhase
 from standfast.cluster.reconciliation import Permission, Reconciliation
-from standfast.cluster.replication.releases import (
-    EXCLUSION_SINCE,
-    LOCKS_SINCE,
-    PART_RECOVERY_SINCE,
-    get_min_protocol_for_type,
-)
+from standfast.cluster.replication.releases import get_min_protocol_for_type
 from standfast.cluster.replication.replica import Identity
 from standfast.cluster.roles.facts import BarrierFact
 from standfast.cluster.roles.role_work import add_unannounced_plan, apply_role_rules, reconcile_notifications
@@ -75,7 +70,12 @@ from standfast.services.work.tasks import (
     ServiceTask,
     StopService,
 )
-from standfast.wire.operations import FULL_STOP_SINCE
+from standfast.wire.protocol_versions import (
+    EXCLUSION_SINCE,
+    FULL_STOP_SINCE,
+    LOCKS_SINCE,
+    PART_RECOVERY_SINCE,
+)
 
 # New services initialized per batch; hundreds of agents could stall the node until it is declared lost.
 INITIALIZE_BATCH_SIZE = 16

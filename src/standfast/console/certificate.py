@@ -12,7 +12,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from standfast.errors import StandfastError
-from standfast.node.files.files import replace_file
+from standfast.linux.file_replacement import replace_file
 
 VALID_DAYS = 3650  # pinned certificates are not renewed
 PEM_BYTES_MAX = 1024 * 1024

@@ -25,10 +25,11 @@ from standfast.alerting.webhook_formats import REFRESH_S, HookFormat, format_tex
 from standfast.alerting.webhook_queue import enqueue_notifications
 from standfast.decoding import UnreadableError
 from standfast.engine.corosync.blocking import call_in_thread_with_timeout
+from standfast.linux.file_replacement import remove_file, replace_file, replace_file_durably
+from standfast.linux.files import read_typed_json
 from standfast.monitoring.alert_settings import AlertSettings
 from standfast.monitoring.daemon_poll import PollResult, now_ms
 from standfast.monitoring.node_notifications import NodeAlertState, update_alert_state
-from standfast.node.files.files import read_typed_json, remove_file, replace_file, replace_file_durably
 
 POLL_INTERVAL_S = 2.0
 WEBHOOK_RETRY_S = 10.0  # retry interval after a failed webhook delivery

@@ -2,7 +2,6 @@
 
 from functools import lru_cache
 
-from standfast.cluster.replication.releases import TOKEN_SINCE, TUNED_TIMERS_SINCE, TWO_NODE_TIMERS_SINCE
 from standfast.cluster.state import ClusterState
 from standfast.conf.corosync.release_defaults import (
     apply_current_defaults,
@@ -14,6 +13,7 @@ from standfast.conf.corosync.timers import forbid_tuning
 from standfast.conf.model import Cluster
 from standfast.conf.syntax.document import Document
 from standfast.conf.syntax.parse import parse_without_services
+from standfast.wire.protocol_versions import TOKEN_SINCE, TUNED_TIMERS_SINCE, TWO_NODE_TIMERS_SINCE
 
 _read_settings = lru_cache(maxsize=1)(parse_without_services)
 

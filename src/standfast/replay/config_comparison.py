@@ -15,7 +15,7 @@ from standfast.conf.model import Cluster
 from standfast.conf.redact import HIDDEN
 from standfast.conf.syntax.parse import BYTES_MAX
 from standfast.errors import ConfError
-from standfast.node.files.files import read_file
+from standfast.linux.files import read_file
 from standfast.replay.player import Player
 from standfast.replay.times import render_time
 from standfast.text import replace_unprintable

@@ -21,7 +21,7 @@ from standfast.cluster.participant_events import EntryDelivered, Event, RequestS
 from standfast.cluster.recording import Line, RecordedDigest, RecordedEvent, RecordedSnapshot, ReplayStep
 from standfast.cluster.replication.log import CHECKPOINT_ENTRIES
 from standfast.cluster.state import ClusterState, ConfigRequest, digest
-from standfast.node.files.files import remove_file
+from standfast.linux.file_replacement import remove_file
 from standfast.replay.password_masks import PasswordMasker
 from standfast.wire.reason_encoding import encode_reason
 

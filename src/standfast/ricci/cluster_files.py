@@ -6,9 +6,9 @@ from pathlib import Path
 
 from standfast.conf.load import load
 from standfast.errors import ConfError, RefusedError
+from standfast.linux.files import read_file
 from standfast.node.corosync.corosync_process import KEY_BYTES_MOST
 from standfast.node.files.conf_versions import read_archived_config
-from standfast.node.files.files import read_file
 from standfast.node.files.node_paths import NodePaths
 from standfast.steps.key_file import find_key_path, looks_like_key
 from standfast.steps.node_files import install_files

@@ -13,7 +13,8 @@ from msgspec import Struct, json
 from msgspec.structs import replace
 
 from standfast.decoding import UnreadableError, collapse_to_line
-from standfast.node.files.files import read_typed_json, replace_file_durably
+from standfast.linux.file_replacement import replace_file_durably
+from standfast.linux.files import read_typed_json
 
 CONSOLES_MAX = 64
 NAME_CHARS_MAX = 64

@@ -10,7 +10,8 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from msgspec import Struct
 
 from standfast.errors import RefusedError
-from standfast.node.files.files import read_file, remove_file, replace_file_durably, sync_directory
+from standfast.linux.file_replacement import remove_file, replace_file_durably, sync_directory
+from standfast.linux.files import read_file
 from standfast.wire.management.pairing import compute_fingerprint
 
 BYTES_MAX = 64 * 1024

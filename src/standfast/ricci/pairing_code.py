@@ -14,7 +14,8 @@ from msgspec import Struct, json
 from msgspec.structs import replace
 
 from standfast.decoding import UnreadableError
-from standfast.node.files.files import read_typed_json, remove_file, replace_file
+from standfast.linux.file_replacement import remove_file, replace_file
+from standfast.linux.files import read_typed_json
 from standfast.ricci import rate_limit
 from standfast.ricci.connection import Client
 from standfast.ricci.consoles import TrustedConsoles

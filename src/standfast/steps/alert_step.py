@@ -4,7 +4,8 @@ from pathlib import Path
 
 from standfast.conf.toml_reader import TomlError, decode_file_text
 from standfast.errors import RefusedError
-from standfast.node.files.files import read_file, remove_file, replace_file_durably
+from standfast.linux.file_replacement import remove_file, replace_file_durably
+from standfast.linux.files import read_file
 from standfast.node.files.node_paths import NodePaths
 from standfast.steps.node_files import ALERTS_UNIT, find_unit_manager
 from standfast.wire.steps.node_steps import ALERTS_FILE, InstallAlerts

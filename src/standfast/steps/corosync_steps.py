@@ -8,13 +8,14 @@ from pathlib import Path
 from standfast.engine.corosync.corosync_library import CorosyncError
 from standfast.engine.corosync.corosync_settings import reload_configuration
 from standfast.errors import RefusedError
+from standfast.linux.file_replacement import replace_file_durably
+from standfast.linux.files import read_file
 from standfast.linux.programs import FULL_PATH
 from standfast.linux.waiting import poll
 from standfast.node.corosync.active_key import record_and_check_active_key
 from standfast.node.corosync.corosync_conf import is_generated_conf
 from standfast.node.corosync.corosync_process import CONF, read_cluster
 from standfast.node.corosync.running_corosync import find_corosync_process
-from standfast.node.files.files import read_file, replace_file_durably
 from standfast.node.files.node_paths import NodePaths
 from standfast.steps.key_file import check_key_length, find_key_path
 from standfast.wire.boot_receipt import RECEIPT_PATH

@@ -20,8 +20,8 @@ from standfast.decoding import collapse_to_line
 from standfast.errors import RefusedError
 from standfast.linux.block_device import DirectDisk, find_stable_path, require_suitable_disk
 from standfast.linux.distribution import suggest_install
+from standfast.linux.file_replacement import remove_file, replace_file_durably
 from standfast.linux.programs import run_program
-from standfast.node.files.files import remove_file, replace_file_durably
 from standfast.resources.agent_call import AGENT_PATH
 from standfast.resources.drbd_config import HANDLER_SUBCOMMAND, DrbdConfig, parse_config
 from standfast.wire.steps.drbd_steps import (

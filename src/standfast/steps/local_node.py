@@ -7,7 +7,7 @@ from msgspec import Struct
 from standfast.conf.load import load
 from standfast.conf.own_node import find_own_node
 from standfast.conf.syntax.parse import BYTES_MAX
-from standfast.node.files.files import read_file
+from standfast.linux.files import read_file
 
 
 class LocalNode(Struct, frozen=True):

@@ -12,10 +12,11 @@ from standfast.conf.model import Cluster
 from standfast.conf.syntax.document import Document
 from standfast.conf.syntax.parse import parse_or_report
 from standfast.errors import RefusedError
+from standfast.linux.file_replacement import remove_file, replace_file_durably, sync_directory
+from standfast.linux.files import read_file
 from standfast.linux.systemd import DAEMON_UNIT, Systemd, find_systemd
 from standfast.node.corosync.corosync_process import KEY_BYTES_MOST
 from standfast.node.files.cluster_conf import write_config
-from standfast.node.files.files import read_file, remove_file, replace_file_durably, sync_directory
 from standfast.node.files.lock import LINE_BYTES, take_lock
 from standfast.node.files.node_paths import NodePaths
 from standfast.node.files.store_files import export_permanent_decisions, merge_into_disk_store

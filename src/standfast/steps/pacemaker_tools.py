@@ -14,9 +14,9 @@ from standfast.conf.syntax.parse import parse_or_report
 from standfast.conf.syntax.write import render_xml_node
 from standfast.decoding import collapse_to_line
 from standfast.errors import RefusedError
+from standfast.linux.files import read_file
 from standfast.linux.programs import FULL_PATH, run_program
 from standfast.node.corosync.corosync_process import CONF
-from standfast.node.files.files import read_file
 from standfast.wire.attributes import CLUSTER, AttributeKind, NodeAttribute
 from standfast.wire.steps.takeover_steps import PacemakerFacts, PlannedOperation
 

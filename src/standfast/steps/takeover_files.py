@@ -7,9 +7,10 @@ import sys
 from collections.abc import Callable, Iterable
 from pathlib import Path
 
+from standfast.linux.file_replacement import remove_file, replace_file, replace_file_durably
+from standfast.linux.files import read_file
 from standfast.linux.systemd import RUNTIME_UNIT_DIR, Systemd
 from standfast.node.daemon.systemd_ordering import TEXT as STANDFAST_ORDERING
-from standfast.node.files.files import read_file, remove_file, replace_file, replace_file_durably
 from standfast.resources.drbd_config import HANDLER_SUBCOMMAND
 
 PACEMAKER_AGENT_STATE = Path("/run/resource-agents")  # HA_RSCTMP

@@ -30,11 +30,11 @@ from standfast.cluster.store.durable_store import (
 from standfast.conf.load import load_cluster
 from standfast.decoding import collapse_to_line
 from standfast.errors import RefusedError
+from standfast.linux import file_replacement, files
 from standfast.linux.programs import run_program
 from standfast.linux.systemd import COROSYNC_UNIT, DAEMON_UNIT, DEVICE_UNIT, Systemd
 from standfast.node.corosync.corosync_conf import is_generated_conf
 from standfast.node.corosync.corosync_process import CONF
-from standfast.node.files import files
 from standfast.node.files.boot_and_epoch import read_boot_id
 from standfast.node.files.node_paths import NodePaths, create_node_directories
 from standfast.operations.takeover.environment_files import read_environment
@@ -153,18 +153,18 @@ def _save_original_setup(paths: NodePaths, systemd: Systemd, _journal: Journal) 
             tuple(filter(systemd.is_enabled, _COROSYNC_UNITS)),
             tuple(filter(systemd.is_busy, _COROSYNC_UNITS)),
         )
-        files.replace_file_durably(path, json.encode(setup))
+        file_replacement.replace_file_durably(path, json.encode(setup))
 
 
 def _stop_pacemaker(paths: NodePaths, systemd: Systemd, journal: Journal) -> None:
-    files.replace_file_durably(paths.state_dir / takeover_steps.CIB_FILE, journal.cib.encode())
+    file_replacement.replace_file_durably(paths.state_dir / takeover_steps.CIB_FILE, journal.cib.encode())
     if systemd.is_busy(PACEMAKER_UNIT):
         if not systemd.has_job(PACEMAKER_UNIT):
             _require(pacemaker_tools.is_in_maintenance(), "Pacemaker has left maintenance mode")
         systemd.stop(PACEMAKER_UNIT)
     # Not earlier: without its KillMode=process, stopping the unit would kill the resources.
     systemd.mask(PACEMAKER_UNIT)
-    files.sync_directory(_ETC / "systemd/system")
+    file_replacement.sync_directory(_ETC / "systemd/system")
 
 
 def _stop_corosync(paths: NodePaths, systemd: Systemd, _journal: Journal) -> None:
@@ -228,14 +228,14 @@ def _remove_standfast(paths: NodePaths, systemd: Systemd, journal: Journal) -> N
     )
     pacemaker_tools.set_target_roles(handover.target_roles, stored)
     node_files.remove_files(paths)
-    files.replace_file_durably(CONF, _read_original_setup(paths).corosync_conf, mode=0o644)
+    file_replacement.replace_file_durably(CONF, _read_original_setup(paths).corosync_conf, mode=0o644)
     takeover_files.convert_drbd_files(_ETC, to_standfast=False)
     takeover_files.move_agent_state(paths.output, takeover_files.PACEMAKER_AGENT_STATE)
     takeover_files.convert_drop_ins(systemd, journal.units, to_standfast=False)
     # A later takeover must not find this daemon's view of what is running.
     shutil.rmtree(paths.running_trees, ignore_errors=True)
     for path in (paths.attributes, paths.boot_marker, paths.last_status):
-        files.remove_file(path)
+        file_replacement.remove_file(path)
 
 
 def _start_pacemaker(paths: NodePaths, systemd: Systemd, _journal: Journal) -> None:
@@ -251,7 +251,7 @@ def _start_pacemaker(paths: NodePaths, systemd: Systemd, _journal: Journal) -> N
 
 
 def _discard_original_setup(paths: NodePaths, _systemd: Systemd, _journal: Journal) -> None:
-    files.remove_file(_get_setup_path(paths))
+    file_replacement.remove_file(_get_setup_path(paths))
 
 
 _ACTIONS: dict[Stage, Callable[[NodePaths, Systemd, Journal], None]] = {
@@ -270,7 +270,9 @@ _ACTIONS: dict[Stage, Callable[[NodePaths, Systemd, Journal], None]] = {
 @contextmanager
 def _hold_lock(paths: NodePaths) -> Iterator[None]:
     paths.run_dir.mkdir(parents=True, exist_ok=True)
-    with files.open_descriptor(paths.run_dir / "takeover.lock", os.O_RDWR | os.O_CREAT) as descriptor:
+    with file_replacement.open_descriptor(
+        paths.run_dir / "takeover.lock", os.O_RDWR | os.O_CREAT
+    ) as descriptor:
         fcntl.flock(descriptor, fcntl.LOCK_EX)
         yield
 
@@ -285,7 +287,7 @@ def _record_journal(paths: NodePaths, journal: Journal) -> Iterator[None]:
         path = paths.state_dir / takeover_steps.JOURNAL_FILE
         paths.state_dir.mkdir(parents=True, exist_ok=True)
         path.parent.mkdir(mode=0o700, exist_ok=True)
-        files.replace_file_durably(path, json.encode(journal))
+        file_replacement.replace_file_durably(path, json.encode(journal))
         yield
 
 

@@ -2,10 +2,6 @@
 
 from enum import IntEnum, StrEnum
 
-PERMANENT_SINCE = 3  # the cluster protocol version from which decisions can be permanent
-FULL_STOP_SINCE = 3  # and the one from which a full stop can keep the active configuration
-CONFIRMATION_SINCE = 4  # and the one from which an operator can confirm a stop
-
 
 class Code(IntEnum):
     """Result codes of operations on services, as clusvcadm prints them."""

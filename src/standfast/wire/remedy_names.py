@@ -6,8 +6,6 @@ earlier release. Rename only what is displayed. Pure.
 
 import re
 
-PRIMARY_NAMES_SINCE = 4  # the protocol version of the first release that knows the primary names
-
 _FORMER_COMMANDS = (  # the former words, the primary ones, and whether both take the same arguments to the same effect
     ("clusvcadm -c ", "standfast service repair ", True),
     ("clusvcadm -d ", "standfast service disable ", False),

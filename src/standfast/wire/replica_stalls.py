@@ -1,9 +1,8 @@
 """Tells an operation that waits for a secondary whether that copy makes progress."""
 
 from standfast.wire.control.replicas import CopyStatus, ReplicaStatus
+from standfast.wire.protocol_versions import REPLICA_CONDITIONS_SINCE
 from standfast.wire.replica_agent import ConditionKind, ReplicaReport
-
-STALLS_SINCE = 4  # the protocol version with conditions; for commands, which cannot import the core
 
 _STALLS = (ConditionKind.NOT_STREAMING, ConditionKind.LAGGING)
 
@@ -25,6 +24,6 @@ def list_lagging_secondaries(clone: ReplicaStatus) -> list[CopyStatus]:
 def measure_progress(copy: CopyStatus, protocol: int) -> object:
     """Return a value that changes while a secondary catches up, or None if it has stalled or that cannot be known."""
     report = copy.report
-    if report is None or protocol < STALLS_SINCE or describe_stall(report):
+    if report is None or protocol < REPLICA_CONDITIONS_SINCE or describe_stall(report):
         return None
     return report.state, report.progress, report.position, report.replay_lag

@@ -12,9 +12,10 @@ from msgspec import json
 
 from standfast.boot.site.paths import BootPaths
 from standfast.command_line.declaration import Command, Invocation
+from standfast.linux.file_replacement import replace_file
+from standfast.linux.files import read_file
 from standfast.node.directory_events import open_directory_events, read_directory_events, watch_directory
 from standfast.node.files.cluster_conf import parse_config_version
-from standfast.node.files.files import read_file, replace_file
 from standfast.wire.boot_receipt import OFFER_NAME, RECEIPT_PATH, make_receipt
 from standfast.wire.paths import VERSION_SUFFIX, list_config_versions, paths_under
 

@@ -16,7 +16,7 @@ from standfast.boot.site.node_ranges import expand_node_ranges
 from standfast.boot.site.paths import BootPaths
 from standfast.boot.site.settings import RootMode, Site
 from standfast.command_line.declaration import Argument, Command, Invocation
-from standfast.node.files.files import read_file
+from standfast.linux.files import read_file
 from standfast.text import align_columns
 
 PROGRAM = "standfast boot image"

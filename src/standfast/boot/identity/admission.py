@@ -16,7 +16,8 @@ from standfast.boot.site.paths import BootPaths
 from standfast.boot.site.settings import BootNode, Site
 from standfast.boot.site_key import decrypt
 from standfast.errors import RefusedError, StandfastError
-from standfast.node.files.files import read_file, replace_file_durably
+from standfast.linux.file_replacement import replace_file_durably
+from standfast.linux.files import read_file
 
 PRIVILEGED_PORT_MAX = 1023  # only root can send from ports up to this one
 _SECRET = re.compile(r"([0-9a-f]{64}) ([0-9a-f]{32})")

@@ -19,8 +19,9 @@ from standfast.conf.load import load
 from standfast.conf.messaging import KEYFILE_DEFAULT
 from standfast.decoding import UnreadableError
 from standfast.errors import ConfError
+from standfast.linux.file_replacement import replace_file, replace_file_durably
+from standfast.linux.files import read_file, read_typed_json
 from standfast.node.files.cluster_conf import parse_config_version
-from standfast.node.files.files import read_file, read_typed_json, replace_file, replace_file_durably
 
 DIRECTORY = "identity"  # below the HTTP root
 VERSION_PAGE = "cluster-version"  # shows nodes which cluster.conf version is stored here

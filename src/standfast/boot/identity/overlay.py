@@ -13,7 +13,7 @@ from standfast.boot.identity.contents import OverlayFile
 from standfast.boot.site.paths import BootPaths
 from standfast.boot.site.settings import BootNode, Site
 from standfast.errors import ConfError
-from standfast.node.files.files import read_file
+from standfast.linux.files import read_file
 
 FILES_MAX = 2000  # per overlay directory
 TOTAL_BYTES_MAX = 64 * 1024 * 1024  # larger files belong in the image

@@ -8,7 +8,8 @@ from pathlib import Path
 from standfast.boot.program_call import call_checked
 from standfast.boot.site.paths import BootPaths
 from standfast.boot.site.settings import BootNode, Site
-from standfast.node.files.files import read_file, replace_file
+from standfast.linux.file_replacement import replace_file
+from standfast.linux.files import read_file
 
 HOST_KEY = "ssh_host_ed25519_key"
 

@@ -13,7 +13,8 @@ from msgspec import Struct
 
 from standfast.boot.image.manifest import make_image_error
 from standfast.boot.program_call import call
-from standfast.node.files.files import read_file, replace_file
+from standfast.linux.file_replacement import replace_file
+from standfast.linux.files import read_file
 
 ETC = Path("/etc/apt")
 OS_RELEASE = Path("/etc/os-release")

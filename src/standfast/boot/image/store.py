@@ -27,7 +27,8 @@ from standfast.boot.image.resident_layer import add_resident_layer
 from standfast.boot.site.paths import BootPaths
 from standfast.boot.site.settings import RootMode, Site
 from standfast.boot.site_key import has_valid_signature, sign
-from standfast.node.files.files import read_file, replace_file_durably, sync_directory
+from standfast.linux.file_replacement import replace_file_durably, sync_directory
+from standfast.linux.files import read_file
 
 LOADED = ("vmlinuz", "initrd.img")  # by boot loaders
 

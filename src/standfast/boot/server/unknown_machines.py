@@ -7,9 +7,9 @@ from pathlib import Path
 from standfast.boot.served.units import DNSMASQ
 from standfast.boot.site.paths import BootPaths
 from standfast.boot.site.settings import Site
+from standfast.linux.files import read_file_tail
 from standfast.linux.programs import run_program
 from standfast.linux.systemd import RUNTIME_UNIT_DIR
-from standfast.node.files.files import read_file_tail
 
 LINES_MAX = 5000  # log lines to scan
 LOG_BYTES_MAX = 512 * 1024

@@ -6,7 +6,6 @@ from standfast.cli.config.plan import render_plan
 from standfast.cli.storage.running_cluster import (
     DRY_RUN,
     FEATURE_ITEMS,
-    STORAGE_PROTOCOL,
     RunningCluster,
     StorageError,
     list_required_software,
@@ -21,6 +20,7 @@ from standfast.conf.syntax.document import Document, Element, list_rm_elements
 from standfast.linux.block_device import Signature
 from standfast.linux.cluster_disks import raise_node_problems
 from standfast.this_machine.lockspaces import list_shared_groups
+from standfast.wire.protocol_versions import STORAGE_SINCE
 from standfast.wire.storage_inspection import InspectStorage, StorageFacts
 
 
@@ -62,7 +62,7 @@ def enable(args: Invocation) -> int:
         )
     # If an earlier release activated the file, it has ignored the attribute.
     is_enabled = (
-        feature in list_enabled_features(active.root) and cluster.status.protocol_min >= STORAGE_PROTOCOL
+        feature in list_enabled_features(active.root) and cluster.status.protocol_min >= STORAGE_SINCE
     )
     if is_enabled and document.text == active.text:
         args.print_line(f"{feature} is already enabled")

@@ -25,6 +25,7 @@ from standfast.wire.control.config import GetPlan
 from standfast.wire.control.config_plan import Plan
 from standfast.wire.control.protocol import GetStatus, Status
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
+from standfast.wire.protocol_versions import STORAGE_SINCE
 from standfast.wire.storage import Condition, StorageItem, StorageKind
 
 DRY_RUN = Option("-n, --dry-run", "Run the checks and show the plan, but change nothing")
@@ -32,7 +33,6 @@ LOCK_NAME = "standfast.storage"
 LOCK_S_MAX = 5.0
 WAIT_S_MAX = 120.0
 POLL_S = 0.3
-STORAGE_PROTOCOL = 3
 TEXT_BYTES_MAX = 200  # longer names are truncated in storage reports
 _OUTDATED = "cluster.conf was changed meanwhile; run this command again"
 
@@ -86,7 +86,7 @@ class RunningCluster:
             raise StorageError(
                 "this node has no quorum or is still joining; see: standfast status", code="storage-not-ready"
             )
-        if status.protocol < STORAGE_PROTOCOL:
+        if status.protocol < STORAGE_SINCE:
             raise StorageError(
                 "shared storage requires all nodes to be upgraded; see: standfast cluster version",
                 code="storage-not-ready",

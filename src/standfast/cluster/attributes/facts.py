@@ -11,12 +11,12 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.cluster.attributes.values import build_stored_record, list_attributes
-from standfast.cluster.replication.releases import CLONES_SINCE
 from standfast.cluster.state import ClusterState, Member
 from standfast.cluster.store.durable_store import ATTRIBUTE, get_record
 from standfast.cluster.store.store_replication import write_record
 from standfast.ids import NodeId
 from standfast.wire.attributes import AttributeKind, NodeAttribute
+from standfast.wire.protocol_versions import CLONES_SINCE
 
 NODE_BYTES_MAX = 128 * 1024  # for all attributes of one node
 ATTRIBUTE_OVERHEAD_BYTES = 100

@@ -9,9 +9,9 @@ from standfast.cluster.attributes.facts import AttributesWritten, AttributeWrite
 from standfast.cluster.attributes.values import get_attribute_key, list_attributes, list_lasting_attributes
 from standfast.cluster.entry import Observation
 from standfast.cluster.participant_events import AttributeSubmitted
-from standfast.cluster.replication.releases import CLONES_SINCE
 from standfast.cluster.replication.replica import Session, find_common_protocol, has_epoch_begun
 from standfast.wire.attributes import NodeAttribute
+from standfast.wire.protocol_versions import CLONES_SINCE
 
 
 class WriteQueue(Struct, frozen=True):

@@ -14,7 +14,6 @@ from standfast.cluster.fencing.fence_delays import apply_new_fence_delays
 from standfast.cluster.proposal import ActivateConfig, BeginHalt, FinishDistribution
 from standfast.cluster.replication.feature_level import find_stored_feature_level
 from standfast.cluster.replication.initial_state import create_service_records
-from standfast.cluster.replication.releases import DEFINITION_SINCE, DEVICE_CHANGES_SINCE, EXCLUSION_SINCE
 from standfast.cluster.services.service_order import get_dependency_graph
 from standfast.cluster.state import (
     OUTCOMES_MAX,
@@ -52,6 +51,7 @@ from standfast.services.state.interruption import mark_interrupting_changes
 from standfast.services.state.record import ServiceRecord
 from standfast.services.state.restart_needed import resolve_definitions
 from standfast.wire.operations import Code
+from standfast.wire.protocol_versions import DEFINITION_SINCE, DEVICE_CHANGES_SINCE, EXCLUSION_SINCE
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 
 

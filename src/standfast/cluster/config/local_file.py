@@ -11,9 +11,7 @@ from standfast.cluster.participant_effects import (
     WriteConfig,
 )
 from standfast.cluster.reconciliation import Reconciliation
-from standfast.cluster.replication.releases import (
-    CONTENT_SINCE,
-)
+from standfast.wire.protocol_versions import CONTENT_SINCE
 
 
 def reconcile_configuration(step: Reconciliation) -> None:

@@ -12,9 +12,9 @@ from msgspec.structs import replace
 
 from standfast.cluster.node_work import NodeWork
 from standfast.cluster.participant_effects import OfferConfig
-from standfast.cluster.replication.releases import CONTENT_SINCE
 from standfast.cluster.state import ClusterState, Member, MemberStatus
 from standfast.ids import NodeId
+from standfast.wire.protocol_versions import CONTENT_SINCE
 
 OFFER_RETRY_MS = 5_000  # delay before an offer is repeated after a transient rejection
 

@@ -23,7 +23,7 @@ from standfast.conf.fencing.self_fencing import find_plan
 from standfast.conf.instances import get_configured_name
 from standfast.conf.model import Cluster
 from standfast.membership.quorum import is_durable_majority
-from standfast.wire.operations import FULL_STOP_SINCE
+from standfast.wire.protocol_versions import FULL_STOP_SINCE
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 
 

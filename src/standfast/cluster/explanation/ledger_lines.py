@@ -17,7 +17,6 @@ from standfast.cluster.explanation.state_change_text import (
 )
 from standfast.cluster.explanation.why_not_chosen import explain_rejected_nodes
 from standfast.cluster.proposal import ActivateConfig, AdvanceMaintenance, Kill, Override, SetDrained, SetLock
-from standfast.cluster.replication.releases import EVENT_FIELDS_SINCE
 from standfast.cluster.state import ClusterState
 from standfast.conf.corosync.timers import DetectionDelay
 from standfast.conf.instances import get_configured_name
@@ -37,6 +36,7 @@ from standfast.services.state.proposal import get_parent_request
 from standfast.services.state.record import Goal, Intent, ServiceRecord, ServiceState, get_migration_target
 from standfast.wire.ledger import Cause, CauseKind, LedgerLine, RejectedNode
 from standfast.wire.operations import Code
+from standfast.wire.protocol_versions import EVENT_FIELDS_SINCE
 from standfast.wire.reason_encoding import encode_reason
 from standfast.wire.reasons import Reason, ReasonCode
 

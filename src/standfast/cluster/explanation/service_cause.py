@@ -1,7 +1,6 @@
 """The fields of a service's status that say why it is not running, and whether an operator intends that."""
 
 from standfast.alerting.legacy_failures import find_failure_cause
-from standfast.cluster.replication.releases import AGENT_FAILURE_SINCE
 from standfast.cluster.state import ClusterState
 from standfast.conf.instances import is_copy, is_primary, make_primary_name
 from standfast.services.clones.primaries import find_promotion_obstacle
@@ -12,6 +11,7 @@ from standfast.services.scheduler.scheduler_context import SchedulerContext
 from standfast.services.state.proposal import Start
 from standfast.services.state.record import Goal, ServiceRecord, ServiceState
 from standfast.wire.health import AgentFailure, Cause, CauseKind
+from standfast.wire.protocol_versions import AGENT_FAILURE_SINCE
 from standfast.wire.reasons import Reason, ReasonCode
 
 _PLANNED_GOALS = frozenset({Goal.FAILBACK, Goal.RECONFIGURE, Goal.REMOVE})

@@ -4,7 +4,6 @@ from itertools import islice
 
 from standfast.cluster.explanation.order_waits import describe_order_wait
 from standfast.cluster.explanation.service_cause import convert_reason_to_cause
-from standfast.cluster.replication.releases import CONFIRMED_STOP_SINCE
 from standfast.cluster.roles.role_state import find_barrier
 from standfast.cluster.state import ClusterState
 from standfast.cluster.store.fencing_limit import find_caused_fencing
@@ -28,6 +27,7 @@ from standfast.services.state.handover import Handovers
 from standfast.services.state.on_fail import is_left_untouched
 from standfast.services.state.record import ServiceRecord, ServiceState
 from standfast.wire.health import WarningFields
+from standfast.wire.protocol_versions import CONFIRMED_STOP_SINCE
 from standfast.wire.reasons import ReasonCode
 from standfast.wire.remedy_names import rename_commands
 

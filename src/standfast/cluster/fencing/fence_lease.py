@@ -10,13 +10,13 @@ from standfast.cluster.config.staging import find_config_request
 from standfast.cluster.entry import Entry
 from standfast.cluster.participant import Participant, compute_permission
 from standfast.cluster.replication.query_entries import LeaseGranted, LeaseRequested
-from standfast.cluster.replication.releases import STORAGE_SINCE
 from standfast.cluster.state import ClusterState, ConfigRequest
 from standfast.conf.fencing.self_fencing import explain_unsafe_lease, find_plan
 from standfast.fencing.keepalive_rule import Enforce, Lease
 from standfast.fencing.watchdog_wait import is_being_fenced
 from standfast.ids import NodeId
 from standfast.membership.quorum import is_durable_majority
+from standfast.wire.protocol_versions import STORAGE_SINCE
 
 RETRY_MS_MIN, RETRY_MS_MAX = 1_000, 4_000
 _REQUESTS_MAX = 64  # requests that are remembered

@@ -3,7 +3,6 @@
 from collections.abc import Iterator
 
 from standfast.cluster.config.renames import find_renames
-from standfast.cluster.replication.releases import NODE_REMOVAL_SINCE
 from standfast.cluster.state import ClusterState
 from standfast.cluster.store.decision_subjects import describe_service_decision, find_record_service
 from standfast.cluster.store.durable_store import ENABLED
@@ -12,6 +11,7 @@ from standfast.conf.model import Cluster
 from standfast.ids import ServiceName
 from standfast.services.state.record import is_guest
 from standfast.wire.control.config_plan import DecisionPlan
+from standfast.wire.protocol_versions import NODE_REMOVAL_SINCE
 
 
 def plan_decisions(state: ClusterState, new: Cluster) -> Iterator[DecisionPlan]:

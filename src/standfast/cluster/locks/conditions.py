@@ -6,11 +6,11 @@ from standfast.cluster.locks.table import Claim, LockTable
 from standfast.cluster.node_work import has_no_active_services
 from standfast.cluster.participant import Participant, compute_permission
 from standfast.cluster.replication.feature_level import Requirement, describe_unmet_requirement
-from standfast.cluster.replication.releases import LOCKS_SINCE
 from standfast.cluster.state import ClusterState, MemberStatus, is_epoch_durable
 from standfast.cluster.store.store_replication import is_store_durable
 from standfast.ids import NodeId
 from standfast.wire.control.protocol import Failure
+from standfast.wire.protocol_versions import LOCKS_SINCE
 
 LEAVING = "this node is leaving the cluster"
 

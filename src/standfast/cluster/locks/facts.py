@@ -6,11 +6,11 @@ Part of `apply`.
 from msgspec import Struct
 from msgspec.structs import replace
 
-from standfast.cluster.replication.releases import LOCKS_SINCE
 from standfast.cluster.state import ClusterState, TokenBlock
 from standfast.cluster.store.durable_store import TOKENS, StoredRecord, get_record
 from standfast.cluster.store.store_replication import write_record
 from standfast.ids import NodeId
+from standfast.wire.protocol_versions import LOCKS_SINCE
 
 BLOCK_TOKENS = 1_000_000  # with Unix time as the block number, tokens stay below 2**53
 

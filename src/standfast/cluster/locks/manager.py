@@ -17,12 +17,12 @@ from standfast.cluster.locks.table import Claim, LockMessage, LockTable, MasterT
 from standfast.cluster.participant import Participant
 from standfast.cluster.participant_effects import Send
 from standfast.cluster.participant_events import LockUseChanged
-from standfast.cluster.replication.releases import LOCKS_SINCE
 from standfast.cluster.replication.replica import find_common_protocol, has_epoch_begun
 from standfast.cluster.state import ClusterState, TokenBlock
 from standfast.cluster.store.store_replication import is_store_durable
 from standfast.ids import NodeId
 from standfast.wire.control.protocol import Failure
+from standfast.wire.protocol_versions import LOCKS_SINCE
 
 CLAIMS_MAX = 256  # holders and waiters per node
 LEASE_MS = 100  # after a round trip through the log, the master takes free locks without one for this long

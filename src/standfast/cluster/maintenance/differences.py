@@ -6,7 +6,6 @@ from functools import reduce
 
 from msgspec.structs import replace
 
-from standfast.cluster.replication.releases import SUSPENSION_SINCE
 from standfast.cluster.state import ClusterState, digest_document
 from standfast.conf.fencing.fence_agent_quirks import agent_name
 from standfast.conf.fencing.fence_effects import FABRIC_AGENTS
@@ -26,6 +25,7 @@ from standfast.services.state.transitions import (
 )
 from standfast.wire.control.maintenance import Difference, DifferenceKind, describe_omitted_node
 from standfast.wire.health import AgentFailure
+from standfast.wire.protocol_versions import SUSPENSION_SINCE
 from standfast.wire.reasons import ReasonCode
 
 _ADOPTABLE = (ServiceState.STARTED, ServiceState.STOPPED, ServiceState.RECOVERING)

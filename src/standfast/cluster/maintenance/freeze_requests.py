@@ -8,7 +8,6 @@ from collections.abc import Iterator
 
 from msgspec import Struct
 
-from standfast.cluster.replication.releases import SUSPENSION_SINCE
 from standfast.cluster.state import ClusterState, MemberStatus, OperatorRequest
 from standfast.conf.instances import get_configured_name, is_primary, make_copy_prefix
 from standfast.conf.policy_model import OnFail
@@ -18,6 +17,7 @@ from standfast.services.state.proposal import Answer, ServiceRequest, answer_req
 from standfast.services.state.record import ServiceRecord, ServiceState
 from standfast.services.state.sorted_records import select_by_prefix
 from standfast.wire.operations import Code, Operation
+from standfast.wire.protocol_versions import SUSPENSION_SINCE
 from standfast.wire.reasons import Reason, ReasonCode
 
 FREEZE_OPERATIONS = (Operation.FREEZE, Operation.UNFREEZE)

@@ -6,7 +6,6 @@ from standfast.cluster.maintenance.survey import Survey
 from standfast.cluster.maintenance.withdrawal import iter_withdrawals
 from standfast.cluster.node_work import NodeWork
 from standfast.cluster.participant_effects import ResumeServices, SuspendServices
-from standfast.cluster.replication.releases import SUSPENSION_SINCE
 from standfast.cluster.replication.replica import Identity, Session, find_common_protocol
 from standfast.cluster.state import ClusterState
 from standfast.conf.checks.stack_restart import describe_stack_dependency
@@ -16,6 +15,7 @@ from standfast.ids import ServiceName
 from standfast.services.state.record import ServiceState
 from standfast.services.work.reconcile import Phase
 from standfast.wire.control.maintenance import Maintenance
+from standfast.wire.protocol_versions import SUSPENSION_SINCE
 
 _IDLE = (Phase.STOPPED, Phase.RUNNING, Phase.UNCLEAN, Phase.BROKEN)
 

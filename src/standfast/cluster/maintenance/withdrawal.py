@@ -5,7 +5,6 @@ from collections.abc import Collection, Iterator
 from msgspec import Struct
 
 from standfast.cluster.maintenance.freeze_requests import FREEZE_OPERATIONS
-from standfast.cluster.replication.releases import SUSPENSION_SINCE
 from standfast.cluster.state import (
     ClusterState,
     MaintenanceRequest,
@@ -16,6 +15,7 @@ from standfast.cluster.state import (
 from standfast.ids import NodeId
 from standfast.services.state.proposal import ServiceRequest
 from standfast.wire.operations import Code
+from standfast.wire.protocol_versions import SUSPENSION_SINCE
 from standfast.wire.reasons import ReasonCode
 
 # These begin the IDs of requests that the cluster makes itself, and that therefore have no command.

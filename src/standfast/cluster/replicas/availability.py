@@ -5,12 +5,12 @@ from collections.abc import Iterator
 from standfast.cluster.replicas.clone_view import CloneView, index_replicated_clones
 from standfast.cluster.replicas.promotion_rule import has_final_position, join_nodes
 from standfast.cluster.replicas.replica_set import DataCopy, ReplicaSet
-from standfast.cluster.replication.releases import REPLICA_CONDITIONS_SINCE
 from standfast.cluster.state import ClusterState
 from standfast.conf.policy_model import ReplicationPolicy
 from standfast.ids import NodeId, ServiceName
 from standfast.services.clones.standby_condition import StandbyCondition
 from standfast.wire.control.objections import Objection
+from standfast.wire.protocol_versions import REPLICA_CONDITIONS_SINCE
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 from standfast.wire.replica_agent import ReplicaState
 from standfast.wire.replica_stalls import describe_stall

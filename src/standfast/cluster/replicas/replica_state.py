@@ -27,7 +27,7 @@ from standfast.cluster.replicas.stored_record import (
     put_replica_set,
     store_record,
 )
-from standfast.cluster.replication.releases import REPLICA_CONDITIONS_SINCE, reset_newer_protocol_fields
+from standfast.cluster.replication.releases import reset_newer_protocol_fields
 from standfast.cluster.roles.role_state import begin_demotion
 from standfast.cluster.state import ClusterState
 from standfast.cluster.store.durable_store import REPLICATION, StoredRecord
@@ -35,6 +35,7 @@ from standfast.cluster.store.store_replication import is_store_durable, write_re
 from standfast.conf.policy_model import ReplicationPolicy
 from standfast.ids import NodeId
 from standfast.services.state.record import Goal
+from standfast.wire.protocol_versions import REPLICA_CONDITIONS_SINCE
 from standfast.wire.reasons import NO_REASON, ReasonCode
 from standfast.wire.replica_agent import ReplicaState
 

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from standfast.cluster.entry import Joiner
 from standfast.cluster.replicas.replica_set import ReplicaSet, ReplicationRecord
-from standfast.cluster.replication.releases import CLONES_SINCE, encode_for_protocol
+from standfast.cluster.replication.releases import encode_for_protocol
 from standfast.cluster.state import ClusterState
 from standfast.cluster.store.durable_store import (
     REPLICATION,
@@ -23,6 +23,7 @@ from standfast.cluster.store.durable_store import (
 )
 from standfast.cluster.store.store_replication import write_record_if_changed
 from standfast.ids import NodeId, ServiceName
+from standfast.wire.protocol_versions import CLONES_SINCE
 
 
 def put_replica_set(state: ClusterState, name: ServiceName, replicas: ReplicaSet) -> ClusterState:

@@ -9,18 +9,6 @@ from collections.abc import Iterator
 from msgspec import Struct
 
 from standfast.cluster.replicas.replica_set import ReplicationRecord
-from standfast.cluster.replication.releases import (
-    CLONES_SINCE,
-    CONFIRMED_STOP_SINCE,
-    DECLARATION_SINCE,
-    EXCLUSION_SINCE,
-    LOCKS_SINCE,
-    MAINTENANCE_SINCE,
-    MANAGER_SINCE,
-    POWER_PROBE_SINCE,
-    STORAGE_SINCE,
-    STORE_SINCE,
-)
 from standfast.cluster.state import (
     PROTOCOL_VERSION_MIN,
     ClusterState,
@@ -53,6 +41,18 @@ from standfast.services.state.handover import Handovers
 from standfast.services.state.proposal import ServiceRequest
 from standfast.wire.control.replicas import get_base_identity
 from standfast.wire.operations import Operation
+from standfast.wire.protocol_versions import (
+    CLONES_SINCE,
+    CONFIRMED_STOP_SINCE,
+    DECLARATION_SINCE,
+    EXCLUSION_SINCE,
+    LOCKS_SINCE,
+    MAINTENANCE_SINCE,
+    MANAGER_SINCE,
+    POWER_PROBE_SINCE,
+    STORAGE_SINCE,
+    STORE_SINCE,
+)
 
 
 class Requirement(Struct, frozen=True, order=True):

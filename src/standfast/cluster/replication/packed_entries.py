@@ -7,9 +7,10 @@ if every node in the view can read it.
 import zlib
 
 from standfast.cluster.entry import ENTRY_BYTES_MAX, Barrier, Entry, decode, encode, get_encoding_protocol
-from standfast.cluster.replication.releases import PACKED_SINCE, encode_for_protocol
+from standfast.cluster.replication.releases import encode_for_protocol
 from standfast.decoding import UnreadableError
 from standfast.ids import Incarnation
+from standfast.wire.protocol_versions import PACKED_SINCE
 
 PACK_BYTES = 64 * 1024  # longer entries are compressed
 PLAIN_BYTES_MAX = 1024 * 1024  # the message size limit of earlier releases

@@ -14,48 +14,9 @@ from msgspec.structs import FieldInfo, fields, replace
 
 from standfast.wire.control.replicas import ChangeReplica
 from standfast.wire.operations import Operation
+from standfast.wire.protocol_versions import REASONS_SINCE
 from standfast.wire.reason_encoding import encode_reason, parse_legacy_text, to_legacy_text
 from standfast.wire.reasons import Reason
-
-# The protocol version that introduced each behaviour.
-CONFIG_OFFER_SINCE = 2  # a node that starts late offers its newer configuration
-LEDGER_SINCE = 2  # nodes keep and share an event log (ledger)
-HEALTH_SINCE = 2  # the state has health warnings, repeated failures and fence device failures
-PACKED_SINCE = 2  # compressed entries and long messages
-ROLLOUT_SINCE = 2  # rollouts
-SERVES_SINCE = 2  # a Hello says whether the node runs services
-SUPPORT_SINCE = 2  # nodes answer `standfast support`
-TOKEN_SINCE = 2  # the current defaults for corosync's token (conf/corosync/release_defaults.py)
-PART_RECOVERY_SINCE = 2  # a node reports that a stopped part of a service runs again
-CLEANUP_SINCE = 3  # an operator can reset the failures of a service
-CLONES_SINCE = 3  # clones, roles, constraints and node attributes
-CONTENT_SINCE = 3  # configurations are compared by content
-EXCLUSION_SINCE = (
-    3  # handovers by resource identity, inventories with pending probes, recovery of failed stops
-)
-LOCKS_SINCE = 3  # application locks
-MAINTENANCE_SINCE = 3  # maintenance mode
-MANAGER_SINCE = 3  # a member can stop its service manager
-NEGOTIATION_SINCE = 3  # the protocol rises when an old node leaves, and is lowered before one joins
-PEER_QUESTIONS_SINCE = 3  # a node asks another whether it can be spared, or about its disks
-POLICY_SINCE = 3  # the owner applies max_restarts, depend, force_unmount and the like without a restart
-REASONS_SINCE = 3  # reasons are encoded as codes instead of English strings
-STORAGE_SINCE = 3  # DLM, shared LVM, the quorum disk and fencing by disk
-STORE_SINCE = 3  # the durable store
-TWO_NODE_TIMERS_SINCE = 3  # a short consensus timeout for two nodes
-AGENT_FAILURE_SINCE = 4  # a failed agent call is reported as fields beside its text
-CONFIRMED_STOP_SINCE = 4  # an operator confirms a stop, and a service causes at most one fencing
-DECLARATION_SINCE = 4  # an operator declares which data are the database
-DEFINITION_SINCE = 4  # a copy's definition includes the settings of its clone
-DEVICE_CHANGES_SINCE = 4  # the state records which configuration last changed each fence device
-EVENT_FIELDS_SINCE = 4  # the log has all values of an event log line as fields
-NODE_REMOVAL_SINCE = 4  # a removed node takes its records with it, and a renamed service keeps its decisions
-POWER_PROBE_SINCE = 4  # a node asks the fence device about a silent member
-REPLICA_CONDITIONS_SINCE = 4  # replicas report conditions, and an election prefers the least replay
-STORED_RECORDS_SINCE = 4  # blocks, paused changes and passed-over nodes survive a restart of all daemons
-SUSPENSION_SINCE = 4  # a freeze and maintenance mode end with a probe of all roles
-TUNED_TIMERS_SINCE = 4  # shorter default timers for three and more nodes
-UNIT_PLACEMENT_SINCE = 4  # services that must run together are placed as one unit
 
 FIELDS_SINCE: dict[str, int] = {
     "Barrier.packed": 2,

@@ -9,7 +9,6 @@ from standfast.cluster.entry import Hello, Joiner, Lineage, Open, Snapshot
 from standfast.cluster.maintenance.requests import read_stored_maintenance
 from standfast.cluster.replication.epoch import proves_no_later_epoch
 from standfast.cluster.replication.initial_state import create_initial_state
-from standfast.cluster.replication.releases import CONTENT_SINCE, SERVES_SINCE
 from standfast.cluster.replication.replica import Session, get_quorum_votes
 from standfast.cluster.state import PROTOCOL_VERSION
 from standfast.cluster.store.durable_store import REPLICATION, UNVERIFIED, merge_stores
@@ -18,6 +17,7 @@ from standfast.cluster.store.stored_decisions import find_cleanly_stopped_nodes,
 from standfast.cluster.store.stored_nodes import find_omitted_nodes
 from standfast.ids import NodeId
 from standfast.membership.quorum import is_durable_majority
+from standfast.wire.protocol_versions import CONTENT_SINCE, SERVES_SINCE
 
 OPEN_WAIT_MS = 3_000  # the timeout for a member's Hello
 

@@ -6,7 +6,6 @@ from typing import Concatenate, ParamSpec
 
 from msgspec.structs import replace
 
-from standfast.cluster.replication.releases import SUSPENSION_SINCE, UNIT_PLACEMENT_SINCE
 from standfast.cluster.roles.facts import ActionReady, ActionWithdrawn, BarrierFact, CopyNotified
 from standfast.cluster.state import ClusterState
 from standfast.conf.instances import get_configured_name, is_primary, make_copy_name, make_primary_name
@@ -26,6 +25,7 @@ from standfast.services.state.proposal import Stop
 from standfast.services.state.record import Goal, Intent, ServiceRecord, ServiceState
 from standfast.services.state.sorted_records import find_incremental_changes, upsert_record
 from standfast.services.state.transitions import apply_service_proposal
+from standfast.wire.protocol_versions import SUSPENSION_SINCE, UNIT_PLACEMENT_SINCE
 from standfast.wire.reasons import Reason, ReasonCode
 
 _Arguments = ParamSpec("_Arguments")

@@ -7,10 +7,10 @@ from msgspec.structs import replace
 
 from standfast.cluster.node_work import NodeWork, put_service_work
 from standfast.cluster.participant_events import CheckFailed, PartStopped, WorkEnded
-from standfast.cluster.replication.releases import AGENT_FAILURE_SINCE
 from standfast.services.state.proposal import FailureReport, ServiceFact
 from standfast.services.state.record import ServiceRecord
 from standfast.services.work.reconcile import Phase, ServiceWork
+from standfast.wire.protocol_versions import AGENT_FAILURE_SINCE
 
 
 def remember_agent_failure(own_work: NodeWork, event: WorkEnded | CheckFailed | PartStopped) -> NodeWork:

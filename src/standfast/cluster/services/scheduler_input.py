@@ -13,7 +13,6 @@ from msgspec.structs import replace
 from standfast.cluster.attributes.values import build_placement_attributes
 from standfast.cluster.maintenance.freeze_requests import list_scheduler_requests
 from standfast.cluster.replicas.replica_set import ReplicaSet
-from standfast.cluster.replication.releases import UNIT_PLACEMENT_SINCE
 from standfast.cluster.state import ClusterState, MemberStatus
 from standfast.cluster.store.durable_store import LOST, MEMBER, Store, get_record
 from standfast.conf.model import Cluster
@@ -36,6 +35,7 @@ from standfast.services.scheduler.scheduler_context import SchedulerContext
 from standfast.services.state.sorted_records import find_incremental_changes
 from standfast.wire.attributes import NodeAttribute
 from standfast.wire.bans import BAN_PREFIX
+from standfast.wire.protocol_versions import UNIT_PLACEMENT_SINCE
 
 _nodeid = attrgetter("nodeid")
 

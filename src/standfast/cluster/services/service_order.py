@@ -8,7 +8,6 @@ from collections.abc import Collection, Container, Iterator
 from functools import cached_property
 
 from standfast.cluster.node_work import NodeWork
-from standfast.cluster.replication.releases import CLONES_SINCE
 from standfast.cluster.roles.role_state import list_primaries
 from standfast.cluster.state import ClusterState
 from standfast.cluster.storage.export_order import list_storage_exports
@@ -27,6 +26,7 @@ from standfast.services.state.proposal import InterruptionReported, ServiceFact,
 from standfast.services.state.record import ServiceRecord, ServiceState
 from standfast.services.work.reconcile import Phase, ServiceWork
 from standfast.services.work.tasks import ChangeService, ServiceTask, StartService, StopService
+from standfast.wire.protocol_versions import CLONES_SINCE
 from standfast.wire.reasons import ReasonCode
 
 Step = ServiceTask | ServiceFact | None

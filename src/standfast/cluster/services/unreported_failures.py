@@ -5,7 +5,6 @@ daemon restarts or its state is replaced, the failure reaches the cluster in its
 """
 
 from standfast.cluster.node_work import NodeWork
-from standfast.cluster.replication.releases import STORED_RECORDS_SINCE
 from standfast.cluster.replication.replica import Session
 from standfast.cluster.state import ClusterState
 from standfast.cluster.store.stored_services import disables_on_failure
@@ -17,6 +16,7 @@ from standfast.services.state.record import ServiceRecord, ServiceState
 from standfast.services.work.reconcile import ServiceWork
 from standfast.services.work.tasks import ServiceTask
 from standfast.wire.health import AgentFailure
+from standfast.wire.protocol_versions import STORED_RECORDS_SINCE
 
 Failures = tuple[tuple[ServiceName, str, AgentFailure | None], ...]
 """Services, each with the description of its failed status check and its latest failed agent call."""

@@ -10,7 +10,6 @@ from msgspec import Struct, json
 from msgspec.structs import replace
 
 from standfast.cluster.config.renames import find_renames
-from standfast.cluster.replication.releases import CONFIRMED_STOP_SINCE
 from standfast.cluster.state import ClusterState
 from standfast.cluster.store.durable_store import (
     FENCING,
@@ -32,6 +31,7 @@ from standfast.services.state.record import ServiceRecord, ServiceState
 from standfast.services.state.restart_needed import resolve_definitions
 from standfast.services.state.sorted_records import select_by_prefix, upsert_record
 from standfast.wire.operations import Code, Operation
+from standfast.wire.protocol_versions import CONFIRMED_STOP_SINCE
 from standfast.wire.reasons import ReasonCode
 
 RECOVERED_AFTER_S = 3_600

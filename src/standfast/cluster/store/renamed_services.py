@@ -7,7 +7,6 @@ from msgspec.structs import replace
 
 from standfast.cluster.config.renames import Renames, rename_instance
 from standfast.cluster.maintenance.withdrawal import RENAME_REQUEST_PREFIX
-from standfast.cluster.replication.releases import NODE_REMOVAL_SINCE
 from standfast.cluster.state import ClusterState
 from standfast.cluster.store.decision_subjects import find_record_service, rename_record
 from standfast.cluster.store.durable_store import ATTRIBUTE, FIELDS, RENAME, StoredRecord, select_kind
@@ -20,6 +19,7 @@ from standfast.services.scheduler.targets import has_failed_in_place
 from standfast.services.state.proposal import ServiceRequest
 from standfast.services.state.record import ServiceState
 from standfast.wire.operations import Operation
+from standfast.wire.protocol_versions import NODE_REMOVAL_SINCE
 from standfast.wire.reasons import ReasonCode
 
 

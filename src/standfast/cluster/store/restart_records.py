@@ -9,7 +9,6 @@ from msgspec import json
 from msgspec.structs import replace
 
 from standfast.cluster.entry import Hello
-from standfast.cluster.replication.releases import STORED_RECORDS_SINCE
 from standfast.cluster.state import ClusterState
 from standfast.cluster.store import stored_fields
 from standfast.cluster.store.durable_store import (
@@ -33,6 +32,7 @@ from standfast.cluster.store.stored_handovers import build_handover_record, rest
 from standfast.ids import NodeId
 from standfast.services.dependencies import Edge
 from standfast.services.instance_index import index_instances
+from standfast.wire.protocol_versions import STORED_RECORDS_SINCE
 
 RESTART_KINDS = (FENCED, FIELDS, HANDOVERS, MEMBER, STOP_ORDER)
 

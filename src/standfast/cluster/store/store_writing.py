@@ -7,7 +7,6 @@ from standfast.cluster.entry import Observation
 from standfast.cluster.node_work import REASON_CHARS_MAX, WRITE_RETRY_MS
 from standfast.cluster.participant_effects import AnswerRequest, Effect, WriteStore
 from standfast.cluster.participant_events import StoreWritten
-from standfast.cluster.replication.releases import STORE_SINCE
 from standfast.cluster.replication.replica import Session, find_common_protocol
 from standfast.cluster.services.unreported_failures import Failures
 from standfast.cluster.state import ClusterState, OperatorRequest, Outcome, is_epoch_durable
@@ -27,6 +26,7 @@ from standfast.cluster.store.stored_fields import add_failure
 from standfast.decoding import collapse_to_line
 from standfast.services.state.proposal import ServiceRequest
 from standfast.wire.operations import Code
+from standfast.wire.protocol_versions import STORE_SINCE
 from standfast.wire.reasons import ReasonCode
 
 ANSWER_WAIT_MS = 10_000  # the longest that an answer waits for the disks

@@ -14,7 +14,6 @@ from standfast.cluster import leaving
 from standfast.cluster.entry import Hello, Joiner
 from standfast.cluster.maintenance.requests import restore_maintenance
 from standfast.cluster.membership import reevaluate_placement
-from standfast.cluster.replication.releases import STORE_SINCE
 from standfast.cluster.rollout.rollout_drain import find_node_drained_by_rollout
 from standfast.cluster.state import (
     ClusterState,
@@ -59,6 +58,7 @@ from standfast.services.state.proposal import ServiceRequest
 from standfast.wire.control.maintenance import MaintenanceAction
 from standfast.wire.control.rollout import Rollout
 from standfast.wire.operations import Code
+from standfast.wire.protocol_versions import STORE_SINCE
 
 
 def record_changes(before: ClusterState, state: ClusterState) -> ClusterState:

@@ -12,7 +12,6 @@ from msgspec.structs import replace
 
 from standfast.cluster.entry import Hello, Joiner
 from standfast.cluster.membership import remove_departed_node
-from standfast.cluster.replication.releases import NODE_REMOVAL_SINCE
 from standfast.cluster.state import ClusterState, MemberStatus
 from standfast.cluster.storage.dlm_use import may_hold_dlm_locks
 from standfast.cluster.store.decision_subjects import find_record_node
@@ -27,6 +26,7 @@ from standfast.cluster.store.durable_store import (
 from standfast.cluster.store.store_replication import write_record_if_changed
 from standfast.conf.model import Cluster
 from standfast.ids import NodeId
+from standfast.wire.protocol_versions import NODE_REMOVAL_SINCE
 from standfast.wire.reasons import ReasonCode
 
 UNKNOWN_ID = NodeId(0)

@@ -9,7 +9,6 @@ from msgspec.structs import replace
 
 from standfast.cluster.maintenance.freeze_requests import needs_survey
 from standfast.cluster.maintenance.withdrawal import RESTORE_REQUEST_PREFIX
-from standfast.cluster.replication.releases import STORE_SINCE
 from standfast.cluster.state import ClusterState
 from standfast.cluster.store.durable_store import (
     DISABLED,
@@ -36,6 +35,7 @@ from standfast.services.state.record import Flag, Goal, ServiceRecord, ServiceSt
 from standfast.services.state.sorted_records import find_changed_records, upsert_record
 from standfast.wire.control.protocol import PERMANENT, UNTIL_FULL_STOP
 from standfast.wire.operations import Operation
+from standfast.wire.protocol_versions import STORE_SINCE
 from standfast.wire.reasons import ReasonCode
 
 STORED_OPERATIONS = frozenset({Operation.ENABLE, Operation.DISABLE, Operation.FREEZE, Operation.UNFREEZE})

@@ -9,12 +9,12 @@ from msgspec.structs import replace
 from standfast.cluster.entry import Barrier, Entry, Inventory, Open, decode, encode
 from standfast.cluster.replication import packed_entries
 from standfast.cluster.replication.packed_entries import PLAIN_BYTES_MAX, pack_entry, unpack_entry
-from standfast.cluster.replication.releases import PACKED_SINCE
 from standfast.cluster.replication.replica import find_common_protocol
 from standfast.cluster.state import PROTOCOL_VERSION
 from standfast.cluster.tests.cluster_story import ClusterStory
 from standfast.decoding import UnreadableError
 from standfast.ids import Incarnation, NodeId, ServiceName
+from standfast.wire.protocol_versions import PACKED_SINCE
 
 LONG = Inventory(
     incarnation=Incarnation("a"),

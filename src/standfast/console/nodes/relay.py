@@ -18,7 +18,8 @@ from standfast.console.nodes.connection import AgentAddress, ClientIdentity, con
 from standfast.console.nodes.pairing import PairedNode, pair
 from standfast.decoding import UnreadableError
 from standfast.errors import StandfastError
-from standfast.node.files.files import read_typed_json, replace_file_durably
+from standfast.linux.file_replacement import replace_file_durably
+from standfast.linux.files import read_typed_json
 from standfast.wire.management import ricci
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 from standfast.wire.steps.node_steps import CONNECTION_FAILED, PEERS_DIRECTORY

@@ -7,7 +7,6 @@ Those cannot hold maintenance mode for a change, so two-node mode is switched th
 from collections.abc import Callable
 from pathlib import Path
 
-from standfast.cluster.replication.releases import MAINTENANCE_SINCE
 from standfast.conf.corosync.reload import list_reload_obstacles
 from standfast.conf.edit.refusals import make_edit_error
 from standfast.conf.edit.versions import increment_config_version
@@ -26,6 +25,7 @@ from standfast.operations.daemon_client import ANSWER_S_MAX, extract_status
 from standfast.wire.attributes import SetAttribute
 from standfast.wire.control.config import Changes, GetChanges, Reconfigure
 from standfast.wire.control.protocol import Acknowledged, Answer, Call, GetStatus, Status
+from standfast.wire.protocol_versions import MAINTENANCE_SINCE
 from standfast.wire.steps.node_steps import AskDaemon, Inspect, NodeFacts, RelayedCall
 
 POLL_S = 0.2

@@ -41,7 +41,7 @@ from standfast.console.pages.service_table import find_copy
 from standfast.text import format_bytes
 from standfast.wire.health import Problem, Severity
 from standfast.wire.management.ricci import Daemon, Right
-from standfast.wire.remedy_names import PRIMARY_NAMES_SINCE
+from standfast.wire.protocol_versions import PRIMARY_NAMES_SINCE
 from standfast.wire.storage import describe_kind
 from standfast.wire.storage_overview import describe_locks, describe_properties
 

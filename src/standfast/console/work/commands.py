@@ -17,8 +17,9 @@ from standfast.console.nodes.connection import OUTPUT_CHARS_MAX, NodeConnection,
 from standfast.console.work.task import Task, TaskState
 from standfast.console.work.task_access import format_masked_command
 from standfast.console.work.tasks import RunningTask, TaskManager, TaskOutcome
-from standfast.wire.management.bulk import BULK_SINCE, is_bulk_capable
+from standfast.wire.management.bulk import is_bulk_capable
 from standfast.wire.management.ricci import CommandExited, InterruptCommand, Output, Right, RunCommand
+from standfast.wire.protocol_versions import BULK_SINCE
 
 SILENCE_S_MAX = 3600.0  # some commands wait long, such as for a machine that boots
 COMMAND_CHARS_MAX = 64 * 1024  # all arguments together

@@ -15,6 +15,7 @@ from msgspec import Struct, structs
 
 from standfast.conf.model import Arguments
 from standfast.conf.redact import redact_agent_output
+from standfast.linux.file_replacement import remove_file
 from standfast.linux.kernel_calls import create_memfd
 from standfast.node.agents.concurrency_limit import AgentSlots, compute_concurrency_limit
 from standfast.node.agents.forkserver import ForkServer
@@ -31,7 +32,6 @@ from standfast.node.agents.process import (
     terminate_group,
 )
 from standfast.node.agents.running_agents import record_pending_start, record_pid, terminate_orphaned_agents
-from standfast.node.files.files import remove_file
 from standfast.resources.agent_call import CANNOT_EXECUTE
 from standfast.resources.builtin import BUILTIN_AGENTS
 from standfast.this_machine.site_environment import merge_site_environment, read_site_environment

@@ -16,10 +16,10 @@ from pathlib import Path
 
 from standfast.decoding import UnreadableError
 from standfast.engine.corosync.blocking import call_in_thread_with_timeout
+from standfast.linux.file_replacement import remove_file
 from standfast.node.agents.memory_privilege import suspend_oom_protection
 from standfast.node.agents.process import ProcessExit, terminate_group
 from standfast.node.agents.running_agents import read_pid_file
-from standfast.node.files.files import remove_file
 from standfast.wire import agent_calls
 
 END_S_MAX = 5.0  # longest wait for the server to exit

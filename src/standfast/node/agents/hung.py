@@ -10,10 +10,10 @@ from pathlib import Path
 from msgspec import Struct
 
 from standfast.ids import ServiceName
+from standfast.linux.file_replacement import remove_file
 from standfast.linux.process_table import describe_process
 from standfast.node.agents.process import Process, has_group_exited, list_group_members
 from standfast.node.agents.running_agents import find_recorded_process, record_surviving_process
-from standfast.node.files.files import remove_file
 from standfast.resources.agent_call import AgentOperation
 from standfast.wire.paths import quote_file_name
 

@@ -15,7 +15,8 @@ from msgspec import Struct, json
 
 from standfast.decoding import UnreadableError
 from standfast.errors import AgentMetadataError
-from standfast.node.files.files import read_typed_json, replace_file
+from standfast.linux.file_replacement import replace_file
+from standfast.linux.files import read_typed_json
 from standfast.resources.agent import AgentMetadata
 from standfast.resources.metadata import parse_metadata
 from standfast.this_machine.agent_descriptions import build_metadata_call, capture_output

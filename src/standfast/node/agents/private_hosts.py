@@ -10,8 +10,8 @@ import signal
 import sys
 from pathlib import Path
 
+from standfast.linux.files import read_file
 from standfast.linux.kernel_calls import NEW_MOUNTS, bind_mount, make_mounts_private, unshare
-from standfast.node.files.files import read_file
 
 NSSWITCH = Path("/etc/nsswitch.conf")
 NSCD_SOCKET = Path("/var/run/nscd/socket")

@@ -18,8 +18,9 @@ from msgspec import json
 from standfast.decoding import UnreadableError, from_json
 from standfast.errors import StandfastError
 from standfast.linux import process_table
+from standfast.linux.file_replacement import remove_file, replace_file
+from standfast.linux.files import read_file
 from standfast.node.agents import process
-from standfast.node.files.files import read_file, remove_file, replace_file
 from standfast.wire.agent_calls import LINK_BYTES_MAX, NO_ROOM
 from standfast.wire.paths import PREFIX_VARIABLE
 

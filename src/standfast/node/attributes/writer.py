@@ -12,7 +12,6 @@ from standfast.cluster.attributes.write_queue import list_local_attributes
 from standfast.cluster.participant import Participant
 from standfast.cluster.participant_events import AttributeSubmitted
 from standfast.cluster.replication.feature_level import Requirement, describe_unmet_requirement
-from standfast.cluster.replication.releases import CLONES_SINCE
 from standfast.cluster.replication.replica import get_coordinator
 from standfast.cluster.store.store_replication import is_store_durable
 from standfast.conf.syntax.attribute_syntax import describe_invalid_attribute
@@ -20,6 +19,7 @@ from standfast.errors import RefusedError
 from standfast.node.files.attribute_file import SavedAttributes, read_saved_attributes, save_attributes
 from standfast.node.files.node_paths import NodePaths
 from standfast.wire.attributes import CLUSTER, AttributeKind, NodeAttribute
+from standfast.wire.protocol_versions import CLONES_SINCE
 
 UNCONFIRMED_MAX = 1024
 _TRANSIENT_KINDS = (AttributeKind.TRANSIENT, AttributeKind.PRIVATE)

@@ -10,7 +10,6 @@ from standfast.cluster.entry import Request
 from standfast.cluster.participant import Participant, compute_permission
 from standfast.cluster.replication.feature_level import describe_unsupported_config
 from standfast.cluster.replication.packed_entries import get_message_size_limit, pack_entry
-from standfast.cluster.replication.releases import HEALTH_SINCE, PACKED_SINCE
 from standfast.cluster.replication.replica import find_common_protocol
 from standfast.cluster.state import ConfigRequest, HaltRequest, Outcome
 from standfast.conf.checks.resource_conflicts import list_added_conflicts
@@ -36,7 +35,8 @@ from standfast.node.files.boot_server_copy import BootServerConfigSync
 from standfast.resources.resource import ServiceTrees
 from standfast.wire.control import config
 from standfast.wire.control.protocol import Answer, Failure, Progress
-from standfast.wire.operations import FULL_STOP_SINCE, Code
+from standfast.wire.operations import Code
+from standfast.wire.protocol_versions import FULL_STOP_SINCE, HEALTH_SINCE, PACKED_SINCE
 
 CONFIG_SHARE = 4  # a configuration may fill a quarter of a message: the state also holds the active one
 _CHECK_LOCALLY = Failure(

@@ -8,7 +8,6 @@ from standfast.cluster.forecast.config_plan import build_config_plan
 from standfast.cluster.forecast.planned_actions import Trees
 from standfast.cluster.forecast.redundancy import find_nodes_with_warning
 from standfast.cluster.forecast.request_forecast import forecast_request
-from standfast.cluster.replication.releases import POLICY_SINCE
 from standfast.cluster.state import ClusterState, ConfigRequest
 from standfast.conf.corosync.reload import describe_reloadable_changes
 from standfast.conf.edit.diff import diff_configurations
@@ -26,6 +25,7 @@ from standfast.services.state.on_fail import is_fenced_on_failed_stop
 from standfast.wire.control.config_plan import Plan, ServicePlan
 from standfast.wire.gfs2_journals import list_journal_warnings
 from standfast.wire.health import Check
+from standfast.wire.protocol_versions import POLICY_SINCE
 
 
 def plan_config_update(

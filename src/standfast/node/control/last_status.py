@@ -7,8 +7,8 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
+from standfast.linux.file_replacement import remove_file, replace_file
 from standfast.node.event_loop_yielding import compute_aligned_delay_s
-from standfast.node.files.files import remove_file, replace_file
 from standfast.wire.control.protocol import Status, encode_answer
 
 PAUSE_S = 2.0  # base interval between updates, and so the precision of the file's age

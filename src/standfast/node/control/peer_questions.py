@@ -9,11 +9,11 @@ from standfast.cluster.participant import Participant, compute_permission
 from standfast.cluster.participant_events import EntryDelivered, Event
 from standfast.cluster.replicas.availability import list_replica_objections
 from standfast.cluster.replication.query_entries import PeerAnswer, PeerAnswered, PeerAsked, PeerQuestion
-from standfast.cluster.replication.releases import PEER_QUESTIONS_SINCE
 from standfast.ids import NodeId
 from standfast.node.control.control_socket import ReplyCallback
 from standfast.node.control.storage_inspector import StorageInspector
 from standfast.wire.control.objections import NODE_S_MAX, GetObjections, Objection, Objections
+from standfast.wire.protocol_versions import PEER_QUESTIONS_SINCE
 from standfast.wire.storage_inspection import StorageFacts
 
 

@@ -10,13 +10,13 @@ from msgspec.structs import replace
 from standfast.cluster.entry import Entry, Observation
 from standfast.cluster.forecast.failure_forecast import list_quorum_critical_nodes
 from standfast.cluster.participant import Participant, compute_permission
-from standfast.cluster.replication.releases import ROLLOUT_SINCE
 from standfast.cluster.rollout.rollout_state import RolloutReported
 from standfast.node.control.caller_identity import current_caller
 from standfast.node.control.control_socket import ReplyCallback
 from standfast.wire.control import rollout
 from standfast.wire.control.protocol import Failure
 from standfast.wire.control.rollout import ORDER_BYTES_MAX
+from standfast.wire.protocol_versions import ROLLOUT_SINCE
 
 RETURN_S_MAX = 10.0  # timeout for the delivery of a report, which a view change can lose
 

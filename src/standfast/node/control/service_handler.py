@@ -7,12 +7,7 @@ from standfast.cluster.explanation.why_not_elsewhere import explain_other_nodes
 from standfast.cluster.participant import compute_permission
 from standfast.cluster.replicas.replica_set import ReplicaRequest
 from standfast.cluster.replication.feature_level import Requirement, describe_unmet_requirement
-from standfast.cluster.replication.releases import (
-    DECLARATION_SINCE,
-    MAINTENANCE_SINCE,
-    STORE_SINCE,
-    get_min_protocol_for_type,
-)
+from standfast.cluster.replication.releases import get_min_protocol_for_type
 from standfast.cluster.state import (
     ClusterState,
     DrainRequest,
@@ -36,6 +31,7 @@ from standfast.wire.control.maintenance import ChangeMaintenance, MaintenanceAct
 from standfast.wire.control.replicas import ChangeReplica, ReplicaAction
 from standfast.wire.control.why_not_elsewhere import AlternativeNodes
 from standfast.wire.operations import Code
+from standfast.wire.protocol_versions import DECLARATION_SINCE, MAINTENANCE_SINCE, STORE_SINCE
 
 SERVICE_CHARS_MAX = 255  # limit on a requested service name, which the cluster's answer repeats
 

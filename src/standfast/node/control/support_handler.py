@@ -7,12 +7,12 @@ from itertools import count
 from standfast.cluster.entry import Entry
 from standfast.cluster.participant import Participant
 from standfast.cluster.replication.query_entries import SupportPage, SupportRequested
-from standfast.cluster.replication.releases import SUPPORT_SINCE
 from standfast.cluster.replication.replica import Session
 from standfast.ids import NodeId
 from standfast.node.control.control_socket import ReplyCallback
 from standfast.wire.control import support
 from standfast.wire.control.protocol import LINE_BYTES_MAX, Failure, Progress
+from standfast.wire.protocol_versions import SUPPORT_SINCE
 
 # Timeout for the next chunk from any node; unfinished nodes then count as failed.
 SILENCE_S_MAX = 20.0

@@ -10,8 +10,8 @@ from pathlib import Path
 
 from standfast.conf.model import Cluster
 from standfast.engine.corosync.corosync_settings import read_cmap, write_cmap
+from standfast.linux.files import read_file
 from standfast.node.corosync.corosync_process import get_key_path
-from standfast.node.files.files import read_file
 from standfast.wire.health import WarningFields
 
 _FINGERPRINT = "totem.standfast_key_fingerprint"

@@ -21,9 +21,9 @@ from standfast.conf.corosync.ports import list_link_ports
 from standfast.conf.model import Cluster, ClusterNode
 from standfast.errors import ConfError, EngineError
 from standfast.ids import NodeId
+from standfast.linux import file_replacement, files
 from standfast.linux.programs import run_program
 from standfast.node.corosync import corosync_process
-from standfast.node.files import files
 
 _FALLBACK = re.compile(r"^\s*allow_knet_handle_fallback:\s*yes\s*$", re.MULTILINE)
 GENERATED_HEADER = b"# Written by Standfast "  # header of a generated corosync.conf
@@ -115,7 +115,7 @@ def install_corosync_conf(conf: Path, text: str) -> ConfInstallResult:
             messages.append(
                 f"{conf} was not written by Standfast; it is kept as {_back_up_foreign_conf(conf, before)}"
             )
-        files.replace_file_durably(conf, data, mode=0o644)
+        file_replacement.replace_file_durably(conf, data, mode=0o644)
     except OSError as failure:
         raise EngineError(
             f"{conf}: cannot be written: {failure.strerror or failure}; nothing was changed, free disk "
@@ -149,7 +149,7 @@ def _back_up_foreign_conf(conf: Path, data: bytes) -> Path:
     for number in range(1, BACKUPS_MAX + 1):
         kept = conf.with_name(BACKUP_NAME if number == 1 else f"{BACKUP_NAME}.{number}")
         if not kept.exists():
-            files.replace_file_durably(kept, data, mode=0o600)
+            file_replacement.replace_file_durably(kept, data, mode=0o600)
             return kept
         if files.read_file(kept) == data:
             return kept
@@ -189,11 +189,11 @@ class CorosyncConfWriter:
         """
         text, _ = self._render(cluster)
         with self._write_lock, self._translate_write_errors():
-            files.replace_file(self._staged_path, text.encode(), mode=0o644, sync=True)
+            file_replacement.replace_file(self._staged_path, text.encode(), mode=0o644, sync=True)
 
     def discard_staged(self) -> None:
         """Remove the staged corosync.conf, if it exists."""
-        files.remove_file(self._staged_path)
+        file_replacement.remove_file(self._staged_path)
 
     def write(self, cluster: Cluster) -> Mapping[str, Value]:
         """Write corosync.conf unless it is up to date, and return the cmap values expected after a reload.
@@ -210,9 +210,9 @@ class CorosyncConfWriter:
             return
         if self._staged_path.exists() and files.read_file(self._staged_path).decode(errors="replace") == text:
             self._staged_path.replace(self._conf)
-            files.sync_directory(self._conf.parent)
+            file_replacement.sync_directory(self._conf.parent)
         else:
-            files.replace_file_durably(self._conf, text.encode(), mode=0o644)
+            file_replacement.replace_file_durably(self._conf, text.encode(), mode=0o644)
 
     @contextmanager
     def _translate_write_errors(self) -> Iterator[None]:

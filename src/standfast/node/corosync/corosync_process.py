@@ -22,8 +22,9 @@ from standfast.conf.model import Cluster
 from standfast.errors import ConfError, EngineError
 from standfast.ids import NodeId
 from standfast.linux.distribution import suggest_install
+from standfast.linux.file_replacement import replace_file, replace_file_durably
+from standfast.linux.files import read_file
 from standfast.linux.programs import FULL_PATH
-from standfast.node.files.files import read_file, replace_file, replace_file_durably
 from standfast.node.files.name_resolver import Resolution, get_resolver
 
 CONF = Path("/etc/corosync/corosync.conf")

@@ -20,6 +20,7 @@ from standfast.engine.corosync.corosync_library import CorosyncError
 from standfast.engine.corosync.corosync_settings import list_joined_nodes, read_node_addresses
 from standfast.errors import StandfastError
 from standfast.ids import NodeId
+from standfast.linux.files import read_file
 from standfast.node.corosync.active_key import read_active_fingerprint
 from standfast.node.corosync.corosync_process import (
     get_key_path,
@@ -38,7 +39,6 @@ from standfast.node.corosync.node_list_sharing import (
     get_conf_section_value,
 )
 from standfast.node.files.event_history import NodeHistory
-from standfast.node.files.files import read_file
 from standfast.node.listener import BackoffListener
 
 CALL_S_MAX = 5.0  # timeout per client

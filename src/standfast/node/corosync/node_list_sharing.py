@@ -23,7 +23,7 @@ from msgspec import Struct, json
 from standfast.conf.corosync.corosync_nodes import NODE_BLOCK
 from standfast.decoding import UnreadableError, from_json
 from standfast.errors import RefusedError
-from standfast.node.files.files import read_file
+from standfast.linux.files import read_file
 
 VERSION = 1
 LINE_BYTES_MAX = 1024 * 1024  # longest line in either direction

@@ -20,9 +20,9 @@ from standfast.conf.model import Cluster, ClusterNode
 from standfast.engine.corosync.corosync_library import CorosyncError
 from standfast.engine.corosync.corosync_settings import read_cmap, reload_configuration
 from standfast.errors import EngineError
+from standfast.linux.file_replacement import open_descriptor
 from standfast.linux.kernel_calls import open_pidfd
 from standfast.linux.waiting import retry
-from standfast.node.files.files import open_descriptor
 from standfast.node.files.lock import ProcessHandle
 
 PID_FILE = Path("/run/corosync.pid")

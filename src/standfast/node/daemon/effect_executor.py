@@ -16,7 +16,6 @@ from standfast.cluster.entry import Entry, Request, Snapshot
 from standfast.cluster.replication.epoch import Epoch
 from standfast.cluster.replication.feature_level import describe_unsupported_config
 from standfast.cluster.replication.packed_entries import get_message_size_limit, pack_entry
-from standfast.cluster.replication.releases import PACKED_SINCE
 from standfast.cluster.replication.replica import Session, find_common_protocol
 from standfast.cluster.state import PROTOCOL_VERSION, ClusterState, ConfigRequest
 from standfast.conf.model import Cluster
@@ -46,6 +45,7 @@ from standfast.services.instance_index import (
 from standfast.services.state.handover import diff_service_resources
 from standfast.wire.control.config import Updated, UpdateRejected
 from standfast.wire.control.protocol import Answer
+from standfast.wire.protocol_versions import PACKED_SINCE
 
 MARGIN_S = 5.0  # for delivering the staging result; a late result fails the update
 

@@ -6,9 +6,9 @@ from pathlib import Path
 
 from standfast.cluster.leaving import find_manager_stop_obstacle
 from standfast.cluster.participant_events import ManagerSwitched
-from standfast.cluster.replication.releases import MANAGER_SINCE
 from standfast.node.daemon.participant_loop import EventDispatcher
 from standfast.wire.control.protocol import Acknowledged, Answer, Failure, SwitchManager
+from standfast.wire.protocol_versions import MANAGER_SINCE
 
 logger = logging.getLogger(__name__)
 

@@ -11,10 +11,10 @@ from msgspec import json
 
 from standfast.engine.corosync.blocking import call_in_thread_with_timeout
 from standfast.errors import StandfastError
+from standfast.linux.file_replacement import remove_file, replace_file
 from standfast.linux.systemd import START_S_MAX, find_systemd
 from standfast.node.daemon.health.health_probes import ProbeContext
 from standfast.node.daemon.runtime import DaemonRuntime
-from standfast.node.files.files import remove_file, replace_file
 from standfast.node.quorum_disk.run_files import SETTINGS_FILE, STATE_FILE, Settings, State, read_run_file
 from standfast.node.quorum_disk.status import build_storage_item
 from standfast.node.stall_detection import read_boottime_ms

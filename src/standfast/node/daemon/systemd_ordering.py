@@ -16,8 +16,8 @@ import logging
 import subprocess
 from pathlib import Path
 
+from standfast.linux.file_replacement import replace_file
 from standfast.linux.systemd import DAEMON_UNIT, RUNTIME_UNIT_DIR, Systemd
-from standfast.node.files.files import replace_file
 
 FILES = ("mount.d/standfast.conf", "scope.d/standfast.conf")  # relative to a unit directory
 INSTALLED = Path("/etc/systemd/system")

@@ -11,10 +11,11 @@ from msgspec import Struct, json
 from standfast.decoding import UnreadableError
 from standfast.errors import RefusedError
 from standfast.ids import BootId
+from standfast.linux.file_replacement import remove_file, replace_file
+from standfast.linux.files import read_typed_json
 from standfast.node.daemon import liveness as judging
 from standfast.node.daemon.liveness import CHECKS_PER_TIMEOUT, GRACE_TIMEOUTS, LivenessSample, LivenessState
 from standfast.node.daemon.sd_notify import NotifySettings, SystemdNotifier
-from standfast.node.files.files import read_typed_json, remove_file, replace_file
 from standfast.node.stall_detection import read_boottime_ms
 from standfast.node.watchdog import Watchdog
 

@@ -14,7 +14,7 @@ from standfast.fencing.device_checks import compute_step_digest
 from standfast.fencing.record import Fencing
 from standfast.ids import NodeId
 from standfast.linux.file_replacement import replace_file
-from standfast.node.files.files import read_file_tail
+from standfast.linux.files import read_file_tail
 from standfast.wire.control.fencing import FenceRecord
 from standfast.wire.reasons import ReasonCode
 

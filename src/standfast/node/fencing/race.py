@@ -31,11 +31,11 @@ from standfast.errors import StandfastError
 from standfast.fencing import two_node_race
 from standfast.fencing.domain import Victim
 from standfast.ids import NodeId
+from standfast.linux.files import read_typed_json, replace_or_overwrite_file
 from standfast.node.agents.executor import AgentCommand, AgentExecutor
 from standfast.node.corosync.active_key import read_active_fingerprint
 from standfast.node.corosync.partial_split import query_peer_node_lists
 from standfast.node.fencing.devices import FenceDeviceController
-from standfast.node.files.files import read_typed_json, replace_or_overwrite_file
 from standfast.wire.agent_calls import LOOK_AROUND
 from standfast.wire.client_reachability import BYTES_MAX, LookAround, Surroundings
 

@@ -8,9 +8,9 @@ from pathlib import Path
 from typing import Any
 
 from standfast.fencing.sbd import FATAL_MESSAGES, SbdTarget, parse_msgwait_s, parse_slot_message
+from standfast.linux.files import read_file
 from standfast.node.agents.executor import AgentCommand, AgentExecutor, AgentOutcome
 from standfast.node.agents.installed_fence_agents import FenceAgentCatalog
-from standfast.node.files.files import read_file
 
 READ_MS_MAX = 15_000
 POLL_S = 0.5  # between two reads of a slot; much shorter than a reboot

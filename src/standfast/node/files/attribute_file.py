@@ -6,7 +6,7 @@ from msgspec import Struct, json
 
 from standfast.decoding import UnreadableError
 from standfast.ids import BootId
-from standfast.node.files import files
+from standfast.linux import file_replacement, files
 from standfast.node.files.node_paths import NodePaths
 from standfast.wire.attributes import NodeAttribute
 
@@ -35,7 +35,7 @@ def save_attributes(paths: NodePaths, saved: SavedAttributes) -> None:
     try:
         files.replace_or_overwrite_file(paths.attributes, json.encode(saved))
     except OSError as error:
-        files.remove_file(paths.attributes)
+        file_replacement.remove_file(paths.attributes)
         logger.warning(
             "attributes.not-saved", extra={"file": str(paths.attributes), "reason": error.strerror}
         )

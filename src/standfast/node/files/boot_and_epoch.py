@@ -13,7 +13,7 @@ from msgspec import Struct, json
 from standfast.cluster.replication.epoch import Epoch
 from standfast.decoding import UnreadableError
 from standfast.ids import BootId, ServiceName
-from standfast.node.files import files
+from standfast.linux import files
 
 BOOT_ID_FILE = Path("/proc/sys/kernel/random/boot_id")
 EPOCH_BYTES = 64  # file size, padded with spaces; fits two 20-digit numbers

@@ -6,7 +6,8 @@ from contextlib import suppress
 from pathlib import Path
 
 from standfast.cluster.state import ClusterState
-from standfast.node.files.files import read_file, replace_file
+from standfast.linux.file_replacement import replace_file
+from standfast.linux.files import read_file
 from standfast.wire.boot_receipt import OFFER_NAME, RAM_ONLY, RECEIPT_PATH, make_receipt
 from standfast.wire.health import WarningFields
 from standfast.wire.paths import paths_under

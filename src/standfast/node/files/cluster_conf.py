@@ -8,7 +8,8 @@ from pathlib import Path
 
 from standfast.conf.checks.findings import Finding
 from standfast.conf.syntax.parse import parse_or_report
-from standfast.node.files.files import read_file, remove_file
+from standfast.linux.file_replacement import remove_file
+from standfast.linux.files import read_file
 from standfast.this_machine.conf_file import MODE_MAX, NO_SPACE, install_file, write_new_file
 
 

@@ -11,8 +11,9 @@ from pathlib import Path
 
 from standfast.conf.last_usable_version import suggest_restore_command
 from standfast.conf.syntax.parse import BYTES_MAX
+from standfast.linux.file_replacement import remove_file, replace_file_durably
+from standfast.linux.files import read_file
 from standfast.node.files.cluster_conf import parse_config_version
-from standfast.node.files.files import read_file, remove_file, replace_file_durably
 from standfast.this_machine.conf_file import MODE_MAX
 from standfast.wire.paths import VERSION_SUFFIX, list_config_versions
 

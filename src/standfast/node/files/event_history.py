@@ -10,7 +10,7 @@ from msgspec import json
 from msgspec.structs import replace
 
 from standfast.decoding import UnreadableError, collapse_to_line, from_json
-from standfast.node.files.files import read_file_tail
+from standfast.linux.files import read_file_tail
 from standfast.wire.control.protocol import HistoryLine
 
 LINES_MAX = 2000  # events retained; all fit into one reply to a command

@@ -9,7 +9,8 @@ from pathlib import Path
 from msgspec import json
 
 from standfast.ledger.last_states import find_last_states
-from standfast.node.files.files import read_file, remove_file, replace_file
+from standfast.linux.file_replacement import remove_file, replace_file
+from standfast.linux.files import read_file
 from standfast.wire.ledger import (
     DAY_MS,
     GAP_FILE,

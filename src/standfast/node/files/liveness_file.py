@@ -18,8 +18,9 @@ from standfast.cluster.explanation.local_ledger_lines import (
     HeartbeatRecord,
 )
 from standfast.decoding import UnreadableError
+from standfast.linux.file_replacement import open_descriptor
+from standfast.linux.files import read_typed_json
 from standfast.node.event_loop_yielding import compute_aligned_delay_s
-from standfast.node.files.files import open_descriptor, read_typed_json
 from standfast.wire.ledger import HEARTBEAT_FILE
 
 SYNC_EVERY = HEARTBEATS_LOST_MS // HEARTBEAT_INTERVAL_MS

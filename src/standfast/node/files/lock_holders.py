@@ -8,7 +8,8 @@ from msgspec import Struct, json
 from standfast.cluster.locks.table import Claim
 from standfast.decoding import UnreadableError
 from standfast.ids import BootId
-from standfast.node.files.files import read_typed_json, remove_file
+from standfast.linux.file_replacement import remove_file
+from standfast.linux.files import read_typed_json
 
 logger = logging.getLogger(__name__)
 

@@ -18,7 +18,8 @@ from msgspec.structs import replace
 
 from standfast.conf.host_names import is_host_name
 from standfast.decoding import UnreadableError
-from standfast.node.files.files import read_typed_json, replace_file_durably
+from standfast.linux.file_replacement import replace_file_durably
+from standfast.linux.files import read_typed_json
 from standfast.this_machine.host_lookup import LOOKUP_S_MAX, find_names_not_in_hosts_file
 from standfast.wire.paths import paths_under
 

@@ -6,7 +6,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from standfast.conf.model import Cluster
-from standfast.node.files.files import open_descriptor
+from standfast.linux.file_replacement import open_descriptor
 from standfast.node.files.name_resolver import Resolution
 from standfast.this_machine.host_lookup import find_names_not_in_hosts_file, read_hosts_file
 from standfast.wire.paths import paths_under

@@ -22,7 +22,7 @@ from standfast.cluster.participant import Participant
 from standfast.cluster.participant_effects import Effect
 from standfast.cluster.participant_events import Event
 from standfast.cluster.recording import Line, RecordedEvent, RecordedSnapshot
-from standfast.node.files.files import remove_file
+from standfast.linux.file_replacement import remove_file
 
 RECORD_BYTES_MAX = 20 * 1024 * 1024  # total compressed size of all segments
 SEGMENT_BYTES_MAX = 2 * 1024 * 1024  # each begins with a full snapshot, so old ones can be removed

@@ -38,7 +38,7 @@ from standfast.cluster.store.durable_store import (
 )
 from standfast.decoding import UnreadableError
 from standfast.ids import BootId
-from standfast.node.files import files
+from standfast.linux import file_replacement, files
 from standfast.node.files.node_paths import NodePaths
 from standfast.wire.control.rollout import Rollout
 
@@ -97,7 +97,7 @@ def write_persistent_store(paths: NodePaths, task: WriteStore) -> str:
     # A rollout's command line may contain secrets, and is of no use after a reboot.
     records = tuple(record for record in records if record.kind != ROLLOUT or task.keep_temporary)
     try:
-        files.replace_file_durably(paths.store, encode_store(records))
+        file_replacement.replace_file_durably(paths.store, encode_store(records))
     except OSError as failure:
         return f"{paths.store}: {failure.strerror or failure}"
     return ""
@@ -131,13 +131,13 @@ def merge_into_disk_store(paths: NodePaths, records: Store) -> bool:
     if (merged := merge_stores([own, records])) == own:
         return False
     paths.state_dir.mkdir(parents=True, exist_ok=True)
-    files.replace_file_durably(paths.store, encode_store(merged))
+    file_replacement.replace_file_durably(paths.store, encode_store(merged))
     return True
 
 
 def remove_volatile_store(paths: NodePaths) -> None:
     """Let the temporary values expire on this node, as a reboot does."""
-    files.remove_file(paths.decisions)
+    file_replacement.remove_file(paths.decisions)
 
 
 def _read_store_file(path: Path, kind: type[T]) -> T | None:

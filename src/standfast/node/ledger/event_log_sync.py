@@ -12,13 +12,13 @@ from msgspec.structs import replace
 from standfast.cluster.entry import Entry
 from standfast.cluster.participant import Participant, compute_permission
 from standfast.cluster.replication.ledger_sharing_entries import LedgerPage, LedgerRequested
-from standfast.cluster.replication.releases import LEDGER_SINCE
 from standfast.cluster.state import ClusterState, MemberStatus
 from standfast.ids import NodeId
 from standfast.node.files.ledger import EventLogFiles
 from standfast.node.ledger.clock_difference import SKEW_MS, ClockOffsetEstimator
 from standfast.node.ledger.event_log_writer import now_ms
 from standfast.wire.ledger import Gap, LedgerLine, encode_line, read_lines
+from standfast.wire.protocol_versions import LEDGER_SINCE
 
 PAGE_BYTES = 256 * 1024  # uncompressed size of a page
 PAGE_BYTES_MAX = 8 * PAGE_BYTES  # limit on the uncompressed size of a received page

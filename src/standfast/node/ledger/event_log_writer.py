@@ -10,7 +10,6 @@ from msgspec.structs import replace
 from standfast.cluster.explanation import ledger_lines, local_ledger_lines
 from standfast.cluster.participant import Participant
 from standfast.cluster.participant_events import EntryDelivered, Event
-from standfast.cluster.replication.releases import LEDGER_SINCE
 from standfast.cluster.replication.replica import Identity, Session
 from standfast.cluster.state import ClusterState
 from standfast.conf.corosync.timers import DetectionDelay, compute_view_delay
@@ -22,6 +21,7 @@ from standfast.node.agreed_timers import get_effective_config
 from standfast.node.files.ledger import EventLogFiles
 from standfast.wire.health import AgentFailure
 from standfast.wire.ledger import DAEMON_STARTED, FAILED_ALONE, PART_DOWN, WOKE, LedgerLine
+from standfast.wire.protocol_versions import LEDGER_SINCE
 
 LINKS_LOST = "links.lost"
 NO_DETECTION_DELAY = DetectionDelay(

@@ -7,8 +7,8 @@ from msgspec import Struct
 
 from standfast.conf.messaging import QuorumDisk
 from standfast.decoding import UnreadableError
+from standfast.linux.files import read_typed_json
 from standfast.membership.disk_election import DiskElection
-from standfast.node.files.files import read_typed_json
 from standfast.wire.health import WarningFields
 
 SETTINGS_FILE, STATE_FILE, LOCK_FILE = "qdiskd-settings.json", "qdiskd-state.json", "qdiskd.lock"

@@ -18,9 +18,9 @@ from msgspec import json
 
 from standfast.engine.corosync.corosync_library import CorosyncError, VotequorumConnection
 from standfast.linux.block_device import DiskError
+from standfast.linux.file_replacement import remove_file, replace_file
 from standfast.linux.quorum_disk_device import StatusExchange
 from standfast.membership.disk_election import DiskElection
-from standfast.node.files.files import remove_file, replace_file
 from standfast.node.quorum_disk.heuristics import HeuristicRunner, compute_score
 from standfast.node.quorum_disk.run_files import SETTINGS_FILE, STATE_FILE, Settings, State, read_run_file
 from standfast.node.quorum_disk.status import build_storage_item, render_status_file

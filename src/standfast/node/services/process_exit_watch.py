@@ -15,10 +15,10 @@ from collections.abc import Callable, Collection, Iterator
 from contextlib import suppress
 from pathlib import Path
 
+from standfast.linux.files import read_file
 from standfast.linux.kernel_calls import open_pidfd
 from standfast.linux.process_table import read_process_stat, read_start_time
 from standfast.node.descriptor_reserve import move_descriptor_above_limit
-from standfast.node.files.files import read_file
 from standfast.resources.resource import ResourceKey, ResourceNode, iter_subtree
 from standfast.wire.paths import paths_under
 

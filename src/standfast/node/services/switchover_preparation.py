@@ -10,12 +10,12 @@ from collections.abc import Callable
 from standfast.cluster.participant import Participant, compute_permission
 from standfast.cluster.replicas.clone_view import CloneView
 from standfast.cluster.replicas.orders import build_order
-from standfast.cluster.replication.releases import REPLICA_CONDITIONS_SINCE
 from standfast.cluster.services.service_order import get_dependency_graph
 from standfast.cluster.state import ClusterState
 from standfast.conf.instances import make_primary_name
 from standfast.ids import ServiceName
 from standfast.node.services.all_services import LocalServiceManager
+from standfast.wire.protocol_versions import REPLICA_CONDITIONS_SINCE
 from standfast.wire.replica_agent import ReplicaOrder, ReplicaReport, ReplicaState
 from standfast.wire.replica_slots import has_seen_slots
 

@@ -21,7 +21,7 @@ from standfast.conf.policy_model import Role
 from standfast.conf.resource_identity import Identity
 from standfast.decoding import UnreadableError
 from standfast.ids import BootId, ServiceName
-from standfast.node.files import files
+from standfast.linux import file_replacement, files
 from standfast.resources.agent import Agents
 from standfast.resources.builtin import BUILTIN_AGENTS, OVERRIDABLE_TYPES
 from standfast.resources.identity import collect_resource_identities
@@ -96,7 +96,7 @@ class TreeStore:
         if path.is_dir():
             _remove_tree_file(path)
         try:
-            files.replace_file(path, data)
+            file_replacement.replace_file(path, data)
         except OSError as failure:
             spare = files.get_spare_path(path)
             if failure.errno not in NO_ROOM or not (path.exists() or spare.exists()):
@@ -132,7 +132,7 @@ class TreeStore:
             if stored.boot_id == self._boot_id:
                 yield stored
             else:
-                files.remove_file(path)
+                file_replacement.remove_file(path)
 
     def list_services(self) -> set[str]:
         """Return the services that may be running in this boot, also those with an unreadable file. Raises OSError."""
@@ -172,7 +172,7 @@ class TreeStore:
             if not self._get_tree_path(service).exists():
                 self.save_tree(service, root)
         for path in directory.glob(f"*{_SUFFIX}"):
-            files.remove_file(path)
+            file_replacement.remove_file(path)
 
     def _list_tree_files(self) -> list[Path]:
         return sorted(self._directory.glob(f"*{_SUFFIX}"))
@@ -186,7 +186,7 @@ def _remove_tree_file(path: Path) -> None:
     if path.is_dir():
         shutil.rmtree(path, ignore_errors=True)
     else:
-        files.remove_file(path)
+        file_replacement.remove_file(path)
 
 
 def _read_tree_file(path: Path) -> StoredTree | str:

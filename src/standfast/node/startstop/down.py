@@ -13,6 +13,7 @@ from standfast.command_line.declaration import YES, Command, Invocation, Option,
 from standfast.command_line.dispatch import run_program
 from standfast.errors import EngineError, StandfastError, UnreachableError
 from standfast.ids import BootId
+from standfast.linux.file_replacement import remove_file
 from standfast.linux.process_table import describe_process
 from standfast.linux.systemd import COROSYNC_UNIT, DAEMON_UNIT, DEVICE_UNIT, find_systemd
 from standfast.node.agents.running_agents import kill_services, list_ancestor_service_pids
@@ -20,7 +21,6 @@ from standfast.node.corosync.corosync_conf import is_generated_conf
 from standfast.node.corosync.corosync_process import CONF
 from standfast.node.corosync.running_corosync import RunningCorosync, find_corosync_process
 from standfast.node.files.boot_and_epoch import read_boot_id
-from standfast.node.files.files import remove_file
 from standfast.node.files.lock import ProcessHandle
 from standfast.node.files.node_paths import NodePaths, build_node_paths
 from standfast.node.files.store_files import read_store

@@ -10,10 +10,10 @@ from contextlib import AbstractContextManager
 from pathlib import Path
 
 from standfast.errors import EngineError, StandfastError
+from standfast.linux.file_replacement import open_descriptor
 from standfast.linux.kernel_calls import open_pidfd
 from standfast.linux.programs import FULL_PATH
 from standfast.node.corosync.corosync_process import start_corosync
-from standfast.node.files.files import open_descriptor
 from standfast.node.startstop.daemon_call import DAEMON_READY_S_MAX
 
 COROSYNC_READY_S_MAX = 60.0  # timeout until corosync accepts connections

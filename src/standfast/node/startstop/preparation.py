@@ -12,12 +12,12 @@ from standfast.conf.load import load
 from standfast.conf.model import Cluster, ClusterNode
 from standfast.conf.own_node import require_own_node
 from standfast.errors import ConfError, RefusedError
+from standfast.linux.files import read_file
 from standfast.node.corosync import corosync_conf
 from standfast.node.corosync.corosync_process import CONF, get_key_path, resolve_names
 from standfast.node.corosync.packet_size import check_local_packet_limit
 from standfast.node.corosync.partial_split import wait_until_ring_reachable
 from standfast.node.corosync.start_agreement import choose_startup_conf
-from standfast.node.files.files import read_file
 from standfast.node.files.node_paths import NodePaths
 from standfast.node.files.qdevice_hosts import update_qdevice_hosts
 from standfast.node.startstop.steps import StepRunner

@@ -12,12 +12,12 @@ from standfast.conf.model import Cluster, ClusterNode
 from standfast.conf.own_node import find_own_node
 from standfast.errors import EngineError, RefusedError
 from standfast.ids import BootId
+from standfast.linux.files import read_file
 from standfast.linux.systemd import COROSYNC_UNIT, DAEMON_UNIT, DEVICE_UNIT, Systemd, find_systemd
 from standfast.node.corosync import corosync_conf, running_corosync
 from standfast.node.corosync.corosync_process import CONF, get_key_path
 from standfast.node.corosync.node_list_sharing import parse_header_config_version
 from standfast.node.files.boot_and_epoch import read_boot_id
-from standfast.node.files.files import read_file
 from standfast.node.files.node_paths import NodePaths, create_node_directories
 from standfast.node.files.store_files import read_store, write_persistent_store
 from standfast.node.startstop import joining

@@ -14,7 +14,7 @@ from typing import Protocol, TextIO
 from msgspec import json
 
 from standfast.errors import RefusedError, StandfastError
-from standfast.node.files.files import remove_file
+from standfast.linux.file_replacement import remove_file
 from standfast.node.files.node_paths import NodePaths
 
 FAILED = 1

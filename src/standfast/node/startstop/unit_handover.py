@@ -17,10 +17,10 @@ from standfast.conf.load import load
 from standfast.conf.own_node import find_own_node
 from standfast.engine.corosync.blocking import call_in_thread_with_timeout
 from standfast.errors import EngineError, RefusedError, UnreachableError
+from standfast.linux.files import read_file
 from standfast.linux.systemd import COROSYNC_UNIT, DAEMON_UNIT, START_S_MAX, find_systemd
 from standfast.node.agents.running_agents import find_recorded_process
 from standfast.node.corosync.running_corosync import find_corosync_process, read_corosync_identity
-from standfast.node.files.files import read_file
 from standfast.node.files.lock import take_lock
 from standfast.node.files.node_paths import NodePaths
 from standfast.node.startstop.daemon_call import call_daemon, find_lock_holder

@@ -30,8 +30,9 @@ from standfast.operations.services.replicas import fetch_replicated_clones
 from standfast.operations.services.service_operation import ServiceOperation, describe_failure, is_success
 from standfast.text import match_node_name
 from standfast.wire.control.protocol import Acknowledged, Status
-from standfast.wire.control.replicas import REPLACEMENT_SINCE, ChangeReplica, ReplicaAction, ReplicaStatus
+from standfast.wire.control.replicas import ChangeReplica, ReplicaAction, ReplicaStatus
 from standfast.wire.operations import Operation
+from standfast.wire.protocol_versions import DECLARATION_SINCE
 from standfast.wire.reasons import ReasonCode
 from standfast.wire.steps.replacements import (
     CANCELED,
@@ -91,7 +92,7 @@ def open_database(context: ClusterContext, service: ServiceName) -> Database:
     status, document = fetch_service_status(context), context.coordinator.read_config()
     resource = find_definition(document, _find_resource(document, clone.service)).element
     rows = [one for one in status.services or () if get_configured_name(one.name) == clone.service]
-    if status.protocol < REPLACEMENT_SINCE:
+    if status.protocol < DECLARATION_SINCE:
         raise StandfastError("a node runs an earlier release; upgrade all nodes first", code="upgrade-needed")
     _require_managed(status, clone.service)
     holders = [node for node in status.nodes if node.online and node.name in {c.node for c in clone.copies}]

@@ -12,7 +12,7 @@ from standfast.operations.cluster import preflight, provisioning
 from standfast.operations.cluster.context import ClusterContext, ClusterPlan, ClusterResult, describe_action
 from standfast.wire.control.protocol import Status
 from standfast.wire.node_maintenance import list_nodes_in_maintenance
-from standfast.wire.operations import FULL_STOP_SINCE
+from standfast.wire.protocol_versions import FULL_STOP_SINCE
 from standfast.wire.reasons import ReasonCode
 from standfast.wire.steps.node_steps import StopAllMembers
 

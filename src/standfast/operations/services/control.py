@@ -32,7 +32,8 @@ from standfast.wire.control.protocol import (
     SkippedService,
     Status,
 )
-from standfast.wire.operations import PERMANENT_SINCE, Code, Operation
+from standfast.wire.operations import Code, Operation
+from standfast.wire.protocol_versions import PERMANENT_SINCE
 
 STEP_PLAN_S_MAX = 1.0  # added to the timeout of a plan for each service
 _PERMANENT_OPERATIONS = {  # with the option of clusvcadm that makes the temporary decision

@@ -9,7 +9,8 @@ from random import Random
 from msgspec import Struct, field, json
 
 from standfast.decoding import UnreadableError
-from standfast.node.files.files import read_typed_json, remove_file, replace_file_durably
+from standfast.linux.file_replacement import remove_file, replace_file_durably
+from standfast.linux.files import read_typed_json
 from standfast.ricci.old.batch import (
     MODULES_MAX,
     Batch,

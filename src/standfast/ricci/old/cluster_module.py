@@ -16,9 +16,10 @@ from standfast.conf.syntax.parse import BYTES_MAX
 from standfast.conf.syntax.write import render_canonical_xml
 from standfast.decoding import UnreadableError
 from standfast.ids import InstanceKind, get_instance_kind
+from standfast.linux.file_replacement import remove_file, replace_file
+from standfast.linux.files import read_file
 from standfast.linux.systemd import DAEMON_UNIT
 from standfast.node.files.cluster_conf import write_config
-from standfast.node.files.files import read_file, remove_file, replace_file
 from standfast.ricci.old import call, fence_xvm_key
 from standfast.ricci.old.document import Tag
 from standfast.ricci.old.machine import Machine, query_cluster_status, run_checked

@@ -4,7 +4,8 @@ import secrets
 from base64 import b64decode, b64encode
 from pathlib import Path
 
-from standfast.node.files.files import read_file, replace_file_durably
+from standfast.linux.file_replacement import replace_file_durably
+from standfast.linux.files import read_file
 from standfast.ricci.old.call import BadCallError, FunctionError
 
 SIZE_MIN, SIZE_MAX = 128, 4096  # bytes

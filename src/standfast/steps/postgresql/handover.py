@@ -15,8 +15,9 @@ from msgspec.structs import replace
 
 from standfast.decoding import UnreadableError
 from standfast.errors import RefusedError
+from standfast.linux.file_replacement import replace_file_durably
+from standfast.linux.files import read_typed_json
 from standfast.linux.systemd import find_systemd
-from standfast.node.files.files import read_typed_json, replace_file_durably
 from standfast.steps.postgresql import replication as postgresql_replication
 from standfast.steps.postgresql import units as postgresql_units
 from standfast.steps.postgresql.account import RUN_S_MAX, ServerAccount, build_refusal

@@ -10,9 +10,9 @@ from pathlib import Path
 from subprocess import SubprocessError
 
 from standfast.errors import EngineError
+from standfast.linux.file_replacement import replace_file_durably
 from standfast.linux.process_table import read_proc_file
 from standfast.linux.systemd import Systemd, find_systemd
-from standfast.node.files.files import replace_file_durably
 from standfast.wire.steps.postgresql_steps import PostgresqlServer
 
 _UNIT_DIRECTORY = Path("/etc/systemd/system")

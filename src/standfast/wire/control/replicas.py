@@ -6,8 +6,6 @@ from msgspec import Struct
 
 from standfast.wire.replica_agent import ReplicaReport
 
-REPLACEMENT_SINCE = 4  # the protocol version with declarations; for commands, which cannot import the core
-
 
 class ReplicaAction(StrEnum):
     """An operator's action that can discard data."""

@@ -7,9 +7,6 @@ from msgspec import Struct
 
 from standfast.wire.control.protocol import Move
 
-BULK_SINCE = (
-    4  # the cluster protocol version from which every node has these commands, and can interrupt them
-)
 _VERBS = ("enable", "disable", "restart", "cleanup", "freeze", "unfreeze", "move")
 
 

@@ -10,7 +10,8 @@ from standfast.command_line.table import get_primary_name
 from standfast.console.cluster_picture import ClusterPicture
 from standfast.wire.control.protocol import Status
 from standfast.wire.management.ricci import Right
-from standfast.wire.remedy_names import PRIMARY_COMMANDS, PRIMARY_NAMES_SINCE
+from standfast.wire.protocol_versions import PRIMARY_NAMES_SINCE
+from standfast.wire.remedy_names import PRIMARY_COMMANDS
 
 ANYWHERE = ""  # a command that any member can run
 _JSON_PLANS = (
@@ -37,8 +38,9 @@ class Action(Struct, frozen=True, kw_only=True):
     """An action that a user can start. `key` and `name` identify it in URLs, and `verb` is its button label.
 
     The command runs on `node`, and those of `followed_by` afterwards, in the same task. `targets` lists the selectable
-    nodes and `target` is the selected one. `acknowledgement` is what the user must confirm having verified. `forecast` is only for a
-    command that has no dry run in some release: it is the query that predicts its effects, or empty if there is none.
+    nodes and `target` is the selected one. `acknowledgement` is what the user must confirm having verified. `forecast`
+    is only for a command that has no dry run in some release: it is the query that predicts its effects, or empty if
+    there is none.
     """
 
     key: str

@@ -25,9 +25,8 @@ from standfast.console.work.batches import BatchCommand
 from standfast.console.work.service_batches import ServiceBatch
 from standfast.console.work.tasks import format_names
 from standfast.wire.control.protocol import CloneStatus, ServiceStatus
-from standfast.wire.management.bulk import BULK_SINCE
+from standfast.wire.protocol_versions import BULK_SINCE, JOINT_DRAIN_SINCE
 
-JOINT_DRAIN_SINCE = 3  # the protocol version of the first release whose `standfast drain` takes several nodes
 PREVIEWS_MAX = 12  # with an earlier release, each service needs its own dry run
 _PREVIEWED_SEPARATELY = ("move", "stop", "restart")
 

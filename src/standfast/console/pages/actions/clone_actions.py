@@ -7,7 +7,6 @@ from collections.abc import Iterator
 
 from msgspec.structs import replace
 
-from standfast.cluster.replication.releases import CLONES_SINCE, DECLARATION_SINCE
 from standfast.conf.edit.postgresql_edits import AGENT
 from standfast.conf.instances import get_copy_node
 from standfast.console.cluster_picture import ClusterPicture
@@ -16,8 +15,8 @@ from standfast.console.pages.actions.replacement_actions import iter_replacement
 from standfast.console.pages.actions.service_actions import list_service_actions, list_state_actions
 from standfast.wire.control.protocol import CloneStatus, ServiceStatus
 from standfast.wire.control.replicas import ReplicaStatus
+from standfast.wire.protocol_versions import CLONES_SINCE, DECLARATION_SINCE, REPLICA_DRY_RUN_SINCE
 
-_DRY_RUN_SINCE = 4  # the protocol version of the first release whose promote and reseed have a dry run
 _PRIMARIES = {"": "None: all copies are equal", "1": "1", "2": "2"}
 
 
@@ -91,7 +90,7 @@ def _iter_replica_actions(cluster: ClusterPicture, replica: ReplicaStatus, node:
     if not secondaries:
         return
     fields = (ActionField(name="node", label="Node", choices=secondaries, is_required=True),)
-    has_dry_run = supports_protocol(cluster, _DRY_RUN_SINCE)
+    has_dry_run = supports_protocol(cluster, REPLICA_DRY_RUN_SINCE)
     if replica.primary:
         yield Action(
             key="reseed",

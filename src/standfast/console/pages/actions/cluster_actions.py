@@ -4,7 +4,6 @@ from collections.abc import Iterator, Sequence
 
 from msgspec.structs import replace
 
-from standfast.cluster.replication.releases import MAINTENANCE_SINCE
 from standfast.console.cluster_picture import ClusterPicture, NodePicture
 from standfast.console.pages.actions.action import (
     ANYWHERE,
@@ -20,6 +19,7 @@ from standfast.console.pages.badges import find_node_status
 from standfast.wire.control.protocol import NodeStatus, Status
 from standfast.wire.management.ricci import Daemon
 from standfast.wire.node_maintenance import list_nodes_in_maintenance
+from standfast.wire.protocol_versions import MAINTENANCE_SINCE
 
 
 def list_node_actions(cluster: ClusterPicture, node: NodePicture) -> tuple[Action, ...]:

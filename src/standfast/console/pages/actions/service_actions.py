@@ -4,7 +4,6 @@ from collections.abc import Iterator
 
 from msgspec.structs import replace
 
-from standfast.cluster.replication.releases import CLEANUP_SINCE
 from standfast.console.cluster_picture import ClusterPicture
 from standfast.console.pages.actions.action import (
     NO_VALUES,
@@ -19,8 +18,7 @@ from standfast.ids import InstanceKind, get_instance_kind
 from standfast.wire.bans import list_bans
 from standfast.wire.control.protocol import CloneStatus, ServiceStatus
 from standfast.wire.health import CauseKind, ServiceCondition
-from standfast.wire.management.bulk import BULK_SINCE
-from standfast.wire.operations import CONFIRMATION_SINCE, PERMANENT_SINCE
+from standfast.wire.protocol_versions import BULK_SINCE, CLEANUP_SINCE, CONFIRMED_STOP_SINCE, PERMANENT_SINCE
 
 RETRY = "Retry"
 RUNNING = frozenset({"started", "starting"})
@@ -228,7 +226,7 @@ def _iter_failure_actions(cluster: ClusterPicture, service: ServiceStatus) -> It
     if (
         service.unconfirmed_on
         and service.state in ("failed", "disabled")
-        and supports_protocol(cluster, CONFIRMATION_SINCE)
+        and supports_protocol(cluster, CONFIRMED_STOP_SINCE)
     ):
         where = " and ".join(service.unconfirmed_on)
         yield Action(

@@ -6,7 +6,6 @@ Pure.
 from collections import defaultdict
 from collections.abc import Mapping
 
-from standfast.cluster.replication.releases import STORAGE_SINCE
 from standfast.console.cluster_picture import ClusterPicture
 from standfast.console.pages.actions.action import (
     ANYWHERE,
@@ -16,6 +15,7 @@ from standfast.console.pages.actions.action import (
     Values,
     supports_protocol,
 )
+from standfast.wire.protocol_versions import STORAGE_SINCE
 
 _FEATURES = {"dlm": "Lock manager (for GFS2)", "lvm": "Shared LVM", "quorum-disk": "Quorum disk"}
 _POLICIES = {

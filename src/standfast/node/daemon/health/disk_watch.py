@@ -7,8 +7,8 @@ from contextlib import suppress
 from pathlib import Path
 
 from standfast.linux import disk_space
+from standfast.linux.files import read_file
 from standfast.linux.kernel_calls import MOUNT_DATA_ONLY, mount
-from standfast.node.files.files import read_file
 from standfast.wire.health import Check, WarningFields
 from standfast.wire.paths import Paths
 

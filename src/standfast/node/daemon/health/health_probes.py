@@ -23,9 +23,9 @@ from standfast.conf.model import Cluster
 from standfast.engine.corosync.corosync_library import CorosyncError
 from standfast.engine.corosync.corosync_settings import read_node_addresses
 from standfast.errors import StandfastError
+from standfast.linux.files import read_file
 from standfast.node.corosync.active_key import record_and_check_active_key
 from standfast.node.corosync.running_corosync import PID_FILE, find_corosync_process
-from standfast.node.files.files import read_file
 from standfast.resources.declaration import RequiredProgram
 from standfast.this_machine.host_lookup import find_names_not_in_hosts_file
 from standfast.this_machine.replaced_code import list_deleted_mapped_binaries

@@ -9,7 +9,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from standfast.engine.corosync.blocking import call_in_background
-from standfast.node.files.files import read_file
+from standfast.linux.files import read_file
 from standfast.node.stall_detection import read_boottime_ms
 from standfast.wire.health import WarningFields
 

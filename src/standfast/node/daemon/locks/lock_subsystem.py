@@ -18,13 +18,13 @@ from standfast.cluster.participant_effects import Send
 from standfast.cluster.participant_events import LockUseChanged
 from standfast.engine.corosync.blocking import call_in_thread_with_timeout, wait_at_most
 from standfast.ids import NodeId
+from standfast.linux.file_replacement import remove_file
 from standfast.linux.lock_processes import kill_marked_processes
 from standfast.linux.process_table import describe_process, read_start_time
 from standfast.node.control.control_socket import ClientConnection
 from standfast.node.control.status_line import is_active_member
 from standfast.node.daemon.runtime import DaemonRuntime
 from standfast.node.daemon.subsystem import Subsystem
-from standfast.node.files.files import remove_file
 from standfast.node.files.lock_holders import HolderRecord, read_holders, write_holder
 from standfast.wire.control import locks as wire
 from standfast.wire.control.protocol import Acknowledged, Answer, Failure, Progress

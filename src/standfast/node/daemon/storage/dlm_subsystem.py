@@ -26,13 +26,13 @@ from standfast.engine.corosync.blocking import call_in_thread_with_timeout
 from standfast.errors import RefusedError
 from standfast.ids import NodeId
 from standfast.linux import dlm
+from standfast.linux.file_replacement import replace_file
 from standfast.node.control.status_line import is_active_member, is_leaving
 from standfast.node.daemon.exit_reason import GaveWay
 from standfast.node.daemon.health.health_probes import ProbeContext
 from standfast.node.daemon.log_barrier import await_log_round_trip
 from standfast.node.daemon.runtime import DaemonRuntime
 from standfast.node.daemon.startup_inputs import build_helper_environment
-from standfast.node.files.files import replace_file
 from standfast.this_machine.dlm_state import DlmFiles, DlmPlan, build_dlm_plan
 from standfast.wire.health import decode_agent_message
 from standfast.wire.storage import Condition, StorageItem, StorageKind

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from standfast.node.files.files import read_file
+from standfast.linux.files import read_file
 
 
 @pytest.mark.parametrize("length", [1, 100_000])

@@ -1,4 +1,4 @@
-"""File access for the daemon: bounded reads, atomic replacement, and replacement on a full disk.
+"""Bounded reads, and file replacement on a full disk.
 
 A file may be damaged or not be a regular file, so reads have a size limit and never block on a pipe or device.
 """
@@ -14,29 +14,11 @@ from typing import TypeVar
 from standfast.decoding import from_json
 from standfast.linux.file_replacement import (
     open_descriptor,
-    remove_file,
     replace_file,
-    replace_file_durably,
     sync_directory,
     write_file,
 )
 from standfast.wire.agent_calls import NO_ROOM
-
-__all__ = [
-    "FILE_BYTES_MAX",
-    "get_spare_path",
-    "open_descriptor",
-    "preallocate_spare",
-    "read_file",
-    "read_file_tail",
-    "read_typed_json",
-    "remove_file",
-    "replace_by_spare",
-    "replace_file",
-    "replace_file_durably",
-    "replace_or_overwrite_file",
-    "sync_directory",
-]
 
 _AT_FDCWD = -100
 _RENAME_EXCHANGE = 2

@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 
 from standfast.cluster.replication.epoch import Epoch
+from standfast.linux.files import replace_by_spare
 from standfast.node.files.boot_and_epoch import read_epoch, reserve_epoch_space, write_epoch
-from standfast.node.files.files import replace_by_spare
 
 
 def on_disk(folder: Path) -> set[tuple[int, int]]:
