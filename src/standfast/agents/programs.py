@@ -63,6 +63,16 @@ def run_checked(
     raise OperationError(Exit.GENERIC, f'"{shown or " ".join(words)}" failed: {summarize_failure(ended)}')
 
 
+def run_systemctl(*arguments: str, limit_s: float = RUN_S_MAX) -> subprocess.CompletedProcess[str]:
+    """Run systemctl like `run_program`. Agents use this instead of linux/systemd.py, for its errors and timeouts."""
+    return run_program(("systemctl", *arguments), package="systemd", limit_s=limit_s)
+
+
+def run_systemctl_checked(*arguments: str, limit_s: float = RUN_S_MAX) -> str:
+    """Run systemctl like `run_checked`."""
+    return run_checked(("systemctl", *arguments), package="systemd", limit_s=limit_s)
+
+
 def summarize_failure(ended: subprocess.CompletedProcess[str]) -> str:
     """Return a failed program's output as one line, or its exit status if it printed nothing."""
     text = " ".join((ended.stderr.strip() or ended.stdout).split())[-_WORDS_MAX:]

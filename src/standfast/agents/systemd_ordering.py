@@ -10,7 +10,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from standfast.agents.contract import OperationError
-from standfast.agents.programs import run_checked
+from standfast.agents.programs import run_systemctl_checked
 
 UNITS = Path("/run/systemd/system")  # exists only if the machine was booted with systemd
 INIT_SCRIPTS = Path("/etc/init.d")
@@ -77,7 +77,7 @@ def find_init_script_unit(script: Path, units: Path = UNITS) -> str:
         return ""
     unit = f"{script.name}.service"
     try:
-        run_checked(("systemctl", "is-active", "--quiet", "--", unit), package="systemd")
+        run_systemctl_checked("is-active", "--quiet", "--", unit)
     except OperationError:
         return ""
     return unit
@@ -86,4 +86,4 @@ def find_init_script_unit(script: Path, units: Path = UNITS) -> str:
 def reload_units() -> None:
     """Make systemd reload its units and drop-ins."""
     with suppress(OperationError):  # no reason not to start or stop a service
-        run_checked(("systemctl", "daemon-reload"), package="systemd")
+        run_systemctl_checked("daemon-reload")

@@ -5,10 +5,11 @@ import subprocess
 from pathlib import Path
 
 from standfast.errors import EngineError
-from standfast.linux.programs import FULL_PATH, run_program
+from standfast.linux.programs import FULL_PATH, run_program, try_program
 
 RUNTIME_UNIT_DIR = Path("/run/systemd/system")  # exists if the machine was booted with systemd
 START_S_MAX = 180.0  # timeout for systemctl, which also has its own timeouts
+QUERY_S_MAX = 60.0
 DAEMON_UNIT = "standfastd.service"
 COROSYNC_UNIT = "corosync.service"
 DEVICE_UNIT = "corosync-qdevice.service"
@@ -107,6 +108,12 @@ class Systemd:
 
     def _run(self, *arguments: str) -> subprocess.CompletedProcess[str]:
         return run_program([self._program, *arguments], timeout_s=START_S_MAX)
+
+
+def query_systemd(*arguments: str) -> str:
+    """Return the output of a systemctl query regardless of its exit status, or "" if it cannot be run."""
+    done = try_program(("systemctl", *arguments), timeout_s=QUERY_S_MAX)
+    return "" if done is None else done.stdout.strip()
 
 
 def find_systemd() -> Systemd | None:

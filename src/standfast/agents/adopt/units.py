@@ -9,7 +9,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from standfast.agents.adopt.adoption import AdoptError
-from standfast.agents.programs import run_checked
+from standfast.agents.programs import run_systemctl_checked
 from standfast.agents.systemd_ordering import UNITS
 from standfast.linux.process_table import list_other_pids, read_process_stat
 
@@ -110,4 +110,4 @@ def _run_systemctl(*words: str) -> str:
         raise AdoptError(
             "this machine was not booted with systemd; write the service manually (see docs/workloads/servers.md)"
         )
-    return run_checked(("systemctl", *words), package="systemd")
+    return run_systemctl_checked(*words)

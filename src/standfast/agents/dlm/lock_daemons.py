@@ -13,7 +13,7 @@ from pathlib import Path
 
 from standfast.agents.contract import Exit, OperationError, write_file_atomically
 from standfast.agents.dlm.config_blocks import refuse_conflicting_dlm_settings, write_block
-from standfast.agents.programs import run_checked, run_program
+from standfast.agents.programs import run_checked, run_program, run_systemctl
 from standfast.agents.storage.mounts import find_mount_at
 from standfast.agents.systemd_ordering import UNITS
 from standfast.conf.storage.dlm_model import Dlm, render_dlm_conf
@@ -126,7 +126,7 @@ def _require_software(*, lvm: bool = False, sctp: bool = False) -> None:
 
 def _stop_package_units(*units: str) -> None:
     if UNITS.is_dir():
-        run_program(("systemctl", "stop", *units), package="systemd")
+        run_systemctl("stop", *units)
 
 
 def _launch(name: str, *options: str) -> None:

@@ -13,7 +13,7 @@ from typing import TextIO
 
 from standfast.agents.contract import Exit, OperationError, log_line, write_file_atomically
 from standfast.agents.dlm import lock_daemons
-from standfast.agents.programs import run_program
+from standfast.agents.programs import run_program, run_systemctl
 from standfast.agents.storage import gfs2, mounts, shared_volumes
 from standfast.agents.storage.disks import find_disk
 from standfast.agents.storage.unmounting import unmount
@@ -157,11 +157,11 @@ class _Worker:
             return
         unit, marker = f"{name}.service", self._files.directory / f"{name}.sync"
         with suppress(OperationError):
-            state = run_program(("systemctl", "is-active", unit), package="systemd").stdout.strip()
+            state = run_systemctl("is-active", unit).stdout.strip()
             if state in (("inactive", "failed") if is_active else ("active",)):
                 marker.touch()  # the unit's commands then do nothing
                 verb = "start" if is_active else "stop"
-                run_program(("systemctl", "--job-mode=ignore-dependencies", verb, unit), package="systemd")
+                run_systemctl("--job-mode=ignore-dependencies", verb, unit)
         marker.unlink(missing_ok=True)
 
 

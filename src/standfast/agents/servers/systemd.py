@@ -33,7 +33,11 @@ from standfast.agents.contract import (
     warn,
 )
 from standfast.agents.program_stop import FAILED_S, ProcessStopper
-from standfast.agents.programs import run_checked, run_program, summarize_failure
+from standfast.agents.programs import (
+    run_systemctl,
+    run_systemctl_checked,
+    summarize_failure,
+)
 from standfast.agents.servers import server_process
 from standfast.agents.servers.resource_processes import check_not_suspended, is_suspended
 from standfast.linux.waiting import repeat_until
@@ -69,9 +73,7 @@ def _read_unit_properties(env: Mapping[str, str], unit: str) -> dict[str, str]:
     upgrade re-executes it (systemctl(1), daemon-reexec; tested with 252).
     """
     ended = repeat_until(
-        lambda: run_program(
-            ("systemctl", "show", f"--property={_PROPERTIES}", "--", unit), package="systemd"
-        ),
+        lambda: run_systemctl("show", f"--property={_PROPERTIES}", "--", unit),
         lambda ended: ended.returncode == 0 or not systemd_ordering.UNITS.is_dir(),
         min(ANSWER_S_MAX, time_left_s(env)),
         _PAUSE_S,
@@ -90,9 +92,7 @@ def _change_unit_state(
     """
     give_up = math.inf
     while True:
-        ended = run_program(
-            ("systemctl", verb, "--", unit), package="systemd", limit_s=min(limit_s, time_left_s(env))
-        )
+        ended = run_systemctl(verb, "--", unit, limit_s=min(limit_s, time_left_s(env)))
         state = _read_unit_properties(env, unit).get("ActiveState", "unknown")
         if state in reached or ended.returncode == 0:
             return state, ""
@@ -237,7 +237,7 @@ def _stop_unit(env: Mapping[str, str], out: TextIO, unit: str, found: Mapping[st
     wait_s = ProcessStopper(env, out, wait_s=read_integer_parameter(env, "shutdown_wait") or math.inf).wait_s
     begun_at = time.monotonic()
     if is_suspended(int(found.get("MainPID") or 0)):  # else its ExecStop= waits in vain
-        run_program(("systemctl", "kill", "--signal=CONT", "--", unit), package="systemd")
+        run_systemctl("kill", "--signal=CONT", "--", unit)
     has_died = server_process.has_main_process_ended(env)
     if has_died:  # skip the slow reload: the service is down, and usually nothing is left to stop
         systemd_ordering.delete_ordering_drop_in(unit)
@@ -267,7 +267,7 @@ def _stop_unit(env: Mapping[str, str], out: TextIO, unit: str, found: Mapping[st
             )
             raise OperationError(Exit.STILL_HERE, f"{text}; stop it, then disable and enable the service")
         warn(out, f"{unit} on {os.uname().nodename} did not exit within {wait_s:.0f} s {lost}")
-        run_program(("systemctl", "kill", "--signal=KILL", "--", unit), package="systemd")
+        run_systemctl("kill", "--signal=KILL", "--", unit)
         ended = _change_unit_state(env, "stop", unit, _DOWN)
     state, trouble = ended
     if state not in _DOWN:
@@ -293,9 +293,7 @@ def _has_only_leftovers(found: Mapping[str, str]) -> bool:
 def _request_stop(env: Mapping[str, str], *units: str) -> None:
     """Ask systemd to stop units, without waiting. Failures are ignored."""
     with suppress(OperationError):
-        run_program(
-            ("systemctl", "stop", "--no-block", "--", *units), package="systemd", limit_s=time_left_s(env)
-        )
+        run_systemctl("stop", "--no-block", "--", *units, limit_s=time_left_s(env))
 
 
 def _await_stopped_triggers(env: Mapping[str, str], unit: str, triggers: list[str]) -> None:
@@ -353,9 +351,7 @@ def may_kill(env: Mapping[str, str], found: Mapping[str, str]) -> bool:
 def _has_default_timeout(found: Mapping[str, str], job: _Job) -> bool:
     """Return whether a unit has systemd's default timeout, and so presumably sets none of its own."""
     with suppress(OperationError):
-        usual = run_checked(
-            ("systemctl", "show", f"--property=DefaultTimeout{job}USec", "--value"), package="systemd"
-        )
+        usual = run_systemctl_checked("show", f"--property=DefaultTimeout{job}USec", "--value")
         return found.get(f"Timeout{job}USec") == usual.strip()
     return False
 

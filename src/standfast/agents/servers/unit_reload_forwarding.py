@@ -15,7 +15,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from standfast.agents import contract
-from standfast.agents.programs import run_checked, run_program
+from standfast.agents.programs import run_systemctl, run_systemctl_checked
 from standfast.agents.systemd_ordering import UNITS, reload_units
 from standfast.wire.agent_calls import DEADLINE_VARIABLE
 from standfast.wire.paths import PREFIX_VARIABLE, quote_file_name
@@ -62,14 +62,14 @@ def enable_reload_forwarding(env: Mapping[str, str], units: Sequence[str]) -> No
         )
         (directory / _BASE).write_text(_TEXT)
         reload_units()
-        run_checked(("systemctl", "start", "--", unit), package="systemd")
+        run_systemctl_checked("start", "--", unit)
 
 
 def start_forwarder_if_stopped(env: Mapping[str, str]) -> None:
     """Start the forwarding unit if it was stopped, so that logrotate can still reload the server."""
     for unit in _list_forwarding_units(env):
         with suppress(contract.OperationError):
-            run_program(("systemctl", "start", "--no-block", "--", unit), package="systemd", limit_s=2)
+            run_systemctl("start", "--no-block", "--", unit, limit_s=2)
 
 
 def disable_reload_forwarding(env: Mapping[str, str]) -> None:
@@ -81,7 +81,7 @@ def disable_reload_forwarding(env: Mapping[str, str]) -> None:
             (directory / _format_drop_in_name(env)).unlink()
         with suppress(OSError, contract.OperationError):
             if not any(directory.glob("zz-standfast-of-*")):
-                run_program(("systemctl", "stop", "--", unit), package="systemd")
+                run_systemctl("stop", "--", unit)
                 (directory / _BASE).unlink()
         with suppress(OSError):  # in the background, to avoid extending the downtime
             subprocess.Popen(
@@ -97,9 +97,7 @@ def disable_reload_forwarding(env: Mapping[str, str]) -> None:
 def _can_forward_reloads(unit: str) -> bool:
     if (UNITS / f"{unit}.d" / _BASE).exists():
         return True
-    text = run_checked(
-        ("systemctl", "show", "--property=ActiveState,UnitFileState", "--", unit), package="systemd"
-    )
+    text = run_systemctl_checked("show", "--property=ActiveState,UnitFileState", "--", unit)
     found = dict(line.split("=", 1) for line in text.splitlines() if "=" in line)
     return found.get("UnitFileState") in _OFF and found.get("ActiveState") in {"inactive", "failed"}
 

@@ -36,6 +36,7 @@ from standfast.linux.disk_space import list_required_writable_dirs, measure_disk
 from standfast.linux.distribution import read_distribution
 from standfast.linux.fence_disk_io import describe_running_sbd
 from standfast.linux.programs import SYSTEM_PATH, try_program
+from standfast.linux.systemd import RUNTIME_UNIT_DIR
 from standfast.operations.daemon_client import DaemonRequestSender, extract_status
 from standfast.operations.takeover.environment_files import read_environment
 from standfast.release import release
@@ -57,7 +58,6 @@ from standfast.wire.control.protocol import GetStatus, Status
 from standfast.wire.paths import PREFIX_VARIABLE, VERSION_SUFFIX, list_config_versions, paths_under
 
 UNIT = "standfastd.service"
-BOOTED = Path("/run/systemd/system")  # exists if booted with systemd; sd_booted(3)
 KEY_FILE = "/etc/cluster/authkey"
 ANSWER_S_MAX = 10.0  # timeout for the daemon and for version queries
 _VERSION = re.compile(r"version '?(\d+(?:\.\d+)*)")
@@ -226,7 +226,7 @@ def read_sbd_settings() -> dict[str, str] | None:
 def read_unit_state(unit: str = UNIT) -> str | None:
     """Return the state of a systemd unit: "" for an unknown unit, None without systemd."""
     program = shutil.which("systemctl", path=SYSTEM_PATH)
-    if program is None or not BOOTED.is_dir():
+    if program is None or not RUNTIME_UNIT_DIR.is_dir():
         return None
     said = _capture_stdout((program, "is-enabled", unit))
     return None if said is None else said.strip()
@@ -235,7 +235,7 @@ def read_unit_state(unit: str = UNIT) -> str | None:
 def read_systemd_watchdog() -> str:
     """Return the watchdog device that systemd is set to keep alive, or "" if there is none."""
     program = shutil.which("systemctl", path=SYSTEM_PATH)
-    if program is None or not BOOTED.is_dir():
+    if program is None or not RUNTIME_UNIT_DIR.is_dir():
         return ""
     said = _capture_stdout((program, "show", "--property=RuntimeWatchdogUSec,WatchdogDevice")) or ""
     properties = dict(line.partition("=")[::2] for line in said.splitlines())

@@ -10,17 +10,17 @@ from standfast.cli.services.objections import render_warnings
 from standfast.command_line.declaration import Command, Invocation
 from standfast.errors import UnreachableError
 from standfast.linux.programs import run_attached
+from standfast.linux.systemd import RUNTIME_UNIT_DIR
 from standfast.operations.daemon_client import make_daemon_client
 from standfast.operations.services.standby import fetch_shutdown_blockers
 from standfast.wire.paths import PREFIX_VARIABLE
 
 PROGRAM = "standfast reboot"
-BOOTED = Path("/run/systemd/system")  # exists if booted with systemd
 CANCEL_S = 10  # how long an operator at a terminal has to react to a warning
 
 
 @Command(PROGRAM, extra_argument_hint="run this command on the node that is to reboot", getopt=True)
-def main(args: Invocation, booted: Path = BOOTED) -> int:
+def main(args: Invocation, booted: Path = RUNTIME_UNIT_DIR) -> int:
     """Reboot through systemd. The path `booted` exists if the machine was booted with systemd."""
     if args.environ.get(PREFIX_VARIABLE) or not booted.is_dir():
         args.print_error(

@@ -6,8 +6,8 @@ Source: systemctl(1); logind keeps the time of `shutdown -r +5` in a file (src/l
 from collections.abc import Mapping
 from pathlib import Path
 
-from standfast.cli.membership.reboot import BOOTED
 from standfast.linux.programs import try_program
+from standfast.linux.systemd import RUNTIME_UNIT_DIR, query_systemd
 from standfast.wire.paths import PREFIX_VARIABLE
 
 ANSWER_S_MAX = 60.0
@@ -18,28 +18,22 @@ OWN_UNITS = "standfast-ask@"  # their failure only means that an update was skip
 
 def has_systemd(environ: Mapping[str, str]) -> bool:
     """Return True if this node's machine was booted with systemd."""
-    return not environ.get(PREFIX_VARIABLE) and BOOTED.is_dir()
+    return not environ.get(PREFIX_VARIABLE) and RUNTIME_UNIT_DIR.is_dir()
 
 
 def describe_boot_or_shutdown() -> str:
     """Return a reason if the machine is booting, shutting down or scheduled to shut down, otherwise ""."""
     if SCHEDULED.exists():
         return "a shutdown is scheduled"
-    if read_command_output("systemctl", "is-system-running") == "stopping":
+    if query_systemd("is-system-running") == "stopping":
         return "the node is shutting down"
     # Not "starting": that lasts as long as any job does, also one that waits for this very rollout.
-    return (
-        ""
-        if read_command_output("systemctl", "is-active", "multi-user.target") == "active"
-        else "the node is still booting"
-    )
+    return "" if query_systemd("is-active", "multi-user.target") == "active" else "the node is still booting"
 
 
 def list_failed_units() -> tuple[str, ...]:
     """Return the names of the failed systemd units, except those in OWN_UNITS."""
-    lines = read_command_output(
-        "systemctl", "list-units", "--failed", "--plain", "--no-legend", "--full"
-    ).splitlines()
+    lines = query_systemd("list-units", "--failed", "--plain", "--no-legend", "--full").splitlines()
     return tuple(line.split()[0] for line in lines if line.strip() and not line.startswith(OWN_UNITS))
 
 

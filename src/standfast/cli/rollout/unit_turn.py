@@ -11,6 +11,7 @@ from standfast.cli.rollout.cluster_client import ClusterClient
 from standfast.cli.rollout.follow import follow_rollout
 from standfast.cli.rollout.turn_checkpoint import get_checkpoint_path, read_checkpoint, write_checkpoint
 from standfast.errors import StandfastError
+from standfast.linux.systemd import query_systemd
 from standfast.wire.control.rollout import (
     BeginRollout,
     ChangeRollout,
@@ -27,10 +28,7 @@ PAUSE_S = 1.0  # polling interval while another node has its turn
 
 def is_outside_cluster(environ: Mapping[str, str]) -> bool:
     """Return True if this node left the cluster cleanly or never joined it."""
-    return (
-        machine.has_systemd(environ)
-        and machine.read_command_output("systemctl", "is-active", "standfastd") == "inactive"
-    )
+    return machine.has_systemd(environ) and query_systemd("is-active", "standfastd") == "inactive"
 
 
 def drain_before_systemd_unit(cluster: ClusterClient, order: RolloutOrder, out: TextIO) -> None:

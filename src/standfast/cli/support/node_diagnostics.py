@@ -61,7 +61,7 @@ LOG_FILES = (
 def collect_logs(prefix: str, since_s: int, chars_max: int) -> dict[str, str]:
     """Return the end of each log by the name of its file, or why there is none; `since_s` is Unix time."""
     found: dict[str, str] = {}
-    if not prefix and fact_gathering.BOOTED.is_dir():
+    if not prefix and fact_gathering.RUNTIME_UNIT_DIR.is_dir():
         found["journal.txt"] = read_journal(since_s, chars_max)
     for path in _find_log_files(prefix):
         try:
