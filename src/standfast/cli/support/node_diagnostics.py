@@ -26,6 +26,7 @@ from standfast.conf.syntax.document import Document
 from standfast.conf.syntax.parse import BYTES_MAX, parse_or_report
 from standfast.errors import StandfastError
 from standfast.linux.programs import SYSTEM_PATH, run_program
+from standfast.linux.systemd import RUNTIME_UNIT_DIR
 from standfast.operations.daemon_client import make_daemon_client
 from standfast.this_machine.conf_file import read_file
 from standfast.wire.control.support import SupportFile, take_last_lines
@@ -61,7 +62,7 @@ LOG_FILES = (
 def collect_logs(prefix: str, since_s: int, chars_max: int) -> dict[str, str]:
     """Return the end of each log by the name of its file, or why there is none; `since_s` is Unix time."""
     found: dict[str, str] = {}
-    if not prefix and fact_gathering.RUNTIME_UNIT_DIR.is_dir():
+    if not prefix and RUNTIME_UNIT_DIR.is_dir():
         found["journal.txt"] = read_journal(since_s, chars_max)
     for path in _find_log_files(prefix):
         try:
