@@ -10,6 +10,8 @@ from standfast.cluster.explanation.status import build_cluster_status
 from standfast.cluster.maintenance.local_mode import get_maintenance
 from standfast.cluster.participant import Participant
 from standfast.cluster.participant_events import Event
+from standfast.cluster.replication.feature_level import Requirement, describe_unmet_requirement
+from standfast.cluster.replication.releases import get_min_protocol_for_type
 from standfast.cluster.state import (
     OperatorRequest,
 )
@@ -211,6 +213,11 @@ class CallHandler:
         build_request = CALL_POLICIES[type(call)].build_request
         assert build_request is not None
         request = build_request(call, self.requests.allocate_id(), self._nodeid)
+        state = self._context.get_participant().session.state
+        needed = Requirement(get_min_protocol_for_type(request), "this request")
+        if state and (unmet := describe_unmet_requirement(needed, state)):
+            reply(control.Failure(code="upgrade-needed", text=unmet))
+            return
         self.requests.submit(request, lambda outcome: reply(build_acknowledgement(outcome)))
 
     def _ask_node(self, call: GetObjections | InspectStorage, reply: ReplyCallback) -> None:
