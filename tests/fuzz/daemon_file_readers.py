@@ -20,13 +20,13 @@ from standfast.cluster.store.durable_store import (
 from standfast.decoding import UnreadableError
 from standfast.errors import RefusedError
 from standfast.fencing.two_node_race import RaceHistory
+from standfast.linux import files
 from standfast.node.agents import metadata_query, running_agents
 from standfast.node.daemon import watchdog_keeper
 from standfast.node.fencing import fencelog, race
 from standfast.node.files import (
     boot_and_epoch,
     event_history,
-    files,
     ledger,
     liveness_file,
     lock_holders,

@@ -7,7 +7,7 @@ from standfast.alerting.alerts import Alert, News
 from standfast.alerting.mail_message import format_body
 from standfast.alerting.webhook_formats import format_text
 from standfast.ledger.absences import find_absences
-from standfast.ledger.tests import nights
+from standfast.ledger.tests import small_ledgers
 from standfast.ledger.tests.small_ledgers import START_MS, night
 from standfast.monitoring.daemon_poll import PollResult
 from standfast.monitoring.node_notifications import NodeAlertState, list_occurrences, update_alert_state
@@ -122,13 +122,13 @@ def test_uncertain_outage_is_reported_as_a_range() -> None:
 
 
 def test_crash_loop_is_one_event() -> None:
-    lines = [nights.started(0, "service:web", "vapp1")]
+    lines = [small_ledgers.started(0, "service:web", "vapp1")]
     for at_s in (10, 13, 16, 100):
         lines += [
             (at_s, "service.recoverable", "service:web", {"node": "vapp1", "text": "status check failed"}),
             (at_s + 1, "service.started", "service:web", {"node": "vapp1"}),
         ]
-    assert [one.until_ms - START_MS for one in list_occurrences(nights.told(*lines), 0)] == [
+    assert [one.until_ms - START_MS for one in list_occurrences(small_ledgers.told(*lines), 0)] == [
         11_000,
         101_000,
     ]
@@ -144,7 +144,7 @@ def test_crash_loop_is_one_event() -> None:
     ],
 )
 def test_requested_stop_of_a_node_sends_no_outage_alert(event, subject, alerts) -> None:
-    lines = nights.told(
+    lines = small_ledgers.told(
         (0, "member.online", "vapp1", {}),
         (1, "service.started", "service:web", {"node": "vapp1"}),
         (10, event, subject, {}),
@@ -155,7 +155,7 @@ def test_requested_stop_of_a_node_sends_no_outage_alert(event, subject, alerts) 
 
 
 def test_failback_sends_no_outage_alert() -> None:
-    lines = nights.told(
+    lines = small_ledgers.told(
         (1, "service.started", "service:web", {"node": "vapp1"}),
         (10, "member.online", "vapp2", {}),
         (11, "service.stopping", "service:web", {"node": "vapp1", "cause": Cause(CauseKind.NODE, "vapp2")}),
