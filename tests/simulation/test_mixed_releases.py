@@ -29,7 +29,7 @@ ORDERS = list(permutations((1, 2, 3)))
 RELEASED_FAMILIES = [
     family
     for family in ScenarioFamily
-    if family not in ("watchdog", "qdisk", "locks", "clones", "maintenance", "replication")
+    if family not in ("watchdog", "qdisk", "locks", "clones", "maintenance", "replication", "probe")
 ]
 SEEDS = int(os.environ.get("STANDFAST_MIXED_SEEDS", "8"))  # for each kind and set of releases
 SETTING = ("nodes 1 2 3", "service web", "service db", "service mail depend=db")

@@ -16,6 +16,7 @@ from standfast.devtools.simulation.rules.relations import find_related
 from standfast.ids import NodeId, ServiceName
 from standfast.services.state.record import ServiceRecord, ServiceState
 from standfast.wire.bans import make_ban_name
+from standfast.wire.protocol_versions import UNIT_PLACEMENT_SINCE
 
 _Running = tuple[ServiceName, bool, NodeId]  # a service, whether it is its primary role, and the node
 IsDefective = Callable[[ServiceName, NodeId], bool]
@@ -82,7 +83,8 @@ class FinalPlacement:
     def _could_move_leaders(self, follower: ServiceName, nodeid: NodeId, is_defective: IsDefective) -> bool:
         """Return True if a stopped follower and its leaders would all work on this node, where none has failed before."""
         service = self._services[get_configured_name(follower)]
-        if service.clone is not None:
+        # Beside an earlier release, the cluster must place services as that release does, which moves no leader.
+        if service.clone is not None or self._state.protocol < UNIT_PLACEMENT_SINCE:
             return False
         unit = self._find_unit(service.name)
         moved = [one for one in self._running if one[:2] in unit]
