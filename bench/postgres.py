@@ -86,6 +86,7 @@ class Comparison:
 
     def measure_node(self, phase_s: float, *, has_probe: bool = False) -> dict[str, float]:
         """Cut the power of the node that has both primaries."""
+        self.wait_for_roles(self.standfast)  # the previous victim may still be starting
         self.standfast.set_power_probe(is_on=has_probe)
         victim, ours = (self.wait_for_roles(system)[0] for system in self.systems)
         if ours != victim:

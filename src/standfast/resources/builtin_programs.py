@@ -110,7 +110,7 @@ HOOK = AgentDeclaration(
     module="servers.hook",
     shortdesc="Commands with a deadline that run after the service starts and before it stops",
     parameters=(
-        Parameter("name", "A name for the hook", primary=True, unique=True, required=True),
+        declare_name_parameter("A name for the hook", unique=True),
         Parameter("after_start", "Absolute path and arguments; no shell is used", reconfig=True),
         Parameter("before_stop", "Absolute path and arguments; no shell is used", reconfig=True),
         Parameter(

@@ -28,6 +28,7 @@ def _locate_marker(env: Mapping[str, str]) -> Path:
 
 
 def _start(env: Mapping[str, str], out: TextIO) -> None:
+    contract.require_parameter(env, "name", "pgbouncer")
     if not _locate_marker(env).exists():
         contract.write_file_atomically(_locate_marker(env), b"")
         _run_hook(env, "after_start", out)
