@@ -12,7 +12,16 @@ def test_commands_run_only_where_the_service_starts_and_stops(tmp_path: Path, se
     commands = {name: f"/bin/sh -c 'echo {name} >>{log}'" for name in ("after_start", "before_stop")}
     operations = ("stop", "status", "start", "start", "status", "stop", "stop", "status")
 
-    assert [bench.agent("hook", one, name="pooler", **commands)[0] for one in operations] == [0, 7, 0, 0, 0, 0, 0, 7]
+    assert [bench.agent("hook", one, name="pooler", **commands)[0] for one in operations] == [
+        0,
+        7,
+        0,
+        0,
+        0,
+        0,
+        0,
+        7,
+    ]
     assert log.read_text().split() == ["after_start", "before_stop"]
 
 
@@ -23,7 +32,9 @@ def test_failures_and_missed_deadlines_are_only_reported(tmp_path: Path, server:
         "before_stop": f"/bin/sh -c 'sleep 600 & echo $! >{pid}; wait'",
         "deadline": "1",
     }
-    (started, first), (stopped, second) = (bench.agent("hook", one, name="pooler", **commands) for one in ("start", "stop"))
+    (started, first), (stopped, second) = (
+        bench.agent("hook", one, name="pooler", **commands) for one in ("start", "stop")
+    )
 
     assert (started, stopped) == (0, 0)
     assert "exited with status 3: not paused; run the command" in first
