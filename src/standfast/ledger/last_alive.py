@@ -41,6 +41,7 @@ class LastAliveIndex:
         self._stops: dict[tuple[str, str], list[int]] = defaultdict(list)  # local stops, by service and node
         self._begun: dict[str, list[int]] = defaultdict(list)  # starts of each service
         self._woke: dict[str, list[LedgerLine]] = defaultdict(list)
+        reports: dict[tuple[str, int], list[LedgerLine]] = defaultdict(list)  # by reporter and time
         self._missed = _index_contact_losses(lines)
         for line in lines:
             if line.event == WOKE:
@@ -53,6 +54,15 @@ class LastAliveIndex:
                 self._begun[line.subject].append(line.at_ms)
             elif line.event == STOPPED_ALONE:
                 self._stops[line.subject, line.node].append(line.at_ms)
+            elif line.event == MISSED:
+                reports[line.node, line.at_ms].append(line)
+        self._prolonged: dict[str, list[LedgerLine]] = defaultdict(
+            list
+        )  # detections that a reboot has delayed
+        for report in reports.values():
+            if any(map(self._has_rebooted_meanwhile, report)):
+                for line in report:
+                    self._prolonged[line.subject].append(line)
 
     def estimate_stop_time(
         self, service: str, node: str, assumed: ServiceEndTime, since_ms: int = 0, lost_ms: int | None = None
@@ -74,6 +84,21 @@ class LastAliveIndex:
         has_begun = place < len(starts) and starts[place].at_ms <= until_ms
         return has_begun or (fenced_ms is not None and fenced_ms <= until_ms)
 
+    def _has_rebooted_meanwhile(self, missed: LedgerLine) -> bool:
+        """Return True if a node that was reported as missing was already running again after a power loss."""
+        starts = self._starts[missed.subject]
+        place = bisect_left(starts, missed.at_ms, key=_at_ms)
+        return any(
+            one.unsure_ms and one.at_ms < missed.at_ms + REBOOT_MS for one in starts[place : place + 1]
+        )
+
+    def _allow_for_second_round(self, node: str, end: ServiceEndTime) -> ServiceEndTime:
+        """Widen the uncertainty if a rebooted node restarted corosync's consensus timeout, which delays all losses."""
+        for missed in self._prolonged.get(node, ()):
+            if abs(end.at_ms - missed.at_ms) <= missed.silent_ms + SOON_MS:
+                return ServiceEndTime(end.at_ms, end.unsure_ms + missed.silent_ms)
+        return end
+
     def _find_missed_heartbeats(self, node: str, since_ms: int, at_ms: int) -> ServiceEndTime | None:
         """Return when the node fell silent, if that silence began after `since_ms` and covers `at_ms`."""
         missed = (m for m in self._missed.get(node, ()) if m.end.at_ms >= since_ms)
@@ -83,7 +108,7 @@ class LastAliveIndex:
         self, service: str, node: str, assumed: ServiceEndTime, since_ms: int, lost_ms: int | None
     ) -> ServiceEndTime:
         heard = self._find_missed_heartbeats(node, since_ms, assumed.at_ms)
-        assumed = heard or assumed
+        assumed = self._allow_for_second_round(node, heard or assumed)
         from_ms = max(assumed.at_ms - assumed.unsure_ms, since_ms)
         starts = self._starts[node]
         place = bisect_left(starts, from_ms, key=_at_ms)
@@ -114,8 +139,6 @@ class LastAliveIndex:
             last_ms = min(last_ms, assumed.at_ms)
             # If the cluster logged the absence late, the node's own heartbeat record dates it.
             is_early = lost_ms is None and heard is None and alive_ms < from_ms - SOON_MS
-            if heard is not None and back.at_ms < heard.at_ms + REBOOT_MS:
-                from_ms -= heard.unsure_ms  # it returned in time to restart corosync's consensus timeout
             alive_ms = max(alive_ms, since_ms if is_early else from_ms)
         return ServiceEndTime(last_ms, max(0, last_ms - alive_ms))
 

@@ -371,3 +371,16 @@ def test_node_that_reboots_while_it_is_being_missed_delays_the_detection() -> No
         own(33.9, "quorum.regained", "vapp3", "vapp3"),
     )
     assert spans(RUNS, *lines, started(35, DB, "vapp3")) == [(30.5, 35, 10.7)]
+
+
+def test_node_that_reboots_delays_the_detection_of_another_one_too() -> None:
+    lines = (
+        own(30.2, MISSED, "vapp1", "vapp3", silent_ms=6600, unsure_ms=300),
+        own(30.2, MISSED, "vapp2", "vapp3", silent_ms=6600, unsure_ms=300),
+        own(33.8, DAEMON_STARTED, "vapp2", "vapp2", took_ms=14_000, unsure_ms=14_000),
+        own(33.9, "quorum.regained", "vapp3", "vapp3"),
+        lost(34),
+        own(34, MISSED, "vapp1", "vapp3", silent_ms=10_400, unsure_ms=300),
+    )
+    ((from_s, _, unsure_s),) = spans(RUNS, *lines, started(36, DB, "vapp3"))
+    assert from_s - unsure_s <= 20 <= from_s
