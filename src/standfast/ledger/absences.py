@@ -46,7 +46,10 @@ def find_absences(
     uncertainty_ms: dict[tuple[str, int], int] = {}  # by node and start of the absence
     for line in lines:
         node = line.subject
-        if line.event == "daemon.ended":
+        if line.event in (
+            "corosync.gone",
+            "daemon.ended",
+        ):  # without corosync, a daemon only stops its services
             exited_ms.setdefault(node, line.at_ms)
         elif line.event == "member.online":
             exited_ms.pop(node, None)
@@ -76,7 +79,7 @@ def find_absences(
             # If the node took quorum with it, the others record that only when they have quorum again.
             away[node] = exited_ms.get(node, line.at_ms), line
         elif line.event == DAEMON_STARTED and line.took_ms:
-            away[node] = line.at_ms - line.took_ms, line
+            away[node] = min(line.at_ms - line.took_ms, exited_ms.get(node, line.at_ms)), line
     found.extend(_build_absence(line, from_ms, None, lines) for from_ms, line in away.values())
     found = [replace(one, unsure_ms=uncertainty_ms.get((one.node, one.from_ms), 0)) for one in found]
     return tuple(_add_unmonitored_services(sorted(found, key=attrgetter("from_ms")), lines, told, until_ms))

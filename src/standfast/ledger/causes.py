@@ -118,9 +118,17 @@ def _find_service_cause(line: LedgerLine, lines: Sequence[LedgerLine], at: int) 
             return change
     if recorded is not None and (own is None or recorded > own):
         return recorded
+    if recorded is not None and _has_waited_for_start(line, lines[recorded], lines[own or 0]):
+        return recorded
     if kind is not None and own is not None and lines[own].event != "service.started":
         return own
     return infer_service_cause(line, lines, at, own)
+
+
+def _has_waited_for_start(line: LedgerLine, cause: LedgerLine, own: LedgerLine) -> bool:
+    """Return True for a move that a change of standby called for while the service was still starting."""
+    is_standby = cause.event in ("node.drained", "node.undrained")
+    return is_standby and own.event == "service.started" and line.at_ms - cause.at_ms <= REACTION_MS
 
 
 def _find_start_trigger(

@@ -53,10 +53,21 @@ def _find_unobserved_stop_cause(
     for n in (n for n in range(started + 1, at) if lines[n].subject == node):
         if (found is None or was_harmless) and _is_stop_cause(lines[n], line):
             found, was_harmless = n, False
+        elif found is not None and _has_returned_unfenced(lines, found, n):
+            found = n
         elif found is not None and lines[n].event == "member.online":
             # Services outlast a restart of the daemon, so a later event is the better explanation.
             was_harmless = lines[found].event == DAEMON_STARTED and not lines[found].unsure_ms
     return found
+
+
+def _has_returned_unfenced(lines: Sequence[LedgerLine], awaited: int, back: int) -> bool:
+    """Return True if a node that was absent at the cluster's start has started its daemon before any fencing began."""
+    if (lines[awaited].event, lines[back].event) != ("fence.awaited", DAEMON_STARTED):
+        return False
+    return not any(
+        one.event == "fence.began" and one.subject == lines[back].subject for one in lines[awaited:back]
+    )
 
 
 def _is_stop_cause(earlier: LedgerLine, line: LedgerLine) -> bool:

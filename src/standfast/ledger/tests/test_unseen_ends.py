@@ -1,5 +1,6 @@
 """Interruptions whose beginning nobody saw: what nodes tell later dates them."""
 
+from standfast.ledger.absences import find_absences
 from standfast.ledger.causes import trace_causes
 from standfast.ledger.interruptions import MISSED_MS, find_interruptions
 from standfast.ledger.sentences import describe_root_cause
@@ -384,3 +385,39 @@ def test_node_that_reboots_delays_the_detection_of_another_one_too() -> None:
     )
     ((from_s, _, unsure_s),) = spans(RUNS, *lines, started(36, DB, "vapp3"))
     assert from_s - unsure_s <= 20 <= from_s
+
+
+def explain_last_outage(*entries: Entry) -> str:
+    lines = told(*entries)
+    return describe_root_cause(trace_causes(find_interruptions(lines)[-1].first, lines))
+
+
+def test_wait_for_a_node_that_returns_unfenced_is_not_why_its_services_had_stopped() -> None:
+    lines = (
+        (30.0, "fence.awaited", "vapp1", {"text": "it was absent when the cluster started"}),
+        own(31, DAEMON_STARTED, "vapp1", "vapp1", took_ms=12_000),
+        (31.5, "member.online", "vapp1", {}),
+        (32.0, "service.starting", DB, {"node": "vapp2"}),
+    )
+    assert explain_last_outage(RUNS, *lines, started(33, DB, "vapp2")) == "the daemon of vapp1 started"
+
+
+def test_move_that_had_to_wait_for_a_start_is_traced_to_the_end_of_the_standby() -> None:
+    lines = (
+        (9.0, "service.starting", DB, {"node": "vapp1"}),
+        (10.0, "node.undrained", "vapp2", {}),
+        started(12, DB, "vapp1"),
+        (12.1, "service.stopping", DB, {"node": "vapp1", "cause": Cause(CauseKind.NODE, "vapp2")}),
+    )
+    assert explain_last_outage(*lines, started(13, DB, "vapp2")) == "vapp2 was taken out of standby"
+
+
+def test_node_is_absent_from_the_loss_of_corosync_although_its_daemon_exits_later() -> None:
+    lines = told(
+        RUNS,
+        own(20, "corosync.gone", "vapp1", "vapp1"),
+        own(55, "daemon.ended", "vapp1", "vapp1"),
+        own(80, DAEMON_STARTED, "vapp1", "vapp1", took_ms=25_000),
+    )
+    (absence,) = find_absences(lines, START_MS, START_MS + 90_000, ())
+    assert absence.from_ms == START_MS + 20_000
