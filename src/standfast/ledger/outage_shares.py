@@ -22,7 +22,15 @@ from standfast.ledger.line_fields import get_reason
 from standfast.ledger.sentences import describe_failure, describe_root_cause, get_requester
 from standfast.ledger.service_state import FAILURE_EVENTS, STATES, Interruption
 from standfast.ledger.unknown_time import UNSURE_MS
-from standfast.wire.ledger import RENAMED, WAIT_BEGAN, CauseKind, LedgerLine, WaitKind, find_last_index
+from standfast.wire.ledger import (
+    DAEMON_STARTED,
+    RENAMED,
+    WAIT_BEGAN,
+    CauseKind,
+    LedgerLine,
+    WaitKind,
+    find_last_index,
+)
 from standfast.wire.reasons import ReasonCode
 
 _FAULTS = FAILURE_EVENTS | {"service.failed", "member.lost", "fence.done"}
@@ -91,6 +99,7 @@ class OutageDivider:
         self._waits: dict[str, list[LedgerLine]] = defaultdict(list)
         self._faults: dict[str, list[LedgerLine]] = defaultdict(list)  # by node or configured service
         self._node_events: dict[str, list[LedgerLine]] = defaultdict(list)
+        self._power_losses = [line for line in lines if line.event == DAEMON_STARTED and line.unsure_ms]
         self._renames = {(line.at_ms, line.subject): line for line in lines if line.event == RENAMED}
         for line in lines:
             if line.event in _STANDBY_EVENTS or line.event in _PRESENCE_EVENTS:
@@ -142,7 +151,14 @@ class OutageDivider:
         waits = (_select_period(self._waits.get(name, ()), outage.first.at_ms, until_ms) for name in names)
         lost = root.subject if root.event == "member.lost" else ""
         stopped_ms, before = outage.from_ms, outage.first
-        for line in merge(outage.lines[1:], *waits, key=_get_time):
+        power_losses = _select_period(self._power_losses, outage.first.at_ms, until_ms)
+        for line in merge(outage.lines[1:], *waits, power_losses, key=_get_time):
+            if line.event == DAEMON_STARTED:
+                # If all nodes lost power during the stop, nobody has recorded that for the service.
+                if base.is_planned and (before.event, before.node) == ("service.stopping", line.subject):
+                    base = OutageShare(f"after the loss of {line.subject}", is_planned=False)
+                    yield _Turn(line.at_ms - line.silent_ms - line.unsure_ms, base)
+                continue
             if line.event == WAIT_BEGAN:
                 yield self._begin_wait(line, base, lost, stopped_ms, until_ms)
                 continue

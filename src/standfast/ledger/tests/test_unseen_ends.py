@@ -3,6 +3,7 @@
 from standfast.ledger.absences import find_absences
 from standfast.ledger.causes import trace_causes
 from standfast.ledger.interruptions import MISSED_MS, find_interruptions
+from standfast.ledger.report import build_report
 from standfast.ledger.sentences import describe_root_cause
 from standfast.ledger.service_location import locate_service
 from standfast.ledger.tests.small_ledgers import START_MS, UNANSWERED, started, told
@@ -421,3 +422,16 @@ def test_node_is_absent_from_the_loss_of_corosync_although_its_daemon_exits_late
     )
     (absence,) = find_absences(lines, START_MS, START_MS + 90_000, ())
     assert absence.from_ms == START_MS + 20_000
+
+
+def test_planned_stop_that_a_power_failure_of_all_nodes_interrupts_is_no_longer_planned() -> None:
+    lines = told(
+        RUNS,
+        (10.0, "node.drained", "vapp1", {}),
+        (10.1, "service.stopping", DB, {"node": "vapp1", "cause": Cause(CauseKind.NODE, "vapp1")}),
+        own(40, DAEMON_STARTED, "vapp1", "vapp1", took_ms=29_000, silent_ms=20_000, unsure_ms=9000),
+        started(42, DB, "vapp2"),
+    )
+    (outage,) = build_report(lines, START_MS, START_MS + 60_000).outages
+    assert [share.is_planned for share in outage.shares] == [True, False]
+    assert outage.shares[1].why == "after the loss of vapp1"
