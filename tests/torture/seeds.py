@@ -165,4 +165,6 @@ def _run_round(trial: Trial, seed: int, number: int) -> None:
         disk_faults.restore_disks(trial, rng)
     versions = dict(trial.expected.versions)  # the recovery forgets the earlier ones
     await_recovery(trial)
-    check_report(trial, began_s, versions | trial.expected.versions)
+    versions |= trial.expected.versions
+    # After the recovery, a version above the active one was submitted and never took effect.
+    check_report(trial, began_s, {n: one for n, one in versions.items() if n <= trial.expected.acknowledged})

@@ -158,7 +158,8 @@ class OutageDivider:
                 if base.is_planned and (before.event, before.node) == ("service.stopping", line.subject):
                     base = OutageShare(f"after the loss of {line.subject}", is_planned=False)
                     yield _Turn(line.at_ms - line.silent_ms - line.unsure_ms, base)
-                continue
+                if line not in outage.lines:
+                    continue
             if line.event == WAIT_BEGAN:
                 yield self._begin_wait(line, base, lost, stopped_ms, until_ms)
                 continue
