@@ -10,6 +10,7 @@ from functools import partial
 from pathlib import Path
 from typing import NoReturn, TextIO, TypeVar
 
+from standfast.linux.file_replacement import replace_file, sync_directory
 from standfast.linux.waiting import retry
 from standfast.resources.builtin import BUILTIN_AGENTS, render_metadata
 from standfast.resources.value_rules import ParameterRole
@@ -187,22 +188,10 @@ def locate_resource_run_file(env: Mapping[str, str], category: str) -> Path:
 def write_file_atomically(path: Path, data: bytes, *, durable: bool = False) -> None:
     """Replace a file atomically, creating its directory if needed. `durable` also fsyncs both. Raises OSError."""
     path.parent.mkdir(parents=True, exist_ok=True)
-    new = path.with_name(f"{path.name}.new")
-    new.write_bytes(data)
+    replace_file(path, data, mode=0o644, sync=durable)
     if durable:
-        _sync_path(new)
-    new.replace(path)
-    if durable:
-        _sync_path(path.parent)
-        _sync_path(path.parent.parent)
-
-
-def _sync_path(path: Path) -> None:
-    descriptor = os.open(path, os.O_RDONLY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)
+        sync_directory(path.parent)
+        sync_directory(path.parent.parent)
 
 
 def build_helper_environment(env: Mapping[str, str], helper: str) -> dict[str, str]:

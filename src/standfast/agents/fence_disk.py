@@ -1,6 +1,5 @@
 """fence_disk: writes a reset message to a node's slot on shared disks, and waits until the node must have reset."""
 
-import time
 from functools import partial
 
 from msgspec.structs import replace
@@ -11,6 +10,7 @@ from standfast.agents.fence.fence_agent import FenceError, FenceOption, Options
 from standfast.agents.fence_watchdog import UNDECIDED, WAIT, WATCHDOG_TIMEOUT
 from standfast.errors import StandfastError
 from standfast.linux.child_call import call_in_child
+from standfast.linux.waiting import pause
 
 NODE = FenceOption("nodename", "n", "Name of the node; set by the daemon")
 AGENT = fence_agent.FenceAgentMetadata(
@@ -39,7 +39,7 @@ def _perform_action(action: str, options: Options, streams: fence_agent.Streams)
         raise FenceError(UNDECIDED)
     node, wait_s = options[NODE.name], fence_agent.read_seconds_option(options, WAIT)
     if action != "monitor":
-        time.sleep(fence_agent.read_seconds_option(options, fence_agent.DELAY))
+        pause(fence_agent.read_seconds_option(options, fence_agent.DELAY))
     try:
         failure = call_in_child(partial(_access_disks, action, options))
     except StandfastError as error:
@@ -49,7 +49,7 @@ def _perform_action(action: str, options: Options, streams: fence_agent.Streams)
     if action == "monitor":
         log_line(streams.out, f"{node} watches the disks, and is reset within {wait_s:.0f} s of a message")
     else:
-        time.sleep(wait_s)
+        pause(wait_s)
         log_line(streams.out, f"Success: the message for {node} was stored {wait_s:.0f} s ago")
     return fence_agent.FenceExit.SUCCESS
 

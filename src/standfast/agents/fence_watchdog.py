@@ -4,13 +4,13 @@ The daemon passes that time as `wait`, but only if the node's watchdog was armed
 Without `wait` the agent fails, because waiting alone fences nothing. See docs/operate/fencing.md.
 """
 
-import time
 from functools import partial
 
 from msgspec.structs import replace
 
 from standfast.agents.contract import log_line
 from standfast.agents.fence import fence_agent
+from standfast.linux.waiting import pause
 
 UNDECIDED = "a quorate cluster must decide the fencing; on one of its members, run: standfast fence node NODE"
 _OFF = replace(fence_agent.ACTION, default="off")
@@ -55,7 +55,7 @@ def _perform_action(action: str, options: fence_agent.Options, streams: fence_ag
     if action == "monitor":
         log_line(streams.out, f"{node} is reset by its watchdog within {wait_s:.0f} s")
         return fence_agent.FenceExit.SUCCESS
-    time.sleep(wait_s)
+    pause(wait_s)
     log_line(
         streams.out, f"Success: {wait_s:.0f} s have passed, after which the watchdog of {node} has reset it"
     )

@@ -28,12 +28,12 @@ from standfast.agents.catalogue import RESOURCE_AGENTS, load_agent
 from standfast.agents.contract import Exit, log_line, run_catching_errors
 from standfast.agents.fence.fence_agent import FenceMain, Streams
 from standfast.decoding import UnreadableError
+from standfast.linux.files import replace_file_or_symlink
 from standfast.linux.process_table import read_start_time
 from standfast.wire.agent_calls import (
     CHECKS,
     DESCRIPTORS,
     LOOK_AROUND,
-    NO_ROOM,
     PACKET_BYTES_MAX,
     RUNS_MAX,
     AgentExited,
@@ -288,7 +288,7 @@ def _run(request: RunAgent, call: Callable[[], int]) -> int:
     os.environ.update(request.environment)
     if request.pid_file:
         try:
-            _write_pid_file(Path(request.pid_file))
+            replace_file_or_symlink(Path(request.pid_file), f"{os.getpid()} {read_start_time(os.getpid())}")
         except OSError as error:
             log_line(
                 sys.stderr,
@@ -297,25 +297,6 @@ def _run(request: RunAgent, call: Callable[[], int]) -> int:
             if request.operation not in CHECKS:  # checks change nothing, so they need no tracking
                 return Exit.SHORT
     return call()
-
-
-def _write_pid_file(path: Path) -> None:
-    """Write this process's PID and start time atomically."""
-    text = f"{os.getpid()} {read_start_time(os.getpid())}"
-    beside = path.with_name(f"{path.name}.{os.getpid()}")
-    try:
-        try:
-            beside.write_text(f"{text}\n")
-        except OSError as failure:
-            if failure.errno not in NO_ROOM:
-                raise
-            beside.unlink()
-            beside.symlink_to(text)
-        beside.replace(path)
-    except OSError:
-        with contextlib.suppress(OSError):
-            beside.unlink()
-        raise
 
 
 def _open_standard_stream(descriptor: int, mode: str) -> TextIO:

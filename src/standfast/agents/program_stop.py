@@ -36,6 +36,7 @@ from standfast.linux.process_table import (
     describe_processes,
     read_start_time,
 )
+from standfast.linux.waiting import pause
 
 FAILED_S = 20.0  # exit timeout for the processes of a resource that has already failed
 KILL_S_MAX = 10.0  # how long the kernel may take to end killed processes
@@ -100,7 +101,7 @@ class ProcessStopper:
             self._seen_at = now
         if now >= self._kill_at or now >= self._seen_at + self._held_s:
             return False
-        time.sleep(min(self._pause_s, self._kill_at - now))
+        pause(min(self._pause_s, self._kill_at - now))
         self._pause_s = min(2 * self._pause_s, POLL_S)
         return True
 

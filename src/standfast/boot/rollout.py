@@ -17,6 +17,7 @@ from standfast.boot.site.settings import BootNode, Site
 from standfast.boot.stages import FAILED, JOINED, STAGES, read_boots
 from standfast.decoding import UnreadableError
 from standfast.errors import StandfastError
+from standfast.linux.waiting import pause
 from standfast.wire.control.protocol import Status
 from standfast.wire.control.rollout import RESUME_HINT, SETTLE_S, WAIT_S_MAX, resolve_rollout_state
 from standfast.wire.management import rolling_reboot
@@ -172,7 +173,7 @@ class _NodeReboot(Struct, eq=False):
                     shown.add(stage.word)
                     self._report(text)
             yield
-            time.sleep(POLL_S)
+            pause(POLL_S)
 
 
 def _make_error(text: str) -> StandfastError:

@@ -115,7 +115,7 @@ class Lock:
                 self._disconnect()
                 if left_s == 0 or time.monotonic() > connected_s + SILENCE_S_MAX:
                     raise
-            time.sleep(RETRY_S)
+            time.sleep(RETRY_S)  # noqa: TID251 - the client imports only the standard library
 
     def _send_release(self) -> bool:
         """Begin the release, and return True if a daemon is connected that can confirm it."""
@@ -133,7 +133,7 @@ class Lock:
                 answer = self._receive()
             except DaemonUnavailableError:
                 self._disconnect()
-                time.sleep(RETRY_S)
+                time.sleep(RETRY_S)  # noqa: TID251 - the client imports only the standard library
                 answer = None
             except ClientError as error:
                 answer = {"type": "failure", "text": str(error)}

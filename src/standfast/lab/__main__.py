@@ -3,7 +3,6 @@
 import os
 import signal
 import sys
-import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import TextIO
@@ -18,6 +17,7 @@ from standfast.lab.client_protocol import DaemonAction, DiskState
 from standfast.lab.cluster import Lab, LabOptions, wait_until_ready
 from standfast.lab.layout import CORE, NODES_MAX, default_directory
 from standfast.lab.text import render_status
+from standfast.linux.waiting import pause
 
 _FOLLOW_S = 0.1
 _KEPT_VARIABLES = ("TERM", "COLORTERM", "LANG", "LC_ALL", "LC_CTYPE", "NO_COLOR")
@@ -214,7 +214,7 @@ def _logs(options: Invocation, lab: Lab, out: TextIO) -> int:
             out.flush()
             if not options.follow or not running:
                 return 0
-            time.sleep(_FOLLOW_S)
+            pause(_FOLLOW_S)
 
 
 @Command(f"{PROGRAM} down")

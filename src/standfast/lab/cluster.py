@@ -19,6 +19,7 @@ from standfast.ids import NodeId
 from standfast.lab import channel, client_protocol, layout, remote_command, starting
 from standfast.lab.client_protocol import AddressEvent, DaemonAction, DiskState, LabStatus
 from standfast.lab.layout import CORE, LabLayout, LabPaths, Network
+from standfast.linux.waiting import poll
 from standfast.node.corosync.corosync_process import find_corosync_executable
 from standfast.wire.control.protocol import Status
 
@@ -357,7 +358,7 @@ def wait_until_ready(lab: Lab, timeout_s: float = READY_S_MAX) -> str:
     names = [machine.name for machine in lab.layout().machines]
     deadline = time.monotonic() + timeout_s
     for name in names:
-        while True:
+        for _ in poll(deadline - time.monotonic(), _POLL_S):
             status = read_status(lab, name, max(1.0, deadline - time.monotonic()))
             if status is not None:
                 own = [node for node in status.nodes if node.name in names]
@@ -365,9 +366,8 @@ def wait_until_ready(lab: Lab, timeout_s: float = READY_S_MAX) -> str:
                     break
                 if not status.quorate and len(own) * 2 <= len(status.nodes) and all(n.online for n in own):
                     return f"no quorum with {len(own)} of {len(status.nodes)} nodes"
-            if time.monotonic() > deadline:
-                return f"{name} is not ready after {timeout_s:.0f} s"
-            time.sleep(_POLL_S)
+        else:
+            return f"{name} is not ready after {timeout_s:.0f} s"
     return ""
 
 

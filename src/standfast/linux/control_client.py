@@ -10,6 +10,7 @@ from contextlib import ExitStack, suppress
 from standfast.decoding import UnreadableError
 from standfast.errors import StandfastError, UnreachableError
 from standfast.linux.process_table import read_start_time
+from standfast.linux.waiting import pause
 from standfast.wire.control.protocol import (
     LINE_BYTES_MAX,
     PROTOCOL_VERSION,
@@ -99,7 +100,7 @@ def connect_to_daemon(connection: socket.socket, path: str, deadline: float | No
             with suppress(BlockingIOError):
                 connection.connect(path)
                 return
-            time.sleep(_CONNECT_RETRY_S)
+            pause(_CONNECT_RETRY_S)
 
 
 def parse_answer(line: bytes, source: str = "control socket") -> Answer:

@@ -37,6 +37,18 @@ def replace_file_durably(path: Path, data: bytes, *, mode: int = 0o600) -> None:
     sync_directory(path.parent)
 
 
+def replace_symlink(path: Path, target: Path | str) -> None:
+    """Replace a file with a symbolic link atomically. Raises OSError."""
+    temporary = path.with_name(f".{path.name}.{os.getpid()}")
+    remove_file(temporary)
+    temporary.symlink_to(target)
+    try:
+        temporary.replace(path)
+    except OSError:
+        remove_file(temporary)
+        raise
+
+
 def remove_file(path: Path) -> None:
     """Remove the file if it is there and can be removed."""
     with suppress(OSError):

@@ -15,10 +15,11 @@ from standfast.decoding import from_json
 from standfast.linux.file_replacement import (
     open_descriptor,
     replace_file,
+    replace_symlink,
     sync_directory,
     write_file,
 )
-from standfast.wire.agent_calls import NO_ROOM
+from standfast.wire.agent_calls import LINK_BYTES_MAX, NO_ROOM
 
 _AT_FDCWD = -100
 _RENAME_EXCHANGE = 2
@@ -76,6 +77,19 @@ def replace_or_overwrite_file(path: Path, data: bytes) -> None:
             os.ftruncate(descriptor, written)
         if written < len(data):
             raise
+
+
+def replace_file_or_symlink(path: Path, line: str) -> None:
+    """Replace a file of one line atomically. Raises OSError.
+
+    On a full disk, a short line is stored as the target of a symbolic link, which needs no disk block.
+    """
+    try:
+        replace_file(path, f"{line}\n".encode())
+    except OSError as failure:
+        if failure.errno not in NO_ROOM or len(os.fsencode(line)) > LINK_BYTES_MAX:
+            raise
+        replace_symlink(path, line)
 
 
 def replace_by_spare(path: Path, data: bytes) -> None:

@@ -5,10 +5,10 @@ They inherit two markers, because programs commonly drop one of them: an environ
 
 import os
 import signal
-import time
 from contextlib import suppress
 
 from standfast.linux.process_table import read_proc_file, scan_other_processes
+from standfast.linux.waiting import pause
 
 POLL_S = 0.02
 CLEAN_SCANS = 2  # one scan can miss the child of a process that forks and exits meanwhile
@@ -35,7 +35,7 @@ def kill_marked_processes(claim_id: str, known: dict[int, str]) -> bool:
                 os.kill(stat.pid, signal.SIGKILL)
         if found:
             return False
-        time.sleep(POLL_S)
+        pause(POLL_S)
     return True
 
 

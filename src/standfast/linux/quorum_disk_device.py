@@ -15,6 +15,7 @@ from standfast.linux.block_device import (
     list_devices,
     require_suitable_disk,
 )
+from standfast.linux.waiting import pause
 from standfast.wire import quorum_disk as layout
 from standfast.wire.quorum_disk import NODE_IDS, Header, StatusBlock
 
@@ -233,7 +234,7 @@ def _require_idle(disk: DirectDisk) -> None:
         StatusBlock()
     }:
         return
-    time.sleep(layout.compute_activity_wait_s(before.values()))
+    pause(layout.compute_activity_wait_s(before.values()))
     if writers := [str(nodeid) for nodeid, block in read_blocks(disk).items() if block != before[nodeid]]:
         raise DiskError(
             f"{disk.device.path} is in use as a quorum disk by node ID {', '.join(writers)}; "

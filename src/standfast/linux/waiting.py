@@ -1,10 +1,15 @@
-"""Waits with a deadline for conditions that no event announces."""
+"""Waits for conditions that no event announces. A wait with a deadline uses `poll` or a function built on it."""
 
 import time
 from collections.abc import Callable, Iterator
 from typing import TypeVar
 
 _Result = TypeVar("_Result")
+
+
+def pause(duration_s: float) -> None:
+    """Sleep for a fixed delay, or between the rounds of a loop that has no fixed deadline."""
+    time.sleep(duration_s)
 
 
 def poll(limit_s: float, pause_s: float) -> Iterator[None]:

@@ -16,6 +16,7 @@ from standfast.conf.own_node import find_own_node, require_own_node
 from standfast.errors import RefusedError, StandfastError
 from standfast.ids import BootId
 from standfast.linux.systemd import DAEMON_UNIT
+from standfast.linux.waiting import pause
 from standfast.node.corosync import corosync_conf, corosync_process
 from standfast.node.corosync.running_corosync import find_corosync_process, read_corosync_identity
 from standfast.node.files.boot_and_epoch import read_boot_id
@@ -131,7 +132,7 @@ def probe_links(step: ProbeLinks) -> None:
             for endpoint, address in silent:
                 with suppress(OSError):  # a local firewall rejects it
                     endpoint.sendto(_PROBE, (address, ports[endpoint]))
-            time.sleep(PROBE_INTERVAL_S)
+            pause(PROBE_INTERVAL_S)
             while (ready := select.select(list(ports), (), (), 0)[0]) and time.monotonic() < deadline:
                 with suppress(OSError):
                     data, source = ready[0].recvfrom(64)

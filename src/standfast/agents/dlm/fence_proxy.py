@@ -7,11 +7,11 @@ import os
 import re
 import sys
 import syslog
-import time
 
 from standfast.errors import StandfastError
 from standfast.ids import NodeId
 from standfast.linux.control_client import send_daemon_request
+from standfast.linux.waiting import pause
 from standfast.wire.control.fencing import ConfirmFenced
 from standfast.wire.control.protocol import Acknowledged, Failure
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
@@ -47,7 +47,7 @@ def main() -> int:
         if isinstance(answer, Failure) and answer != logged:
             syslog.syslog(f"lock recovery is waiting: {answer.text}")
             logged = answer
-        time.sleep(POLL_S)
+        pause(POLL_S)
 
 
 if __name__ == "__main__":

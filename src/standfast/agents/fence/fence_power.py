@@ -6,7 +6,7 @@ from typing import Protocol
 
 from standfast.agents.contract import log_line
 from standfast.agents.fence import fence_agent
-from standfast.linux.waiting import wait_until
+from standfast.linux.waiting import pause, wait_until
 
 POLL_MS = 100  # interval between power state queries
 
@@ -67,10 +67,10 @@ def perform_power_action(
         case "on":
             _ensure_power_state(device, plug, Power.ON, options, streams)
         case "off":
-            time.sleep(fence_agent.read_seconds_option(options, fence_agent.DELAY))
+            pause(fence_agent.read_seconds_option(options, fence_agent.DELAY))
             _ensure_power_state(device, plug, Power.OFF, options, streams)
         case "reboot":
-            time.sleep(fence_agent.read_seconds_option(options, fence_agent.DELAY))
+            pause(fence_agent.read_seconds_option(options, fence_agent.DELAY))
             _reboot(device, plug, options, streams)
         case _:
             raise fence_agent.FenceError(f"Unrecognised action '{action}'")

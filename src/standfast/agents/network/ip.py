@@ -30,7 +30,7 @@ from standfast.agents.network.iproute import add_address, remove_address
 from standfast.agents.network.kernel_interfaces import interfaces
 from standfast.agents.network.neighbours import REPEAT_GAPS_MS, link_of
 from standfast.linux.icmp_echo import answers_echo
-from standfast.linux.waiting import wait_until
+from standfast.linux.waiting import pause, wait_until
 from standfast.this_machine.own_configuration import (
     is_primary_address,
     is_vip_without_static_address,
@@ -170,7 +170,7 @@ def _stop(env: Mapping[str, str], out: TextIO) -> None:
         )
     _remove_address_marker(env, address)
     # Differs from rgmanager: no default pause of 10 s, which only delays the failover.
-    time.sleep(min(contract.read_integer_parameter(env, "sleeptime"), contract.time_left_s(env)))
+    pause(min(contract.read_integer_parameter(env, "sleeptime"), contract.time_left_s(env)))
 
 
 def _status(env: Mapping[str, str], out: TextIO) -> None:

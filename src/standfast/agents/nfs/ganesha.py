@@ -6,6 +6,7 @@ its call. A server started by an earlier release has no bus and is reloaded by a
 """
 
 import fcntl
+import os
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
@@ -22,9 +23,10 @@ from standfast.agents.nfs_common import get_state_directory, is_nfs_responding
 from standfast.agents.program_output import open_output, output_path
 from standfast.agents.programs import REPORT_BYTES_MAX
 from standfast.agents.servers import server_process
-from standfast.agents.servers.server_agent import create_config_directory, write_private_file
+from standfast.agents.servers.server_agent import create_config_directory
 from standfast.decoding import UnreadableError, from_json
 from standfast.linux.distribution import suggest_install
+from standfast.linux.file_replacement import replace_file
 from standfast.wire.paths import PREFIX_VARIABLE
 
 PROGRAM = "ganesha.nfsd"
@@ -205,14 +207,15 @@ def _apply_export(env: Mapping[str, str], out: TextIO, wanted: ServerState, numb
 
 def _write_config_and_state(env: Mapping[str, str], wanted: ServerState) -> None:
     """Write the server's configuration and the agent's state file."""
-    state = _locate_state_file(env)
+    state, config = _locate_state_file(env), render_config(wanted.folder, wanted.identity, wanted.grants)
     for path, data in (
-        (state.with_name("ganesha.conf"), render_config(wanted.folder, wanted.identity, wanted.grants)),
+        (state.with_name("ganesha.conf"), os.fsencode(config)),
         (state, json.encode(wanted)),
     ):
-        beside = path.with_name(f"{path.name}.new")
-        write_private_file(beside, data)
-        beside.replace(path)
+        try:
+            replace_file(path, data)
+        except OSError as error:
+            raise OperationError(Exit.GENERIC, f"{path} cannot be written: {error.strerror}") from None
 
 
 def _read_server_state(env: Mapping[str, str]) -> ServerState | None:

@@ -8,7 +8,6 @@ Source: ganesha-config(8), "Reloading Config".
 
 import os
 import signal
-import time
 from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
@@ -17,6 +16,7 @@ from typing import TextIO
 from standfast.agents.contract import time_left_s
 from standfast.agents.program_output import open_output, output_path
 from standfast.agents.servers.server_process import find_main_pid
+from standfast.linux.waiting import poll
 
 READ_S = 10.0  # timeout for reloading the exports
 
@@ -41,8 +41,10 @@ def reload_exports(env: Mapping[str, str], out: TextIO, number: int | None) -> s
         begins_at = log.seek(0, os.SEEK_END)
     with suppress(ProcessLookupError):
         os.kill(pid, signal.SIGHUP)
-    text, give_up = "", time.monotonic() + min(READ_S, time_left_s(env))
-    while time.monotonic() < give_up and find_main_pid(env) == pid:
+    text = ""
+    for _ in poll(min(READ_S, time_left_s(env)), _POLL_S):
+        if find_main_pid(env) != pid:
+            break
         text = _read_log_from(output, begins_at)
         if number is None and _COMPLETE in text:
             return ""
@@ -50,7 +52,6 @@ def reload_exports(env: Mapping[str, str], out: TextIO, number: int | None) -> s
             return ""
         if number is not None and _REFUSED in text:
             break
-        time.sleep(_POLL_S)
     complaints = [line.partition(_CRITICAL)[2].strip() for line in text.splitlines() if _CRITICAL in line]
     return complaints[0] if complaints else "no reason was logged"
 

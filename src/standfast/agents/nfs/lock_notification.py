@@ -10,7 +10,6 @@ import os
 import socket
 import subprocess
 import sys
-import time
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -18,6 +17,7 @@ from pathlib import Path
 from standfast.agents.contract import OperationError
 from standfast.agents.nfs_common import PACKAGE
 from standfast.agents.programs import run_checked
+from standfast.linux.waiting import pause
 
 _ANY_ADDRESS = "any"  # for a service without an ip resource
 _RETRY_MINUTES = "2"  # the grace period, 90 s by default, is over by then
@@ -54,7 +54,7 @@ def send_notifications(queues: Sequence[Path]) -> None:
         for queue in list(filter(_can_clients_reclaim_locks, waiting)):
             senders.append(subprocess.Popen(_build_sm_notify_command(queue)))
             waiting.remove(queue)
-        time.sleep(pause_s)
+        pause(pause_s)
         pause_s = min(pause_s * 1.2, _POLL_S_MAX)
     for sender in senders:
         sender.wait()

@@ -12,7 +12,6 @@ import os
 import pwd
 import signal
 import subprocess
-import time
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from pathlib import Path
@@ -46,7 +45,7 @@ from standfast.linux.process_table import (
     read_process_name,
     read_start_time,
 )
-from standfast.linux.waiting import wait_until
+from standfast.linux.waiting import poll, wait_until
 from standfast.this_machine.process_settings import Limit
 
 LOG_WAIT_S = 5.0  # how long the processes of a failed start may take to log the cause
@@ -129,17 +128,16 @@ def start_server(
         begins_at = output.seek(0, os.SEEK_END)
         if find_main_pid(env) is None:
             _launch(env, command, output.fileno())
-        pid = find_main_pid(env)
-        give_up = time.monotonic() + within_s
-        while pid is not None and not is_ready():
-            if time.monotonic() > give_up:
-                program_output.report_failure_output(env, output, begins_at, out)
-                stop_server(env, out, wait_s=FAILED_S)
-                raise OperationError(
-                    Exit.GENERIC, f"{command.words[0]} was not ready after {within_s:.0f} s and was stopped"
-                )
-            time.sleep(_POLL_S)
+        for _ in poll(within_s, _POLL_S):
             pid = find_main_pid(env)
+            if pid is None or is_ready():
+                break
+        else:
+            program_output.report_failure_output(env, output, begins_at, out)
+            stop_server(env, out, wait_s=FAILED_S)
+            raise OperationError(
+                Exit.GENERIC, f"{command.words[0]} was not ready after {within_s:.0f} s and was stopped"
+            )
         if pid is None:
             if command.logs:  # one of the remaining processes may still be writing its log
                 wait_until(lambda: not resource_processes.list_resource_pids(env), LOG_WAIT_S, _POLL_S)

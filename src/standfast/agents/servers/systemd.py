@@ -40,7 +40,7 @@ from standfast.agents.programs import (
 )
 from standfast.agents.servers import server_process
 from standfast.agents.servers.resource_processes import check_not_suspended, is_suspended
-from standfast.linux.waiting import repeat_until
+from standfast.linux.waiting import pause, repeat_until
 from standfast.wire.agent_calls import UNIT_UP, normalize_unit_name
 
 ANSWER_S_MAX = 20.0  # how long to retry while systemd is unresponsive
@@ -99,7 +99,7 @@ def _change_unit_state(
         give_up = min(give_up, time.monotonic() + INSIST_S)  # the first attempt alone can take that long
         if state not in _UNDER_WAY and (state == "failed" or time.monotonic() > give_up):
             return state, summarize_failure(ended)
-        time.sleep(_PAUSE_S)
+        pause(_PAUSE_S)
 
 
 def _start(env: Mapping[str, str], out: TextIO) -> None:

@@ -8,7 +8,6 @@ Sources: drbdadm(8) and drbdsetup(8) of DRBD 8.4 and 9. The parameters are those
 """
 
 import os
-import time
 from collections.abc import Mapping
 from contextlib import suppress
 from functools import partial
@@ -129,19 +128,17 @@ def _was_last_primary(env: Mapping[str, str], name: str) -> bool:
 
 def demote_resource(env: Mapping[str, str], name: str) -> bool:
     """Make the resource secondary, and return whether it was primary. Raises OperationError."""
-    give_up = time.monotonic() + min(HOLD_S_MAX, contract.time_left_s(env) / 2)
     if not drbd_state.read_role(name).startswith(drbd_state.PRIMARY):
         return False
-    while drbd_state.read_role(name).startswith(drbd_state.PRIMARY):
+    cause = ""
+    for _ in poll(min(HOLD_S_MAX, contract.time_left_s(env) / 2), _POLL_S):
         ended = run_program(("drbdadm", "secondary", name), package=drbd_state.PACKAGE)
-        if ended.returncode != 0 and time.monotonic() > give_up:
-            raise contract.OperationError(
-                contract.Exit.STILL_HERE,
-                f"{name} stays primary: {summarize_failure(ended)}; see who uses it: lsof /dev/drbd*",
-            )
-        if ended.returncode != 0:
-            time.sleep(_POLL_S)
-    return True
+        if not drbd_state.read_role(name).startswith(drbd_state.PRIMARY):
+            return True
+        cause = summarize_failure(ended)
+    raise contract.OperationError(
+        contract.Exit.STILL_HERE, f"{name} stays primary: {cause}; see who uses it: lsof /dev/drbd*"
+    )
 
 
 def _stop(env: Mapping[str, str], _out: TextIO) -> None:

@@ -32,7 +32,7 @@ from standfast.agents.storage.drbd_copy import CopyMode, DrbdCopy
 from standfast.agents.storage.drbd_state import UP_TO_DATE, DrbdState, read_state, validate_name
 from standfast.command_line import dispatch
 from standfast.command_line.declaration import Argument, Command, Invocation, UsageError
-from standfast.linux.waiting import wait_until
+from standfast.linux.waiting import pause, wait_until
 from standfast.resources.drbd_config import HANDLER_SUBCOMMAND, DrbdHost, match_node, parse_host_node_mapping
 from standfast.wire.paths import PREFIX_VARIABLE
 
@@ -81,7 +81,7 @@ def main(args: Invocation) -> int:
             if obstacle != logged:
                 _log(err, f"{name} stays suspended: {obstacle}; retrying")
                 logged = obstacle
-            time.sleep(RETRY_S)
+            pause(RETRY_S)
     except (OperationError, OSError) as error:
         _log(err, str(error))
         return REFUSED

@@ -1,7 +1,6 @@
 """The fs resource: a file system on a device that several nodes reach, mounted on one of them at a time."""
 
 import math
-import time
 from collections.abc import Mapping
 from pathlib import Path
 from typing import TextIO
@@ -26,6 +25,7 @@ from standfast.agents.programs import run_program, summarize_failure
 from standfast.agents.storage import disks, mounts
 from standfast.agents.storage.selffence import self_fence_or_fail
 from standfast.agents.storage.unmounting import mark_boot_mount_managed, refuse_unmounting_boot_mount, unmount
+from standfast.linux.waiting import pause
 
 CHECKED_KINDS = frozenset(("ext2", "vfat"))  # without a journal: checked before each mount
 MOUNT_TRIES = 3
@@ -59,7 +59,7 @@ def _start(env: Mapping[str, str], out: TextIO) -> None:
             if attempt == MOUNT_TRIES or failure.status is not Exit.GENERIC:
                 raise
             log_line(out, f"{failure}; trying again in {RETRY_S:g} s")
-            time.sleep(RETRY_S)
+            pause(RETRY_S)
     log_line(out, f"{device} mounted on {point}")
     # Differs from rgmanager: no quotacheck, because today's file systems keep count themselves.
 

@@ -1,6 +1,5 @@
 """standfast fence (history, device check and drill), and the daemon queries of standfast why-fenced."""
 
-import time
 from collections.abc import Callable
 from typing import TextIO
 
@@ -11,6 +10,7 @@ from standfast.cli.rhcs.fence_ack_manual import prompt_for_confirmation
 from standfast.cli.rhcs.fence_node import render_result
 from standfast.command_line.declaration import JSON, YES, Argument, Command, Invocation, Option
 from standfast.errors import UnreachableError
+from standfast.linux.waiting import pause
 from standfast.operations.daemon_client import (
     DaemonRequestSender,
     describe_unexpected_response,
@@ -128,7 +128,7 @@ def render_fencing_explanation(of: NodeFencingStatus) -> str:
     YES,
     description="Really fences the node, reports how long that took, and waits for the node to rejoin.",
 )
-def _run_drill(args: Invocation, ask: DaemonRequestSender, sleep: Sleep = time.sleep) -> int:
+def _run_drill(args: Invocation, ask: DaemonRequestSender, sleep: Sleep = pause) -> int:
     node, out = args.node, args.out
     if not args.yes and not _confirm_drill(ask, node, out, args.stdin):
         out.write("Aborted.\n")

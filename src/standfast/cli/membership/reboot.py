@@ -1,6 +1,5 @@
 """standfast reboot: reboots this machine gracefully, so that its services move first. Used by consoles."""
 
-import time
 from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
@@ -11,6 +10,7 @@ from standfast.command_line.declaration import Command, Invocation
 from standfast.errors import UnreachableError
 from standfast.linux.programs import run_attached
 from standfast.linux.systemd import RUNTIME_UNIT_DIR
+from standfast.linux.waiting import pause
 from standfast.operations.daemon_client import make_daemon_client
 from standfast.operations.services.standby import fetch_shutdown_blockers
 from standfast.wire.paths import PREFIX_VARIABLE
@@ -47,4 +47,4 @@ def warn_if_node_required(environ: Mapping[str, str], err: TextIO) -> None:
         if objections and err.isatty():
             err.write(f"Rebooting in {CANCEL_S} s; press Ctrl-C to cancel.\n")
             err.flush()
-            time.sleep(CANCEL_S)
+            pause(CANCEL_S)

@@ -3,7 +3,6 @@
 import socket
 from collections.abc import Iterator
 from pathlib import Path
-from time import monotonic, sleep
 from typing import TextIO
 
 from msgspec import Struct
@@ -19,6 +18,7 @@ from standfast.conf.syntax.document import BLANKS, Document
 from standfast.conf.syntax.parse import BYTES_MAX, parse_or_report
 from standfast.errors import UnreachableError
 from standfast.linux.control_client import get_os_error_text
+from standfast.linux.waiting import repeat_until
 from standfast.operations.config.submission import (
     Rejected,
     Undetermined,
@@ -106,12 +106,9 @@ def _fetch_offline_only_changes(text: str, ask: Ask, save_hint: str) -> tuple[st
 
 def _wait_for_synced_status(ask: Ask) -> Status:
     """Return the cluster status, retrying while a membership change is in progress."""
-    status = _fetch_status(ask)
-    give_up = monotonic() + VIEW_S_MAX
-    while status.quorate and not status.synced and monotonic() < give_up:
-        sleep(_POLL_S)
-        status = _fetch_status(ask)
-    return status
+    return repeat_until(
+        lambda: _fetch_status(ask), lambda status: status.synced or not status.quorate, VIEW_S_MAX, _POLL_S
+    )
 
 
 def _fetch_status(ask: Ask) -> Status:

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from standfast.cli.subcommand_process import run_subcommand_process, spawn_detached_subcommand
 from standfast.errors import StandfastError, UnreachableError
+from standfast.linux import waiting
 from standfast.linux.control_client import parse_answer, parse_status, stream_answer_lines
 from standfast.wire.control.protocol import Answer, Call, Failure, GetStatus, Progress, Status, encode_call
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
@@ -40,7 +41,7 @@ class DaemonClient(Struct):
 
     send: Callable[[bytes, float | None], Iterator[bytes]]
     clock: Callable[[], float] = time.monotonic
-    pause: Callable[[float], None] = time.sleep
+    pause: Callable[[float], None] = waiting.pause
     run: Callable[[str, Sequence[str]], str] = run_subcommand_process
     begin: Callable[[str, Sequence[str]], None] = spawn_detached_subcommand
     has_corosync: bool = True

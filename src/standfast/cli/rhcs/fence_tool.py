@@ -5,7 +5,6 @@ A node is in the domain as long as it is a member of the cluster.
 
 import os
 import sys
-import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import TextIO
 
@@ -14,6 +13,7 @@ from msgspec import json
 from standfast.cli.options import OptionError, read_options, render_usage
 from standfast.errors import UnreachableError
 from standfast.linux.command_wrapper import run_cli_main
+from standfast.linux.waiting import pause
 from standfast.operations.daemon_client import DaemonRequestSender, extract_status, make_daemon_client
 from standfast.release import release
 from standfast.wire.control.fencing import FenceReport, GetFencing
@@ -30,7 +30,7 @@ Sleep = Callable[[float], None]
 
 
 def main(
-    argv: Sequence[str], ask: DaemonRequestSender, out: TextIO, err: TextIO, sleep: Sleep = time.sleep
+    argv: Sequence[str], ask: DaemonRequestSender, out: TextIO, err: TextIO, sleep: Sleep = pause
 ) -> int:
     """Run the command and return its exit status."""
     try:

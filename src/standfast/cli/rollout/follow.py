@@ -7,6 +7,7 @@ from typing import TextIO
 
 from standfast.cli.rollout.cluster_client import ClusterClient
 from standfast.errors import UnreachableError
+from standfast.linux.waiting import pause
 from standfast.text import replace_unprintable
 from standfast.wire.control.rollout import (
     RESUME_HINT,
@@ -62,7 +63,7 @@ def follow_rollout(
         told = rollout.told
         if not rollout.is_running or until(rollout):
             return rollout
-        time.sleep(PAUSE_S)
+        pause(PAUSE_S)
         rollout = _poll_rollout(cluster, rollout, out)
 
 
@@ -82,4 +83,4 @@ def _poll_rollout(cluster: ClusterClient, last: Rollout, out: TextIO) -> Rollout
                 )
                 out.flush()
                 is_said = True
-            time.sleep(PAUSE_S)
+            pause(PAUSE_S)

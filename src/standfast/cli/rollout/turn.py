@@ -27,6 +27,7 @@ from standfast.cli.rollout.operator_command import (
 from standfast.command_line.dispatch import dispatch_command
 from standfast.conf.instances import is_primary
 from standfast.errors import StandfastError, UnreachableError
+from standfast.linux.waiting import pause
 from standfast.this_machine.dlm_state import DlmFiles
 from standfast.wire.control.objections import Objection
 from standfast.wire.control.protocol import Move
@@ -89,7 +90,7 @@ class NodeRolloutRunner:
                     heard_s = time.monotonic()
             except UnreachableError:
                 self._healthy_since_s = None
-            time.sleep(PAUSE_S)
+            pause(PAUSE_S)
 
     def _run_phase(self, rollout: Rollout) -> None:
         if self._step != (rollout.order.id, rollout.step):
@@ -324,7 +325,7 @@ class NodeRolloutRunner:
             self._advance(rollout, rollout.phase, advancing[0])  # every daemon times the new step from now
         else:
             self._report_waiting(rollout, text)
-        time.sleep(OBJECTION_PAUSE_S)
+        pause(OBJECTION_PAUSE_S)
 
     def _report_waiting(self, rollout: Rollout, text: str) -> None:
         if rollout.awaits != text[:LINE_CHARS_MAX]:

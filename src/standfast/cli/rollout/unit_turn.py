@@ -12,6 +12,7 @@ from standfast.cli.rollout.follow import follow_rollout
 from standfast.cli.rollout.turn_checkpoint import get_checkpoint_path, read_checkpoint, write_checkpoint
 from standfast.errors import StandfastError
 from standfast.linux.systemd import query_systemd
+from standfast.linux.waiting import pause
 from standfast.wire.control.rollout import (
     BeginRollout,
     ChangeRollout,
@@ -85,7 +86,7 @@ def _start_rollout_when_free(cluster: ClusterClient, order: RolloutOrder, out: T
             awaited = rollout.node
             out.write(f"waiting for the rollout at {awaited}\n")
             out.flush()
-        time.sleep(PAUSE_S)
+        pause(PAUSE_S)
 
 
 def _make_refusal_error(order: RolloutOrder, why: str) -> StandfastError:

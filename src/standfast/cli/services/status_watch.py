@@ -1,12 +1,12 @@
 """Redraws the output of standfast status for --watch."""
 
 import re
-import time
 from collections.abc import Callable
 from contextlib import suppress
 
 from standfast.cli.rhcs.clustat import CLEAR_SCREEN
 from standfast.command_line.declaration import Invocation
+from standfast.linux.waiting import pause
 
 REFRESH_S = 1.0
 _CLOCK = re.compile(r" @ .*|\d+ s\b")
@@ -23,7 +23,7 @@ def watch_status(args: Invocation, render: Callable[[], str]) -> None:
             elif (current := _CLOCK.sub("", text)) != previous:
                 args.print_line(text)
                 previous = current
-            time.sleep(REFRESH_S)
+            pause(REFRESH_S)
 
 
 def has_escape_sequences(args: Invocation) -> bool:

@@ -2,7 +2,7 @@
 
 import shlex
 from collections.abc import Collection, Iterator
-from time import monotonic, sleep
+from time import monotonic
 
 from msgspec import Struct, json
 
@@ -12,6 +12,7 @@ from standfast.alerting.status_problems import assess_status
 from standfast.cli.service_state import qualify_service_name
 from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option
 from standfast.errors import UnreachableError
+from standfast.linux.waiting import pause
 from standfast.operations.daemon_client import DaemonRequestSender, extract_status, make_daemon_client
 from standfast.operations.services.selection import SETTLED, require_services, select_services
 from standfast.operations.services.standby import ANSWER_S_MAX, PAUSE_S
@@ -119,7 +120,7 @@ def wait_until_settled(
             if line not in shown and not is_quiet and not args.values.get("json"):
                 print(f"Waiting: {replace_unprintable(line)}", file=args.err, flush=True)
         shown.update(outcome.pending)
-        sleep(PAUSE_S)
+        pause(PAUSE_S)
 
 
 class SettleTracker:

@@ -9,12 +9,12 @@ import itertools
 import secrets
 import socket
 import subprocess
-import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
 from standfast.errors import StandfastError
+from standfast.linux.waiting import pause
 
 REPLY_BYTES_MAX = 64 * 1024 * 1024
 _POLL_S = 0.01
@@ -79,7 +79,7 @@ def _reserve_port(ports: Sequence[Path], timeout_s: float) -> Iterator[Path]:
             try:
                 fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
             except BlockingIOError:
-                time.sleep(_POLL_S)
+                pause(_POLL_S)
                 continue
             yield port
             return

@@ -24,6 +24,7 @@ from standfast.devtools.emulated.hardware import Hardware, Rack, SharedDisk, Wat
 from standfast.devtools.emulated.kernel_package import get_cache_directory
 from standfast.errors import StandfastError
 from standfast.lab.layout import CLUSTER_NAME
+from standfast.linux.waiting import pause
 
 TIMEOUT_S = 600.0  # default for a command or a wait
 TOKEN_MS = 10000  # emulated machines on a busy host stall for seconds
@@ -72,7 +73,7 @@ class Machine:
             except StandfastError:
                 return False
             # An emulated machine needs seconds for one command, so constant polling would starve what is awaited.
-            time.sleep(min(2 * (time.monotonic() - began), _REST_S_MAX))
+            pause(min(2 * (time.monotonic() - began), _REST_S_MAX))
             return False
 
         wait_until(f"this succeeds on {self.name}: {script}", succeeds, timeout_s=timeout_s, pause_s=_POLL_S)

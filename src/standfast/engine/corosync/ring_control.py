@@ -15,6 +15,7 @@ from msgspec import Struct
 
 from standfast.engine.corosync.corosync_settings import SETTINGS, STATISTICS, CmapConnection
 from standfast.ids import NodeId
+from standfast.linux.waiting import pause
 
 STEP_S = 0.005  # between two readings while a join message is awaited
 JOIN_MESSAGES = 2  # from each survivor; the first may have been sent before the exchange began
@@ -118,5 +119,5 @@ def _wait_for(condition: Callable[[], bool], is_pending: Callable[[], bool]) -> 
     while not condition():
         if not is_pending():
             return False
-        time.sleep(STEP_S)
+        pause(STEP_S)
     return True

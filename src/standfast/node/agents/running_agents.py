@@ -18,10 +18,10 @@ from msgspec import json
 from standfast.decoding import UnreadableError, from_json
 from standfast.errors import StandfastError
 from standfast.linux import process_table
-from standfast.linux.file_replacement import remove_file, replace_file
-from standfast.linux.files import read_file
+from standfast.linux.file_replacement import remove_file
+from standfast.linux.files import read_file, replace_file_or_symlink
+from standfast.linux.waiting import pause
 from standfast.node.agents import process
-from standfast.wire.agent_calls import LINK_BYTES_MAX, NO_ROOM
 from standfast.wire.paths import PREFIX_VARIABLE
 
 PID_FILE_BYTES_MAX = 4 * 1024 * 1024  # more than the arguments of a process can have
@@ -35,14 +35,14 @@ logger = logging.getLogger(__name__)
 
 def record_pending_start(path: Path, arguments: tuple[str, ...]) -> None:
     """Record in a PID file that a process with these arguments is about to start. Raises OSError."""
-    _write_pid_file(path, f"- {json.encode(arguments).decode()}")
+    replace_file_or_symlink(path, f"- {json.encode(arguments).decode()}")
 
 
 def record_pid(path: Path, pid: int) -> None:
     """Write an agent's PID and start time to its PID file, unless it has already exited. Raises OSError."""
     started = process_table.read_start_time(pid)
     if started is not None:
-        _write_pid_file(path, f"{pid} {started}")
+        replace_file_or_symlink(path, f"{pid} {started}")
 
 
 def record_surviving_process(path: Path, pgid: int) -> None:
@@ -116,7 +116,7 @@ def kill_services(
         for pid in found:
             with suppress(ProcessLookupError, PermissionError):
                 os.kill(pid, signal.SIGKILL)
-        time.sleep(pause_s)
+        pause(pause_s)
         pause_s = min(2 * pause_s, process.POLL_S_MAX)
     return len(killed)
 
@@ -152,19 +152,6 @@ def _is_service_environment(environment: list[bytes] | None, prefix: str) -> boo
     if prefixes != ([_PREFIX_MARK + os.fsencode(prefix)] if prefix else []):
         return False
     return any(line.startswith(_SERVICE_MARK) for line in environment)
-
-
-def _write_pid_file(path: Path, text: str) -> None:
-    """Write a PID file. On a full disk, a short text is stored as a symbolic link instead. Raises OSError."""
-    try:
-        replace_file(path, f"{text}\n".encode())
-    except OSError as failure:
-        if failure.errno not in NO_ROOM or len(os.fsencode(text)) > LINK_BYTES_MAX:
-            raise
-        beside = path.with_name(f".{path.name}.link")
-        remove_file(beside)
-        beside.symlink_to(text)
-        beside.replace(path)
 
 
 async def _terminate_orphan(path: Path) -> None:

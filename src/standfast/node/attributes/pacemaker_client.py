@@ -56,7 +56,7 @@ def run_command(path: str, *arguments: str) -> int:
                     "text": f"not connected to the daemon ({error}); start it with: standfast node start"
                 }
             else:
-                time.sleep(0.2)
+                time.sleep(0.2)  # noqa: TID251 - this script cannot import standfast
     if message := answer.get("stderr") or answer.get("text"):
         sys.stderr.write(f"{program}: {message}\n")
     try:

@@ -23,6 +23,7 @@ from standfast.conf.corosync.timers import compute_effective_token_ms, compute_p
 from standfast.conf.messaging import LinkSettings
 from standfast.conf.model import Cluster
 from standfast.ids import NodeId
+from standfast.linux.waiting import pause
 from standfast.node.corosync.active_key import compute_fingerprint
 from standfast.node.corosync.corosync_process import get_key_path, resolve_addresses
 from standfast.node.corosync.node_list_sharing import NodeListReplies, PeerCorosyncConf, query_node_lists
@@ -106,7 +107,7 @@ def wait_until_ring_reachable(
         if why != last_message:
             last_message = why
             report(why)
-        time.sleep(RETRY_S)  # no event signals that the link has recovered
+        pause(RETRY_S)  # no event signals that the link has recovered
 
 
 def _find_udp_partition(

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from standfast.decoding import collapse_to_line
 from standfast.errors import RefusedError
+from standfast.linux.file_replacement import replace_symlink
 from standfast.node.agents.executor import AgentExecutor
 from standfast.node.attributes import pacemaker_commands as commands
 from standfast.node.attributes.ban_expiry import BanExpiry
@@ -223,7 +224,4 @@ def _link_commands(directory: Path) -> None:
     for name, target in (
         targets | dict.fromkeys(commands.PROGRAMS, package / "bin/pacemaker-command")
     ).items():
-        link = directory / ".new"
-        link.unlink(missing_ok=True)
-        link.symlink_to(target)
-        link.replace(directory / name)
+        replace_symlink(directory / name, target)

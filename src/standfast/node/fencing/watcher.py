@@ -10,7 +10,6 @@ import signal
 import socket
 import sys
 import threading
-import time
 from contextlib import suppress
 from pathlib import Path
 from queue import SimpleQueue
@@ -24,6 +23,7 @@ from standfast.decoding import UnreadableError, from_json
 from standfast.fencing import keepalive_rule as rule
 from standfast.linux.fence_disk_io import run_procedure
 from standfast.linux.kernel_calls import set_process_name
+from standfast.linux.waiting import pause
 from standfast.node.agents.memory_privilege import protect_from_swap_and_oom
 from standfast.node.stall_detection import read_boottime_ms
 from standfast.node.watchdog import TIMEOUT_S, DeviceWatchdog, open_watchdog_device
@@ -112,7 +112,7 @@ class Watcher:
             self._log.put(f"this node will be reset: {objection}" if objection else "keepalives have resumed")
         with suppress(OSError):  # without keepalives, the watchdog resets the node
             if self._state.message is not None:
-                time.sleep(_LOG_FLUSH_S)
+                pause(_LOG_FLUSH_S)
                 self._watchdog.reset_machine(power_off=self._state.message.command == OFF)
             elif not objection:
                 self._send_keepalive()
@@ -147,7 +147,7 @@ class Watcher:
                 monitor.record_error("")
             elif error := run_procedure(disk.path, monitor.poll(plans)):
                 monitor.record_error(error)
-            time.sleep(POLL_MS / 1000)
+            pause(POLL_MS / 1000)
 
     def _write_log(self) -> NoReturn:
         while True:

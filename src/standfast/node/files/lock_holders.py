@@ -8,7 +8,7 @@ from msgspec import Struct, json
 from standfast.cluster.locks.table import Claim
 from standfast.decoding import UnreadableError
 from standfast.ids import BootId
-from standfast.linux.file_replacement import remove_file
+from standfast.linux.file_replacement import remove_file, replace_file
 from standfast.linux.files import read_typed_json
 
 logger = logging.getLogger(__name__)
@@ -26,9 +26,7 @@ class HolderRecord(Struct, frozen=True, kw_only=True):
 
 def write_holder(directory: Path, record: HolderRecord) -> None:
     """Create or replace a holder's file. It need not survive a power loss. Raises OSError."""
-    temporary = directory / ".new"
-    temporary.write_bytes(json.encode(record))
-    temporary.replace(directory / record.claim.id)
+    replace_file(directory / record.claim.id, json.encode(record))
 
 
 def read_holders(directory: Path, boot_id: BootId) -> list[HolderRecord]:

@@ -6,7 +6,6 @@ import os
 import signal
 import subprocess
 import sys
-import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import TextIO
@@ -15,6 +14,7 @@ from standfast.engine.corosync.corosync_library import CorosyncError
 from standfast.errors import RefusedError, StandfastError
 from standfast.linux.command_wrapper import run_cli_main
 from standfast.linux.kernel_calls import set_process_name
+from standfast.linux.waiting import pause
 from standfast.node.agents.memory_privilege import protect_from_swap_and_oom
 from standfast.node.files.lock import take_lock
 from standfast.node.quorum_disk.run_files import LOCK_FILE, SETTINGS_FILE, Settings, read_run_file
@@ -109,7 +109,7 @@ def _run_voters(run_dir: Path, wakeup: tuple[int, int], should_stop: Callable[[]
                 reason = f"corosync is not running ({error})"
             if not any(voter.has_pending_io for voter in hung.values()):
                 return reason
-        time.sleep(HUNG_DISK_POLL_S)
+        pause(HUNG_DISK_POLL_S)
     return "stop requested"
 
 

@@ -4,7 +4,6 @@ import shlex
 import shutil
 import signal
 import sys
-import time
 from collections.abc import Callable
 from contextlib import nullcontext, suppress
 
@@ -16,6 +15,7 @@ from standfast.ids import BootId
 from standfast.linux.file_replacement import remove_file
 from standfast.linux.process_table import describe_process
 from standfast.linux.systemd import COROSYNC_UNIT, DAEMON_UNIT, DEVICE_UNIT, find_systemd
+from standfast.linux.waiting import pause
 from standfast.node.agents.running_agents import kill_services, list_ancestor_service_pids
 from standfast.node.corosync.corosync_conf import is_generated_conf
 from standfast.node.corosync.corosync_process import CONF
@@ -164,7 +164,7 @@ class _NodeStopSequence:
                 ):
                     break
                 self._report_remaining_services(step)
-                time.sleep(POLL_S)
+                pause(POLL_S)
         self.deactivate_units(daemon_call.MANAGER_UNIT)
         return "rgmanager is stopped; this node is still a member"
 

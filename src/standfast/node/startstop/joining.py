@@ -4,7 +4,7 @@ import time
 from collections.abc import Callable
 
 from standfast.errors import NotQuorateError, StandfastError
-from standfast.linux.waiting import poll
+from standfast.linux.waiting import pause, poll
 from standfast.node.files.node_paths import NodePaths
 from standfast.node.startstop.daemon_call import fetch_daemon_status
 from standfast.node.startstop.steps import Step, StepRunner
@@ -136,7 +136,7 @@ def _poll_status(
         if hints and passed_s >= HINT_S:
             step.note(hints)
             hints = ""
-        time.sleep(POLL_S)
+        pause(POLL_S)
 
 
 def _await_status(paths: NodePaths) -> Status:

@@ -4,7 +4,6 @@ systemd runs this at every boot, so it does not import the code that starts or c
 """
 
 import os
-import time
 from collections.abc import Callable, Iterable, Mapping
 from threading import Thread
 
@@ -13,6 +12,7 @@ from standfast.conf.model import Cluster, ClusterNode
 from standfast.conf.own_node import require_own_node
 from standfast.errors import ConfError, RefusedError
 from standfast.linux.files import read_file
+from standfast.linux.waiting import pause
 from standfast.node.corosync import corosync_conf
 from standfast.node.corosync.corosync_process import CONF, get_key_path, resolve_names
 from standfast.node.corosync.packet_size import check_local_packet_limit
@@ -118,7 +118,7 @@ class CorosyncPreparation:
                         return  # a later step reports the error
                     step.note(f"{failure}\nWaiting until this is fixed.")
                 has_waited = True
-                time.sleep(RETRY_S)  # name resolution has no event to wait for
+                pause(RETRY_S)  # name resolution has no event to wait for
 
     def _read_configuration(self) -> tuple[Cluster, ClusterNode, tuple[str, ...]]:
         """Return the parsed cluster.conf, the local node and the validation findings. Raises ConfError."""

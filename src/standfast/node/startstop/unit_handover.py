@@ -19,6 +19,7 @@ from standfast.engine.corosync.blocking import call_in_thread_with_timeout
 from standfast.errors import EngineError, RefusedError, UnreachableError
 from standfast.linux.files import read_file
 from standfast.linux.systemd import COROSYNC_UNIT, DAEMON_UNIT, START_S_MAX, find_systemd
+from standfast.linux.waiting import pause
 from standfast.node.agents.running_agents import find_recorded_process
 from standfast.node.corosync.running_corosync import find_corosync_process, read_corosync_identity
 from standfast.node.files.lock import take_lock
@@ -112,7 +113,7 @@ def _take_over_lock(paths: NodePaths, is_exit_requested: Callable[[], bool]) -> 
     with other or nullcontext():
         while True:
             has_agreed = has_agreed or _request_restart(paths)
-            time.sleep(LOCK_POLL_S if has_agreed else RETRY_S)
+            pause(LOCK_POLL_S if has_agreed else RETRY_S)
             try:
                 take_lock(paths.lock)
                 break

@@ -5,6 +5,7 @@ from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager, suppress
 
 from standfast.errors import StandfastError
+from standfast.linux.waiting import pause
 from standfast.operations.cluster.context import ClusterContext, undo_on_failure
 from standfast.operations.cluster.preflight import Facts, find_node_status, inspect_nodes
 from standfast.wire.control.protocol import Status
@@ -137,7 +138,7 @@ def wait_for_members(
         if text and text != shown:
             context.reporter.report(f"Waiting: {text}")
         shown = text
-        time.sleep(POLL_S if text else SETTLE_S)
+        pause(POLL_S if text else SETTLE_S)
 
 
 def _find_alert_settings(files: NodeFiles) -> str:

@@ -4,6 +4,7 @@ import time
 from collections.abc import Sequence
 
 from standfast.errors import StandfastError
+from standfast.linux.waiting import pause
 from standfast.operations.cluster.context import ClusterContext
 from standfast.operations.cluster.maintenance import fetch_status
 from standfast.wire.control.protocol import Status
@@ -63,7 +64,7 @@ def wait_for_standbys(
                 and states - {ReplicaState.STREAMING} == {ReplicaState.PRIMARY}
             ):
                 return
-        time.sleep(0.5)
+        pause(0.5)
     cause = next(iter(stalls), "see: standfast replica status")
     text = f"no progress for {STALL_S_MAX:.0f} s; the service remains configured; {cause}"
     raise StandfastError(text, code="request-failed")

@@ -2,13 +2,13 @@
 
 from functools import partial
 from pathlib import Path
-from time import monotonic, sleep
 
 from standfast.conf.edit.refusals import make_edit_error
 from standfast.conf.nodes import read_config_version
 from standfast.conf.syntax.document import Document
 from standfast.conf.syntax.parse import BYTES_MAX, parse
 from standfast.errors import ConfError, StandfastError
+from standfast.linux.waiting import retry
 from standfast.operations.config.archive import ConfigArchive, StoredVersion
 from standfast.operations.config.documents import CONF_NAME
 from standfast.operations.daemon_client import ANSWER_S_MAX, Ask, extract_status
@@ -67,14 +67,8 @@ def read_editable_conf(ask: Ask, paths: Paths) -> bytes:
 def _await_stored_config(context: Context, *, for_edit: bool) -> bytes:
     ask, paths = partial(context.ask, timeout_s=ANSWER_S_MAX), get_node_paths(context)
     extract_status(ask(GetStatus()))
-    deadline = monotonic() + STORE_S_MAX
-    while True:
-        try:
-            return (read_editable_conf if for_edit else read_running_conf)(ask, paths)
-        except NotRunningError:
-            if monotonic() > deadline:
-                raise
-        sleep(0.1)
+    read = partial(read_editable_conf if for_edit else read_running_conf, ask, paths)
+    return retry(read, lambda failure: isinstance(failure, NotRunningError), STORE_S_MAX, 0.1)
 
 
 def _read_active_version(archive: ConfigArchive) -> tuple[StoredVersion, int]:

@@ -6,7 +6,7 @@ a race repeats its edit on the winner's version, so that neither change is lost.
 
 from collections.abc import Callable, Collection
 from random import uniform
-from time import monotonic, sleep
+from time import monotonic
 from typing import Protocol
 
 from msgspec import Struct
@@ -19,6 +19,7 @@ from standfast.conf.edit.refusals import make_edit_error
 from standfast.conf.edit.versions import check_editable, set_config_version
 from standfast.conf.load import load_document
 from standfast.conf.syntax.document import Document
+from standfast.linux.waiting import pause
 from standfast.operations.config.active import read_config
 from standfast.operations.config.documents import (
     CONF_NAME,
@@ -217,7 +218,7 @@ def _pause_before_retry(deadline: float) -> None:
         raise make_edit_error(
             "the cluster keeps changing, so nothing was changed; retry after: standfast wait"
         )
-    sleep(uniform(0.05, 0.5))
+    pause(uniform(0.05, 0.5))
 
 
 def _has_lost_race(context: Context, plan: Plan, base: int) -> bool:

@@ -1,12 +1,12 @@
 """Submits a version of cluster.conf to the cluster, and finds out the result even if the connection is lost."""
 
 from collections.abc import Iterator
-from time import monotonic, sleep
 
 from msgspec import Struct
 
 from standfast.conf.syntax.parse import parse
 from standfast.errors import UnreachableError
+from standfast.linux.waiting import poll
 from standfast.operations.config.documents import CONF_NAME, get_config_version
 from standfast.operations.daemon_client import Ask
 from standfast.wire.control.config import (
@@ -101,15 +101,14 @@ def _read_version(text: str) -> int:
 
 def _await_outcome(ask: Ask, text: str, cause: UnreachableError) -> Updated | Rejected | Undetermined:
     """Wait until the daemon has restarted and rejoined, and ask it what became of the proposal."""
-    unknown, deadline = Undetermined(_read_version(text), cause), monotonic() + RECONNECT_S_MAX
-    while monotonic() < deadline:
+    unknown = Undetermined(_read_version(text), cause)
+    for _ in poll(RECONNECT_S_MAX, _POLL_S):
         try:
             outcome = _query_outcome(ask, text, unknown)
         except UnreachableError:
             outcome = None
         if outcome is not None:
             return outcome
-        sleep(_POLL_S)
     return unknown
 
 

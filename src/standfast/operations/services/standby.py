@@ -1,6 +1,5 @@
 """Puts nodes in standby, which moves their services off, and returns them to service."""
 
-import time
 from collections.abc import Sequence
 
 from msgspec import Struct
@@ -8,6 +7,7 @@ from msgspec.structs import replace
 
 from standfast.errors import StandfastError
 from standfast.ids import InstanceKind, get_instance_kind
+from standfast.linux.waiting import pause
 from standfast.operations.daemon_client import (
     DaemonRequestSender,
     describe_unexpected_response,
@@ -131,7 +131,7 @@ def _wait_for_moves(moves: Sequence[Move], nodes: Sequence[str], context: Contex
                 context.reporter.report(_describe_result(service, move))
             is_complete &= _has_succeeded(service, move, nodes, must_run=must_run)
         if waiting:
-            time.sleep(PAUSE_S)
+            pause(PAUSE_S)
     return is_complete
 
 

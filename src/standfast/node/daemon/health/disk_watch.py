@@ -9,6 +9,7 @@ from pathlib import Path
 from standfast.linux import disk_space
 from standfast.linux.files import read_file
 from standfast.linux.kernel_calls import MOUNT_DATA_ONLY, mount
+from standfast.linux.waiting import pause
 from standfast.wire.health import Check, WarningFields
 from standfast.wire.paths import Paths
 
@@ -41,7 +42,7 @@ class DiskHealthMonitor:
         while True:
             with suppress(MemoryError):
                 self.run_once()
-            time.sleep(INTERVAL_S)
+            pause(INTERVAL_S)
 
     def run_once(self) -> None:
         """Test each directory, and protect corosync if its directory has failed."""

@@ -5,7 +5,6 @@ They run in a thread of their own, so that a hung disk or corosync blocks nothin
 
 import logging
 import os
-import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import lru_cache
 from ipaddress import ip_address
@@ -24,6 +23,7 @@ from standfast.engine.corosync.corosync_library import CorosyncError
 from standfast.engine.corosync.corosync_settings import read_node_addresses
 from standfast.errors import StandfastError
 from standfast.linux.files import read_file
+from standfast.linux.waiting import pause
 from standfast.node.corosync.active_key import record_and_check_active_key
 from standfast.node.corosync.running_corosync import PID_FILE, find_corosync_process
 from standfast.resources.declaration import RequiredProgram
@@ -81,7 +81,7 @@ class ProbeRunner:
         """Probe until the process ends."""
         while True:
             self.run_once()
-            time.sleep(INTERVAL_S)
+            pause(INTERVAL_S)
 
     def run_once(self) -> None:
         """Run each probe. One that fails keeps its previous result."""

@@ -4,12 +4,12 @@ Source: Linux, fs/nfs/super.c, nfs_statfs: each call contacts the server and, on
 """
 
 import os
-import time
 from contextlib import suppress
 from pathlib import Path
 
 from standfast.engine.corosync.blocking import call_in_background
 from standfast.linux.files import read_file
+from standfast.linux.waiting import pause
 from standfast.node.stall_detection import read_boottime_ms
 from standfast.wire.health import WarningFields
 
@@ -44,7 +44,7 @@ class SharedRootWatch:
             with suppress(OSError):  # the root was removed or is no longer exported
                 os.statvfs(self._directory)
                 self._answered_ms = read_boottime_ms()
-            time.sleep(POLL_S)  # a server failure produces no event
+            pause(POLL_S)  # a server failure produces no event
 
 
 def read_mount_table() -> str:
