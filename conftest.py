@@ -12,6 +12,8 @@ from hypothesis.internal.conjecture import providers
 from tests.lab_logs import format_open_logs
 from tests.tiers import LONGEST, get_tier
 
+ID_CHARS_MAX = 200
+
 if os.environ.get("STANDFAST_MACHINES") != "1":  # ./run test --machines
     collect_ignore = ["tests/emulated", "tests/machines"]
 
@@ -84,6 +86,13 @@ def pytest_configure(config: pytest.Config) -> None:
             config.pluginmanager.register(FileTimer())
 
 
+def pytest_make_parametrize_id(val: object, argname: str) -> str | None:
+    """Name an oversized parameter by its length. Every worker matches, sends and stores each test's ID."""
+    if isinstance(val, str | bytes) and len(val) > ID_CHARS_MAX:
+        return f"{argname}-of-{len(val)}"
+    return None
+
+
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_makereport() -> Generator[None, pytest.TestReport, pytest.TestReport]:
     """Add the logs of all open labs to the report of a failure."""
@@ -101,8 +110,10 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     which mostly wait while the fast tests use the processors.
     """
     if tier := config.option.tier:
-        config.hook.pytest_deselected(items=[item for item in items if get_tier(item.nodeid) != tier])
-        items[:] = [item for item in items if get_tier(item.nodeid) == tier]
+        others = [item for item in items if get_tier(item.nodeid) != tier]
+        config.hook.pytest_deselected(items=others)
+        deselected = set(others)
+        items[:] = [item for item in items if item not in deselected]
     at_once = getattr(config, "workerinput", {"workercount": 1})["workercount"] // 2
     labs = {
         item: item.path.relative_to(item.config.rootpath) for item in items if item.get_closest_marker("lab")
