@@ -50,13 +50,14 @@ def test_the_same_is_so_for_msgpack() -> None:
 
 def decoding_calls(path: Path) -> bool:
     """Whether a module calls a decoder of JSON or msgpack itself."""
-    return any(
+    source = path.read_text(encoding="utf-8")
+    return ("json." in source or "msgpack." in source) and any(
         isinstance(node, ast.Call)
         and isinstance(node.func, ast.Attribute)
         and isinstance(node.func.value, ast.Name)
         and (node.func.value.id, node.func.attr)
         in {("json", "decode"), ("json", "loads"), ("json", "load"), ("msgpack", "decode")}
-        for node in ast.walk(ast.parse(path.read_text(encoding="utf-8")))
+        for node in ast.walk(ast.parse(source))
     )
 
 

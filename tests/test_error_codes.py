@@ -3,10 +3,13 @@
 import ast
 import os
 
+import pytest
 from tests.manual.error_page import EXAMPLES, LAB_PREFIX, find_missing, read_rows, update_page
 from tests.manual.messages import FINDING, ROOT, messages, messages_in, said, says
 
 from standfast.conf.checks.remedies import REMEDIES
+
+pytestmark = pytest.mark.xdist_group("messages")  # one worker parses the sources
 
 PAGE = ROOT / "docs/reference/errors.md"
 

@@ -112,6 +112,13 @@ def test_reachability_probe_works_in_a_fork_server_of_protocol_2(tmp_path: Path)
     assert (ended.stdout, ended.stderr) == ("True\n", "")
 
 
+@pytest.fixture(scope="module")
+def protocol_3_package(tmp_path_factory):
+    """The package of protocol 3. Its tests share it, so that it is compiled once."""
+    return extract_release(3, tmp_path_factory.mktemp("release") / "source", "src") / "src/standfast"
+
+
+@pytest.mark.xdist_group("late_imports")
 @pytest.mark.parametrize(
     ("loaded", "late_import"),
     [
@@ -122,9 +129,11 @@ def test_reachability_probe_works_in_a_fork_server_of_protocol_2(tmp_path: Path)
         ("agents.fence_disk", "wire import fence_disk_format, fence_mailbox"),
     ],
 )
-def test_late_import_of_protocol_3_works_after_the_package_was_replaced(loaded, late_import, tmp_path):
+def test_late_import_of_protocol_3_works_after_the_package_was_replaced(
+    loaded, late_import, protocol_3_package, tmp_path
+):
     """Its daemon and its fork server import these modules at their first use, which can be after an upgrade."""
-    source = extract_release(3, tmp_path / "source", "src") / "src"
+    (tmp_path / "standfast").symlink_to(protocol_3_package)
     code = f"""
 import importlib, os, standfast.{loaded}
 if "{loaded}".startswith("agents."):
@@ -137,6 +146,6 @@ importlib.invalidate_caches()
 from standfast.{late_import}
 """
     ended = subprocess.run(
-        (sys.executable, "-c", code), cwd=source, capture_output=True, text=True, check=False
+        (sys.executable, "-c", code), cwd=tmp_path, capture_output=True, text=True, check=False
     )
     assert ended.stderr == ""

@@ -14,11 +14,13 @@ ROOT = Path(__file__).resolve().parents[2]
 FINDING = re.compile(r"I\d\d+")  # what is wrong in a cluster.conf, such as I42
 
 
-def trees() -> Iterator[ast.Module]:
-    """Our modules, without tests and without the strings that only earlier releases display."""
+def trees(pattern: str = "") -> Iterator[ast.Module]:
+    """Yield the modules whose source matches a regular expression, without tests and earlier releases' reasons."""
     for path in sorted((ROOT / "src/standfast").rglob("*.py")):
-        if "tests" not in path.parts and path.name != "legacy_reasons.py":
-            yield ast.parse(path.read_text(encoding="utf-8"))
+        if "tests" in path.parts or path.match("wire/legacy/reasons.py"):
+            continue
+        if re.search(pattern, source := path.read_text(encoding="utf-8")):
+            yield ast.parse(source)
 
 
 def texts_in(expression: ast.expr) -> Iterator[str]:
@@ -66,7 +68,7 @@ def messages_in(tree: ast.Module) -> Iterator[tuple[str, str]]:
 def messages() -> Mapping[str, frozenset[str]]:
     """The texts of all our codes."""
     found: defaultdict[str, set[str]] = defaultdict(set)
-    for tree in trees():
+    for tree in trees(rf"code=|{FINDING.pattern}"):
         for code, text in messages_in(tree):
             found[code].add(text)
     return {code: frozenset(texts - {""}) for code, texts in found.items()}

@@ -57,7 +57,7 @@ def test_pages_and_headings_that_the_source_and_the_console_name_exist():
 
 
 def test_messages_name_only_installed_pages():
-    nodes = [node for tree in trees() for node in ast.walk(tree)]
+    nodes = [node for tree in trees("docs/dev/") for node in ast.walk(tree)]
     docstrings = {node.value for node in nodes if isinstance(node, ast.Expr)}
     texts = [str(node.value) for node in nodes if isinstance(node, ast.Constant) and node not in docstrings]
     named = set(re.findall(r"docs/dev/\S+", " ".join(texts)))

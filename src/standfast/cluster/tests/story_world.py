@@ -79,7 +79,7 @@ class StoryWorld:
             None
         )  # is told of each step that a daemon took
         self.notes: dict[tuple[str, int], list[NodeId]] = {}
-        self._states: dict[tuple[int, int, int], str] = {}
+        self._states: dict[tuple[int, int, int], ClusterState] = {}
 
     def _say(self, line: str) -> None:
         self.lines.append(line)
@@ -388,8 +388,9 @@ class StoryWorld:
             else:
                 return
         place = (state.epoch, state.begun_view, state.index)
-        content = digest(state)
-        assert self._states.setdefault(place, content) == content, f"node {machine.nodeid} differs at {place}"
+        first = self._states.setdefault(place, state)
+        # Equal states have equal digests, and are much faster to compare.
+        assert first == state or digest(first) == digest(state), f"node {machine.nodeid} differs at {place}"
         if before is not None:
             assert state.now_ms >= before.now_ms, f"node {machine.nodeid}: time goes back"
             assert state.config.config_version >= before.config.config_version

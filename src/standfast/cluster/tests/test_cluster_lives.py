@@ -30,6 +30,8 @@ slowly
 """
 TWO = THREE.replace("nodes 1 2 3", "nodes 1 2\ntwo_node")
 
+QUIET_ROUNDS = 9  # of 7 s each, which outlasts the longest pause before a retry
+
 nodes = st.integers(1, 3)
 names = st.sampled_from(("mail", "web"))
 reads = st.tuples(nodes, st.integers(1, 6)).map(lambda t: f"reads {t[0]} {t[1]}")
@@ -169,11 +171,12 @@ def lived(commands: list[str], setting: str = THREE) -> Life:
 
 
 def ended_well(life: Life) -> Life:
-    """All faults are over: everything comes back, all agents succeed, time passes."""
+    """End all faults, let all agents succeed, and let time pass until nothing has changed for over a minute."""
     life.narrator("heal")
     for machine in life.world.machines.values():
         machine.clock.set(life.world.now_ms, percent=100)
         life.attempt(f"thaws {machine.nodeid}")
+    quiet_rounds = 0
     for _ in range(30):
         for machine in list(life.world.machines.values()):
             life.attempt(f"boots {machine.nodeid}")
@@ -186,6 +189,9 @@ def ended_well(life: Life) -> Life:
             life.attempt(command)
         life.narrator("time 7000")
         life.narrator("settle")
+        quiet_rounds = 0 if life.run_and_show() else quiet_rounds + 1
+        if quiet_rounds == QUIET_ROUNDS:
+            break
     return life
 
 

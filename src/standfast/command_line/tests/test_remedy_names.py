@@ -18,6 +18,8 @@ from standfast.command_line.table import (
 from standfast.wire.reasons import ReasonCode
 from standfast.wire.remedy_names import rename_commands
 
+pytestmark = pytest.mark.xdist_group("remedies")  # one worker parses the sources
+
 ROOT = Path(standfast.__file__).parent
 EXEMPT_PATHS = {
     "the RHCS programs": "command_line/rhcs.py cli/rhcs/c cli/rhcs/fence_tool.py ricci/old/",
