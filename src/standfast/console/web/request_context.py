@@ -1,7 +1,7 @@
 """The context of one request, authenticated by browser session or API token."""
 
 from collections.abc import Mapping
-from functools import partial
+from functools import cache, partial
 from pathlib import Path
 from typing import TypeVar
 from urllib.parse import unquote
@@ -109,6 +109,12 @@ class Templates:
     def render(self, name: str, /, **values: object) -> str:
         """Return the text of a page."""
         return self._environment.get_template(name).render(**values)
+
+
+@cache
+def load_templates(directory: Path) -> Templates:
+    """Return the templates in a directory. A process compiles each of them once."""
+    return Templates(directory)
 
 
 class RequestContext:

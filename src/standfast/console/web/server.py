@@ -13,7 +13,7 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 from standfast.console.console import Console
 from standfast.console.web.access_control import AccessControl
 from standfast.console.web.endpoint import Endpoint
-from standfast.console.web.request_context import Templates, check_body_size
+from standfast.console.web.request_context import check_body_size, load_templates
 from standfast.console.web.url_prefix import serve_under_prefix
 
 REQUEST_S = 60.0  # until a request has arrived as a whole
@@ -30,7 +30,7 @@ _HEADERS = (  # scripts and styles come from files of the console alone
 
 def build_application(console: Console, endpoints: Iterable[Endpoint], pages: Path) -> ASGIApp:
     """Build the ASGI application. `pages` is the directory that contains `templates` and `static`."""
-    gate = AccessControl(console, Templates(pages / "templates"))
+    gate = AccessControl(console, load_templates(pages / "templates"))
     routes = [gate.build_route(endpoint) for endpoint in endpoints]
     application = Starlette(
         routes=[*routes, Mount("/static", StaticFiles(directory=pages / "static"))],
