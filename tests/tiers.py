@@ -1,6 +1,6 @@
 """Assigns every test to one of two tiers, and orders the slowest files.
 
-The default tier (`./run test`) takes about eight minutes and needs only the packages that `run` lists for "test".
+The default tier (`./run test`) takes a few minutes and needs only the packages that `run` lists for "test".
 The extended tier is everything else. A pattern is a glob that matches the beginning of a pytest node ID.
 """
 
