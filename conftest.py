@@ -10,7 +10,7 @@ import pytest
 from hypothesis import settings
 from hypothesis.internal.conjecture import providers
 from tests.lab_logs import format_open_logs
-from tests.tiers import LONGEST, get_tier
+from tests.tiers import LONGEST, TIERS, get_tier
 
 ID_CHARS_MAX = 200
 
@@ -73,7 +73,7 @@ class FileTimer:
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     """Add the options that `./run test` uses."""
-    parser.addoption("--tier", choices=("default", "extended"), help="run only this tier (tests/tiers.py)")
+    parser.addoption("--tier", choices=TIERS, help="run only this tier (tests/tiers.py)")
     parser.addoption("--times", action="store_true", help="report the time per test file")
 
 
@@ -110,7 +110,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     which mostly wait while the fast tests use the processors.
     """
     if tier := config.option.tier:
-        others = [item for item in items if get_tier(item.nodeid) != tier]
+        others = [item for item in items if get_tier(item) != tier]
         config.hook.pytest_deselected(items=others)
         deselected = set(others)
         items[:] = [item for item in items if item not in deselected]

@@ -9,7 +9,8 @@ import time
 from pathlib import Path
 from statistics import median
 
-from tests.processes.daemon.rig import Node, Rig, eventually, rig
+from tests.processes.daemon.rig import Node, Rig, rig
+from tests.waiting import eventually
 
 RUNS = 10
 MANY = 100

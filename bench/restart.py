@@ -11,7 +11,8 @@ import time
 from datetime import datetime
 from pathlib import Path
 
-from tests.processes.daemon.rig import Node, Rig, eventually, rig
+from tests.processes.daemon.rig import Node, Rig, rig
+from tests.waiting import eventually
 
 from standfast.ids import ServiceName
 from standfast.node.services.restart_backoff import FREE_FAILURES

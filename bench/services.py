@@ -9,7 +9,8 @@ import signal
 import time
 from pathlib import Path
 
-from tests.processes.daemon.rig import Node, Rig, eventually, rig
+from tests.processes.daemon.rig import Node, Rig, rig
+from tests.waiting import eventually
 
 SERVICES = int(os.environ.get("STANDFAST_BENCH_SERVICES", "300"))
 INTERVAL_S = 10  # of the status checks, and of the daemon's timer

@@ -17,6 +17,8 @@ from standfast.cli.migration.compare import CrmSimulate
 from standfast.cli.migration.source import load_import
 from standfast.pacemaker.comparison import Comparison
 
+pytestmark = pytest.mark.xdist_group("comparison")  # one worker builds the base CIB
+
 NODES = ["node3", "node2", "node1"]  # Pacemaker breaks a tie by name, and Standfast by node ID
 BASE = """
 property set stonith-enabled=false

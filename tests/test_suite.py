@@ -112,9 +112,10 @@ def test_every_pattern_of_the_tiers_matches_a_test() -> None:
     files = [*ROOT.glob("tests/**/test_*.py"), *ROOT.glob("src/**/test_*.py")]
     assert set(tiers.LONGEST) <= {path.stem for path in files}
     nodeids = [
-        f"{path.relative_to(ROOT)}::{name}[1]"
+        f"{path.relative_to(ROOT)}::{name}{batch}"
         for path in files
         for name in re.findall(r"^def (test_\w+)", path.read_text(encoding="utf-8"), re.MULTILINE)
+        for batch in (("[any-1]", "[structure-1]") if path.stem == "test_seeds" else ("",))
     ]
     patterns = (*tiers.NEEDS_PACKAGES, *tiers.SLOW, *tiers.REPRESENTATIVE)
     assert [one for one in patterns if not any(map(tiers.compile_patterns(one).match, nodeids))] == []
@@ -125,13 +126,15 @@ def test_every_pattern_of_the_tiers_matches_a_test() -> None:
     [
         (["--tier=default"], {"leaving", "of_the_suite"}),
         (["--tier=extended"], {"new"}),
-        ([], {"leaving", "new", "of_the_suite"}),
+        (["--tier=long"], {"campaign"}),
+        ([], {"leaving", "new", "campaign", "of_the_suite"}),
     ],
 )
 def test_tier_runs_and_times_only_its_files(tmp_path: Path, options: list[str], expected: set[str]) -> None:
     (tmp_path / "tests/corosync").mkdir(parents=True)
     for name in ("leaving", "new"):
         (tmp_path / f"tests/corosync/test_{name}.py").write_text(LAB_TESTS, encoding="utf-8")
+    (tmp_path / "test_campaign.py").write_text(LAB_TESTS.replace("mark.lab", "mark.long"), encoding="utf-8")
     run = run_pytest(tmp_path, LAB_TESTS, "--times", *options)
     assert set(re.findall(r"\d s  \S*test_(\w+)\.py", run.stdout)) == expected, run.stdout
 

@@ -3,7 +3,10 @@
 import re
 from collections.abc import Iterator
 
+import pytest
 from tests.manual.messages import ROOT, said, says
+
+pytestmark = pytest.mark.xdist_group("messages")  # one worker parses the sources
 
 PAGE = ROOT / "docs/operate/troubleshooting.md"
 

@@ -1,11 +1,17 @@
-"""Assigns every test to one of two tiers, and orders the slowest files.
+"""Assigns every test to one of three tiers, and orders the slowest files.
 
 The default tier (`./run test`) takes a few minutes and needs only the packages that `run` lists for "test".
-The extended tier is everything else. A pattern is a glob that matches the beginning of a pytest node ID.
+The long tier has the tests with the marker `long`, which CI leaves out. The extended tier is everything else.
+A pattern is a glob that matches the beginning of a pytest node ID.
 """
 
 import fnmatch
 import re
+from collections.abc import Iterable
+
+import pytest
+
+TIERS = ("default", "extended", "long")
 
 NEEDS_PACKAGES = (
     "src/*/test_agent_descriptions.py",
@@ -70,7 +76,8 @@ REPRESENTATIVE = (
     "tests/processes/daemon/test_daemon_restart.py",
     "tests/processes/daemon/test_daemon_services.py",
     "tests/processes/lab/test_lab_fencing.py",
-    "tests/simulation/test_seeds.py::*[[]1]",  # the first batch of seeds of each parametrized test
+    "tests/simulation/test_seeds.py::*[[]any-1]",
+    "tests/simulation/test_seeds.py::*[[]structure-1]",
     "tests/simulation/test_slow_boots.py",
     "tests/test_suite.py::test_every_pattern",
 )
@@ -134,6 +141,15 @@ _EXTENDED = compile_patterns(*NEEDS_PACKAGES, *SLOW)
 _REPRESENTATIVE = compile_patterns(*REPRESENTATIVE)
 
 
-def get_tier(nodeid: str) -> str:
-    """Return the tier of a test: "default" or "extended"."""
-    return "extended" if _EXTENDED.match(nodeid) and not _REPRESENTATIVE.match(nodeid) else "default"
+def get_tier(item: pytest.Item) -> str:
+    """Return the tier of a test."""
+    if item.get_closest_marker("long"):
+        return "long"
+    return (
+        "extended" if _EXTENDED.match(item.nodeid) and not _REPRESENTATIVE.match(item.nodeid) else "default"
+    )
+
+
+def mark_long_after(count: int, values: Iterable[object]) -> list[object]:
+    """Return the parameters of a test, with all but the first `count` in the long tier."""
+    return [pytest.param(one, marks=[pytest.mark.long] * (n >= count)) for n, one in enumerate(values)]

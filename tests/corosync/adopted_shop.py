@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from tests.corosync import waiting
+from tests import waiting
 from tests.corosync.booted import CONF, BootedMachine, eventually, two_machines
 from tests.corosync.debian_servers import SERVERS, Client, Server
 from tests.corosync.server_watch import ServerWatch

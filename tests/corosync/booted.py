@@ -15,7 +15,7 @@ from pathlib import Path
 from subprocess import CompletedProcess
 
 import pytest
-from tests.corosync import waiting
+from tests import waiting
 from tests.lab_logs import report_logs
 
 ROOT = Path(__file__).parents[2]

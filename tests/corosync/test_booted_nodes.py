@@ -244,7 +244,9 @@ def test_unit_is_started_checked_and_stopped_while_systemd_is_upgraded(node: Boo
     node.write("/run/systemd/system/crane.service", BASE)
     given = "OCF_RESKEY_unit=crane OCF_RESOURCE_INSTANCE=systemd:crane"
     agent = f"{given} {sys.executable} -m standfast.agents.servers.systemd"
-    upgrades = "while sleep 0.5; do systemctl daemon-reexec; done & upgrades=$!"
+    # On a busy machine, a fixed pause is too short for any request, and systemd would never respond.
+    requests = "for n in 1 2 3 4 5; do systemctl show crane; done >/dev/null 2>&1"
+    upgrades = f"while sleep 0.5; do systemctl daemon-reexec; {requests}; done & upgrades=$!"
     rounds = (
         f"for n in 1 2 3 4 5 6; do for step in start status stop; do {agent} $step || echo failed; done; done"
     )

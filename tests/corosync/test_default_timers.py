@@ -2,8 +2,8 @@
 
 import pytest
 from tests.corosync.mixed_rig import mixed_rig
-from tests.corosync.waiting import eventually
 from tests.releases import CURRENT
+from tests.waiting import eventually
 
 pytestmark = pytest.mark.lab
 

@@ -8,8 +8,9 @@ import pytest
 from tests.corosync.mixed_rig import MixedRig, mixed_rig
 from tests.corosync.storm_audit import lost
 from tests.corosync.storm_rig import SERVICE, now_ms
-from tests.corosync.waiting import eventually
 from tests.releases import COMMITS, CURRENT, EARLY_RELEASES
+from tests.tiers import mark_long_after
+from tests.waiting import eventually
 
 from standfast.lab.client_protocol import DaemonAction
 from standfast.wire.protocol_versions import STORE_SINCE
@@ -67,7 +68,7 @@ def runs_release(mixed: MixedRig, name: str, release: int) -> bool:
     return not status.protocol and has_release == (release == 2)
 
 
-@pytest.mark.parametrize("first", range(len(NODES)))
+@pytest.mark.parametrize("first", mark_long_after(1, range(len(NODES))))
 @pytest.mark.parametrize("old", COMMITS)
 def test_upgrade_and_downgrade_touch_no_service(mixed: MixedRig, old: int, first: int) -> None:
     """Each node goes first, second and last. The simulator covers all permutations."""

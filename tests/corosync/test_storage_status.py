@@ -8,8 +8,8 @@ import pytest
 from tests.corosync.machines import short_folder
 from tests.corosync.storm_lab import need_corosync
 from tests.daemon_calls import status_at
-from tests.processes.daemon.rig import eventually
 from tests.shared_disks import needs_shared_disks
+from tests.waiting import eventually
 
 from standfast.lab.client_protocol import DiskState
 from standfast.lab.cluster import Lab, LabOptions

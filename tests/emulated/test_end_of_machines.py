@@ -10,8 +10,9 @@ from pathlib import Path
 
 import pytest
 from tests.emulated.conftest import BOOT_S_MAX
-from tests.processes.lab.conftest import eventually, processes_with
+from tests.processes.lab.conftest import processes_with
 from tests.processes.lab.test_lab_end import can_run
+from tests.waiting import eventually
 
 from standfast.devtools.emulated.kernel_package import Kernel
 
@@ -57,7 +58,7 @@ def test_machines_die_with_the_program_that_has_them(folder: Path, kernel: Kerne
             len([pid for pid in processes_with(str(folder / "lab")) if name(pid) == "qemu-system-x86"]) == 1
         )
         owner.kill()
-    eventually(lambda: not processes_with(str(folder)) and not (folder / "lab").exists(), BOOT_S_MAX)
+    eventually(lambda: not processes_with(str(folder)) and not (folder / "lab").exists(), within_s=BOOT_S_MAX)
 
 
 def name(pid: int) -> str:

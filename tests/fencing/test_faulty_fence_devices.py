@@ -9,9 +9,9 @@ from tests.fencing.grid import ClientSite, grid
 from tests.fencing.snmp_pdu import snmp_pdu
 from tests.fencing.telnet_pdu import telnet_pdu
 from tests.fencing.vmrun import install, vmx
-from tests.processes.daemon.rig import eventually
 from tests.processes.daemon.test_daemon_fence_devices import seen_in_proc
 from tests.processes.daemon.test_daemon_secrets import CANARY, holders
+from tests.waiting import eventually
 
 from standfast.wire.control.fencing import FenceRecord, Result
 

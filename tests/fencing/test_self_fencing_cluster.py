@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 from tests.daemon_calls import status_at
-from tests.processes.daemon.rig import eventually
 from tests.shared_disks import needs_shared_disks
+from tests.waiting import eventually
 
 from standfast.lab.client_protocol import DaemonAction, DiskState
 from standfast.lab.cluster import Lab, LabOptions

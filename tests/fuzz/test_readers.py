@@ -111,8 +111,9 @@ def test_nothing_longer_than_the_limit_is_read(reader: Reader, tmp_path: Path) -
     )
     @given(reader.sound)
     def compare(data: bytes) -> None:
-        padded = data.rstrip(b"\n") + b" " * reader.bytes_max + b"\n"
-        differ.append(outcome(reader, data, tmp_path) != outcome(reader, padded, tmp_path))
+        if not any(differ):  # some limits are hundreds of megabytes
+            padded = data.rstrip(b"\n") + b" " * reader.bytes_max + b"\n"
+            differ.append(outcome(reader, data, tmp_path) != outcome(reader, padded, tmp_path))
 
     compare()
     assert any(differ)
@@ -134,7 +135,8 @@ def functions_that_call(wanted: set[str], path: Path) -> Iterator[str]:
                     yield f"{path.relative_to(SOURCE)}:{'.'.join(inside)}"
             yield from look(child, inside)
 
-    return look(ast.parse(path.read_text(encoding="utf-8")), ())
+    source = path.read_text(encoding="utf-8")
+    return look(ast.parse(source), ()) if any(f"{name}(" in source for name in wanted) else iter(())
 
 
 def functions_below(folder: str, wanted: set[str]) -> set[str]:

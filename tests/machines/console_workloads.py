@@ -4,8 +4,8 @@ import re
 import sys
 from collections import Counter
 
-from tests.corosync.waiting import eventually
 from tests.machines.console_site import ONE, WAIT_S, Site
+from tests.waiting import eventually
 
 NODES = ("vapp1", "vapp2", "vapp3")
 _SERVER = """import os, signal, socket, sys

@@ -25,7 +25,6 @@ from starlette.routing import compile_path
 from tests.console.chromium import PASSWORD
 from tests.console.test_console_behind_nginx import running_nginx
 from tests.console.test_console_in_chromium import axe  # noqa: F401 - a fixture
-from tests.corosync.waiting import eventually
 from tests.machines.console_site import (
     MARKS,
     ONE,
@@ -37,6 +36,7 @@ from tests.machines.console_site import (
     receive_alerts,
     sign_in,
 )
+from tests.waiting import eventually
 
 from standfast.console.certificate import make_certificate
 from standfast.console.serving import ROUTES

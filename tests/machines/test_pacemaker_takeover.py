@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-from tests.corosync import waiting
+from tests import waiting
 from tests.corosync.administered import BMC_PASSWORD, run_json, run_refused
 from tests.corosync.booted import BootedMachine, eventually
 from tests.machines.pacemaker_cluster import (

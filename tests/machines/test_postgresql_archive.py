@@ -6,7 +6,6 @@ from pathlib import Path
 
 import pytest
 from msgspec import json
-from tests.contract.agents.network import eventually
 from tests.contract.agents.postgresql_archive import (
     AlwaysArchive,
     BackRestArchive,
@@ -26,6 +25,7 @@ from tests.contract.agents.postgresql_copies import (
     open_copies,
     run_as_postgres,
 )
+from tests.waiting import eventually
 
 from standfast.agents.postgresql.archive import TAKEOVER_FILE, Takeover
 from standfast.agents.postgresql.instance import ArchiveProgress
@@ -316,7 +316,9 @@ def test_broken_restore_command_does_not_prevent_a_failover(template: Path) -> N
         assert eventually(lambda: pid_file.exists() and pid_file.read_text())
         b.give_order()
         b.wait_for(lambda _: True)
-        assert eventually(lambda: read_start_time(int(pid_file.read_text())) is None, RESTORE_S_MAX / 3)
+        assert eventually(
+            lambda: read_start_time(int(pid_file.read_text())) is None, within_s=RESTORE_S_MAX / 3
+        )
 
         b.write_include("restore.local.conf", "restore_command = 'no-such-program %f %p'\n")
         run_as_postgres("touch", left := b.data / "pg_wal/pgsql_tmp.99999999")

@@ -10,7 +10,6 @@ from pathlib import Path
 
 import pytest
 from msgspec import structs
-from tests.contract.agents.network import eventually
 from tests.contract.agents.postgresql_copies import (
     BINDIR,
     MARKS,
@@ -21,6 +20,7 @@ from tests.contract.agents.postgresql_copies import (
     run_as_postgres,
     run_initdb,
 )
+from tests.waiting import eventually
 
 from standfast.cluster.replicas.promotion_rule import contains_log
 from standfast.wire.postgresql_names import derive_standby_name
@@ -249,10 +249,10 @@ def test_rewound_copy_returns_read_only_under_its_own_name(template: Path, layou
         b.query("alter system set primary_slot_name = 'other'")
         a.give_order(source=b.node, may_rebuild=True)
         a.reach(ReplicaState.REWINDING)
-        assert eventually(done.exists, WAIT_S_MAX)
+        assert eventually(done.exists, within_s=WAIT_S_MAX)
         if crash != "after-pg_rewind":
             proceed.write_text("")
-            assert eventually(a.data.exists, WAIT_S_MAX)
+            assert eventually(a.data.exists, within_s=WAIT_S_MAX)
         if crash != "never":
             a.call("stop")
             (a.work / "state.json").unlink()
@@ -271,7 +271,7 @@ def test_interrupted_seed_never_counts_and_leaves_the_old_data_in_place(pair: li
     before = b.detach()
     b.give_order(source=a.node, may_rebuild=True, discard=before.data_id)
     b.reach(ReplicaState.SEEDING)
-    assert eventually(done.exists, WAIT_S_MAX)
+    assert eventually(done.exists, within_s=WAIT_S_MAX)
     b.call("stop")
     b.call("start")
     after = b.detach()

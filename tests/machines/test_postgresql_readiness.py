@@ -9,7 +9,6 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from tests.contract.agents.network import eventually
 from tests.contract.agents.postgresql_copies import (
     MARKS,
     WAIT_S_MAX,
@@ -18,6 +17,7 @@ from tests.contract.agents.postgresql_copies import (
     open_copies,
     run_as_postgres,
 )
+from tests.waiting import eventually
 
 from standfast.agents.postgresql.liveness import STALL_S_MAX
 from standfast.wire.postgresql_names import derive_standby_name

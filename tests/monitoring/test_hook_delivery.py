@@ -15,8 +15,8 @@ from urllib.parse import quote
 import msgspec
 import pytest
 from msgspec.structs import replace
-from tests.corosync.waiting import eventually
 from tests.monitoring.hook_receivers import CREDENTIALS, run_receiver
+from tests.waiting import eventually
 
 from standfast.alerting.alerts import Alert, News
 from standfast.alerting.delivery_failures import read_delivery_failures

@@ -21,7 +21,8 @@ from tests.monitoring.watchers import (
     serving,
     snmpd,
 )
-from tests.processes.daemon.rig import Node, Rig, eventually, rig
+from tests.processes.daemon.rig import Node, Rig, rig
+from tests.waiting import eventually
 
 from standfast.console.tests.test_mail import MailServer
 from standfast.ids import ServiceName

@@ -7,6 +7,7 @@ import pytest
 from msgspec.structs import replace
 from tests.simulation.random_files import pair_of
 from tests.simulation.test_plan_is_deed import advance
+from tests.tiers import mark_long_after
 
 from standfast.cluster.forecast.failure_forecast import forecast_node_failure
 from standfast.cluster.replication.replica import has_epoch_begun
@@ -92,6 +93,6 @@ def lose_nodes(world: World, cluster: Cluster) -> list[str]:
     return found
 
 
-@pytest.mark.parametrize("first", range(RUNS * TESTS)[::RUNS])
+@pytest.mark.parametrize("first", mark_long_after(1, range(0, RUNS * TESTS, RUNS)))
 def test_what_was_foretold_is_what_comes(first: int) -> None:
     assert [line for seed in range(first, first + RUNS) for line in differences(seed)] == []

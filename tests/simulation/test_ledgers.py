@@ -16,6 +16,8 @@ from standfast.ledger.report import build_report
 from standfast.ledger.service_location import describe_state_cause, locate_service
 from standfast.wire.ledger import LedgerLine
 
+pytestmark = pytest.mark.xdist_group("ledgers")  # one worker runs the simulations
+
 SEEDS = {
     ScenarioFamily.ANY: range(200, 204),
     ScenarioFamily.STRUCTURE: (3, 4),

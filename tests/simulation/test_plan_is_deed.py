@@ -7,6 +7,7 @@ from random import Random
 
 import pytest
 from tests.simulation.random_files import pair_of
+from tests.tiers import mark_long_after
 
 from standfast.cluster.forecast.planned_actions import Action, PlannedAction
 from standfast.cluster.forecast.request_forecast import forecast_request
@@ -98,7 +99,7 @@ def done(history: Sequence[Step], old: ClusterState, new: ClusterState) -> list[
     return deeds
 
 
-@pytest.mark.parametrize("first", range(PAIRS * TESTS)[::PAIRS])
+@pytest.mark.parametrize("first", mark_long_after(2, range(0, PAIRS * TESTS, PAIRS)))
 def test_what_was_planned_is_what_is_done(first: int) -> None:
     differing = [seed for seed in range(first, first + PAIRS) if not agree(seed)]
     assert differing == []

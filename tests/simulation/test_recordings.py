@@ -4,6 +4,7 @@ from collections.abc import Iterator
 
 import pytest
 from msgspec.structs import replace
+from tests.tiers import mark_long_after
 
 from standfast.cluster import participant as core
 from standfast.cluster import recording
@@ -15,10 +16,12 @@ from standfast.devtools.simulation.scenario import draw_scenario
 from standfast.devtools.simulation.world import World
 from standfast.replay.redacted_copy import redact_recording
 
+pytestmark = pytest.mark.xdist_group("recordings")  # one worker runs the simulations
+
 EVERY = 17  # moments, after which a daemon goes on from what was written
 
 
-@pytest.fixture(scope="module", params=range(1, 9))
+@pytest.fixture(scope="module", params=mark_long_after(3, range(1, 9)))
 def reels(request: pytest.FixtureRequest) -> tuple[Reel, ...]:
     tape = RunRecorder()
     run_world(World(draw_scenario(request.param), tape=tape))

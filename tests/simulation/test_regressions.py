@@ -2,9 +2,10 @@
 
 import pytest
 from msgspec.structs import replace
-from tests.simulation.breakages import HERE, Breakage, breakages, broken_tree, run_broken, without
+from tests.simulation.breakages import HERE, SOURCE, Breakage, breakages, broken_tree, run_broken, without
 from tests.simulation.broken_run import Order
 from tests.simulation.schedules import FOLDER, path_of, regression_of
+from tests.tiers import mark_long_after
 
 from standfast.devtools.simulation.rules.outage_reporting import check_outages_reported
 from standfast.devtools.simulation.run import run_world
@@ -12,6 +13,8 @@ from standfast.devtools.simulation.world import World
 
 ALL = breakages()
 SHOWN = [b for b in ALL if not b.guarded]
+SAMPLE = SHOWN[::8]
+REST = [b for b in SHOWN if b not in SAMPLE]
 SEEDS = (
     40  # with how many others the schedule is tried, if the core takes another course with the first by now
 )
@@ -35,7 +38,12 @@ def test_core_passes_the_schedule_and_its_ledger_tells_each_interruption(breakag
     )
 
 
-@pytest.mark.parametrize("breakage", SHOWN, ids=named)
+def test_every_breakage_applies_to_the_source() -> None:
+    edits = [(b.name, edit) for b in ALL for edit in b.edits]
+    assert [name for name, edit in edits if (SOURCE / edit.file).read_text().count(edit.old) != 1] == []
+
+
+@pytest.mark.parametrize("breakage", mark_long_after(len(SAMPLE), SAMPLE + REST), ids=named)
 def test_schedule_still_shows_the_breakage(breakage: Breakage) -> None:
     scenario = regression_of(breakage).scenario
     scenarios = (scenario, *(replace(scenario, seed=seed) for seed in range(1, SEEDS)))
@@ -45,6 +53,7 @@ def test_schedule_still_shows_the_breakage(breakage: Breakage) -> None:
     assert found.violations, f'renew it: python -m tests.simulation.prove --keep "{breakage.name}"'
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("breakage", [b for b in ALL if b.together], ids=named)
 def test_all_parts_are_needed_to_show_it(breakage: Breakage) -> None:
     scenario = regression_of(breakage).scenario

@@ -7,23 +7,15 @@ be left behind. Needs root, or user namespaces.
 import os
 import subprocess
 import sys
-import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 import pytest
+from tests.waiting import eventually
 
 CAPTURE = Path(__file__).with_name("capture.py")
 RUN_S_MAX = 30
-
-
-def eventually(check: Callable[[], bool], within_s: float = 30) -> bool:
-    """Tell whether `check` becomes true in time."""
-    deadline_s = time.monotonic() + within_s
-    while not (found := check()) and time.monotonic() < deadline_s:
-        time.sleep(0.01)
-    return found
 
 
 class Namespace:

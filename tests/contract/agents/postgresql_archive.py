@@ -6,8 +6,9 @@ import subprocess
 import time
 from pathlib import Path
 
-from tests.contract.agents.network import eventually
 from tests.contract.agents.postgresql_copies import BINDIR, WAIT_S_MAX, Copy, run_as_postgres
+from tests.lab_logs import report_log_files
+from tests.waiting import eventually
 
 
 class PlainArchive:
@@ -72,9 +73,8 @@ class PlainArchive:
         run_as_postgres(f"{BINDIR}/pg_ctl", "start", "-W", "-D", data, "-l", self.root / "restored.log")
         try:
             pid_file = data / "postmaster.pid"
-            assert eventually(lambda: pid_file.exists() and "ready" in pid_file.read_text(), 60), (
-                self.root / "restored.log"
-            ).read_text()
+            with report_log_files(self.root, "restored.log"):
+                eventually(lambda: pid_file.exists() and "ready" in pid_file.read_text(), within_s=60)
             select = "select string_agg(n::text, ' ' order by n) from t"
             return run_as_postgres(f"{BINDIR}/psql", "-XAt", "-h", data, "-c", select)
         finally:

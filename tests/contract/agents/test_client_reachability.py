@@ -5,7 +5,8 @@ from collections.abc import Iterator
 import pytest
 from msgspec import json
 from tests.contract.agents.fork_server import ForkServer
-from tests.contract.agents.network import Cable, eventually
+from tests.contract.agents.network import Cable
+from tests.waiting import eventually
 
 from standfast.wire.agent_calls import LOOK_AROUND, RunAgent
 from standfast.wire.client_reachability import LookAround, Surroundings

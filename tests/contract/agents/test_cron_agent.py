@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 from tests.contract.agents.apart import main_process
 from tests.contract.agents.fork_server import ForkServer
-from tests.contract.agents.network import eventually
 from tests.contract.agents.standing import Bench
+from tests.waiting import eventually
 
 JOB = """#!/bin/sh
 echo $$ >{0}/pid

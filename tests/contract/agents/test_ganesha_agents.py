@@ -10,11 +10,11 @@ from pathlib import Path
 
 import pytest
 from tests.contract.agents.fork_server import fork_server
-from tests.contract.agents.network import eventually
 from tests.contract.agents.standing import Bench
 from tests.corosync.packaged import released_source
 from tests.processes.agents import keep_file
 from tests.processes.agents.disks import disk
+from tests.waiting import eventually
 
 from standfast.agents.nfs.ganesha_bus import BUS_VARIABLE
 from standfast.linux.distribution import suggest_install

@@ -3,8 +3,8 @@
 from pathlib import Path
 
 from tests.contract.agents.fork_server import ForkServer
-from tests.contract.agents.network import eventually
 from tests.contract.agents.standing import Bench
+from tests.waiting import eventually
 
 
 def test_commands_run_only_where_the_service_starts_and_stops(tmp_path: Path, server: ForkServer) -> None:

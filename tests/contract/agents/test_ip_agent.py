@@ -9,7 +9,8 @@ from ipaddress import IPv4Address, IPv6Address
 from pathlib import Path
 
 import pytest
-from tests.contract.agents.network import Cable, Namespace, eventually
+from tests.contract.agents.network import Cable, Namespace
+from tests.waiting import eventually
 
 from standfast.agents.network.arp_packets import (
     ETHERTYPE_ARP,

@@ -5,7 +5,8 @@ import sys
 from contextlib import contextmanager
 
 import pytest
-from tests.contract.agents.network import Cable, eventually
+from tests.contract.agents.network import Cable
+from tests.waiting import eventually
 
 from standfast.agents.network.departure import RESETTER_NAME
 
@@ -74,7 +75,7 @@ def test_announcement_of_the_next_node_ends_the_resets(link: Cable, address: str
     link.node.agent("ip", "stop", address=address)
     assert has_resetter(link)
     assert link.peer.agent("ip", "start", address=address).returncode == 0
-    assert eventually(lambda: not has_resetter(link), 0.5)
+    assert eventually(lambda: not has_resetter(link), within_s=0.5)
 
 
 def test_real_server_for_direct_routing_keeps_its_connections(link: Cable) -> None:

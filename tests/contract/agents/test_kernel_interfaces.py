@@ -4,7 +4,8 @@ import json
 import sys
 from pathlib import Path
 
-from tests.contract.agents.network import Cable, Namespace, eventually
+from tests.contract.agents.network import Cable, Namespace
+from tests.waiting import eventually
 
 READ = """
 import sys, msgspec

@@ -11,7 +11,8 @@ import pytest
 from tests.contract.agents.fork_server import fork_server
 from tests.contract.agents.standing import Bench
 from tests.processes.agents.disks import disk
-from tests.processes.daemon.rig import Rig, eventually, rig
+from tests.processes.daemon.rig import Rig, rig
+from tests.waiting import eventually
 
 from standfast.agents.storage import shared_volumes
 from standfast.cli.doctor.lvm_checks import check_lvm

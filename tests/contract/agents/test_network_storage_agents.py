@@ -13,9 +13,9 @@ from pathlib import Path
 
 import pytest
 from tests.contract.agents.fork_server import fork_server
-from tests.contract.agents.network import eventually
 from tests.contract.agents.standing import Bench
 from tests.processes.agents.disks import disk
+from tests.waiting import eventually
 
 from standfast.wire.paths import paths_under
 

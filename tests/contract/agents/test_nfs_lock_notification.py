@@ -7,8 +7,9 @@ from pathlib import Path
 
 import pytest
 from tests.contract.agents.apart import server_apart, shell
-from tests.contract.agents.network import eventually
 from tests.contract.agents.standing import Bench
+from tests.lab_logs import report_logs
+from tests.waiting import eventually
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root can mount")
 
@@ -48,9 +49,8 @@ def test_client_is_notified_from_each_address_once_it_is_up(bench: Bench) -> Non
         expected = f"SM_NOTIFY from {address}, state: 5"
         assert expected not in log.read_text()
         shell(bench, f"ip address add {address}/32 dev lo")
-        assert eventually(lambda text=expected: text in log.read_text()), shell(
-            bench, f"cat {log} {path}/var/log/cluster/resources/*"
-        )
+        with report_logs(lambda: {"statd": shell(bench, f"cat {log} {path}/var/log/cluster/resources/*")}):
+            eventually(lambda text=expected: text in log.read_text())
     monitored.write_text(MONITORED)  # the client has reclaimed its lock
     assert bench.agent("nfsserver", "start", path=path)[0] == 0
     assert monitored.exists()

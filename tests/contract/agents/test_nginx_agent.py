@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 from tests.contract.agents.apart import ADDRESS, main_process, server_apart, shell
-from tests.contract.agents.network import eventually
 from tests.contract.agents.standing import Bench
+from tests.waiting import eventually
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root can mount")
 

@@ -11,8 +11,9 @@ from pathlib import Path
 
 import pytest
 from tests.contract.agents.fork_server import ForkServer
-from tests.contract.agents.network import Cable, eventually
+from tests.contract.agents.network import Cable
 from tests.contract.agents.standing import Bench
+from tests.waiting import eventually
 
 from standfast.agents.program_stop import ProcessStopper
 from standfast.wire.agent_calls import DEADLINE_VARIABLE

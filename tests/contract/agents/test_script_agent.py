@@ -8,7 +8,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from tests.contract.agents.network import eventually
+from tests.waiting import eventually
 
 from standfast.wire.agent_calls import SHORT
 

@@ -8,8 +8,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from tests.contract.agents.network import eventually
 from tests.processes.daemon.marked_processes import is_alive
+from tests.waiting import eventually
 
 from standfast.wire.paths import paths_under
 

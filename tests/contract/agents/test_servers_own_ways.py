@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 from tests.contract.agents.fork_server import ForkServer, fork_server
-from tests.contract.agents.network import eventually
 from tests.contract.agents.standing import Bench
 from tests.processes.agents.applications import MODULES, POSTGRES, file
+from tests.waiting import eventually
 
 pytestmark = [
     pytest.mark.lab,

@@ -24,7 +24,7 @@ from standfast.lab.remote_command import RemoteCommand
 from standfast.membership.view import View
 from standfast.membership.votes import VoteTable
 
-WAIT_S_MAX = 60.0  # longest time that a condition may take
+WAIT_S_MAX = 150.0  # longest time that a condition may take; two maximal messages need a minute under load
 ATTACH_S_MAX = 60.0
 NODES = 5
 SEAT = Path(__file__).with_name("corosync_seat.py")

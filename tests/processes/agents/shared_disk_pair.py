@@ -8,7 +8,7 @@ from pathlib import Path
 
 from tests.daemon_calls import status_at
 from tests.lab_logs import report_lab_logs
-from tests.processes.daemon.rig import eventually
+from tests.waiting import eventually
 
 from standfast.lab.cluster import Lab, LabOptions
 from standfast.lab.layout import LabPaths, node_daemon_command

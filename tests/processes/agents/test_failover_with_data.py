@@ -15,7 +15,7 @@ from tests.processes.agents import keep_file
 from tests.processes.agents.applications import DATA, SERVERS, set_up
 from tests.processes.agents.disks import disk
 from tests.processes.agents.shared_disk_pair import FIRST, SECOND, Shelter, shelter
-from tests.processes.daemon.rig import eventually
+from tests.waiting import eventually
 
 from standfast.lab.client_protocol import DaemonAction
 from standfast.lab.layout import CORE

@@ -5,7 +5,8 @@ import sys
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 
-from tests.processes.daemon.rig import WAIT_S_MAX, Node, Rig, eventually, rig
+from tests.processes.daemon.rig import WAIT_S_MAX, Node, Rig, rig
+from tests.waiting import eventually
 
 from standfast.client import Client
 

@@ -7,17 +7,16 @@ import socket
 import subprocess
 import sys
 import tempfile
-import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 
 from tests.contract.agents.power_socket import PowerSocket, power_socket
 from tests.daemon_calls import ask
 from tests.lab_logs import report_log_files
 from tests.processes.daemon.marked_processes import is_alive, kill_marked, marked
+from tests.waiting import eventually
 
 from standfast.wire.control.protocol import (
     Answer,
@@ -62,17 +61,6 @@ stop)
 status) grep -q "^State:.[^Z]" "/proc/$(cat "$place.pid")/status" 2>/dev/null ;;
 esac
 """
-
-T = TypeVar("T")
-
-
-def eventually(look: Callable[[], T | None], *, within_s: float = WAIT_S_MAX, what: str = "") -> T:
-    """Return the first true value of `look`; fails when there is none in time."""
-    deadline = time.monotonic() + within_s
-    while not (found := look()):
-        assert time.monotonic() < deadline, f"{what or 'it'} did not happen within {within_s:g} s"
-        time.sleep(0.02)
-    return found
 
 
 class Node:
@@ -159,6 +147,7 @@ class Node:
                 stdin=subprocess.DEVNULL,
                 stdout=output,
                 stderr=output,
+                start_new_session=True,  # Linux shares CPU time by session, and all test workers are in one
             )
         return self.daemon
 

@@ -6,7 +6,8 @@ import shlex
 import subprocess
 
 import pytest
-from tests.processes.daemon.rig import eventually, rig
+from tests.processes.daemon.rig import rig
+from tests.waiting import eventually
 
 from standfast.command_line.dispatch import dispatch_command
 

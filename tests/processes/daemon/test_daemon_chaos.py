@@ -6,7 +6,8 @@ import threading
 import time
 
 import pytest
-from tests.processes.daemon.rig import Node, Rig, eventually, rig
+from tests.processes.daemon.rig import Node, Rig, rig
+from tests.waiting import eventually
 
 from standfast.engine.local.sequencer import TOKEN_MS
 

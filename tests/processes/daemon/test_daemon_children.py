@@ -8,7 +8,8 @@ from pathlib import Path
 
 import pytest
 from tests.processes.daemon.marked_processes import children_of
-from tests.processes.daemon.rig import Node, Rig, eventually, rig
+from tests.processes.daemon.rig import Node, Rig, rig
+from tests.waiting import eventually
 
 pytestmark = pytest.mark.lab
 

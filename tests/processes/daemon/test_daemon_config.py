@@ -7,7 +7,8 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-from tests.processes.daemon.rig import Node, Rig, eventually, rig
+from tests.processes.daemon.rig import Node, Rig, rig
+from tests.waiting import eventually
 
 from standfast.ids import ServiceName
 from standfast.wire.control.config import (

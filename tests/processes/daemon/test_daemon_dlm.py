@@ -8,7 +8,8 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-from tests.processes.daemon.rig import WAIT_S_MAX, Node, eventually, rig
+from tests.processes.daemon.rig import WAIT_S_MAX, Node, rig
+from tests.waiting import eventually
 
 from standfast.ids import NodeId
 from standfast.wire.control.fencing import ConfirmFenced

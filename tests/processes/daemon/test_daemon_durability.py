@@ -1,8 +1,9 @@
 """What real daemons keep through a power loss of all nodes, and what the commands say about it."""
 
 import pytest
-from tests.processes.daemon.rig import Node, Rig, eventually, rig
+from tests.processes.daemon.rig import Node, Rig, rig
 from tests.processes.daemon.test_daemon_plan import run
+from tests.waiting import eventually
 
 from standfast.ids import ServiceName
 from standfast.wire.control.protocol import OperatePermanently, OperateService, ServiceOperationResult

@@ -3,7 +3,8 @@
 from pathlib import Path
 
 import pytest
-from tests.processes.daemon.rig import Rig, eventually, rig
+from tests.processes.daemon.rig import Rig, rig
+from tests.waiting import eventually
 
 pytestmark = pytest.mark.lab
 

@@ -4,8 +4,9 @@ import json
 import subprocess
 
 import pytest
-from tests.processes.daemon.rig import Node, Rig, eventually, rig
+from tests.processes.daemon.rig import Node, Rig, rig
 from tests.processes.daemon.test_daemon_plan import run
+from tests.waiting import eventually
 
 from standfast.wire.control.protocol import ServiceStatus
 

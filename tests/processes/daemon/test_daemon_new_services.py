@@ -3,7 +3,8 @@
 import subprocess
 
 import pytest
-from tests.processes.daemon.rig import WAIT_S_MAX, Rig, eventually, rig
+from tests.processes.daemon.rig import WAIT_S_MAX, Rig, rig
+from tests.waiting import eventually
 
 from standfast.cluster.reconcile import INITIALIZE_BATCH_SIZE
 from standfast.wire.control.config import UpdateConfig, Updated

@@ -7,7 +7,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 import pytest
-from tests.processes.daemon.rig import WAIT_S_MAX, Node, Rig, eventually, rig
+from tests.processes.daemon.rig import WAIT_S_MAX, Node, Rig, rig
+from tests.waiting import eventually
 
 from standfast.ids import ServiceName
 from standfast.node.daemon.exit_reason import ExitStatus

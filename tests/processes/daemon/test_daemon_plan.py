@@ -5,7 +5,8 @@ import sys
 from pathlib import Path
 
 import pytest
-from tests.processes.daemon.rig import Node, Rig, eventually, rig
+from tests.processes.daemon.rig import Node, Rig, rig
+from tests.waiting import eventually
 
 from standfast.ids import ServiceName
 from standfast.wire.control.protocol import OperateService, ServiceOperationResult

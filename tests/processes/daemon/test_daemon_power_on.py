@@ -4,8 +4,9 @@ from pathlib import Path
 
 import pytest
 from tests.plugs import Plugs
-from tests.processes.daemon.rig import eventually, rig
+from tests.processes.daemon.rig import rig
 from tests.processes.daemon.test_daemon_boot_server import run
+from tests.waiting import eventually
 
 
 @pytest.mark.parametrize("ending", ["restart", "crash", "power failure"])

@@ -8,7 +8,8 @@ import sys
 from contextlib import suppress
 
 import pytest
-from tests.processes.daemon.rig import eventually, rig
+from tests.processes.daemon.rig import rig
+from tests.waiting import eventually
 
 from standfast.command_line.dispatch import dispatch_command
 from standfast.ids import ServiceName

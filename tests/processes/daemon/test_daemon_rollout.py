@@ -8,7 +8,8 @@ import sys
 from collections.abc import Iterator
 
 import pytest
-from tests.processes.daemon.rig import Node, Rig, eventually, rig
+from tests.processes.daemon.rig import Node, Rig, rig
+from tests.waiting import eventually
 
 from standfast.wire.control.protocol import DrainNode, LeaveCluster, OperateService
 from standfast.wire.operations import Operation

@@ -4,7 +4,8 @@ from contextlib import suppress
 from pathlib import Path
 
 import pytest
-from tests.processes.daemon.rig import eventually, rig
+from tests.processes.daemon.rig import rig
+from tests.waiting import eventually
 
 from standfast.wire.control.daemon import GetDaemon
 from standfast.wire.control.protocol import GetHistory, GetStatus, encode_answer

@@ -4,7 +4,8 @@ import time
 
 import pytest
 from tests.processes.daemon.marked_processes import is_alive
-from tests.processes.daemon.rig import Rig, eventually, rig
+from tests.processes.daemon.rig import Rig, rig
+from tests.waiting import eventually
 
 from standfast.ids import ServiceName
 from standfast.linux.control_client import send_daemon_request

@@ -9,7 +9,8 @@ from contextlib import suppress
 from pathlib import Path
 
 import pytest
-from tests.processes.daemon.rig import Node, eventually, rig
+from tests.processes.daemon.rig import Node, rig
+from tests.waiting import eventually
 
 from standfast.ids import ServiceName
 from standfast.node.control.control_socket import BUFFERED_BYTES_MAX

@@ -4,7 +4,8 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from tests.processes.daemon.rig import Node, Rig, eventually, rig
+from tests.processes.daemon.rig import Node, Rig, rig
+from tests.waiting import eventually
 
 from standfast.node.daemon.exit_reason import ExitStatus
 from standfast.wire.control.config import Changes, GetChanges, UpdateConfig, UpdateRejected

@@ -9,7 +9,8 @@ import tarfile
 from pathlib import Path
 
 import pytest
-from tests.processes.daemon.rig import TOKEN_MS, Node, Rig, eventually, rig
+from tests.processes.daemon.rig import TOKEN_MS, Node, Rig, rig
+from tests.waiting import eventually
 
 pytestmark = pytest.mark.lab
 

@@ -12,8 +12,9 @@ from pathlib import Path
 
 import pytest
 from tests.lab_logs import report_lab_logs
-from tests.processes.daemon.rig import WAIT_S_MAX, eventually
+from tests.processes.daemon.rig import WAIT_S_MAX
 from tests.processes.daemon.small_systemd import READY
+from tests.waiting import eventually
 
 from standfast.lab import isolation
 from standfast.lab.client_protocol import DaemonAction

@@ -10,8 +10,9 @@ from pathlib import Path
 import pytest
 from tests.processes.daemon.hardware import Hardware
 from tests.processes.daemon.marked_processes import is_alive
-from tests.processes.daemon.rig import Node, Rig, eventually, rig
+from tests.processes.daemon.rig import Node, Rig, rig
 from tests.processes.daemon.test_daemon_start import start_and_fail
+from tests.waiting import eventually
 
 from standfast.engine.local import link_faults
 from standfast.engine.local.sequencer import TOKEN_MS
@@ -43,7 +44,10 @@ def start(cluster: Rig, node: Node, hardware: Hardware) -> subprocess.Popen[byte
     """Start the node's daemon with its watchdog."""
     with (cluster.folder / f"{node.name}.log").open("ab") as log:
         node.daemon = subprocess.Popen(
-            hardware.command(cluster.command(node.name)), env=node.environment, stderr=log
+            hardware.command(cluster.command(node.name)),
+            env=node.environment,
+            stderr=log,
+            start_new_session=True,
         )
     return node.daemon
 

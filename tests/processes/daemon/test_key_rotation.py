@@ -4,8 +4,9 @@ import os
 import shlex
 
 import pytest
-from tests.processes.daemon.rig import eventually, rig
+from tests.processes.daemon.rig import rig
 from tests.processes.daemon.test_service_commands import STANDFAST, run
+from tests.waiting import eventually
 
 from standfast.wire.control.maintenance import ChangeMaintenance, MaintenanceAction
 

@@ -4,8 +4,9 @@ import os
 import signal
 
 import pytest
-from tests.processes.daemon.rig import eventually, rig
+from tests.processes.daemon.rig import rig
 from tests.processes.daemon.test_service_commands import run
+from tests.waiting import eventually
 
 pytestmark = pytest.mark.timeout(300)
 

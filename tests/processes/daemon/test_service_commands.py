@@ -9,7 +9,8 @@ import sys
 from pathlib import Path
 
 import pytest
-from tests.processes.daemon.rig import eventually, rig
+from tests.processes.daemon.rig import rig
+from tests.waiting import eventually
 
 pytestmark = pytest.mark.timeout(600)
 

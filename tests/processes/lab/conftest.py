@@ -7,25 +7,17 @@ import signal
 import socket
 import struct
 import tempfile
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 from tests.lab_logs import report_lab_logs
+from tests.waiting import eventually
 
 from standfast.lab import channel, isolation
 from standfast.lab.cluster import Lab, LabOptions
 
 MARKER = 10_000_000 + os.getpid()  # the daemons of these labs are sleeps of a length that nobody else uses
-
-
-def eventually(check: Callable[[], bool], within_s: float = 30) -> None:
-    """Poll until the check holds."""
-    give_up = time.monotonic() + within_s
-    while not check():
-        assert time.monotonic() < give_up, f"not so within {within_s} s"
-        time.sleep(0.01)
 
 
 def processes_with(text: str) -> list[int]:

@@ -5,8 +5,8 @@ import os
 import subprocess
 
 import pytest
-from tests.processes.lab.conftest import eventually
 from tests.shared_disks import needs_shared_disks
+from tests.waiting import eventually
 
 from standfast.cli.storage.create import DATA_MIB_MIN
 from standfast.lab.shared_disk import SharedDisk
@@ -37,8 +37,10 @@ def test_reader_reports_a_hung_disk_without_blocking(tmp_path):
         subprocess.run(("mkfs.gfs2", "-OqK", "-tc:hung", "-j2", "-J8", disk.devices["a"]), check=True)
         disk.hang("b")
         reader, clock = JournalReader(disk.devices["b"]), itertools.count()
-        eventually(lambda: reader.poll(next(clock)) or "does not respond" in reader.problem, 90)
+        eventually(lambda: reader.poll(next(clock)) or "does not respond" in reader.problem, within_s=90)
         disk.recover("b")
-        eventually(lambda: reader.poll(next(clock)) or (reader.journals, reader.problem) == (2, ""), 90)
+        eventually(
+            lambda: reader.poll(next(clock)) or (reader.journals, reader.problem) == (2, ""), within_s=90
+        )
         child, reader = reader.child, None
         child.wait(90)

@@ -9,14 +9,8 @@ from pathlib import Path
 
 import pytest
 from msgspec import structs
-from tests.processes.lab.conftest import (
-    MARKER,
-    eventually,
-    inner_supervisor,
-    parent_of,
-    processes_with,
-    wanted,
-)
+from tests.processes.lab.conftest import MARKER, inner_supervisor, parent_of, processes_with, wanted
+from tests.waiting import eventually
 
 from standfast.errors import StandfastError, UnreachableError
 from standfast.lab import starting

@@ -3,8 +3,8 @@
 import time
 
 import pytest
-from tests.processes.lab.conftest import eventually
 from tests.processes.lab.test_lab_machines import fetch
+from tests.waiting import eventually
 
 from standfast.lab.address_ownership import Verdict, check_single_owner, list_ownership_periods
 from standfast.lab.cluster import Lab

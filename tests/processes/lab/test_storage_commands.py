@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 from tests.lab_logs import report_lab_logs
-from tests.processes.lab.conftest import eventually
 from tests.shared_disks import needs_shared_disks
+from tests.waiting import eventually
 
 from standfast.lab.client_protocol import DiskState
 from standfast.lab.cluster import Lab, LabOptions
@@ -110,7 +110,9 @@ def test_enabling_requires_every_node(lab: Lab) -> None:
     shell(lab, "standfast leave", "vapp2")
     try:
         await_members(lab, 1)
-        eventually(lambda: "vapp2: it is offline" in refuse(lab, "standfast storage enable --yes dlm"), 120)
+        eventually(
+            lambda: "vapp2: it is offline" in refuse(lab, "standfast storage enable --yes dlm"), within_s=120
+        )
     finally:
         lab.kill("vapp2")
         lab.power_on("vapp2")

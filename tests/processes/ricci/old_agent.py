@@ -7,8 +7,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from tests.processes.daemon.rig import Node, eventually
+from tests.processes.daemon.rig import Node
 from tests.processes.ricci.old_client import OldClient
+from tests.waiting import eventually
 
 
 class OldAgent:

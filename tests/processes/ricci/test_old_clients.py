@@ -12,9 +12,10 @@ from xml.etree import ElementTree as ET
 import pytest
 from msgspec import Struct
 from tests.monitoring.watchers import snmpd
-from tests.processes.daemon.rig import Node, eventually, rig
+from tests.processes.daemon.rig import Node, rig
 from tests.processes.ricci.old_agent import OldAgent, old_agent
 from tests.processes.ricci.old_client import DECLARATION, OldClient, request, variable
+from tests.waiting import eventually
 
 pytestmark = pytest.mark.lab
 

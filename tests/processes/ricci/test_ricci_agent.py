@@ -11,8 +11,9 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 import pytest
-from tests.processes.daemon.rig import Node, eventually, rig
+from tests.processes.daemon.rig import Node, rig
 from tests.processes.ricci.remote_console import ALL, Link, open_tls
+from tests.waiting import eventually
 
 from standfast.ricci.server import STRANGERS_MAX
 from standfast.wire.control.protocol import Acknowledged, Failure

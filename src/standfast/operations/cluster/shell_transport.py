@@ -194,7 +194,9 @@ class ShellTransport:
         return route, error
 
     def _test_route(self, node: str, route: _Route) -> str:
-        arguments = ("-c", "true") if node in self._plain_hosts else ("version", "--help")
+        # --version starts faster, but a management agent accepts only subcommands.
+        probe = ("version", "--help") if route.kind == "agent" else ("--version",)
+        arguments = ("-c", "true") if node in self._plain_hosts else probe
         output = self._run_on_route(node, route, NodeCommand(arguments), Event())
         last_line = output.stderr.strip().rpartition("\n")[2] or f"exit status {output.status}"
         return collapse_to_line(last_line, 400) if output.status else ""

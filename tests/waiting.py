@@ -1,0 +1,30 @@
+"""Polls for a condition that no event announces, on a machine that may be busy with other tests."""
+
+import time
+from collections.abc import Callable
+from typing import TypeVar
+
+WAIT_S_MAX = 90.0  # longest time that anything may take on a loaded machine
+_PAUSE_S_MIN = 0.02
+_PAUSE_S_MAX = 1.0
+_CHEAP_PAUSE_S_MAX = 0.2
+
+T = TypeVar("T")
+
+
+def eventually(look: Callable[[], T | None], *, what: str = "it", within_s: float = WAIT_S_MAX) -> T:
+    """Return the first true value of `look`; fails when there is none in time.
+
+    The awaited processes need the processors too, so the pauses grow with the wait and with the cost of a look.
+    """
+    began = look_began = time.monotonic()
+    while not (found := look()):
+        now = time.monotonic()
+        assert now - began < within_s, f"{what} did not happen within {within_s:g} s"
+        for_wait, for_look = (
+            min((now - began) / 10, _CHEAP_PAUSE_S_MAX),
+            min(2 * (now - look_began), _PAUSE_S_MAX),
+        )
+        time.sleep(max(_PAUSE_S_MIN, for_wait, for_look))
+        look_began = time.monotonic()
+    return found
