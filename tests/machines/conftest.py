@@ -35,6 +35,7 @@ def site_of(machines: Sequence[Hardware], *packages: str) -> Iterator[BootSite]:
         site.become_boot_server(*packages)
         site.build_image()
         site.create_cluster_conf()
+        site.raise_token_timeout()
         for machine in machines:
             site.add_node(machine.name)
         yield site

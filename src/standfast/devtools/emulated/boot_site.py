@@ -34,6 +34,7 @@ SERVICE = "VirtualHTTP"
 ADDRESS = "10.1.4.150"
 WAIT_S = 900.0  # timeout for each step; without KVM, a boot on a busy host takes minutes
 BOOT_S = 600  # post_join_delay: how much later than its peers a node may boot
+TOKEN_MS = 10000  # emulated machines on a busy host stall for seconds
 MEMORY_MIB = 1024
 _LOOK_S = 0.5
 _BYTES_MAX = 1024 * 1024  # limit on command output
@@ -223,6 +224,13 @@ class BootSite:
             "Raising post_join_delay, so that a slowly booting emulated node is not fenced."
         )
         self.run_and_show("ccs", "-f", CONF, "--setfencedaemon", f"post_join_delay={BOOT_S}")
+
+    def raise_token_timeout(self) -> None:
+        """Keep the cluster from fencing a node that the emulation has stalled. This delays starts and failovers."""
+        self.narrator.print_note(
+            "Raising the token timeout, because emulated machines can stall for seconds."
+        )
+        self.run_and_show("ccs", "-f", CONF, "--settotem", f"token={TOKEN_MS}")
 
     def add_node(self, name: str, *, expect: int | None = 0) -> None:
         """Add a machine as a node, fenced by its BMC. With `expect` None, any exit status is accepted."""

@@ -17,6 +17,7 @@ def run_diskless_demo(narrator: Narrator, directory: Path) -> None:
         site.build_image()
         narrator.print_heading("Configure the cluster and register its machines")
         site.create_cluster_conf()
+        site.raise_token_timeout()
         for name in ("vapp1", "vapp2"):
             site.add_node(name)
         _add_service(site)

@@ -17,7 +17,7 @@ from msgspec import structs
 from standfast.devtools.demos.demo_output import wait_until
 from standfast.devtools.emulated import command_ports, debian_system, disk_server
 from standfast.devtools.emulated.acceleration import has_kvm
-from standfast.devtools.emulated.boot_site import BOOT_S, CONF, build_rack_hardware
+from standfast.devtools.emulated.boot_site import BOOT_S, CONF, TOKEN_MS, build_rack_hardware
 from standfast.devtools.emulated.disk_server import DiskState
 from standfast.devtools.emulated.emulated_lab import EmulatedLab
 from standfast.devtools.emulated.hardware import Hardware, Rack, SharedDisk, Watchdog
@@ -27,7 +27,6 @@ from standfast.lab.layout import CLUSTER_NAME
 from standfast.linux.waiting import pause
 
 TIMEOUT_S = 600.0  # default for a command or a wait
-TOKEN_MS = 10000  # emulated machines on a busy host stall for seconds
 DISK = "/dev/disk/shared{}"  # a link to the shared disk with this index
 _POLL_S = 1.0
 _REST_S_MAX = 8.0
