@@ -117,7 +117,7 @@ def test_every_pattern_of_the_tiers_matches_a_test() -> None:
         for name in re.findall(r"^def (test_\w+)", path.read_text(encoding="utf-8"), re.MULTILINE)
         for batch in (("[any-1]", "[structure-1]") if path.stem == "test_seeds" else ("",))
     ]
-    patterns = (*tiers.NEEDS_PACKAGES, *tiers.SLOW, *tiers.REPRESENTATIVE)
+    patterns = (*tiers.NEEDS_PACKAGES, *tiers.SLOW, *tiers.REPRESENTATIVE, *tiers.LONG)
     assert [one for one in patterns if not any(map(tiers.compile_patterns(one).match, nodeids))] == []
 
 

@@ -1,7 +1,7 @@
 """Assigns every test to one of three tiers, and orders the slowest files.
 
 The default tier (`./run test`) takes a few minutes and needs only the packages that `run` lists for "test".
-The long tier has the tests with the marker `long`, which CI leaves out. The extended tier is everything else.
+CI leaves out the long tier: the tests in LONG, and parameters with the marker `long`. The extended tier is everything else.
 A pattern is a glob that matches the beginning of a pytest node ID.
 """
 
@@ -83,12 +83,35 @@ REPRESENTATIVE = (
 )
 """The sample of SLOW that belongs to the default tier."""
 
+LONG = (
+    "tests/boot/test_first_stage.py::test_what_is_not_its_own",
+    "tests/corosync/test_adopted_servers.py",
+    "tests/corosync/test_cluster_commands.py",
+    "tests/corosync/test_console_makes_a_cluster.py",
+    "tests/corosync/test_dns_outage.py",
+    "tests/corosync/test_everyday_tasks.py",
+    "tests/corosync/test_missed_key_switch.py",
+    "tests/corosync/test_night.py",
+    "tests/corosync/test_packages.py::test_cman_and_rgmanager",
+    "tests/corosync/test_packages.py::test_package_of_the_first_release",
+    "tests/corosync/test_rolling_reboots.py",
+    "tests/corosync/test_rollout.py",
+    "tests/corosync/test_storm_of_agents.py",
+    "tests/corosync/test_storm_of_links.py::test_cluster_and_service_on_ipv6",
+    "tests/corosync/test_storm_of_links.py::test_flapping_link",
+    "tests/corosync/test_storm_of_links.py::test_links_",
+    "tests/corosync/test_storm_of_starts.py",
+    "tests/processes/agents/test_guests.py::test_guest_[tw]",
+    "tests/simulation/test_regressions.py::test_all_parts_are_needed",
+)
+"""Scenarios that cost minutes of CPU time. docs/dev/test-coverage.md says what CI runs instead."""
+
 LONGEST = (
-    "test_everyday_tasks",
-    "test_up_and_down",
-    "test_cluster_commands",
-    "test_console_makes_a_cluster",
     "test_ansible",
+    "test_everyday_tasks",
+    "test_cluster_commands",
+    "test_up_and_down",
+    "test_console_makes_a_cluster",
     "test_booted_nodes",
     "test_adopted_servers",
     "test_missed_key_switch",
@@ -137,13 +160,14 @@ def compile_patterns(*patterns: str) -> re.Pattern[str]:
     return re.compile("|".join(fnmatch.translate(f"{pattern}*") for pattern in patterns))
 
 
+_LONG = compile_patterns(*LONG)
 _EXTENDED = compile_patterns(*NEEDS_PACKAGES, *SLOW)
 _REPRESENTATIVE = compile_patterns(*REPRESENTATIVE)
 
 
 def get_tier(item: pytest.Item) -> str:
     """Return the tier of a test."""
-    if item.get_closest_marker("long"):
+    if _LONG.match(item.nodeid) or item.get_closest_marker("long"):
         return "long"
     return (
         "extended" if _EXTENDED.match(item.nodeid) and not _REPRESENTATIVE.match(item.nodeid) else "default"

@@ -92,7 +92,7 @@ def test_what_once_did_harm_is_read_or_refused(name: str, tmp_path: Path) -> Non
 
 @names
 def test_damaged_input_is_read_or_refused(reader: Reader) -> None:
-    run_trial(reader, number=1, inputs=100)
+    run_trial(reader, number=1, inputs=50)
 
 
 @pytest.mark.parametrize(

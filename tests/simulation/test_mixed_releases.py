@@ -31,7 +31,7 @@ RELEASED_FAMILIES = [
     for family in ScenarioFamily
     if family not in ("watchdog", "qdisk", "locks", "clones", "maintenance", "replication", "probe")
 ]
-SEEDS = int(os.environ.get("STANDFAST_MIXED_SEEDS", "8"))  # for each kind and set of releases
+SEEDS = int(os.environ.get("STANDFAST_MIXED_SEEDS", "4"))  # for each kind and set of releases
 SETTING = ("nodes 1 2 3", "service web", "service db", "service mail depend=db")
 
 

@@ -8,7 +8,6 @@ from threading import Event
 
 import pytest
 from tests.corosync.storm_lab import need_corosync
-from tests.tiers import mark_long_after
 from tests.torture.judge import Violation
 from tests.torture.operations import inject_fault
 from tests.torture.seeds import open_trial, run_rounds
@@ -20,7 +19,7 @@ pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
 
 
 # Both seeds edit services and crash servers. Seed 8 adds a failed start, and seed 63 a power loss.
-@pytest.mark.parametrize("seed", mark_long_after(1, [8, 63]))
+@pytest.mark.parametrize("seed", [8, 63])
 def test_round_passes_and_a_wrong_statement_and_a_second_server_are_detected(seed: int) -> None:
     need_corosync()
     counts = Counter[str]()
