@@ -39,6 +39,7 @@ TOKEN_MS = 3_000  # for tests that wait for the token timeout
 HOLD = """
 import asyncio, sys
 from standfast.engine.local.connection import keep_host_alive
+print("booted", flush=True)
 asyncio.run(keep_host_alive(sys.argv[1], int(sys.argv[2])))
 """
 
@@ -111,8 +112,13 @@ class Node:
         """Boot the machine: it answers, and nothing of it runs."""
         self.machine = subprocess.Popen(
             [sys.executable, "-c", HOLD, str(self._rig.sequencer_path), str(self.nodeid)],
+            stdout=subprocess.PIPE,
             stderr=subprocess.DEVNULL,
+            start_new_session=True,  # as for the daemon
         )
+        # If the daemon came first and the power were cut at once, the others would see only the daemon exit.
+        with self.machine.stdout as output:
+            assert output.readline() == b"booted\n"
 
     def power_off(self) -> None:
         """End everything that runs on the machine, at once."""
