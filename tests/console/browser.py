@@ -119,17 +119,26 @@ def _events(lines: Iterable[bytes]) -> Iterator[tuple[str, str]]:
             yield name, value
 
 
+def build_console_command(data: Path) -> list[str]:
+    """Return the command that runs the console on a free port of this machine."""
+    return [sys.executable, "-m", "standfast.console", "--listen", "127.0.0.1:0", "--data", str(data)]
+
+
 @contextlib.contextmanager
 def running_console(data: Path, *options: str) -> Iterator[list[str]]:
     """Start `standfast console` on a free port of this machine; give the lines that it prints first."""
-    command = [sys.executable, "-m", "standfast.console", "--listen", "127.0.0.1:0", "--data", str(data)]
-    with subprocess.Popen([*command, *options], stdout=subprocess.PIPE, text=True) as process:
+    with subprocess.Popen(
+        [*build_console_command(data), *options], stdout=subprocess.PIPE, text=True
+    ) as process:
         assert process.stdout is not None
         try:
             yield [process.stdout.readline() for _ in range(3)]
         finally:
             process.terminate()
-            process.wait(timeout=ANSWER_S_MAX)
+            try:
+                process.wait(timeout=ANSWER_S_MAX)
+            finally:
+                process.kill()
 
 
 def signed_in(data: Path, lines: list[str]) -> Browser:

@@ -82,6 +82,8 @@ def serve(
             limit_concurrency=CONNECTIONS_MAX,
             timeout_graceful_shutdown=GOODBYE_S,
         )
+        server = uvicorn.Server(config)
+        _handle_shutdown_signals(server)
         directory.address.write_text(address, encoding="utf-8")
         if is_journal:  # keep the login code out of the journal
             out.write(f"{address}\nTo sign in, as root: standfast console --login\n")
@@ -92,7 +94,7 @@ def serve(
             )
         out.write(f"Certificate fingerprint to verify in the browser: {read_fingerprint(certificate)}\n")
         out.flush()
-        asyncio.run(_serve_until_shutdown(console, uvicorn.Server(config), listener))
+        asyncio.run(_serve_until_shutdown(console, server, listener))
     finally:
         os.close(lock)
     return 0
@@ -151,11 +153,22 @@ def _create_http_protocol(**arguments: Any) -> H11Protocol:
     return connection
 
 
+def _handle_shutdown_signals(server: uvicorn.Server) -> None:
+    """Make SIGTERM and SIGINT stop the server even before it runs.
+
+    Uvicorn installs its own handlers while it serves, and raises the signal again when it has stopped.
+    """
+
+    def request_shutdown(*_: object) -> None:
+        server.should_exit = True
+
+    for number in (signal.SIGTERM, signal.SIGINT):
+        signal.signal(number, request_shutdown)
+
+
 async def _serve_until_shutdown(console: Console, server: uvicorn.Server, listener: socket.socket) -> None:
     """Serve until a signal arrives or a background task fails."""
     asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(THREADS_MAX))
-    for number in (signal.SIGTERM, signal.SIGINT):
-        signal.signal(number, lambda *_: None)  # the server takes them, and raises them again at its end
     try:
         async with asyncio.TaskGroup() as tasks:
             console.start_background_tasks(tasks)

@@ -117,6 +117,7 @@ class Node:
             start_new_session=True,  # as for the daemon
         )
         # If the daemon came first and the power were cut at once, the others would see only the daemon exit.
+        assert self.machine.stdout is not None
         with self.machine.stdout as output:
             assert output.readline() == b"booted\n"
 
