@@ -8,6 +8,7 @@ from standfast.lab.logbook import log_exit, log_message
 from standfast.lab.processes import Reaper
 from standfast.node.corosync import corosync_process
 from standfast.node.corosync.partial_split import (
+    STARTUP_EXTENSION_S,
     PartialPartition,
     find_partial_partition,
     query_peer_node_lists,
@@ -56,7 +57,8 @@ class CorosyncProcess:
     def _find_partial_partition(self, cluster: Cluster) -> PartialPartition | None:
         where = str(build_node_paths("").cluster_conf)
         (me,) = [node.nodeid for node in cluster.nodes if node.name == self._name]
-        answers = query_peer_node_lists(cluster, where, {node.nodeid for node in cluster.nodes} - {me})
+        others = {node.nodeid for node in cluster.nodes} - {me}
+        answers = query_peer_node_lists(cluster, where, others, extension_s=STARTUP_EXTENSION_S)
         return find_partial_partition(cluster, me, answers.peer_confs, answers.unreachable)
 
     async def _wait_until_ready(

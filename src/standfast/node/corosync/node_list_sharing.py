@@ -91,11 +91,13 @@ def query_node_lists(
     limit_s: float = ASK_S_MAX,
     *,
     fingerprint: str = "",
+    extension_s: float = 0.0,
 ) -> NodeListReplies:
     """Request corosync.conf from the peers, given as (name, address), and return the replies that arrive in time.
 
     Once a whole majority ring has replied, other nodes are not awaited. If `fingerprint` identifies this node's key,
-    the result names the nodes that use another key. Raises OSError if the key is unreadable.
+    the result names the nodes that use another key. If a node is unreachable after `limit_s`, those that have accepted
+    the connection get `extension_s` more to reply. Raises OSError if the key is unreadable.
     """
     secret = derive_shared_secret(key)
     replies: list[PeerCorosyncConf] = []
@@ -120,7 +122,9 @@ def query_node_lists(
             unreached.discard(name)
             with connection:
                 try:
-                    response = _request_node_list(connection, cluster, secret, deadline, fingerprint)
+                    response = _request_node_list(
+                        connection, cluster, secret, deadline + extension_s, fingerprint
+                    )
                 except _KeyMismatchError:
                     other_key.add(name)
                     return
@@ -130,16 +134,20 @@ def query_node_lists(
                     PeerCorosyncConf(sender=name, version=version, text=response.text, ring=response.ring)
                 )
 
-    threads = [threading.Thread(target=ask, args=peer, daemon=True) for peer in peers]
-    for thread in threads:
-        thread.start()
-    for _ in threads:
-        try:
-            ended.get(timeout=max(0.0, deadline - time.monotonic()))
-        except Empty:
-            break
-        if _has_majority_ring_replied(tuple(replies), len(threads)):
-            break
+    pending = len(peers)
+
+    def await_replies(until: float) -> None:
+        nonlocal pending
+        with suppress(Empty):
+            while pending and not _has_majority_ring_replied(tuple(replies), len(peers)):
+                ended.get(timeout=max(0.0, until - time.monotonic()))
+                pending -= 1
+
+    for peer in peers:
+        threading.Thread(target=ask, args=peer, daemon=True).start()
+    await_replies(deadline)
+    if unreached:
+        await_replies(deadline + extension_s)
     return NodeListReplies(
         peer_confs=tuple(replies), unreachable=frozenset(unreached), other_key=frozenset(other_key)
     )

@@ -29,6 +29,9 @@ from standfast.node.corosync.corosync_process import get_key_path, resolve_addre
 from standfast.node.corosync.node_list_sharing import NodeListReplies, PeerCorosyncConf, query_node_lists
 
 RETRY_S = 2.0  # retry interval while a node waits for a link
+# At startup, the extra time for a busy node to reply while another is unreachable. Starting without its reply could
+# stall the cluster until this node withdraws again.
+STARTUP_EXTENSION_S = 8.0
 PINGS = 3  # ping intervals to wait before a node counts as silent
 _DATAGRAM_BYTES_MAX = 65_536
 
@@ -67,13 +70,23 @@ def find_partial_partition(
 
 
 def query_peer_node_lists(
-    cluster: Cluster, where: str, others: Collection[NodeId], fingerprint: str = ""
+    cluster: Cluster,
+    where: str,
+    others: Collection[NodeId],
+    fingerprint: str = "",
+    *,
+    extension_s: float = 0.0,
 ) -> NodeListReplies:
     """Request the node list from the nodes `others`. `where` names cluster.conf in messages. Raises ConfError, OSError."""
     addresses = resolve_addresses(cluster, where)
     peers = [(node.name, addresses[node.nodeid][0]) for node in cluster.nodes if node.nodeid in others]
     return query_node_lists(
-        peers, list_link_ports(cluster)[0], cluster.name, get_key_path(cluster), fingerprint=fingerprint
+        peers,
+        list_link_ports(cluster)[0],
+        cluster.name,
+        get_key_path(cluster),
+        fingerprint=fingerprint,
+        extension_s=extension_s,
     )
 
 
@@ -88,7 +101,8 @@ def wait_until_ring_reachable(
     last_message = ""
     while True:
         fingerprint = compute_fingerprint(get_key_path(cluster))
-        answers, protocol = query_peer_node_lists(cluster, where, others, fingerprint), Protocol.TCP
+        answers = query_peer_node_lists(cluster, where, others, fingerprint, extension_s=STARTUP_EXTENSION_S)
+        protocol = Protocol.TCP
         partition = find_partial_partition(cluster, nodeid, answers.peer_confs, answers.unreachable)
         if partition is None:
             partition = _find_udp_partition(cluster, where, nodeid, answers.peer_confs)

@@ -5,7 +5,7 @@ import gc
 import selectors
 import socket
 import threading
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
@@ -78,8 +78,8 @@ def conf(version: int, *nodes: int, fallback: bool = False) -> str:
 
 
 @contextmanager
-def a_teller(folder: Path, text: str, *, key: bytes = KEY) -> Iterator[int]:
-    """A daemon that tells this corosync.conf; yields its port."""
+def a_teller(folder: Path, text: str, *, key: bytes = KEY, busy_s: float = 0) -> Iterator[int]:
+    """A daemon that tells this corosync.conf, after `busy_s`; yields its port."""
     (folder / "corosync.conf").write_text(text)
     (folder / "its-key").write_bytes(key)
     with socket.socket() as probe:
@@ -89,11 +89,16 @@ def a_teller(folder: Path, text: str, *, key: bytes = KEY) -> Iterator[int]:
     defects: list[object] = []  # the daemon would end of them
     loop.set_exception_handler(lambda _, context: defects.append(context))
     ready = threading.Event()
+
+    def joined(nodeids: Iterable[int]) -> set[int]:
+        threading.Event().wait(busy_s)
+        return {*nodeids} - {3}
+
     teller = NodeListServer(
         folder / "corosync.conf",
         folder / "its-key",
         "c",
-        joined=lambda nodeids: {*nodeids} - {3},
+        joined=joined,
         known=lambda nodes, links: {},
     )
 
@@ -141,15 +146,36 @@ def test_newest_of_several_counts(tmp_path: Path, key: Path) -> None:
     assert (found.sender, found.version) == ("n2", 7)
 
 
-def test_nodes_without_a_way_to_them_are_told_apart_from_those_that_refuse(key: Path) -> None:
-    with socket.create_server((ADDRESS, 0), backlog=0) as full, ExitStack() as callers:
-        port = full.getsockname()[1]
-        for _ in range(3):  # whom the kernel has no room for gets no answer at all, as behind a broken link
+@contextmanager
+def unreachable_node(address: str, port: int = 0) -> Iterator[int]:
+    """A listener with a full backlog, which answers no connection, as behind a broken link; yields its port."""
+    with socket.create_server((address, port), backlog=0) as full, ExitStack() as callers:
+        for _ in range(3):
             caller = callers.enter_context(socket.socket())
             caller.setblocking(False)
-            caller.connect_ex((ADDRESS, port))
+            caller.connect_ex(full.getsockname())
+        yield full.getsockname()[1]
+
+
+def test_nodes_without_a_way_to_them_are_told_apart_from_those_that_refuse(key: Path) -> None:
+    with unreachable_node(ADDRESS) as port:
         found = query_node_lists([("apart", ADDRESS), ("off", "127.9.9.9")], port, "c", key, limit_s=3.0)
     assert found.unreachable == {"apart"}
+
+
+def test_busy_node_is_awaited_while_another_is_unreachable(tmp_path: Path, key: Path) -> None:
+    with a_teller(tmp_path, conf(7, 1, 2, 3), busy_s=2.0) as port, unreachable_node("127.9.9.8", port):
+        peers = [("n1", ADDRESS), ("n2", "127.9.9.8")]
+        found = query_node_lists(peers, port, "c", key, limit_s=1.5, extension_s=60)
+    assert ([reply.ring for reply in found.peer_confs], found.unreachable) == ([(1, 2)], {"n2"})
+
+
+def test_hung_node_gets_no_extension_if_all_nodes_are_reachable(key: Path) -> None:
+    with socket.create_server((ADDRESS, 0)) as hung:
+        port = hung.getsockname()[1]
+        assert (
+            query_node_lists([("n1", ADDRESS)], port, "c", key, limit_s=1.5, extension_s=3600).newest is None
+        )
 
 
 def test_node_with_another_key_is_told_nothing(tmp_path: Path, key: Path) -> None:
