@@ -23,6 +23,8 @@ QUICK_PINGS = """<totem token="4000">
 <interface linknumber="0" knet_ping_interval="100" knet_ping_timeout="500"/>
 <interface linknumber="1" knet_ping_interval="100" knet_ping_timeout="500"/>
 </totem>"""
+# While rings keep re-forming, a busy machine can stall corosync for 2 s. With a shorter token, its daemon then exits.
+PATIENT = '<totem token="3500"/>'
 OFF = 'action="off"'  # who is fenced stays off, so that it does not come back into a broken network
 
 
@@ -85,19 +87,21 @@ def test_bystander_without_links_does_not_disturb_the_service(trio: Rig) -> None
     assert trio.silences(since_ms) == ()
 
 
-def test_of_two_nodes_that_do_not_hear_each_other_one_gives_way_until_they_do(trio: Rig) -> None:
-    trio.owner()
-    trio.lab.cut("vapp1", "vapp2")
-    # As a rule nothing goes on until one gives way; one time in five the others' first ring holds, and they fence it before.
-    trio.logs("corosync is waiting for a link: ")  # it was fenced, and has started again
-    here = "vapp3"
-    (missing,) = set(trio.names) - set(eventually(lambda: company(trio, here, 2), what="a view of two nodes"))
-    trio.owner(on=here)
-    since_ms = now_ms()
-    trio.passes(3000)
-    assert trio.silences(since_ms) == ()
-    trio.lab.heal()
-    trio.audit(explained=lost(missing), possible=(APART, SAID, ENDED))
+def test_of_two_nodes_that_do_not_hear_each_other_one_gives_way_until_they_do() -> None:
+    with storm_rig(3, totem=PATIENT) as trio:
+        trio.audit()
+        trio.begin().lab.cut("vapp1", "vapp2")
+        # Usually the cluster stalls until one node withdraws. If the others' first ring holds, they fence it sooner.
+        trio.logs("corosync is waiting for a link: ")  # it was fenced, and has started again
+        here = "vapp3"
+        members = eventually(lambda: company(trio, here, 2), what="a view of two nodes")
+        (missing,) = set(trio.names) - set(members)
+        trio.owner(on=here)
+        since_ms = now_ms()
+        trio.passes(3000)
+        assert trio.silences(since_ms) == ()
+        trio.lab.heal()
+        trio.audit(explained=lost(missing), possible=(APART, SAID, ENDED))
 
 
 def test_flapping_link_does_no_harm(pair: Rig) -> None:
