@@ -6,8 +6,9 @@ from standfast.cluster.attributes.facts import write_attribute
 from standfast.cluster.attributes.values import list_attributes, list_lasting_attributes
 from standfast.cluster.state import ClusterState
 from standfast.conf.model import Cluster
+from standfast.ids import NodeId
 from standfast.services.clones.promotion_score import index_score_attributes
-from standfast.wire.attributes import NodeAttribute
+from standfast.wire.attributes import AttributeKind, NodeAttribute
 
 
 def list_assumed_attributes(config: Cluster, known: Iterable[NodeAttribute]) -> Iterator[NodeAttribute]:
@@ -27,4 +28,16 @@ def assume_new_attributes(state: ClusterState, new: Cluster) -> ClusterState:
     for attribute in list_assumed_attributes(new, list_attributes(state)):
         if attribute.name not in existing:
             state = write_attribute(state, attribute)
+    return state
+
+
+def assume_scores(state: ClusterState, names: Iterable[str], nodeid: NodeId) -> ClusterState:
+    """Return the state with the lowest eligible value for each score that agents set elsewhere and the node lacks."""
+    node = state.name_of(nodeid)
+    for name in names:
+        known = [one for one in list_attributes(state) if one.name == name]
+        if any(one.kind is AttributeKind.TRANSIENT for one in known) and all(
+            one.node != node for one in known
+        ):
+            state = write_attribute(state, NodeAttribute(node, name, "0"))
     return state

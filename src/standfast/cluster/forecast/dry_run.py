@@ -13,6 +13,7 @@ from standfast.cluster import apply as folding
 from standfast.cluster import node_work
 from standfast.cluster.decide import CoordinatorView, decide
 from standfast.cluster.entry import Decision, Observation, Request
+from standfast.cluster.forecast.assumed_attributes import assume_scores
 from standfast.cluster.forecast.planned_actions import (
     PlannableTask,
     PlannedAction,
@@ -31,10 +32,11 @@ from standfast.cluster.services.scheduler_input import SchedulerContextCache, up
 from standfast.cluster.services.services_to_reconcile import ServiceComparison, compare_services
 from standfast.cluster.state import ClusterState, Member, MemberStatus, OperatorRequest
 from standfast.cluster.store.stored_services import record_services
-from standfast.conf.instances import is_copy, is_primary
+from standfast.conf.instances import get_configured_name, is_copy, is_primary
 from standfast.fencing.domain import StartAttempt
 from standfast.ids import NodeId, ServiceName
 from standfast.resources.delta import remove_resources
+from standfast.services.clones.promotion_score import index_score_attributes
 from standfast.services.scheduler.coordinator_decisions import MIN_BATCH_SIZE
 from standfast.services.scheduler.targets import is_stuck
 from standfast.services.state.proposal import KeepPlacement, ServiceFact, Start
@@ -81,6 +83,7 @@ class DryRunCluster:
         fence_ms: FenceDurationEstimator = skip_fencing,
         decisions_max: int = 1,
         unloadable: Collection[ServiceName] = (),
+        assumes_scores: bool = False,
     ) -> None:
         """Prepare a dry run from `state`.
 
@@ -89,7 +92,11 @@ class DryRunCluster:
 
         `unloadable` services lack an agent or a valid attribute: they fail to start, and are not changed if already
         running.
+
+        With `assumes_scores`, a copy that starts without a promotion score becomes eligible.
         """
+        self._assumes_scores = assumes_scores
+        self._score_attributes = index_score_attributes(state.config.rm) if assumes_scores else {}
         self._decisions_max = decisions_max
         self._unloadable = unloadable
         self._failing_starts: set[tuple[NodeId, ServiceName]] = set()
@@ -251,6 +258,8 @@ class DryRunCluster:
                 # New instances inherit stored decisions. Writes to the store are not simulated.
                 self.state = replace(self.state, services=record_services(before, self.state).services)
                 self.activated = self.state
+                if self._assumes_scores:
+                    self._score_attributes = index_score_attributes(self.state.config.rm)
         return proposals
 
     def _advance_time(self) -> bool:
@@ -284,6 +293,9 @@ class DryRunCluster:
             return
         if is_start:
             self.started_ms[service] = self.now_ms
+            if is_copy(service):
+                names = self._score_attributes.get(get_configured_name(service), ())
+                self.state = assume_scores(self.state, names, nodeid)
         self.works[nodeid] = node_work.record_work_result(
             self.works[nodeid], service, ok=True, text="", runs=runs, unchanged=service in self._unloadable
         )

@@ -22,7 +22,7 @@ def plan_maintenance_end(state: ClusterState) -> MaintenancePlan:
     if state.maintenance is None:
         return MaintenancePlan()
     comparison = SurveyComparison(state)
-    dry_run = DryRunCluster(end_maintenance(state, comparison), fence_ms=lambda _: 0)
+    dry_run = DryRunCluster(end_maintenance(state, comparison), fence_ms=lambda _: 0, assumes_scores=True)
     for member in state.members:
         if member.survey is not None and member.nodeid in dry_run.works:
             for name in sorted(set(member.survey.partial).difference(member.survey.tolerated)):

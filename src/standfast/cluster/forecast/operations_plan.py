@@ -20,7 +20,7 @@ def plan_operations(state: ClusterState, requests: Sequence[ServiceRequest]) -> 
     A request that fails leaves no trace in the dry run. It is tried again after the others, because it may depend on
     one of them.
     """
-    dry_run = DryRunCluster(state)
+    dry_run = DryRunCluster(state, assumes_scores=True)
     dry_run.run()
     start, pending = dry_run.state, list(requests)
     dry_run.actions.clear()

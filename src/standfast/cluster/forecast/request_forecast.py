@@ -45,14 +45,14 @@ def forecast_request(
     `old` and `new` are the resource trees of the active and, if there is one, the proposed configuration. `unloadable`
     services lack an agent in the proposed configuration.
     """
-    first = DryRunCluster(state)
+    first = DryRunCluster(state, assumes_scores=True)
     first.run()
     start = (
         assume_new_attributes(first.state, request.cluster)
         if isinstance(request, ConfigRequest)
         else first.state
     )
-    dry_run = DryRunCluster(start, first.works, old=old, new=new, unloadable=unloadable)
+    dry_run = DryRunCluster(start, first.works, old=old, new=new, unloadable=unloadable, assumes_scores=True)
     for one in (request, *along_with):
         dry_run.submit_request(one)
     dry_run.run()
@@ -74,9 +74,9 @@ def forecast_request(
 
 def forecast_attribute_writes(state: ClusterState, writes: Iterable[NodeAttribute]) -> RequestForecast:
     """Predict how the cluster would react to changed node attributes."""
-    first = DryRunCluster(state)
+    first = DryRunCluster(state, assumes_scores=True)
     first.run()
-    dry_run = DryRunCluster(reduce(write_attribute, writes, first.state), first.works)
+    dry_run = DryRunCluster(reduce(write_attribute, writes, first.state), first.works, assumes_scores=True)
     dry_run.run()
     return RequestForecast(
         id=compute_plan_fingerprint(state), actions=tuple(dry_run.actions), after=dry_run.state

@@ -15,6 +15,7 @@ from standfast.cluster.tests.test_constraints import (
     define,
     list_nodes,
 )
+from standfast.cluster.tests.test_move_plan import drained
 from standfast.services.state.proposal import ServiceRequest
 from standfast.wire.bans import Ban, build_ban_write
 from standfast.wire.control.protocol import PlanAttributes
@@ -368,3 +369,15 @@ def test_recovery_policy_disables_a_service_whose_dependency_has_failed_too():
         f"ended {node} service:web ok",
     )
     assert cluster.state.service("service:web").state == "disabled"
+
+
+@pytest.mark.parametrize(("score", "target"), [(None, "node3"), ("-1", None)])
+def test_plan_moves_a_primary_for_its_follower_to_a_copy_that_has_yet_to_start(score, target):
+    cluster = ConstrainedCluster(PROMOTABLE, define("web", ON_PRIMARY, UPLINK))
+    cluster.tell("drain 3 by=1")
+    cluster.write(1, "master-db", "10")
+    cluster.write(3, "master-db", score)
+    cluster.write(3, "uplink", "1")
+    assert cluster.placed == {"primary:db": 1}
+    plan = {m.service: m.target for m in forecast_moves(cluster.state, drained(3, drained=False)).moves}
+    assert (plan.get("primary:db"), plan.get("service:web")) == (target, target)
