@@ -32,3 +32,17 @@ def test_schedule_violates_no_rule(seed, nodes, at_ms, fault):
         faults_end_ms=at_ms + 4000,
     )
     assert run_scenario(scenario).violations == ()
+
+
+def test_removed_clone_that_cannot_be_stopped_keeps_its_capacity():
+    scenario = Scenario(
+        seed=5138,
+        nodes=3,
+        services=3,
+        structural=True,
+        policy=5138,
+        schedule=(Scheduled(5819, faults.Defect(service=2, nodeids=(1, 2, 3), action="stop")),),
+        faults_end_ms=8000,
+        operations=(faults.Restructure(nodeid=3, seed=690),),
+    )
+    assert run_scenario(scenario).violations == ()

@@ -36,7 +36,9 @@ class PolicyObserver:
         self._failed: set[tuple[ServiceName, NodeId]] = set()
         self._chosen: dict[ServiceName, NodeId] = {}  # the instances whose node an operator has named
         self._names: set[ServiceName] = set()  # of the configured services, at the last step seen
-        self._seen = 0  # steps of the chronicle that `_failed` covers
+        self._without_primaries: set[ServiceName] = set()  # clones, at the last step seen
+        self._standalone: set[tuple[ServiceName, NodeId]] = set()  # not started since they got primaries
+        self._seen = 0  # steps of the chronicle that `_failed` and `_standalone` cover
 
     def observe_step(self, nodeid: NodeId, daemon: Daemon, effects: tuple[Effect, ...]) -> None:
         """Record a step of a daemon's core, before its effects are performed."""
@@ -95,12 +97,15 @@ class PolicyObserver:
                     attributes[machine.nodeid].setdefault(make_score_name(service), machine.score)
         running = {machine.nodeid: (*machine.services, *machine.roles) for machine in machines}
         self._collect_failures()
+        self._collect_standalone_copies()
+        self._seen = len(self._chronicle)
         return FinalPlacement(
             state,
             running,
             attributes,
             self._failed,
             {(get_configured_name(name), n) for name, n in self._chosen.items()},
+            standalone=self._standalone,
         )
 
     def _collect_failures(self) -> None:
@@ -112,7 +117,17 @@ class PolicyObserver:
                 old, self._names = self._names, {service.name for service in step.config.rm.services}
                 nodes = {nodeid for name, nodeid in self._failed if name in old - self._names}
                 self._failed.update(product(self._names - old, nodes))
-        self._seen = len(self._chronicle)
+
+    def _collect_standalone_copies(self) -> None:
+        """Track, in the new steps of the chronicle, the copies that have not started since their clone got primaries."""
+        for step in self._chronicle[self._seen :]:
+            if isinstance(step, steps.AgentCalled) and step.starts:
+                self._standalone.discard((get_configured_name(step.service), step.nodeid))
+            elif isinstance(step, steps.PolicyActivated):
+                clones = {s.name: s.clone.primaries for s in step.config.rm.services if s.clone}
+                promotable = (name for name in self._without_primaries if clones.get(name))
+                self._standalone.update(product(promotable, (node.nodeid for node in step.config.nodes)))
+                self._without_primaries = {name for name, primaries in clones.items() if not primaries}
 
     def _record_decision(self, proposal: Start | Stop | Migrate, state: ClusterState) -> None:
         now_ms, name = self._last_decision = self._time.now_ms, proposal.service

@@ -33,12 +33,15 @@ class FinalPlacement:
         attributes: Mapping[NodeId, Mapping[str, str]],
         failed: Container[tuple[ServiceName, NodeId]],
         chosen: Container[tuple[ServiceName, NodeId]] = (),
+        *,
+        standalone: Container[tuple[ServiceName, NodeId]] = (),
     ) -> None:
         """`failed` has each service with the nodes on which it has ever failed.
 
         `chosen` has each service with its node, if an operator has named that node for its last start.
+        `standalone` has each clone with the nodes on which no copy has started since the clone got its first primary.
         """
-        self._failed, self._chosen = failed, chosen
+        self._failed, self._chosen, self._standalone = failed, chosen, standalone
         self._state = state
         self._attributes = attributes
         self._nodes = {node.nodeid: node for node in state.config.nodes}
@@ -195,12 +198,25 @@ class FinalPlacement:
             score = read_score(service, attributes, "-1" if is_new else "0")
             if (service, False) not in local or (is_new if has_own_rule else score < 0):
                 yield "a missing or ineligible copy"
+            if is_new and self._keeps_standalone_copy(service.name):
+                yield "a paused change"
         elif service.demand:
             users = [other for other, role in local if not role] + [service] * is_new
-            if not sum((Counter(dict(one.demand)) for one in users), Counter[str]()) <= Counter(
+            demands = [one.demand for one in users]
+            if is_new:  # a removed service that cannot be stopped keeps its share
+                stuck = (r for r in self._state.services if r.removed and _needs_operator(r))
+                demands += (r.last_demand for r in stuck if nodeid in r.may_run_on)
+            if not sum((Counter(dict(one)) for one in demands), Counter[str]()) <= Counter(
                 dict(node.capacity)
             ):
                 yield "the node's capacity"
+
+    def _keeps_standalone_copy(self, clone: ServiceName) -> bool:
+        """Return True if a paused change keeps a copy running that was started before its clone had primaries."""
+        return any(name == clone and (name, n) in self._standalone for name, _, n in self._running) and any(
+            get_configured_name(r.name) == clone and r.failed_change and r.failed_change == r.definition
+            for r in self._state.services
+        )
 
     def _lacks_standbys(self, rule: Constraint) -> bool:
         """Return True for a colocation with the standby of a replicated database that has no primary to catch up with."""
