@@ -245,3 +245,16 @@ def test_rolling_restart_keeps_a_synchronous_standby_until_the_primary_restarts(
     }
     assert all(state.replicas["service:s0"].record.guaranteed for state in before)
     assert len(before) < len(states)
+
+
+def test_forced_promotion_is_a_cause_for_moving_the_reader_beside_that_copy():
+    schedule = tuple(Scheduled(15_000, EraseDisk(nodeid, 50, data=True, records=False)) for nodeid in (1, 2))
+    policy = Replication(policy=ReplicationPolicy.DEGRADE)
+    world = World(
+        Scenario(seed=2, nodes=3, reader=True, replication=policy, schedule=schedule, faults_end_ms=16_000)
+    )
+
+    assert run_world(world).violations == ()
+    assert world.counts["replicas: force requested"] == 1
+    assert [step.nodeid for step in world.chronicle if isinstance(step, ReplicaPromoted)] == [1, 3]
+    assert "service:s1" not in world.machines[3].services

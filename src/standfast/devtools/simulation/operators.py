@@ -93,7 +93,7 @@ class Operators:
 
     def replica_request(self, machine: Machine, change: ChangeReplica) -> OperatorRequest:
         """Force a promotion, or reseed a copy."""
-        request_id = self._next_id(machine, change.action.value)
+        request_id = self._next_id(machine, change.action.value, change.service)
         return self._register_request(ReplicaRequest(id=request_id, asked_by=machine.nodeid, change=change))
 
     def drain_request(self, machine: Machine, drain: Drain) -> OperatorRequest:

@@ -41,6 +41,8 @@ def check_decisions_persist(history: Sequence[chronicle.Step]) -> Verdict:
         match step:
             case chronicle.InitialSetup():
                 two_node = step.two_node
+            case chronicle.OperatorRequestSent(operation="force" | "reseed" | "declare"):
+                pass  # these concern the data, and revoke no decision
             case chronicle.OperatorRequestSent() if step.service:
                 if rivals := [
                     name for name, other in unanswered.items() if _overlap(other.service, step.service)

@@ -71,6 +71,7 @@ class NeedlessInterruption(InstanceRule):
             set()
         )  # that failed, were changed or were named in a request since then
         self._failed: set[Key] = set()  # and have not started since; a retry may still succeed
+        self._repaired: set[ServiceName] = set()  # of these, what has not been retried since a fault ended
         self._waiting: set[ServiceName] = set()  # whose recovery or change was unfinished in the idle cluster
         self._spared: set[Key] = set()  # what runs on according to a plan, while nothing else has happened
         self._promoted_by_hand: set[Key] = set()  # and nothing has failed since
@@ -99,6 +100,8 @@ class NeedlessInterruption(InstanceRule):
 
     def check_step(self, step: Step) -> Iterator[str]:
         """Collect the causes."""
+        if isinstance(step, steps.ConditionsChanged):
+            self._repaired = {name for name, _ in self._failed}
         if (key := find_failure(step)) is not None:
             self._add_failure(key, step)
         elif nodes := list_disturbed_nodes(step):
@@ -152,8 +155,20 @@ class NeedlessInterruption(InstanceRule):
                 | steps.RoleChanged(truth=ActualState.WHOLE)
             ):
                 self._failed = {key for key in self._failed if key[0] != step.service}
+                self._apply_repair(step.service)
             case _:
                 pass
+
+    def _apply_repair(self, name: ServiceName) -> None:
+        """Count the first retry after the end of a fault as a new event for the related services.
+
+        The cluster learns of a repair only from that retry, which may come a whole retry interval later.
+        """
+        if name in self._repaired:
+            self._repaired.remove(name)
+            related = find_related({get_configured_name(name)}, self._configs)
+            for key in [key for key in self._interrupted if get_configured_name(key[0]) in related]:
+                del self._interrupted[key]
 
     def _has_lost_starting_leader(self, one: Instance) -> bool:
         """Return True if a follower has started beside a leader whose own start never ended."""
@@ -172,6 +187,7 @@ class NeedlessInterruption(InstanceRule):
 
     def _add_failure(self, key: Key, step: Step) -> None:
         self._failed.add(key)
+        self._repaired.discard(key[0])
         self._promoted_by_hand.clear()
         self._services.add(get_configured_name(key[0]))
         self._spared.clear()  # a plan assumes that all agents succeed

@@ -49,6 +49,10 @@ def fail_start(at_ms=2, nodeid=B):
     return steps.ServiceActionEnded(at_ms, nodeid, S, start=True, ok=False)
 
 
+def retry(name, at_ms):
+    return *start(name, at_ms), *restart(FOLLOWER, at_ms + 2)
+
+
 def fence_for_failure(nodeid):
     return fail_start(nodeid=nodeid), steps.NodeExpelled(2, nodeid, S), steps.PowerOff(2, nodeid)
 
@@ -63,6 +67,7 @@ CRASH = steps.ServiceStateChanged(2, A, S, ActualState.DEAD)
 MOVE = steps.OperatorRequestSent(2, A, "1", "relocate", S)
 PLAN = steps.PlanShown(2, ((S, A),))
 LATER_IDLE = replace(IDLE, at_ms=9)
+REPAIR = steps.ConditionsChanged(2)
 
 
 @pytest.mark.parametrize(("history", "violation"), [
@@ -78,6 +83,12 @@ LATER_IDLE = replace(IDLE, at_ms=9)
     ((CRASH, *restart(FOLLOWER), *restart(S), LATER_IDLE), "only restarted in place"),
     ((fail_start(), *restart(FOLLOWER), fail_start(60_000), *restart(FOLLOWER, 60_002)), "interrupted again"),
     ((fail_start(), *restart(FOLLOWER), fail_start(60_000, A), *restart(FOLLOWER, 60_002)), ""),
+    ((fail_start(), REPAIR, *restart(FOLLOWER), *retry(S, 60_000)), ""),
+    ((fail_start(), *restart(FOLLOWER), *retry(S, 60_000)), "interrupted again"),
+    ((fail_start(), REPAIR, fail_start(), *restart(FOLLOWER), *retry(S, 60_000)), "interrupted again"),
+    ((fail_start(), REPAIR, *retry(S, 2), *retry(S, 60_000)), "interrupted again"),
+    ((MOVE, replace(fail_start(), service=OTHER), REPAIR, *restart(FOLLOWER), *retry(OTHER, 60_000)),
+     "interrupted again"),
     ((steps.FenceBegan(2, A, B),), "fenced without a cause"),
     ((steps.PowerOff(2, B), steps.FenceBegan(2, A, B)), ""),
     ((steps.NodeExpelled(2, A, S),), "has not failed there"),
