@@ -6,10 +6,12 @@ Pure.
 from standfast.cluster.maintenance.local_mode import may_keep_services
 from standfast.cluster.participant import Participant, compute_permission
 from standfast.cluster.replication.replica import has_epoch_begun
+from standfast.cluster.roles.role_state import is_check_suspended
 from standfast.cluster.state import ClusterState, MemberStatus
 from standfast.cluster.store.durable_store import FREEZE, get_record
 from standfast.conf.fencing.self_fencing import find_plan
 from standfast.ids import ServiceName
+from standfast.services.state.on_fail import is_left_untouched
 from standfast.services.work.reconcile import count_locally_active, may_run_locally
 
 
@@ -62,6 +64,18 @@ def is_service_frozen(node: Participant, service: ServiceName) -> bool:
         return bool(get_record(node.session.store, FREEZE, service).value)
     record = state.service(service)
     return record is not None and record.frozen
+
+
+def is_monitoring_suspended(node: Participant, service: ServiceName) -> bool:
+    """Whether `on_fail` or a change of its clone holds back the status checks of a service.
+
+    A failed check can restart resources in place, which `on_fail` rules out once the service has failed.
+    """
+    state = node.session.state
+    record = None if state is None else state.service(service)
+    return record is not None and (
+        is_left_untouched(record, node.session.me.nodeid) or is_check_suspended(state, service)
+    )
 
 
 def is_leaving(node: Participant) -> bool:

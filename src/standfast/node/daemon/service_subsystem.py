@@ -18,14 +18,13 @@ from standfast.cluster.participant_effects import (
     TakeInventory,
 )
 from standfast.cluster.participant_events import Event
-from standfast.cluster.roles.role_state import is_check_suspended
 from standfast.cluster.services.start_permission import may_start_resources
 from standfast.cluster.store.fencing_limit import find_caused_fencing
 from standfast.ids import ServiceName
 from standfast.node.agents.discovery import AgentDiscovery
 from standfast.node.agents.executor import AgentExecutorProtocol
 from standfast.node.agents.installed_agents import InstalledAgents
-from standfast.node.control.status_line import is_service_frozen
+from standfast.node.control.status_line import is_monitoring_suspended, is_service_frozen
 from standfast.node.daemon.exit_reason import ExitReason
 from standfast.node.daemon.subsystem import Subsystem
 from standfast.node.fencing.unfencing import Unfence, unfence_node, was_fenced_this_boot
@@ -91,7 +90,7 @@ class ServiceSubsystem(Subsystem):
             dispatch=dispatch,
             note=note,
             is_frozen=lambda service: is_service_frozen(get_participant(), service),
-            is_check_suspended=lambda service: is_check_suspended(get_participant().session.state, service),
+            is_check_suspended=lambda service: is_monitoring_suspended(get_participant(), service),
         )
         self.replicas = ReplicaDriver(self.service_manager, get_participant)
         self.service_manager.walker.get_replica_order = self.replicas.get_order

@@ -62,7 +62,7 @@ class LocalServiceManager:
         """`boot_marker` is the file that records the initialization done during this boot.
 
         `prefix` is the node's path prefix, and `is_frozen` returns whether a service is frozen.
-        `is_check_suspended` returns whether a change of its clone holds back its status checks.
+        `is_check_suspended` returns whether `on_fail` or a change of its clone holds back its status checks.
         """
         self.tasks = tasks
         self.walker = walker
