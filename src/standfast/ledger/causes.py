@@ -42,6 +42,7 @@ _FENCING_CAUSES = frozenset(
         "operator.asked",
     }
 )
+_MOVES = ("service.stopping", "service.migrating")
 _DELAYS = frozenset({WaitKind.FENCING, WaitKind.PROBE, WaitKind.PROMOTION})
 _NODE_EVENT_PREFIXES = ("member.", "node.", "daemon.", "quorum.")
 
@@ -126,9 +127,12 @@ def _find_service_cause(line: LedgerLine, lines: Sequence[LedgerLine], at: int) 
 
 
 def _has_waited_for_start(line: LedgerLine, cause: LedgerLine, own: LedgerLine) -> bool:
-    """Return True for a move that a change of standby called for while the service was still starting."""
-    is_standby = cause.event in ("node.drained", "node.undrained")
-    return is_standby and own.event == "service.started" and line.at_ms - cause.at_ms <= REACTION_MS
+    """Return True for a stop or migration whose cause arrived while the service was still starting."""
+    if own.event != "service.started" or line.event not in _MOVES or line.cause is None:
+        return False
+    # The other kinds match any event of a node or service, so an old match may be unrelated.
+    is_exact = line.cause.kind in (CauseKind.REQUEST, CauseKind.CONFIG)
+    return is_exact or line.at_ms - cause.at_ms <= REACTION_MS
 
 
 def _find_start_trigger(
@@ -230,7 +234,7 @@ def _matches_cause(cause: Cause, earlier: LedgerLine, line: LedgerLine) -> bool:
         case CauseKind.REQUEST:
             return earlier.event == "operator.asked" and earlier.request == cause.subject
         case CauseKind.NODE:
-            is_moving = line.event in ("service.stopping", "service.migrating")
+            is_moving = line.event in _MOVES
             if earlier.subject != cause.subject:
                 return is_moving and earlier.event == "cluster.halting"
             if earlier.event == "operator.asked":  # a request to leave has no event of its own

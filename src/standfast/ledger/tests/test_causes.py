@@ -122,3 +122,23 @@ def test_dependent_that_is_logged_first_is_traced_to_the_request() -> None:
         (2, "service.stopping", WEB, {"node": "vapp1", "cause": ASKED}),
     )
     assert trace_causes(lines[3], lines) == (lines[2], lines[4], lines[3])
+
+
+@pytest.mark.parametrize(
+    ("root", "cause", "started_s"),
+    [
+        (REQUEST, ASKED, 100),
+        ((1, "config.activated", "c", {"text": "version 1 to 2"}), Cause(CauseKind.CONFIG, "2"), 100),
+        ((1, "operator.asked", "vapp1", {"request": "r1", "text": "let vapp1 leave"}), OF_VAPP1, 2),
+        ((1, "service.recoverable", "service:db", {"node": "vapp1"}), Cause(CauseKind.SERVICE, "service:db"), 2),
+    ],
+    ids=["request", "configuration", "leave", "dependency"],
+)  # fmt: skip
+def test_stop_is_traced_to_a_cause_that_arrived_during_the_start(root, cause, started_s) -> None:
+    lines = told(
+        (0, "service.starting", WEB, {"node": "vapp1"}),
+        root,
+        started(started_s, WEB, "vapp1"),
+        (started_s + 0.1, "service.stopping", WEB, {"node": "vapp1", "cause": cause}),
+    )
+    assert trace_causes(lines[3], lines) == (lines[1], lines[3])
