@@ -53,7 +53,10 @@ class ReasonCode(Enum):
 
     # Primaries
     PROMOTION_AWAITS_FENCING = "no copy is promoted until {node} is fenced"
-    PROMOTION_AWAITS_COPY = "no copy is promoted until the copy on {node} is known to have started or stopped"
+    PROMOTION_AWAITS_COPY = (
+        "no copy is promoted until the copy on {node} is known to have started with the current configuration, "
+        "or to have stopped"
+    )
     PROMOTION_AWAITS_DEMOTION = "no copy is promoted until the surplus {service} is demoted"
     PROMOTION_BLOCKED = "no copy is promoted while {service} cannot be stopped"
     REPLICA_AWAITS_POSITIONS = "waiting for the final log position of {nodes}"
