@@ -18,7 +18,7 @@ pytestmark = [pytest.mark.lab, needs_shared_disks]
 
 TIMEOUT_S = 120
 QUORUMD = """<quorumd enabled="1" label="qd" status_file="/run/qd.status">
-<heuristic program="test ! -e /run/unfit" interval="1"/></quorumd>"""
+<heuristic program="chrt -p $$ >/run/heuristic.policy; test ! -e /run/unfit" interval="1"/></quorumd>"""
 TWO_NODE = '<cman two_node="1" expected_votes="1"/>'
 
 
@@ -78,6 +78,9 @@ def test_disk_is_enabled_lost_and_disabled_without_disturbing_the_service() -> N
         assert re.search(r"Name\n   0   M      0   .{19}  /dev/\w+\n", owner.must("cman_tool", "nodes"))
         wait_until(lambda: "Quorate Set: { 1 2 }" in owner.run("cat", "/run/qd.status").stdout)
         assert "already running" in owner.must("qdiskd")
+        threads = owner.must("ps", "-L", "-C", "corosync,qdiskd", "-o", "policy=,rtprio=")
+        assert len(set(threads.splitlines())) == 1  # or a spinning corosync starves qdiskd on a single CPU
+        wait_until(lambda: "SCHED_OTHER" in owner.must("cat", "/run/heuristic.policy"))
 
         owner.must("touch", "/run/unfit")
         wait_until(lambda: "heuristic 1 fails" in read_report(owner).detail and not read_report(owner).votes)

@@ -48,10 +48,15 @@ def reset_inherited_process_state(handlers: Mapping[int, Callable[[int, FrameTyp
     for number in signal.valid_signals() - _KEPT_SIGNALS:
         signal.signal(number, handlers.get(number, signal.SIG_DFL))
     signal.pthread_sigmask(signal.SIG_SETMASK, ())
-    policy = os.sched_getscheduler(0) | os.SCHED_RESET_ON_FORK
-    os.sched_setscheduler(0, policy, os.sched_getparam(0))
+    keep_priority_from_children()
     if _oom_score() < 0:
         _write_oom_score(0)
+
+
+def keep_priority_from_children() -> None:
+    """Give normal priority to the processes and threads that the calling thread starts. It keeps its own priority."""
+    policy = os.sched_getscheduler(0) | os.SCHED_RESET_ON_FORK
+    os.sched_setscheduler(0, policy, os.sched_getparam(0))
 
 
 def protect_from_swap_and_oom() -> MemoryProtectionStatus:

@@ -7,6 +7,7 @@ import signal
 import subprocess
 import sys
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import TextIO
 
@@ -86,7 +87,18 @@ def _serve(run_dir: Path) -> None:
     logging.disable(logging.WARNING)  # standfastd reports the same refusals
     protect_from_swap_and_oom()
     logging.disable(logging.NOTSET)
+    _use_realtime_priority()
     logger.info("exiting: %s", _run_voters(run_dir, wakeup, lambda: bool(signals)))
+
+
+def _use_realtime_priority() -> None:
+    """Take corosync's real-time priority for this thread and later ones, unless a policy is set or permission is lacking.
+
+    corosync can spin while it waits for this process. On a single CPU, a lower priority would let the lease expire.
+    """
+    if os.sched_getscheduler(0) == os.SCHED_OTHER:
+        with suppress(PermissionError):
+            os.sched_setscheduler(0, os.SCHED_RR, os.sched_param(os.sched_get_priority_max(os.SCHED_RR)))
 
 
 def _run_voters(run_dir: Path, wakeup: tuple[int, int], should_stop: Callable[[], bool]) -> str:

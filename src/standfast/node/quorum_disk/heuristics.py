@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 
 from standfast.conf.messaging import Heuristic, QuorumDisk
+from standfast.node.agents.memory_privilege import keep_priority_from_children
 
 
 class HeuristicRunner:
@@ -27,6 +28,7 @@ class HeuristicRunner:
         self._kill_program()
 
     def _run(self) -> None:
+        keep_priority_from_children()
         failures = 0
         while not self._stopped.is_set():
             due = time.monotonic() + self.heuristic.interval_s
