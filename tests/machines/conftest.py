@@ -15,7 +15,7 @@ from tests.machines.console_site import Site, User
 from tests.machines.debian_kernel import Machine
 
 from standfast.devtools.demos.demo_output import Narrator
-from standfast.devtools.emulated.boot_site import BootSite, build_rack_hardware, create_netboot_lab
+from standfast.devtools.emulated.boot_site import TOKEN_MS, BootSite, build_rack_hardware, create_netboot_lab
 from standfast.devtools.emulated.hardware import Firmware, Hardware, Watchdog
 from standfast.devtools.emulated.storage_lab import StorageLab, create_storage_lab
 from standfast.errors import StandfastError
@@ -25,7 +25,7 @@ COLD_STARTS = int(os.environ.get("STANDFAST_COLD_STARTS", "2"))
 
 
 @contextmanager
-def site_of(machines: Sequence[Hardware], *packages: str) -> Iterator[BootSite]:
+def site_of(machines: Sequence[Hardware], *packages: str, token_ms: int = TOKEN_MS) -> Iterator[BootSite]:
     """A boot server with an image and a cluster.conf, and these machines, which are off."""
     with (
         tempfile.TemporaryDirectory(prefix="sfhall") as folder,
@@ -35,7 +35,7 @@ def site_of(machines: Sequence[Hardware], *packages: str) -> Iterator[BootSite]:
         site.become_boot_server(*packages)
         site.build_image()
         site.create_cluster_conf()
-        site.raise_token_timeout()
+        site.raise_token_timeout(token_ms)
         for machine in machines:
             site.add_node(machine.name)
         yield site
@@ -87,8 +87,8 @@ def three() -> Iterator[BootSite]:
 
 @pytest.fixture(scope="module")
 def eight() -> Iterator[BootSite]:
-    """Eight machines that were never on."""
-    with site_of(build_rack_hardware(8)) as site:
+    """Eight machines that were never on. They share the host's cores, and so stall for longer than three do."""
+    with site_of(build_rack_hardware(8), token_ms=3 * TOKEN_MS) as site:
         yield site
 
 

@@ -225,12 +225,12 @@ class BootSite:
         )
         self.run_and_show("ccs", "-f", CONF, "--setfencedaemon", f"post_join_delay={BOOT_S}")
 
-    def raise_token_timeout(self) -> None:
+    def raise_token_timeout(self, token_ms: int = TOKEN_MS) -> None:
         """Keep the cluster from fencing a node that the emulation has stalled. This delays starts and failovers."""
         self.narrator.print_note(
             "Raising the token timeout, because emulated machines can stall for seconds."
         )
-        self.run_and_show("ccs", "-f", CONF, "--settotem", f"token={TOKEN_MS}")
+        self.run_and_show("ccs", "-f", CONF, "--settotem", f"token={token_ms}")
 
     def add_node(self, name: str, *, expect: int | None = 0) -> None:
         """Add a machine as a node, fenced by its BMC. With `expect` None, any exit status is accepted."""
