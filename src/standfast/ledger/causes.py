@@ -43,6 +43,7 @@ _FENCING_CAUSES = frozenset(
     }
 )
 _MOVES = ("service.stopping", "service.migrating")
+_STOP_TRIGGERS = OPERATOR_EVENTS | {"node.undrained", "service.stopping", "service.recoverable"}
 _DELAYS = frozenset({WaitKind.FENCING, WaitKind.PROBE, WaitKind.PROMOTION})
 _NODE_EVENT_PREFIXES = ("member.", "node.", "daemon.", "quorum.")
 
@@ -130,9 +131,10 @@ def _has_waited_for_start(line: LedgerLine, cause: LedgerLine, own: LedgerLine) 
     """Return True for a stop or migration whose cause arrived while the service was still starting."""
     if own.event != "service.started" or line.event not in _MOVES or line.cause is None:
         return False
-    # The other kinds match any event of a node or service, so an old match may be unrelated.
-    is_exact = line.cause.kind in (CauseKind.REQUEST, CauseKind.CONFIG)
-    return is_exact or line.at_ms - cause.at_ms <= REACTION_MS
+    if line.cause.kind in (CauseKind.REQUEST, CauseKind.CONFIG):
+        return True
+    # The other kinds match any event of a node or service, including the one that let this service start.
+    return cause.event in _STOP_TRIGGERS and line.at_ms - cause.at_ms <= REACTION_MS
 
 
 def _find_start_trigger(
