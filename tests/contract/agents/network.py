@@ -45,10 +45,12 @@ class Namespace:
             assert self._holder.stdin
             self._holder.stdin.close()
 
-    def run(self, *command: str, env: Mapping[str, str] | None = None) -> subprocess.CompletedProcess[str]:
+    def run(
+        self, *command: str, env: Mapping[str, str] | None = None, timeout_s: float = RUN_S_MAX
+    ) -> subprocess.CompletedProcess[str]:
         """Run a command inside."""
         return subprocess.run(
-            [*self.enter, *command], env=env, capture_output=True, text=True, timeout=RUN_S_MAX, check=False
+            [*self.enter, *command], env=env, capture_output=True, text=True, timeout=timeout_s, check=False
         )
 
     def ip(self, *arguments: str) -> str:

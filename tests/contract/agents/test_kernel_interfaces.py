@@ -86,5 +86,5 @@ def test_addresses_that_stay_are_seen_while_hundreds_of_others_are_removed(
         batch(tmp_path / "staying", "add", "10.78", 300),
         batch(tmp_path / "gone", "del", "10.77", 200),
     )
-    looks = link.node.run(sys.executable, "-c", WHILE_OTHERS_GO, *files)
+    looks = link.node.run(sys.executable, "-c", WHILE_OTHERS_GO, *files, timeout_s=180)  # starts 400 programs
     assert (looks.stderr, set(looks.stdout.split())) == ("", {"300"})
