@@ -24,7 +24,7 @@ def test_blocked_service_is_not_monitored() -> None:
     assert run_scenario(scenario).violations == ()
 
 
-def test_copy_that_is_blocked_for_a_lost_role_counts_as_crashed_for_a_new_daemon() -> None:
+def test_blocked_copy_is_notified_after_a_restart_of_all_daemons() -> None:
     scenario = Scenario(
         seed=5012,
         nodes=2,

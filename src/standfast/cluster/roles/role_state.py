@@ -16,6 +16,7 @@ from standfast.services.clones.clone_plan import CloneAction
 from standfast.services.clones.notify_barrier import (
     CloneSnapshot,
     NotifyBarrier,
+    add_blocked_copies,
     advance_barrier,
     get_due_action,
 )
@@ -25,7 +26,7 @@ from standfast.services.state.proposal import Stop
 from standfast.services.state.record import Goal, Intent, ServiceRecord, ServiceState
 from standfast.services.state.sorted_records import find_incremental_changes, upsert_record
 from standfast.services.state.transitions import apply_service_proposal
-from standfast.wire.protocol_versions import SUSPENSION_SINCE, UNIT_PLACEMENT_SINCE
+from standfast.wire.protocol_versions import STORED_RECORDS_SINCE, SUSPENSION_SINCE, UNIT_PLACEMENT_SINCE
 from standfast.wire.reasons import Reason, ReasonCode
 
 _Arguments = ParamSpec("_Arguments")
@@ -190,6 +191,8 @@ def _store_advanced_barrier(state: ClusterState, barrier: NotifyBarrier) -> Clus
         members={names[nodeid] for nodeid in _list_members(state) if nodeid in names},
         key=f"{state.epoch}.{state.begun_view}.{state.index}",
     )
+    if state.protocol >= STORED_RECORDS_SINCE:
+        barrier = add_blocked_copies(barrier, snapshot)
     return replace(
         state, notifications=state.notifications | {barrier.name: advance_barrier(barrier, snapshot)}
     )

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from standfast.conf.instances import is_primary
 from standfast.ids import NodeId, ServiceName
 from standfast.services.clones.clone_plan import CloneAction, ClonePlan
+from standfast.services.state.on_fail import is_left_untouched
 from standfast.services.state.record import Goal, ServiceRecord, ServiceState
 
 Step = tuple[ServiceName, int]
@@ -81,6 +82,17 @@ def get_due_action(record: ServiceRecord) -> CloneAction | None:
     if record.state in (ServiceState.STOPPING, ServiceState.RECOVERABLE):
         return CloneAction.DEMOTE if is_primary(record.name) else CloneAction.STOP
     return None
+
+
+def add_blocked_copies(barrier: NotifyBarrier, clone: CloneSnapshot) -> NotifyBarrier:
+    """Count the failed copies that `on_fail` leaves in place as active.
+
+    Their records survive a restart of all daemons, but the barrier that saw them start does not.
+    """
+    nodes = clone.name_nodes(
+        n for copy in clone.copies for n in copy.may_run_on if is_left_untouched(copy, n)
+    )
+    return replace(barrier, active=_sort(nodes.union(barrier.active)))
 
 
 def advance_barrier(barrier: NotifyBarrier, clone: CloneSnapshot) -> NotifyBarrier:

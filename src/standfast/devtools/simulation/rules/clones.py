@@ -9,8 +9,7 @@ Pure.
 from collections.abc import Iterator
 from math import inf
 
-from standfast.conf.instances import get_configured_name, is_copy, make_primary_name
-from standfast.conf.policy_model import OnFail
+from standfast.conf.instances import is_copy, make_primary_name
 from standfast.devtools.simulation import chronicle as steps
 from standfast.devtools.simulation.chronicle import ActualState, Step
 from standfast.devtools.simulation.rules.instances import (
@@ -81,8 +80,6 @@ class Notifications(InstanceRule):
         self._announced: set[_Notice] = set()
         self._late: set[Instance] = set()  # copies whose start continues outside its phase
         self._listed: set[Instance] = set()  # copies that have had the post-start of their own start
-        self._blocked: set[Instance] = set()  # copies that have lost their role under on_fail="block"
-        self._found_blocked: set[Instance] = set()  # those of them that a new daemon has found
         self._owed: dict[
             _Notice, tuple[Instance, int]
         ] = {}  # with the acting instance and the time of its action
@@ -104,7 +101,6 @@ class Notifications(InstanceRule):
         """Record notifications, and check those that follow an action."""
         if isinstance(step, steps.StopDecided | steps.AgentCalled | steps.RoleChanged | steps.PowerOff):
             self._find_late_starts()
-        self._track_blocked_copies(step)
         if isinstance(step, steps.RecoveryPeriodEnded):
             yield from self._find_missing_posts(None)
         if not isinstance(step, steps.Notified) or not (
@@ -123,20 +119,6 @@ class Notifications(InstanceRule):
             is_unfinished = actor.started_ms == inf if is_start else actor.truth is not None
             if is_unfinished and self._is_undisturbed(copy, actor, began_ms):
                 yield f"{copy} gets post-{step.action} before {actor} has finished"
-
-    def _track_blocked_copies(self, step: Step) -> None:
-        """Note the copies that remain failed after the demotion, although their resources run."""
-        match step:
-            case steps.RoleChanged(truth=ActualState.DEAD):
-                self._blocked.update(
-                    copy
-                    for copy in _list_serving_copies(self.instances, get_configured_name(step.service))
-                    if copy.nodeid == step.nodeid and copy.list_definitions()[-1].on_fail is OnFail.BLOCK
-                )
-            case steps.DaemonUp():
-                self._found_blocked.update(copy for copy in self._blocked if copy.nodeid == step.nodeid)
-            case _:
-                pass
 
     def _find_late_starts(self) -> None:
         """Note the copies that are starting while a primary of their clone has failed, is lost or must leave."""
@@ -182,7 +164,6 @@ class Notifications(InstanceRule):
             sum(bool(service.clone and service.clone.notify) for service in one.list_definitions())
             == len(one.configs)
             and not one.is_leftover
-            and one not in self._found_blocked
             and not self.instances.was_troubled(one.nodeid, since_ms)
             for one in (copy, actor)
         )
