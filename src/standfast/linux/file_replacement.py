@@ -22,8 +22,9 @@ def replace_file(path: Path, data: bytes, *, mode: int = 0o600, sync: bool = Fal
     With `sync`, the data is fsynced, but the directory entry is not.
     """
     temporary = path.with_name(f".{path.name}.{os.getpid()}")
+    remove_file(temporary)  # a leftover would keep its mode and owner, and may be a link to another file
     try:
-        write_file(temporary, data, mode, flags=os.O_TRUNC, sync=sync)
+        write_file(temporary, data, mode, flags=os.O_EXCL, sync=sync)
         temporary.replace(path)
     except OSError as failure:
         remove_file(temporary)

@@ -22,6 +22,7 @@ from standfast.agents.contract import (
 from standfast.agents.servers.process import split_command
 from standfast.cron_times import read_schedule, read_zone
 from standfast.decoding import UnreadableError, from_json
+from standfast.linux.file_replacement import replace_file_durably
 from standfast.wire.paths import quote_file_name
 
 MEMORY_BYTES = 512  # one sector, overwritten in place: atomic, and possible on a full disk
@@ -116,25 +117,16 @@ def load_job_state(job: Job) -> JobState | None:
 def save_job_state(job: Job, memory: JobState) -> None:
     """Write the job's state to disk. Raises OperationError."""
     text = json.encode(memory).ljust(MEMORY_BYTES - 1) + b"\n"
-    is_new = not job.state_file.exists()
-    file = job.state_file.with_name(f"{job.state_file.name}.new") if is_new else job.state_file
     try:
-        if is_new:
-            file.unlink(missing_ok=True)
-        flags = os.O_WRONLY | os.O_SYNC | (os.O_CREAT | os.O_EXCL if is_new else 0)
-        with os.fdopen(_open_without_symlink(file, flags), "wb") as stream:
-            stream.write(text)
-        if is_new:
-            file.replace(job.state_file)
-            directory = os.open(job.state_file.parent, os.O_RDONLY)
-            try:
-                os.fsync(directory)
-            finally:
-                os.close(directory)
+        if job.state_file.exists():
+            with os.fdopen(_open_without_symlink(job.state_file, os.O_WRONLY | os.O_SYNC), "wb") as stream:
+                stream.write(text)
+        else:
+            replace_file_durably(job.state_file, text, mode=0o644)
     except OSError as error:
         raise OperationError(Exit.GENERIC, f"{job.state_file} cannot be written: {error.strerror}") from None
 
 
 def _open_without_symlink(path: Path, flags: int) -> int:
     """Open a file without following a link, which the directory's owner could use to redirect root."""
-    return os.open(path, flags | os.O_NOFOLLOW | os.O_NONBLOCK, 0o644)
+    return os.open(path, flags | os.O_NOFOLLOW | os.O_NONBLOCK)

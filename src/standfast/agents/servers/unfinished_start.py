@@ -12,6 +12,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from standfast.agents.contract import locate_resource_run_file
+from standfast.linux.file_replacement import replace_file
 from standfast.linux.process_table import list_process_tree, read_start_time
 
 INTERVAL_S = 0.25  # between two updates of the record
@@ -25,9 +26,8 @@ def track_started_processes(env: Mapping[str, str]) -> Iterator[None]:
     def update() -> None:
         with suppress(OSError):  # /run is full: the empty record still makes the stop search
             pids = {*find_start_processes(env), *list_process_tree(os.getpid())} - {os.getpid()}
-            new = record.with_name(f"{record.name}+new")
-            new.write_text("".join(f"{pid} {read_start_time(pid)}\n" for pid in pids))
-            new.replace(record)
+            lines = "".join(f"{pid} {read_start_time(pid)}\n" for pid in pids)
+            replace_file(record, lines.encode(), mode=0o644)
 
     def handle_timer(*_: object) -> None:
         update()
