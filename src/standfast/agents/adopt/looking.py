@@ -311,10 +311,10 @@ def _collect_requirements(
     installed = {server.program, *units.list_unit_files(server.unit), *list_non_system_libraries(server)} - {
         ""
     }
-    brought = machine_facts.find_owning_packages(installed)
-    files = {*(file for file in installed if file not in brought), *survey.per_node_paths}
+    owning_packages = machine_facts.find_owning_packages(installed)
+    files = {*(file for file in installed if file not in owning_packages), *survey.per_node_paths}
     if survey.type == "systemd":
-        files |= {file for file in brought if file.startswith("/etc/")}
+        files |= {file for file in owning_packages if file.startswith("/etc/")}
     paths = {one for file in files if file and Path(file).exists() for one in (file, os.path.realpath(file))}
     packaged = machine_facts.find_owning_packages(
         one for one in paths if not one.startswith("/etc/") and Path(one).is_file()
@@ -326,7 +326,7 @@ def _collect_requirements(
     )
     users = (*survey.users, *map(read_process_user, server.pids))
     return NodeRequirements(
-        packages=machine_facts.read_package_versions({*brought.values(), *packaged.values()}),
+        packages=machine_facts.read_package_versions({*owning_packages.values(), *packaged.values()}),
         accounts=machine_facts.collect_accounts(users, _resolve_directories(data)),
         places=places,
         shared=placing.shared,

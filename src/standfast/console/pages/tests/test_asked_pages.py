@@ -118,7 +118,7 @@ def test_whole_cluster_is_stopped_by_its_nodes_and_only_when_it_is_meant(visitor
     assert visitor.get(f"{ONE}/start-all")[0] == 409
 
 
-def test_declaration_needs_its_oath(visitor: Visitor) -> None:
+def test_declaration_needs_an_acknowledgement(visitor: Visitor) -> None:
     status, text = visitor.send(f"{ONE}/do/acknowledge", name="vapp3")
     assert status == 400
     assert "confirmation required" in text
