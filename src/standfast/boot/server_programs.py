@@ -22,7 +22,7 @@ from standfast.linux.files import read_file
 from standfast.linux.kernel_calls import open_pidfd, signal_pidfd, wait_for_process_exit
 from standfast.linux.process_table import read_start_time
 from standfast.linux.programs import FULL_PATH
-from standfast.linux.systemd import RUNTIME_UNIT_DIR
+from standfast.linux.systemd import RUNTIME_UNIT_DIR, Systemd, find_systemd
 from standfast.linux.waiting import poll
 from standfast.node.startstop.launcher import read_log_tail
 
@@ -133,12 +133,15 @@ def start_or_restart_programs(paths: BootPaths, programs: tuple[ServerProgram, .
     Raises StandfastError with the final output of a program that exits immediately, or OSError.
     """
     started: list[str] = []
+    systemd = find_systemd()
     for program in programs:
         record, wanted = Path(paths.state_dir, f"{program.unit}{STARTED}"), _digest_configuration(program)
         is_current = record.exists() and read_file(record) == wanted
-        if (_start_or_restart_unit if RUNTIME_UNIT_DIR.is_dir() else _start_detached)(
-            paths, program, is_current
-        ):
+        if systemd is None:
+            has_started = _start_detached(paths, program, is_current)
+        else:
+            has_started = _start_or_restart_unit(systemd, program, is_current)
+        if has_started:
             replace_file(record, wanted)
             started.append(program.unit)
     return tuple(started)
@@ -176,34 +179,26 @@ def _check_port_free(program: ServerProgram) -> None:
         raise StandfastError(text, code="boot-program")
 
 
-def _start_or_restart_unit(_: BootPaths, program: ServerProgram, is_current: bool) -> bool:
+def _start_or_restart_unit(systemd: Systemd, program: ServerProgram, is_current: bool) -> bool:
     unit = f"{program.unit}.service"
-    is_active = call(("systemctl", "is-active", "--quiet", unit), "systemd").exit_code == 0
+    is_active = systemd.is_active(unit)
     if is_active and is_current:
         return False
     if not is_active:
         _check_port_free(program)
-    _systemctl("daemon-reload")
-    _systemctl("enable", "--quiet", unit)
-    _systemctl("restart", unit)
+    systemd.reload_units()
+    systemd.enable(unit)
+    systemd.restart(unit)
     for _attempt in poll(READY_S_MAX, POLL_S):  # there is no readiness notification
         if is_listening(program.address):
             return True
-        if _systemctl("show", "--value", "--property=SubState", unit) == "auto-restart":
+        if systemd.read_property(unit, "SubState") == "auto-restart":
             break
     said = call(("journalctl", f"--unit={unit}", "--lines=5", "--output=cat"), "systemd").output
     raise StandfastError(
         f"{program.command[0]} did not start; its last output:\n{said.decode(errors='replace').strip()}",
         code="boot-program",
     )
-
-
-def _systemctl(*words: str) -> str:
-    ended = call(("systemctl", *words), "systemd")
-    if ended.exit_code != 0:
-        said = " ".join(ended.error.split())
-        raise StandfastError(f"systemctl {' '.join(words)} failed: {said}", code="unit-failed")
-    return ended.output.decode(errors="replace").strip()
 
 
 def _start_detached(paths: BootPaths, program: ServerProgram, is_current: bool) -> bool:

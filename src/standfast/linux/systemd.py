@@ -18,7 +18,7 @@ _IDLE = frozenset({"inactive", "failed", "unknown"})
 
 
 class Systemd:
-    """Starts and stops units."""
+    """Starts, stops and inspects units. Every method raises EngineError if systemctl times out."""
 
     def __init__(self, program: str) -> None:
         self._program = program
@@ -26,6 +26,10 @@ class Systemd:
     def is_installed(self, unit: str) -> bool:
         """Whether the unit is installed."""
         return self._run("cat", unit).returncode == 0
+
+    def is_active(self, unit: str) -> bool:
+        """Whether the unit has started and is not stopping."""
+        return self._run("is-active", unit).returncode == 0
 
     def is_busy(self, *units: str) -> bool:
         """Whether any of the units is active, activating or deactivating."""
@@ -60,6 +64,10 @@ class Systemd:
         """Try to start the unit without waiting for those that it is ordered after, one of which may be the caller."""
         self._run("start", "--job-mode=ignore-dependencies", unit)
 
+    def restart(self, unit: str) -> None:
+        """Start the unit, after stopping it if it is running. Raises EngineError."""
+        self._run_checked("restart", unit)
+
     def stop(self, *units: str) -> None:
         """Stop those of the units that are installed, and wait for them. Raises EngineError."""
         known = [unit for unit in units if self.is_installed(unit)]
@@ -87,33 +95,33 @@ class Systemd:
         self._run_checked("unmask", unit)
 
     def reload_units(self) -> None:
-        """Run `systemctl daemon-reload`. Raises OSError, SubprocessError."""
-        self._run("daemon-reload").check_returncode()
+        """Run `systemctl daemon-reload`. Raises EngineError."""
+        self._run_checked("daemon-reload")
 
     def _run_checked(self, verb: str, *units: str) -> None:
-        try:
-            result = self._run(verb, *units)
-        except subprocess.TimeoutExpired as failure:
-            raise EngineError(
-                f"systemctl {verb} {' '.join(units)} timed out after {START_S_MAX:.0f} s; see: systemctl "
-                f"list-jobs, journalctl -u {units[0]}",
-                code="unit-failed",
-            ) from failure
+        result = self._run(verb, *units)
         if result.returncode != 0:
             message = " ".join(result.stderr.split()) or f"exit status {result.returncode}"
+            journal = f"journalctl -u {units[0]}" if units else "journalctl"
             raise EngineError(
-                f"systemctl {verb} {' '.join(units)} failed: {message}; see: journalctl -u {units[0]} -n 20",
+                f"systemctl {' '.join((verb, *units))} failed: {message}; see: {journal} -n 20",
                 code="unit-failed",
             )
 
     def _run(self, *arguments: str) -> subprocess.CompletedProcess[str]:
-        return run_program([self._program, *arguments], timeout_s=START_S_MAX)
+        try:
+            return run_program([self._program, *arguments], timeout_s=START_S_MAX)
+        except subprocess.TimeoutExpired as failure:
+            raise EngineError(
+                f"systemctl {' '.join(arguments)} timed out after {START_S_MAX:.0f} s; see: systemctl list-jobs",
+                code="unit-failed",
+            ) from failure
 
 
-def query_systemd(*arguments: str) -> str:
-    """Return the output of a systemctl query regardless of its exit status, or "" if it cannot be run."""
-    done = try_program(("systemctl", *arguments), timeout_s=QUERY_S_MAX)
-    return "" if done is None else done.stdout.strip()
+def query_systemd(*arguments: str, timeout_s: float = QUERY_S_MAX) -> str | None:
+    """Return the output of a systemctl query regardless of its exit status, or None if it cannot be run or times out."""
+    done = try_program(("systemctl", *arguments), timeout_s=timeout_s)
+    return None if done is None else done.stdout.strip()
 
 
 def find_systemd() -> Systemd | None:

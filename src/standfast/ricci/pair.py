@@ -1,7 +1,6 @@
 """standfast pair: prints a pairing code for a console, and lists or removes paired consoles."""
 
 import os
-import subprocess
 import sys
 import time
 from collections.abc import Callable, Mapping, Sequence
@@ -13,9 +12,8 @@ from msgspec import json
 
 from standfast.command_line.declaration import JSON, Command, Invocation, Option
 from standfast.command_line.dispatch import run_program
-from standfast.errors import RefusedError
-from standfast.linux import programs
-from standfast.linux.systemd import RUNTIME_UNIT_DIR
+from standfast.errors import EngineError, RefusedError
+from standfast.linux.systemd import find_systemd
 from standfast.ricci.consoles import Console, TrustedConsoles
 from standfast.ricci.identity import load_or_create_identity
 from standfast.ricci.pairing_code import CODE_S, create_code
@@ -30,7 +28,6 @@ from standfast.wire.paths import PREFIX_VARIABLE
 
 PROGRAM = "standfast pair"
 AGENT = "standfast-ricci"  # its program, and its unit
-SYSTEMCTL_S = 60.0
 
 AgentStarter = Callable[[], str]
 """Starts the agent and returns any remaining manual steps, or ""."""
@@ -140,16 +137,14 @@ def enable_local_agent(environ: Mapping[str, str]) -> str:
     by_hand = (
         f"If the agent is not yet running on port {PORT}, start it: {Path(sys.executable).with_name(AGENT)}"
     )
-    if environ.get(PREFIX_VARIABLE) or not RUNTIME_UNIT_DIR.exists():
+    if environ.get(PREFIX_VARIABLE) or (systemd := find_systemd()) is None:
         return by_hand
     try:
-        done = programs.run_program(["systemctl", "enable", "--now", AGENT], timeout_s=SYSTEMCTL_S)
-        because = (done.stderr.strip() or "it failed") if done.returncode else ""
-    except (OSError, subprocess.TimeoutExpired) as failure:
-        because = str(failure)
-    if not because:
-        return ""
-    return f"systemd did not start {AGENT} ({because}); docs/start/installation.md shows how units are installed.\n{by_hand}"
+        systemd.enable(AGENT)
+        systemd.start(AGENT)
+    except (OSError, EngineError) as failure:
+        return f"{failure}\ndocs/start/installation.md shows how units are installed.\n{by_hand}"
+    return ""
 
 
 if __name__ == "__main__":

@@ -22,7 +22,7 @@ from msgspec import Struct
 
 from standfast.agents import contract
 from standfast.agents.program_stop import FAILED_S, ProcessStopper
-from standfast.agents.programs import run_checked
+from standfast.agents.programs import run_systemctl_checked
 from standfast.agents.servers.control_group import list_group_pids, remove_group
 from standfast.agents.servers.resource_processes import list_resource_pids, select_top_level_pids
 from standfast.agents.servers.unfinished_start import has_unfinished_start, remove_start_record
@@ -179,8 +179,7 @@ def _list_session_pids(sessions: Collection[str]) -> list[int]:
 def _list_unit_pids(unit: str) -> list[int]:
     """Return the top-level processes of a unit's control group."""
     with suppress(contract.OperationError):
-        show = ("systemctl", "show", "--property=ControlGroup", "--value", "--", unit)
-        group = run_checked(show, package="systemd").strip()
+        group = run_systemctl_checked("show", "--property=ControlGroup", "--value", "--", unit).strip()
         for place in _GROUPS if group else ():
             with suppress(OSError):
                 return select_top_level_pids(

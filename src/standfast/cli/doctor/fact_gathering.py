@@ -7,7 +7,7 @@ import re
 import shutil
 import stat
 import sys
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
 
@@ -36,7 +36,7 @@ from standfast.linux.disk_space import list_required_writable_dirs, measure_disk
 from standfast.linux.distribution import read_distribution
 from standfast.linux.fence_disk_io import describe_running_sbd
 from standfast.linux.programs import SYSTEM_PATH, try_program
-from standfast.linux.systemd import RUNTIME_UNIT_DIR
+from standfast.linux.systemd import RUNTIME_UNIT_DIR, query_systemd
 from standfast.operations.daemon_client import DaemonRequestSender, extract_status
 from standfast.operations.takeover.environment_files import read_environment
 from standfast.release import release
@@ -205,14 +205,9 @@ def read_corosync_version(path: str) -> str | None:
     program = shutil.which(node_checks.ENGINE_PROGRAM, path=f"{path}{os.pathsep}{SYSTEM_PATH}")
     if program is None:
         return ""
-    found = _VERSION.search(_capture_stdout((program, "-v")) or "")
+    done = try_program((program, "-v"), timeout_s=ANSWER_S_MAX)
+    found = None if done is None else _VERSION.search(done.stdout)
     return None if found is None else found[1]
-
-
-def _capture_stdout(command: Sequence[str]) -> str | None:
-    """Return what a program prints, None where it cannot be run or does not end."""
-    done = try_program(command, timeout_s=ANSWER_S_MAX)
-    return None if done is None else done.stdout
 
 
 def read_sbd_settings() -> dict[str, str] | None:
@@ -225,19 +220,16 @@ def read_sbd_settings() -> dict[str, str] | None:
 
 def read_unit_state(unit: str = UNIT) -> str | None:
     """Return the state of a systemd unit: "" for an unknown unit, None without systemd."""
-    program = shutil.which("systemctl", path=SYSTEM_PATH)
-    if program is None or not RUNTIME_UNIT_DIR.is_dir():
-        return None
-    said = _capture_stdout((program, "is-enabled", unit))
-    return None if said is None else said.strip()
+    return query_systemd("is-enabled", unit, timeout_s=ANSWER_S_MAX) if RUNTIME_UNIT_DIR.is_dir() else None
 
 
 def read_systemd_watchdog() -> str:
     """Return the watchdog device that systemd is set to keep alive, or "" if there is none."""
-    program = shutil.which("systemctl", path=SYSTEM_PATH)
-    if program is None or not RUNTIME_UNIT_DIR.is_dir():
+    if not RUNTIME_UNIT_DIR.is_dir():
         return ""
-    said = _capture_stdout((program, "show", "--property=RuntimeWatchdogUSec,WatchdogDevice")) or ""
+    said = (
+        query_systemd("show", "--property=RuntimeWatchdogUSec,WatchdogDevice", timeout_s=ANSWER_S_MAX) or ""
+    )
     properties = dict(line.partition("=")[::2] for line in said.splitlines())
     is_enabled = properties.get("RuntimeWatchdogUSec", "0") != "0"
     return properties.get("WatchdogDevice") or "/dev/watchdog0" if is_enabled else ""

@@ -33,7 +33,7 @@ def describe_boot_or_shutdown() -> str:
 
 def list_failed_units() -> tuple[str, ...]:
     """Return the names of the failed systemd units, except those in OWN_UNITS."""
-    lines = query_systemd("list-units", "--failed", "--plain", "--no-legend", "--full").splitlines()
+    lines = (query_systemd("list-units", "--failed", "--plain", "--no-legend", "--full") or "").splitlines()
     return tuple(line.split()[0] for line in lines if line.strip() and not line.startswith(OWN_UNITS))
 
 

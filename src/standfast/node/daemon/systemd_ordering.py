@@ -13,9 +13,9 @@ and the change released in 251.
 """
 
 import logging
-import subprocess
 from pathlib import Path
 
+from standfast.errors import EngineError
 from standfast.linux.file_replacement import replace_file
 from standfast.linux.systemd import DAEMON_UNIT, RUNTIME_UNIT_DIR, Systemd
 
@@ -39,5 +39,5 @@ def install_stop_ordering(manager: Systemd, units: Path = RUNTIME_UNIT_DIR) -> N
             file.parent.mkdir(exist_ok=True)
             replace_file(file, TEXT.encode(), mode=0o644)
         manager.reload_units()
-    except (OSError, subprocess.SubprocessError) as failure:
+    except (OSError, EngineError) as failure:
         logger.warning("shutdown.not-ordered", extra={"reason": str(failure)})

@@ -219,6 +219,12 @@ def test_only_units_that_are_installed_are_stopped(tmp_path: Path) -> None:
     assert calls == ["cat a.service", "cat b.service", "cat c.service", "stop a.service c.service"]
 
 
+def test_failed_reload_quotes_systemctl(tmp_path: Path) -> None:
+    manager = systemctl(tmp_path, 'echo "Access denied" >&2; exit 1\n')
+    with pytest.raises(EngineError, match="daemon-reload failed: Access denied; see: journalctl -n 20"):
+        manager.reload_units()
+
+
 def test_unit_that_fails_is_told_with_the_managers_words(tmp_path: Path) -> None:
     manager = systemctl(tmp_path, 'echo "Job for it failed." >&2; exit 1\n')
     with pytest.raises(

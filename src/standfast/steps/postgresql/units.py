@@ -7,9 +7,7 @@ import re
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
-from subprocess import SubprocessError
 
-from standfast.errors import EngineError
 from standfast.linux.file_replacement import replace_file_durably
 from standfast.linux.process_table import read_proc_file
 from standfast.linux.systemd import Systemd, find_systemd
@@ -77,7 +75,7 @@ def block_units(systemd: Systemd, units: Sequence[str], *, spares_children: bool
     for unit in units:
         (directory := _UNIT_DIRECTORY / f"{unit}.d").mkdir(exist_ok=True)
         replace_file_durably(directory / _DROP_IN, text.encode(), mode=0o644)
-    _reload_units(systemd)
+    systemd.reload_units()
 
 
 def unblock_units(systemd: Systemd, units: Sequence[str]) -> None:
@@ -86,11 +84,4 @@ def unblock_units(systemd: Systemd, units: Sequence[str]) -> None:
         (_UNIT_DIRECTORY / f"{unit}.d" / _DROP_IN).unlink(missing_ok=True)
         with suppress(OSError):  # it may hold other drop-ins
             (_UNIT_DIRECTORY / f"{unit}.d").rmdir()
-    _reload_units(systemd)
-
-
-def _reload_units(systemd: Systemd) -> None:
-    try:
-        systemd.reload_units()
-    except SubprocessError as error:
-        raise EngineError(f"{error}; see: journalctl -n 20", code="unit-failed") from error
+    systemd.reload_units()
