@@ -23,7 +23,9 @@ from standfast.wire.steps.node_steps import NODES_MAX
 def main(args: Invocation) -> int:
     """Set up a cluster, or complete an earlier setup."""
     if len(args.node) > NODES_MAX:
-        raise UsageError(f"a cluster has at most {NODES_MAX} nodes")
+        raise UsageError(
+            f"at most {NODES_MAX} nodes can be set up at once; add the others with: standfast node add"
+        )
     if len({node.lower() for node in args.node}) < len(args.node):
         raise UsageError("name each node only once")
     if args.conf_file is not None:

@@ -91,7 +91,7 @@ SECTIONS = (
             ),
             "token_coefficient": (
                 "Time added to token for each node beyond the second, in ms",
-                "500, or 0 if a timer is set",
+                "500, 650 with a quorum disk or a knet ping setting, or 0 if a timer is set",
             ),
             "consensus": ("Timeout for agreeing on a new membership, in ms", ""),
             "join": ("Time to wait for join messages, in ms", ""),
@@ -116,7 +116,7 @@ SECTIONS = (
         settings={
             "post_join_delay": (
                 "Seconds to wait for nodes to join at cluster startup before fencing them; -1: forever",
-                "6, or 45 with two_node",
+                "6, or 45 with two_node or a quorum disk",
             ),
             "post_fail_delay": ("Seconds to wait for a lost node to rejoin; -1: forever", "0"),
             "power_probe": (
