@@ -11,6 +11,9 @@ from pathlib import Path
 import pytest
 from tests.releases import COMMITS, extract_release
 
+from standfast.cli.config.downgrade import LAST_VERSIONS
+from standfast.resources.legacy.released_agents import list_released_attributes
+
 ENTRIES = {
     "standfast.agents.fence_esxi": ("run",),
     "standfast.agents.fence_lab": ("run",),
@@ -149,3 +152,13 @@ from standfast.{late_import}
         (sys.executable, "-c", code), cwd=tmp_path, capture_output=True, text=True, check=False
     )
     assert ended.stderr == ""
+
+
+def test_downgrade_check_knows_the_latest_release(protocol_3_package) -> None:
+    code = "from standfast.resources.builtin import BUILTIN_AGENTS as agents\n"
+    code += "for name, agent in agents.items(): print(name, *(one.name for one in agent.parameters))"
+    rows = subprocess.check_output((sys.executable, "-c", code), cwd=protocol_3_package.parent, text=True)
+    assert list_released_attributes(3) == {
+        name: set(rest) for name, *rest in map(str.split, rows.splitlines())
+    }
+    assert list(LAST_VERSIONS) == list(COMMITS)

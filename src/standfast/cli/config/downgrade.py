@@ -16,15 +16,16 @@ from standfast.errors import UnreachableError
 from standfast.operations.daemon_client import DaemonRequestSender, make_daemon_client
 from standfast.resources.agent_call import AGENT_DIRECTORY
 from standfast.resources.builtin import BUILTIN_AGENTS, OVERRIDABLE_TYPES
-from standfast.resources.legacy.first_release import find_unsupported_settings
+from standfast.resources.legacy.released_agents import find_unsupported_settings
 from standfast.wire.control.protocol import GetStatus, Status
 from standfast.wire.control.rollout import GetRollout, RolloutStatus
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
+from standfast.wire.protocol_versions import CLONES_SINCE, PACKED_SINCE, POWER_PROBE_SINCE
 
 PROGRAM = "standfast version"
 FIRST = "0.1.0"
 FIRST_CONFIG_BYTES_MAX = 255 * 1024  # the file plus its parsed form, in one log entry
-LAST_WITH_PROTOCOL_2 = (0, 1, 20261227, 63734)
+LAST_VERSIONS = {1: (0, 1, 0), 2: (0, 1, 20261227, 63734), 3: (0, 1, 20261229, 15039)}  # by protocol
 REFUSED = 3  # exit status; 1 could also mean that the program failed to start
 ANSWER_S_MAX = 10.0
 
@@ -47,8 +48,8 @@ def main(args: Invocation) -> int:
     path = Path(paths_under(args.environ.get(PREFIX_VARIABLE, "")).cluster_conf)
     try:
         found = [*_check_no_rollout(ask)] if release == FIRST else []
-        if tuple(map(int, release.split(".")[:4])) <= LAST_WITH_PROTOCOL_2:
-            found += (*_check_conf_compatibility(path, release), *_check_feature_level(ask))
+        if (protocol := _find_protocol(release)) is not None:
+            found += (*_check_conf_compatibility(path, protocol), *_check_feature_level(ask, protocol))
     except OSError as failure:
         args.print_error(f"{path}: {failure.strerror}; run this as root")
         return 1
@@ -60,7 +61,13 @@ def main(args: Invocation) -> int:
     return REFUSED if found else 0
 
 
-def _check_conf_compatibility(path: Path, release: str) -> Iterator[str]:
+def _find_protocol(release: str) -> int | None:
+    """Return the protocol version of an earlier release, or None if `release` is newer than all of them."""
+    version = tuple(map(int, release.split(".")[:4]))
+    return next((protocol for protocol, last in LAST_VERSIONS.items() if version <= last), None)
+
+
+def _check_conf_compatibility(path: Path, protocol: int) -> Iterator[str]:
     try:
         with path.open("rb") as file:
             data = file.read(BYTES_MAX + 1)
@@ -69,14 +76,17 @@ def _check_conf_compatibility(path: Path, release: str) -> Iterator[str]:
     cluster = load(str(path), data, tuple(BUILTIN_AGENTS)).cluster
     if cluster is None:
         return  # no release runs with it
-    if used := describe_policy_use(cluster):
+    if protocol < CLONES_SINCE and (used := describe_policy_use(cluster)):
         yield f"{path} uses {used}, which that release would ignore; remove them first"
-    if release != FIRST:
-        return
-    if len(json.encode((data.decode(errors="replace"), cluster))) > FIRST_CONFIG_BYTES_MAX:
+    if protocol < POWER_PROBE_SINCE and cluster.fence_daemon.power_probe:
+        yield "that release does not support the power probe; run: standfast config set power_probe=0"
+    if (
+        protocol < PACKED_SINCE
+        and len(json.encode((data.decode(errors="replace"), cluster))) > FIRST_CONFIG_BYTES_MAX
+    ):
         yield f"{path} is too long for that release, which supports about 100 services; shorten it first"
     theirs = {file.stem.lower() for file in Path(AGENT_DIRECTORY).glob("*")} & set(OVERRIDABLE_TYPES)
-    for line, words in sorted(set(find_unsupported_settings(cluster, theirs)))[:10]:
+    for line, words in sorted(set(find_unsupported_settings(cluster, protocol, theirs)))[:10]:
         yield f"{path}:{line}: that release does not support {words}; remove it first"
 
 
@@ -90,8 +100,8 @@ def _check_no_rollout(ask: DaemonRequestSender) -> Iterator[str]:
             )
 
 
-def _check_feature_level(ask: DaemonRequestSender) -> Iterator[str]:
+def _check_feature_level(ask: DaemonRequestSender, protocol: int) -> Iterator[str]:
     with suppress(UnreachableError):
         answer = ask(GetStatus(), timeout_s=ANSWER_S_MAX)
-        if isinstance(answer, Status) and answer.protocol_min > 2:
+        if isinstance(answer, Status) and answer.protocol_min > protocol:
             yield f"the cluster would refuse it because {answer.protocol_reason}; change that first"

@@ -1,4 +1,4 @@
-"""A way back to the first release that cannot work is refused with a sentence."""
+"""A downgrade that cannot work is refused with its reason."""
 
 import io
 from pathlib import Path
@@ -10,16 +10,17 @@ from standfast.command_line.dispatch import dispatch_command
 CONF = """<?xml version="1.0"?>
 <cluster name="c" config_version="1">
 <clusternodes><clusternode name="a" nodeid="1"/></clusternodes>
-<rm>{}</rm>
+{}<rm>{}</rm>
 </cluster>
 """
 PLAIN = '<service name="s{0}"><process name="p{0}" command="/bin/true"/></service>'
+RELEASES = ("0.1.0", "0.1.20261227.63734.1007", "0.1.20261229.15039.1754")
 
 
-def asked(folder: Path, services: str | None, release: str = "0.1.0") -> tuple[int, str]:
+def asked(folder: Path, services: str | None, release: str = "0.1.0", settings: str = "") -> tuple[int, str]:
     if services is not None:
         (folder / "etc/cluster").mkdir(parents=True)
-        (folder / "etc/cluster/cluster.conf").write_text(CONF.format(services))
+        (folder / "etc/cluster/cluster.conf").write_text(CONF.format(settings, services))
     environ, err = {"STANDFAST_PREFIX": str(folder)}, io.StringIO()
     status = dispatch_command("standfast version", ["--back-to", release], io.StringIO(), err, environ)
     return status, err.getvalue()
@@ -56,6 +57,18 @@ def test_what_the_first_release_cannot_run_is_named(tmp_path: Path, services: st
 def test_clones_prevent_a_downgrade_while_the_daemon_is_stopped(tmp_path: Path, release: str) -> None:
     status, text = asked(tmp_path, f"<clone>{PLAIN.format(1)}</clone>", release)
     assert (status, "uses clones" in text) == (3, True), text
+
+
+@pytest.mark.parametrize("release", RELEASES)
+def test_settings_that_no_earlier_release_has_are_named(tmp_path: Path, release: str) -> None:
+    service = '<service name="s"><ip address="10.0.0.9" arp_probe="0"/><hook name="h" before_stop="true"/></service>'
+    status, text = asked(tmp_path, service, release, '<fence_daemon power_probe="1"/>')
+    assert status == 3
+    assert [word for word in ("the power probe", "arp_probe of <ip>", "<hook>") if word not in text] == []
+
+
+def test_release_that_has_clones_accepts_them(tmp_path: Path) -> None:
+    assert asked(tmp_path, f"<clone>{PLAIN.format(1)}</clone>", RELEASES[2]) == (0, "")
 
 
 def test_later_release_is_not_judged_by_the_first(tmp_path: Path) -> None:

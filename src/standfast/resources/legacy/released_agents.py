@@ -1,11 +1,11 @@
-"""The agents and attributes of release 0.1.0. A downgrade to it requires that cluster.conf uses no others."""
+"""The agents and attributes that each release added. A downgrade requires that cluster.conf uses no later ones."""
 
 from collections.abc import Collection, Iterator
 
 from standfast.conf.model import Cluster, walk_resources
 from standfast.resources.builtin import BUILTIN_AGENTS
 
-_AGENTS = """
+_PROTOCOL_1 = """
 apache: config_file httpd httpd_options name server_root service_name shutdown_wait;
 bind-mount: force_unmount mountpoint name source;
 clusterfs: device force_unmount fsid fstype mountpoint name nfslock nfsrestart options self_fence use_findmnt;
@@ -39,17 +39,60 @@ vm: autostart depend depend_mode domain exclusive hypervisor hypervisor_uri max_
   migration_mapping migration_uri name no_kill path recovery restart_expire_time snapshot status_program tunnelled
   use_virsh xmlfile;
 """
+_PROTOCOL_2 = """
+apache: kill;
+bind-mount: kill;
+clusterfs: kill;
+cron: command interrupted kill name path schedule shutdown_wait timezone user;
+docker: kill;
+drbd: name resource;
+fs: kill;
+mariadb: kill;
+mysql: kill;
+named: kill;
+netfs: kill;
+nginx: config_file kill name nginx_options service_name shutdown_wait unit;
+openldap: kill;
+podman: kill;
+postgres-8: kill;
+process: kill;
+redis: config_file directory kill name program redis_options service_name shutdown_wait user;
+samba: kill;
+script: kill shutdown_wait;
+systemd: kill shutdown_wait;
+tomcat: kill;
+tomcat-5: kill;
+tomcat-6: kill;
+"""
+_PROTOCOL_3 = """
+drbd-replica: name resource;
+iscsi-export: chap_password chap_user device initiators name portal target;
+iscsi-import: chap_password chap_user initiator lun name portal target timeout;
+lvm: activation;
+postgresql-replica: bindir config_file directory health_port listen_addresses name password port user;
+process: environment environment_file limits umask;
+service: on_fail;
+vm: hardrecovery on_fail;
+"""
+
+
+def list_released_attributes(protocol: int) -> dict[str, set[str]]:
+    """Return the attributes of each built-in agent in the release with this protocol version."""
+    known: dict[str, set[str]] = {}
+    for row in "".join((_PROTOCOL_1, _PROTOCOL_2, _PROTOCOL_3)[:protocol]).split(";")[:-1]:
+        kind, _, names = row.partition(":")
+        known.setdefault(kind.strip(), set()).update(names.split())
+    return known
 
 
 def find_unsupported_settings(
-    cluster: Cluster, overridden_types: Collection[str]
+    cluster: Cluster, protocol: int, overridden_types: Collection[str]
 ) -> Iterator[tuple[int, str]]:
-    """Yield the line number and name of each configured built-in agent or attribute that release 0.1.0 lacks.
+    """Yield the line number and name of each configured built-in agent or attribute that a release lacks.
 
-    `overridden_types` lists the types for which the site has custom agents.
+    `protocol` identifies the release. `overridden_types` lists the types for which the site has custom agents.
     """
-    rows = (row.partition(":") for row in _AGENTS.split(";"))
-    known = {kind.strip(): frozenset(names.split()) for kind, _, names in rows}
+    known = list_released_attributes(protocol)
     rm = cluster.rm
     for element in walk_resources(
         (*rm.resources, *rm.resource_defaults, *(one.element for one in rm.services))
