@@ -109,7 +109,7 @@ class OperatorAction(Struct, frozen=True, kw_only=True):
     previous: str = ""
     node: str = ""  # where the command ran
     is_config_change: bool = False  # the report also has it as a configuration change
-    # Earlier releases send none of the following; see legacy_report.py.
+    # Earlier releases send none of the following; see legacy/report.py.
     operation: str = ""  # `text` in the words of today's commands
     user: str = ""  # with `origin`, the parts of `operator`
     origin: str = ""
@@ -135,7 +135,7 @@ class NewConfig(Struct, frozen=True, kw_only=True):
     operator: str
     changes: str = ""
     node: str = ""  # where the command ran
-    # Earlier releases send none of the following; see legacy_report.py.
+    # Earlier releases send none of the following; see legacy/report.py.
     version: int = 0
     caller: str = ""  # with `command`, the parts of `operator`
     command: str = ""

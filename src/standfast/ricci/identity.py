@@ -27,7 +27,7 @@ class Identity(Struct, frozen=True):
 
     @property
     def fingerprint(self) -> str:
-        """The certificate's fingerprint, in the format of `wire.pairing`."""
+        """The certificate's fingerprint, in the format of `wire.management.pairing`."""
         return compute_fingerprint(self.certificate.public_bytes(serialization.Encoding.DER))
 
 

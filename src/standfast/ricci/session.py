@@ -1,4 +1,4 @@
-"""Handles one console's requests, using the protocol of `wire.ricci`."""
+"""Handles one console's requests, using the protocol of `wire.management.ricci`."""
 
 import asyncio
 import logging

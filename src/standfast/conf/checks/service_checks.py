@@ -154,15 +154,15 @@ def _check_required_attributes(parts: _Parts, machine: MachineFacts) -> Iterator
             for name in wanted
             if element.get(name) is None and (element.name.lower(), name) not in defaults
         ]
-        if lacking and element.name.lower() in machine.hints:
-            what = f"{element.name} {element.get('name') or ''} has no {' and no '.join(lacking)}"
+        if not lacking:
+            continue
+        resource = f"{element.name} {element.get('name') or ''}".rstrip()
+        what = f"{resource} has no {' and no '.join(lacking)}"
+        if element.name.lower() in machine.hints:
             yield warning(element.spot, "I134", f"{what}, which its agent declares as required; it may fail")
-        elif lacking:
+        else:
             yield warning(
-                element.spot,
-                "I102",
-                f"{element.name} {element.get('name') or ''} has no {' and no '.join(lacking)}, so its "
-                "service does not start; add the missing attributes",
+                element.spot, "I102", f"{what}, so its service does not start; add the missing attributes"
             )
 
 
