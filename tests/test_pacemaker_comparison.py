@@ -16,6 +16,7 @@ from tests.pacemaker_tools import build_environment, change_cib, create_cib, pro
 from standfast.cli.migration.compare import CrmSimulate
 from standfast.cli.migration.source import load_import
 from standfast.pacemaker.comparison import Comparison
+from standfast.pacemaker.tests.cib_text import build_cib, clone, group, primitive
 
 pytestmark = pytest.mark.xdist_group("comparison")  # one worker builds the base CIB
 
@@ -326,3 +327,106 @@ def test_newer_feature_set_disabled_resource_and_shutdown_are_modelled(cib):
     rows = compare(cib)
     assert rows[None, "fs"] == ("", "", "same")
     assert rows[None, "db"] == ("node1 node2", "node1 node2", "same")
+
+
+ORDER = '<rsc_order id="order" first="a" then="b" {}/>'
+COLOCATION = '<rsc_colocation id="colocation" rsc="b" with-rsc="a" score="INFINITY" {}/>'
+ADDRESS = 'class="ocf" provider="heartbeat" type="IPaddr2"'
+
+
+def build_monitored(name: str, meta: str = "", on_fail: str = "restart") -> str:
+    monitor = f'<op id="{name}-monitor" name="monitor" interval="10s" on-fail="{on_fail}"/>'
+    return primitive(name, meta, inside=f"<operations>{monitor}</operations>")
+
+
+def write_cib(directory: Path, resources: str, constraints: str = "", fencing: str | None = None) -> Path:
+    text = build_cib(resources, constraints, fencing=fencing)
+    path = directory / "cib.xml"
+    path.write_text(text.replace("<cib ", '<cib admin_epoch="0" epoch="1" num_updates="0" '))
+    return path
+
+
+@pytest.mark.parametrize(
+    ("resources", "constraints", "row"),
+    [
+        pytest.param(
+            clone("a", build_monitored("a1")) + clone("b", primitive("b1")),
+            ORDER.format("") + COLOCATION.format(""),
+            "b1 n1 n2 n3 (restart) n1 n2 n3 (restart on n1) different, announced: order",
+            id="clone without interleave",
+        ),
+        pytest.param(
+            build_monitored("a") + clone("b", primitive("b1"), "promotable=true"),
+            ORDER.format('then-action="promote"') + COLOCATION.format('rsc-role="Promoted"'),
+            "b1 (primary) n2 n2 (restart) different, announced: order",
+            id="order of a promotion",
+        ),
+        pytest.param(
+            clone("a", primitive("a1")) + clone("b", primitive("b1"), "promotable=true interleave=true"),
+            COLOCATION.format('rsc-role="Promoted"'),
+            "b1 n2 n3 n1 n2 n3 different, announced: colocation",
+            id="interleaved primary",
+        ),
+        pytest.param(
+            build_monitored("a") + primitive("b") + primitive("c"),
+            ORDER.format("")
+            + COLOCATION.format("")
+            + '<rsc_colocation id="follow" rsc="c" with-rsc="b" score="INFINITY"/>',
+            "c n2 n2 (restart) different, announced: follow",
+            id="follower of a dependent",
+        ),
+        pytest.param(
+            primitive("a", "migration-threshold=0"), "", "different, announced: a", id="no threshold"
+        ),
+        pytest.param(
+            "".join(primitive(name, parameters="ip=192.0.2.1", agent=ADDRESS) for name in "ab"),
+            "",
+            "- different, announced: b",
+            id="shared address",
+        ),
+        pytest.param(
+            clone("a", group("g", primitive("a1"), primitive("a2")), "promotable=true"),
+            "",
+            " 2 equally good, 0 different as announced",
+            id="tie of a promotable group",
+        ),
+    ],
+)
+def test_difference_is_explained(tmp_path, resources, constraints, row):
+    output = " ".join(run_import(write_cib(tmp_path, resources, constraints)).stdout.split())
+    assert row in output
+    assert output.endswith(", 0 different and not announced.")
+
+
+def test_outscored_primary_is_an_announced_difference(cib):
+    set_scores(cib, "forever", node2=10)
+    start_cluster(cib)
+    set_scores(cib, "reboot", node1=5000)
+    assert compare(cib)[None, "db*"] == ("node1", "node2", "announced")
+
+
+@pytest.mark.parametrize("on_fail", ["stop", "block", "fence"])
+def test_failed_start_does_not_depend_on_the_response_to_a_failed_monitor(tmp_path, on_fail):
+    failures = compare_failures(write_cib(tmp_path, build_monitored("a", on_fail=on_fail)))
+    assert list_results(failures["a", "start"]) in ({"same"}, {"equally-good"})
+
+
+def test_unfencing_restarts_nothing(tmp_path):
+    disk = primitive("disk", "provides=unfencing", agent='class="stonith" type="fence_scsi"')
+    failures = compare_failures(write_cib(tmp_path, build_monitored("a") + primitive("b"), fencing=disk))
+    assert set(failures["a", "monitor"]) == {"a"}
+
+
+def test_invalid_transition_that_leaves_only_blocked_starts_is_compared(tmp_path):
+    resources = clone("a", primitive("a1"), "target-role=Stopped") + clone("b", build_monitored("b1"))
+    resources += clone("c", group("g", build_monitored("c1"), build_monitored("c2")))
+    orders = ORDER.format("") + '<rsc_order id="next" first="b" then="c"/>'
+    assert compare(write_cib(tmp_path, resources, orders))[None, "c2"] == ("", "", "same")
+
+
+def test_scenario_that_pacemaker_cannot_complete_is_reported_as_not_compared(tmp_path):
+    loop = '<rsc_order id="loop" first="a" then="b" then-action="stop" symmetrical="false"/>'
+    done = run_import(write_cib(tmp_path, build_monitored("a") + primitive("b"), ORDER.format("") + loop))
+    assert done.returncode == 1
+    assert "After a failed monitor of a on n2:\n  NOT COMPARED" in done.stdout
+    assert "Scenarios that were not compared: " in done.stdout

@@ -11,7 +11,7 @@ from enum import StrEnum
 from msgspec import Struct
 from msgspec.structs import replace
 
-from standfast.pacemaker.cib import Cib, Role
+from standfast.pacemaker.cib import Cib, PacemakerInputError, Role
 from standfast.pacemaker.findings import Finding, Scope
 from standfast.pacemaker.places import Failure, ImportedCluster, Outcome, Places, Subject, read_places
 from standfast.pacemaker.simulation_input import (
@@ -52,15 +52,15 @@ class Row(Struct, frozen=True, kw_only=True):
     before: tuple[str, ...]
     pacemaker: tuple[str, ...]
     standfast: tuple[str, ...]
-    pacemaker_restarts: bool = False  # compared only after a failure
-    standfast_restarts: bool = False
+    pacemaker_restarts: tuple[str, ...] = ()  # nodes; compared only after a failure
+    standfast_restarts: tuple[str, ...] = ()
     result: Result
     findings: tuple[Finding, ...] = ()
 
     @property
     def is_affected(self) -> bool:
         """Whether either scheduler starts, stops, moves or restarts the subject."""
-        return (
+        return bool(
             self.pacemaker_restarts
             or self.standfast_restarts
             or not self.before == self.pacemaker == self.standfast
@@ -70,13 +70,15 @@ class Row(Struct, frozen=True, kw_only=True):
 class Scenario(Struct, frozen=True, kw_only=True):
     """The cluster after the loss of `lost_node`, after a `failure`, or as it is now if both are None.
 
-    After a failure, `rows` has only the subjects that it affects.
+    After a failure, `rows` has only the subjects that it affects. Without `is_compared`, Pacemaker cannot complete
+    its transition, and there are no rows.
     """
 
     lost_node: str | None
     failure: Failure | None = None
     has_quorum: bool
     rows: tuple[Row, ...]
+    is_compared: bool = True
 
 
 class _Simulation(Struct, frozen=True):
@@ -88,6 +90,14 @@ class _Simulation(Struct, frozen=True):
     @property
     def places(self) -> Places:
         return self.transitions[-1].after
+
+    @property
+    def is_complete(self) -> bool:
+        """False if an invalid transition has left a change of a resource undone."""
+        following = (*self.transitions[1:], self.transitions[-1])
+        return all(
+            one.is_valid or then.is_idle for one, then in zip(self.transitions, following, strict=True)
+        )
 
     @property
     def outcome(self) -> Outcome:
@@ -118,6 +128,12 @@ class Comparison:
     def iter_scenarios(self) -> Iterator[Scenario]:
         """Yield the present, the loss of each online node, and the failures. These start from Pacemaker's placement."""
         scenario, now = self._compare_loss(self._start, read_places(self._cib), None)
+        if not scenario.is_compared:
+            raise PacemakerInputError(
+                "Pacemaker's scheduler produced an invalid transition; "
+                "compare with the cluster's own Pacemaker release, while the cluster is idle",
+                code="pacemaker-compare",
+            )
         yield scenario
         for node in self._online if len(self._online) > 1 else ():
             yield self._compare_loss(now.cib_xml, now.places, node)[0]
@@ -178,13 +194,15 @@ class Comparison:
     ) -> tuple[Scenario, _Simulation]:
         """Run Pacemaker's side of a scenario, and return the scenario with its rows."""
         simulation = self._run(cib_xml, options)
+        if not simulation.is_complete:
+            return replace(scenario, is_compared=False), simulation
         theirs = simulation.outcome if scenario.failure else Outcome(simulation.places, {})
         differing = self._find_differences(theirs.places, ours.places)
         real = self._settle_ties(cib_xml, options, simulation, ours.places)
         real |= {
             one
             for one in self._cluster.subjects
-            if one not in differing and theirs.is_restarted(one) != ours.is_restarted(one)
+            if one not in differing and theirs.list_restart_nodes(one) != ours.list_restart_nodes(one)
         }
         announcements = self._find_announcements(real, theirs.places, ours.places, scenario)
         rows = []
@@ -201,8 +219,8 @@ class Comparison:
                     before=before,
                     pacemaker=pacemaker,
                     standfast=standfast,
-                    pacemaker_restarts=theirs.is_restarted(subject),
-                    standfast_restarts=ours.is_restarted(subject),
+                    pacemaker_restarts=theirs.list_restart_nodes(subject),
+                    standfast_restarts=ours.list_restart_nodes(subject),
                     result=result,
                     findings=tuple(announcements.get(subject, ())),
                 )
@@ -241,7 +259,10 @@ class Comparison:
             if not ties:
                 break
             confined |= ties
-            simulation = self._run(confine_resources(cib_xml, self._cib, confined), options)
+            attempt = self._run(confine_resources(cib_xml, self._cib, confined), options)
+            if not attempt.is_complete:
+                break
+            simulation = attempt
         remaining = self._find_differences(simulation.places, ours)
         # A tie was not free if settling it displaces a subject on which the two schedulers agreed.
         related = _group_related(original | remaining, self._followers)

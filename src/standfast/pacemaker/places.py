@@ -22,8 +22,10 @@ from standfast.pacemaker.translate import Translation
 from standfast.pacemaker.values import parse_boolean
 from standfast.resources.ocf_agents import ID_ATTRIBUTE
 from standfast.resources.special_attributes import INDEPENDENT
+from standfast.services.state.proposal import ServiceRequest
 from standfast.services.state.record import ServiceState
 from standfast.wire.attributes import AttributeKind, NodeAttribute
+from standfast.wire.operations import Operation
 
 
 class Subject(Struct, frozen=True, order=True):
@@ -54,9 +56,9 @@ class Outcome(Struct, frozen=True):
     places: Places
     stops: Places
 
-    def is_restarted(self, subject: Subject) -> bool:
-        """Return True if a subject was interrupted on a node on which it runs again."""
-        return bool(self.places.get(subject, frozenset()) & self.stops.get(subject, frozenset()))
+    def list_restart_nodes(self, subject: Subject) -> tuple[str, ...]:
+        """Return the nodes on which a subject was interrupted and runs again."""
+        return tuple(sorted(self.places.get(subject, frozenset()) & self.stops.get(subject, frozenset())))
 
 
 def read_places(cib: Cib) -> Places:
@@ -97,6 +99,11 @@ class ImportedCluster:
             for one in cluster.rm.services
             for element in walk_resources(one.element.children)
         }
+        self._not_restarted = {  # a failed check does not lead to a start
+            one.name
+            for one in cluster.rm.services
+            if one.element.get("on_fail") or one.element.get("recovery") == "disable"
+        }
         self._frozen = set(map(_add_prefix, translation.frozen))
         self._disabled = {one.name for one in cluster.rm.services if not one.autostart} - self._frozen
         promotable = {name for name, clone in self._clones.items() if clone.primaries}
@@ -136,7 +143,12 @@ class ImportedCluster:
             )
         instance = make_copy_name(service, failure.node) if service in self._clones else service
         dry_run.actions.clear()
-        dry_run.fail_check(nodeid, instance)
+        if failure.is_start and service in self._not_restarted:
+            dry_run.submit_request(
+                ServiceRequest(id="restart", operation=Operation.RESTART, service=instance, asked_by=nodeid)
+            )
+        else:
+            dry_run.fail_check(nodeid, instance)
         if failure.is_start:
             dry_run.fail_starts(nodeid, instance)
         dry_run.run()

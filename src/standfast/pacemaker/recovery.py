@@ -64,6 +64,9 @@ def _translate_threshold(draft: Draft, service: ServiceDraft) -> bool:
         (member.meta.score("migration-threshold"), member.meta.parse(parse_duration_ms, 0, "failure-timeout"))
         for member in service.members
     ]
+    if any(member.meta.score("migration-threshold", default=INFINITY) == 0 for member in service.members):
+        text = "migration-threshold=0 is left out: after a failed start, the node is not tried again at once"
+        draft.log.add_recovery_difference(service.top.source, text, service.ids)
     finite = [limit for limit in limits if 0 < limit[0] < INFINITY]
     if not finite:
         return False

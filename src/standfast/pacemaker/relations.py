@@ -43,6 +43,10 @@ class _Link(Struct, frozen=True, kw_only=True):
         return (self.service, self.for_primary), (self.other, self.role == "primary")
 
     @property
+    def needs_same_node(self) -> bool:
+        return self.is_required and (self.element == "colocate" or self.is_local)
+
+    @property
     def is_waiting(self) -> bool:
         return self.element == "after" or (self.element == "colocate" and self.is_required)
 
@@ -61,12 +65,23 @@ def translate_relations(draft: Draft) -> None:
     links = _break_cycles(draft, links)
     colocated = {(one.service, one.other) for one in links if one.element == "colocate" and one.is_required}
     ordered = {one.edge for one in links if one.element == "after" and one.is_required and not one.mode}
+    confined = {(one.service, one.other) for one in links if one.needs_same_node and not one.for_primary}
+    dependents = {subject for subject, _ in ordered}
     written: set[tuple[object, ...]] = set()
     for link in sorted(links, key=lambda one: (not one.is_required, -abs(one.score))):
         draft.log.add_exact(link.source, f"{link.service.name}: <{link.element}> {link.other.name}", link.ids)
         is_colocated = (link.service, link.other) in colocated
         if text := _describe_reaction(link, is_colocated=is_colocated, is_ordered=link.edge in ordered):
             draft.log.add_dependency_difference(link.source, text, link.service.ids)
+        elif (
+            link.element == "colocate"
+            and link.is_required
+            and link.edge not in ordered
+            and link.edge[1] in dependents
+        ):
+            text = f"the follower is restarted when {link.other.name} restarts with one of its dependencies"
+            draft.log.add_dependency_difference(link.source, text, link.service.ids)
+        _report_effect_on_copies(draft, link, is_confined=(link.service, link.other) in confined)
         key = (link.element, link.edge, link.role, link.is_required, link.is_local, link.mode)
         is_implied = link.element == "after" and link.edge in ordered and (link.mode or not link.is_required)
         if key not in written and not is_implied:
@@ -81,12 +96,33 @@ def _describe_reaction(link: _Link, *, is_colocated: bool, is_ordered: bool) -> 
     if link.element == "colocate" and link.is_required and link.role == "primary" and not is_ordered:
         return "the follower is restarted when the primary fails, even if the same node is promoted again"
     is_stopped = link.element == "after" and link.is_required and link.mode != "soft"
+    if is_stopped and link.for_primary:
+        return "the primary is demoted while its dependency restarts, whereas Pacemaker can leave it promoted"
+    if is_stopped and link.awaits_all_copies and not link.is_local and link.service.is_clone:
+        return "a copy restarts only with the dependency's copy on its own node, as with interleave=true"
+    if is_stopped and link.other.is_clone and not (link.role or link.awaits_all_copies):
+        return "the dependent restarts with the last copy of the clone, whereas Pacemaker leaves it running"
     is_bound = is_colocated and (link.role == "primary" or (link.other.copies or 1) == 1)  # to a single node
     if is_stopped and not (is_bound or link.service.is_clone):
         return (
             "a dependent that was stopped for its dependency is placed anew, so it may start on another node"
         )
     return ""
+
+
+def _report_effect_on_copies(draft: Draft, link: _Link, *, is_confined: bool) -> None:
+    """Report a constraint on one role that Pacemaker also applies to the copies.
+
+    With `is_confined`, another link already keeps the service's copies on the nodes of the other one.
+    """
+    service, other = link.service, link.other
+    is_interleaved = service.is_interleaved and other.is_clone
+    if link.for_primary and link.needs_same_node and is_interleaved and not is_confined:
+        text = f"only the primary needs {other.name}, whereas Pacemaker can also stop a secondary on a node without it"
+        draft.log.add_placement_difference(link.source, text, service.ids)
+    if link.element == "separate" and link.role == "secondary":
+        text = f"a failed secondary of {other.name} restarts alone, whereas Pacemaker can also restart the primary"
+        draft.log.add_recovery_difference(link.source, text, other.ids)
 
 
 def _link_group_parts(draft: Draft, service: ServiceDraft) -> list[_Link]:
@@ -222,7 +258,7 @@ def _translate_order(draft: Draft, order: Order, starts: set[_Pair], stops: set[
         role="primary" if first_action == "promote" and other.primaries else "",
         for_primary=then_action == "promote" and service.primaries > 0,
         is_required=order.kind == "Mandatory" and (order.is_symmetrical or not is_stopping),
-        is_local=is_cloned_pair and service.is_interleaved,
+        is_local=is_cloned_pair and service.is_interleaved and order.requires_all_copies,
         awaits_all_copies=other.is_clone and first_action == "start" and order.requires_all_copies,
     )
     is_demoted_first = (order.first_action, order.then_action) == ("demote", "stop") and (

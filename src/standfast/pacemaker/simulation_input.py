@@ -62,6 +62,7 @@ def build_start(cib_xml: bytes, cib: Cib, online: NodeAttributes, *, is_cold: bo
         root, attributes=tuple((dict(root.attributes) | {"crm_feature_set": _FEATURE_SET}).items())
     )
     root = _edit(root, ("configuration", "crm_config"), _adapt_properties)
+    root = _edit(root, ("configuration",), _remove_unfencing)
     anonymous = _list_anonymous_primitives(cib)
     states = tuple(_drop_instance_numbers(one, anonymous) for one in root.find_all("status", "node_state"))
     if is_cold:
@@ -206,6 +207,14 @@ def _adapt_properties(element: Element) -> Element:
         one for one in element.elements() if (one.name, one.get("name")) != ("nvpair", "maintenance-mode")
     )
     return replace(element, children=tuple(map(_adapt_properties, kept)))
+
+
+def _remove_unfencing(element: Element) -> Element:
+    """Treat all nodes as unfenced. crm_simulate does not record unfencing, so each run would restart their resources."""
+    if element.name == "nvpair" and element.get("value") == "unfencing":
+        value = {"provides": "", "requires": "fencing"}.get(element.get("name") or "", "unfencing")
+        return _build("nvpair", dict(element.attributes) | {"value": value})
+    return replace(element, children=tuple(map(_remove_unfencing, element.elements())))
 
 
 def _disable_probes(properties: Element) -> Element:

@@ -11,6 +11,7 @@ from standfast.pacemaker.cib import INFINITY, PacemakerInputError, Role
 from standfast.pacemaker.places import Places, Subject
 from standfast.pacemaker.values import parse_role, parse_score
 
+INVALID_TRANSITION = b"An invalid transition was produced"
 _FINAL_SCORES = ("pcmk__primitive_assign", "pcmk__native_allocate")  # the second name is used up to 2.1.4
 
 
@@ -25,6 +26,8 @@ class Transition(Struct, frozen=True, kw_only=True):
     after: Places
     stops: Places  # for a primary, the demotions
     scores: Mapping[Subject, Mapping[str, Mapping[str, int]]]
+    is_valid: bool  # False: some actions, possibly only monitors, wait for others that never run
+    is_idle: bool  # no change of a resource is planned, except for blocked ones
 
     def is_tie(self, subject: Subject, chosen: str, other: str) -> bool:
         """Return True if the subject had the same score on the `other` node as on the `chosen` one."""
@@ -59,11 +62,17 @@ def parse_transition(output: bytes) -> Transition:
             tables.setdefault("" if is_primary else instance, {})[node] = (
                 -INFINITY if score is None else score
             )
+    for group in root.find_all("revised_cluster_status", "resources", "clone", "group"):
+        if shared := scores.get(Subject(_strip_number(group.get("id") or ""), is_primary=True)):
+            for member in group.elements("resource"):  # a group is promoted as a whole
+                scores[Subject(_strip_number(member.get("id") or ""), is_primary=True)] = shared
     return Transition(
         before=_read_places(root.get_section("cluster_status")),
         after=_read_places(root.get_section("revised_cluster_status")),
         stops=_read_stops(root),
         scores=scores,
+        is_valid=INVALID_TRANSITION not in output,
+        is_idle=all(one.get("blocked") == "true" for one in root.find_all("actions", "rsc_action")),
     )
 
 

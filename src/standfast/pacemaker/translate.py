@@ -10,15 +10,18 @@ from math import gcd
 from msgspec import Struct
 
 from standfast.conf.checks.findings import Level, strip_line_citations
+from standfast.conf.checks.resource_conflicts import find_resource_conflicts
 from standfast.conf.checks.semantic_checks import POLL_S_DEFAULT
+from standfast.conf.instances import get_configured_name
 from standfast.conf.load import load
+from standfast.conf.model import ResourceManager
 from standfast.conf.syntax.document import Comment, Document, Element, walk
 from standfast.conf.syntax.write import render_canonical_xml
-from standfast.pacemaker.cib import Cib, PacemakerInputError, Source
+from standfast.pacemaker.cib import Cib, PacemakerInputError, Role, Source
 from standfast.pacemaker.corosync import Section
 from standfast.pacemaker.draft import Draft, ServiceDraft, build_comment
 from standfast.pacemaker.fencing import translate_fencing
-from standfast.pacemaker.findings import Finding, FindingLog, Verdict
+from standfast.pacemaker.findings import Finding, FindingLog, Scope, Verdict
 from standfast.pacemaker.leftovers import report_leftovers
 from standfast.pacemaker.locations import translate_locations
 from standfast.pacemaker.membership import translate_membership
@@ -28,6 +31,7 @@ from standfast.pacemaker.recovery import translate_resources
 from standfast.pacemaker.relations import translate_relations
 from standfast.pacemaker.services import translate_services
 from standfast.pacemaker.settings import SettingResolver
+from standfast.pacemaker.values import parse_score
 
 
 class Translation(Struct, frozen=True, kw_only=True):
@@ -74,6 +78,7 @@ def translate(cib: Cib, corosync: Section | None = None) -> Translation:
     translate_resources(draft)
     _report_placement_strategy(draft)
     _report_failures(draft)
+    _report_promotion(draft)
     translate_alerts_and_tickets(draft)
     translate_properties(draft)
     report_leftovers(draft)
@@ -150,6 +155,39 @@ def _report_failures(draft: Draft) -> None:
             )
 
 
+def _report_promotion(draft: Draft) -> None:
+    """Report that primaries do not follow the scores. This changes the placement only if one is outscored now."""
+    text = "a secondary with a higher promotion score does not replace a working primary"
+    for service in draft.services:
+        if 0 < service.primaries < (service.copies or 0):
+            primaries, others = _list_promotion_scores(draft, service)
+            scope = Scope.PRIMARY if primaries and others and max(others) > min(primaries) else Scope.NONE
+            draft.log.add_placement_difference(service.top.source, text, service.ids, scope)
+
+
+def _list_promotion_scores(draft: Draft, service: ServiceDraft) -> tuple[list[int], list[int]]:
+    """Return the present scores of the nodes that have a primary, and those of the other online nodes."""
+    primaries: list[int] = []
+    others: list[int] = []
+    ids = service.ids
+    for node in draft.cib.status:
+        if node.is_online:
+            values = {**draft.state.node_attributes.get(node.name, {}), **node.attributes}
+            score = sum(parse_score(values.get(f"master-{name}", "")) or 0 for name in ids)
+            is_primary = any(one.role is Role.PROMOTED and one.resource in ids for one in node.active)
+            (primaries if is_primary else others).append(score)
+    return primaries, others
+
+
+def _report_conflicts(draft: Draft, rm: ResourceManager) -> None:
+    """Report the services that share an address or a device, which Pacemaker would run at the same time."""
+    services = {f"service:{one.name}": one for one in draft.services}
+    text = "another service has the same address or device, so only one of them runs at a time"
+    for holders in find_resource_conflicts(rm).values():
+        for service in (services[get_configured_name(one.service)] for one in holders):
+            draft.log.add_placement_difference(service.top.source, text, service.ids)
+
+
 def _describe_status(cib: Cib) -> Iterator[str]:
     if offline := [node.name for node in cib.status if not node.is_online]:
         yield f"Offline nodes: {', '.join(offline)}. A takeover needs all nodes."
@@ -201,8 +239,10 @@ def _build_service(draft: Draft, service: ServiceDraft, blocked: set[str]) -> It
 
 
 def _report_invalid_elements(draft: Draft, document: Document) -> None:
-    """Validate the result, and report each error for the construct that its element comes from."""
+    """Validate the result, and report each error and conflict for the construct that its element comes from."""
     loaded = load("cluster.conf", render_canonical_xml(document).encode())
+    if loaded.cluster:
+        _report_conflicts(draft, loaded.cluster.rm)
     errors = [one for one in loaded.findings if one.level is not Level.WARNING]
     origins: dict[int, Source] = {}  # by line
     if errors and loaded.document:

@@ -83,7 +83,7 @@ def _import_and_report(args: Invocation) -> int:
         args.print_line(_describe_output(args.output, imported.translation.verdict))
     if compared and not args.json:
         args.out.write(render_comparison(compared, imported))
-    return max(imported.translation.verdict.exit_status, int(bool(compared and compared.has_differences)))
+    return max(imported.translation.verdict.exit_status, int(bool(compared and not compared.is_equal)))
 
 
 def build_json_report(imported: Imported) -> dict[str, object]:

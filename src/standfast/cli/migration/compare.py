@@ -18,6 +18,7 @@ from standfast.pacemaker.comparison import Comparison, Result, Row, Scenario
 from standfast.pacemaker.places import Subject
 from standfast.pacemaker.report import escape_control_characters
 from standfast.pacemaker.simulation_input import disable_validation
+from standfast.pacemaker.simulation_output import INVALID_TRANSITION
 from standfast.text import format_table
 from standfast.this_machine.facts import build_search_path
 
@@ -51,9 +52,9 @@ class Compared(Struct, frozen=True):
         return Counter(row.result for scenario in self.scenarios for row in scenario.rows)
 
     @property
-    def has_differences(self) -> bool:
-        """Whether there is a real difference, announced or not."""
-        return not self.counts.keys() <= _EQUAL
+    def is_equal(self) -> bool:
+        """Whether every scenario was compared, and none has a real difference."""
+        return all(map(_is_equal, self.scenarios))
 
 
 class CrmSimulate:
@@ -81,9 +82,6 @@ class CrmSimulate:
                 "it must be from Pacemaker 2.1 or later and accept the CIB, so check: "
                 "crm_simulate --version; crm_simulate -V --simulate --xml-file FILE"
             )
-            if b"invalid transition" in error.stdout + error.stderr:
-                problem = "Pacemaker's scheduler produced an invalid transition"
-                advice = "compare with the cluster's own Pacemaker release, while the cluster is idle"
         except subprocess.TimeoutExpired:
             problem = f"no result within {SIMULATION_S_MAX} s"
             advice = "export the CIB, and compare on a faster or idle machine"
@@ -106,7 +104,10 @@ class CrmSimulate:
                 timeout_s=SIMULATION_S_MAX,
                 bytes_max=None,
             )
-            result.check_returncode()
+            if (
+                INVALID_TRANSITION not in result.stdout
+            ):  # the comparison decides whether that result is usable
+                result.check_returncode()
             return result.stdout, after.read_bytes()
 
 
@@ -134,6 +135,7 @@ def render_comparison(compared: Compared, imported: Imported) -> str:
     counts = compared.counts
     failures = [one for one in compared.scenarios if one.failure]
     equal = len(failures) - sum(map(_is_worth_a_table, failures))
+    omitted = sum(not one.is_compared for one in compared.scenarios)
     totals = ", ".join(f"{counts[result]} {words}" for result, words in _TOTALS.items())
     return "\n".join(
         (
@@ -144,6 +146,7 @@ def render_comparison(compared: Compared, imported: Imported) -> str:
                 if failures
                 else []
             ),
+            *([f"Scenarios that were not compared: {omitted}.\n"] if omitted else []),
             f"Placements: {totals}.\n",
         )
     )
@@ -161,6 +164,7 @@ def build_json_comparison(compared: Compared, imported: Imported) -> dict[str, o
             {
                 "lost_node": one.lost_node,
                 "quorate": one.has_quorum,
+                "compared": one.is_compared,
                 "placements": [_build_json_row(row, imported) for row in one.rows],
             }
             for one in compared.scenarios
@@ -172,6 +176,7 @@ def build_json_comparison(compared: Compared, imported: Imported) -> dict[str, o
                 "primary": one.failure.subject.is_primary,
                 "node": one.failure.node,
                 "action": "start" if one.failure.is_start else "monitor",
+                "compared": one.is_compared,
                 "placements": [_build_json_row(row, imported) for row in one.rows],
             }
             for one in compared.scenarios
@@ -208,17 +213,24 @@ def _describe_subject(subject: Subject) -> str:
     return subject.resource + " (primary)" * subject.is_primary
 
 
-def _describe_nodes(nodes: Sequence[str], *, is_restarted: bool) -> str:
-    return (" ".join(nodes) or "-") + " (restart)" * is_restarted
+def _describe_nodes(nodes: Sequence[str], restarts: Sequence[str]) -> str:
+    note = " (restart)" if restarts == nodes else f" (restart on {' '.join(restarts)})"
+    return (" ".join(nodes) or "-") + (note if restarts else "")
+
+
+def _is_equal(scenario: Scenario) -> bool:
+    return scenario.is_compared and all(row.result in _EQUAL for row in scenario.rows)
 
 
 def _is_worth_a_table(scenario: Scenario) -> bool:
     """Return False for a failure from which both schedulers recover equally well."""
-    return scenario.failure is None or any(row.result not in _EQUAL for row in scenario.rows)
+    return scenario.failure is None or not _is_equal(scenario)
 
 
 def _render_scenario(scenario: Scenario) -> str:
     """Return a table. After a loss it omits the subjects that both schedulers leave alone."""
+    if not scenario.is_compared:
+        return f"{_describe_scenario(scenario)}:\n  NOT COMPARED: Pacemaker's scheduler produced an invalid transition.\n"
     rows = [row for row in scenario.rows if scenario.lost_node is None or row.is_affected]
     cells = [("", "Resource", "Pacemaker", "Standfast", "Result")] if rows else []
     for row in rows:
@@ -229,8 +241,8 @@ def _render_scenario(scenario: Scenario) -> str:
             (
                 "",
                 _describe_subject(row.subject),
-                _describe_nodes(row.pacemaker, is_restarted=row.pacemaker_restarts),
-                _describe_nodes(row.standfast, is_restarted=row.standfast_restarts),
+                _describe_nodes(row.pacemaker, row.pacemaker_restarts),
+                _describe_nodes(row.standfast, row.standfast_restarts),
                 _LABELS[row.result] + (f": {', '.join(sources)}" if sources else ""),
             )
         )
@@ -252,8 +264,10 @@ def _build_json_row(row: Row, imported: Imported) -> dict[str, object]:
         "before": row.before,
         "pacemaker": row.pacemaker,
         "standfast": row.standfast,
-        "pacemaker_restarts": row.pacemaker_restarts,
-        "standfast_restarts": row.standfast_restarts,
+        "pacemaker_restarts": bool(row.pacemaker_restarts),
+        "standfast_restarts": bool(row.standfast_restarts),
+        "pacemaker_restart_nodes": row.pacemaker_restarts,
+        "standfast_restart_nodes": row.standfast_restarts,
         "result": row.result,
         "announced_by": [
             {"id": one.source.id, "line": one.source.line, "text": one.text} for one in row.findings

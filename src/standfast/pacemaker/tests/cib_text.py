@@ -93,7 +93,7 @@ def list_inexact(translation):
 
 
 def assert_findings(translation, *beginnings):
-    """Check that the findings that are not exact begin with these texts."""
-    found = list_inexact(translation)
+    """Check that the findings that are not exact begin with these texts. Skip the one that all promotable clones have."""
+    found = [one for one in list_inexact(translation) if "does not replace a working primary" not in one]
     assert len(found) == len(beginnings), found
     assert all(map(str.startswith, found, beginnings)), found

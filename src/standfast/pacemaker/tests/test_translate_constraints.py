@@ -21,6 +21,7 @@ RESOURCES = (
     + clone("m", primitive("m1"), "promotable=true")
 )
 PLACED_ANEW = "different x: a dependent that was stopped for its dependency is placed anew"
+LAST_COPY = "different x: the dependent restarts with the last copy"
 UNAME = '<expression id="u" attribute="#uname" operation="{}" value="{}"/>'
 
 
@@ -170,7 +171,7 @@ def test_scores_and_stickiness_of_followers_count_for_their_leader():
         (
             colocation("a", "m1", "-INFINITY", 'with-rsc-role="Slave"'),
             ['a <separate service="m" role="secondary"/>'],
-            [],
+            ["different y: a failed secondary of m restarts alone"],
         ),
         (
             colocation("m", "a", attributes='rsc-role="Promoted"'),
@@ -201,14 +202,19 @@ def test_scores_and_stickiness_of_followers_count_for_their_leader():
         ),
         (order("start a", "start b", 'score="0"'), ['b <after service="a" required="0"/>'], []),
         (order("start a", "start b", 'symmetrical="false"'), ['b <after service="a" mode="soft"/>'], []),
-        (order("start a", "promote m"), ['m <after service="a" for="primary"/>'], []),
+        (
+            order("start a", "promote m"),
+            ['m <after service="a" for="primary"/>'],
+            ["different x: the primary is demoted"],
+        ),
+        (order("start d", "start c", 'require-all="false"'), ['c <after service="d"/>'], [LAST_COPY]),
         (order("start d", "start c"), ['c <after service="d" local="1"/>'], []),
         (
             order("start c", "start d"),
             ['d <after service="c"/>'],
             ["different x: the dependent waits for one copy"],
         ),
-        (order("start c", "start d", 'require-all="false"'), ['d <after service="c"/>'], []),
+        (order("start c", "start d", 'require-all="false"'), ['d <after service="c"/>'], [LAST_COPY]),
         (
             order("promote m", "start a", 'symmetrical="false"')
             + order("demote m", "stop a", 'symmetrical="false"', "z"),
