@@ -10,6 +10,7 @@ import pytest
 from tests.corosync.storm_lab import need_corosync
 from tests.torture.judge import Violation
 from tests.torture.operations import inject_fault
+from tests.torture.postgresql.trial import await_recovery
 from tests.torture.seeds import open_trial, run_rounds
 from tests.torture.statements.judge import check_statements
 from tests.torture.workload import OCF_PROVIDERS
@@ -60,8 +61,15 @@ def test_postgresql_fails_over_and_a_second_writable_server_is_detected() -> Non
     need_corosync()
     seed, counts = 40, Counter[str]()  # its first round kills the primary's postgres
     with open_trial(seed, counts, Event(), lambda _line: None, "postgresql") as trial:
+        servers = len(trial.judge.spans)
         run_rounds(trial, seed, 1, counts)
-        assert counts["failover"] == 1
+        assert len(trial.judge.spans) == servers + 1  # the crashed copy may have won the election
+
+        failovers, old = counts["failover"], trial.judge.primary
+        trial.switch_power(old, "off")
+        trial.await_condition(lambda: trial.judge.primary != old, f"no failover from {old}")
+        await_recovery(trial)
+        assert counts["failover"] == failovers + 1
 
         (standby,) = set(trial.names) - {trial.judge.primary}
         trial.run_shell(standby, "psql -U postgres -c 'select pg_promote(false)'")
