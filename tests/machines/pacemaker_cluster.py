@@ -115,6 +115,9 @@ class PacemakerCluster:
         (self.directory / machine.name / "power").write_text("1")
         eventually("sshd runs", lambda: machine.unit("ssh", "ActiveState") == "active", COMMAND_S_MAX)
         machine.must("systemctl", "start", "systemd-user-sessions")
+        for peer in self.machines:  # each boot has a new MAC address
+            if peer.is_on:
+                peer.must("ip", "neighbor", "flush", "all")
 
     def copy_database(self, machine: BootedMachine, primary: str) -> None:
         """Replace a node's PostgreSQL data with a copy of the primary's."""
