@@ -9,8 +9,8 @@ from collections.abc import Generator
 import pytest
 from hypothesis import settings
 from hypothesis.internal.conjecture import providers
-from tests.lab_logs import format_open_logs
-from tests.tiers import LONGEST, TIERS, get_tier
+from tests.support.lab_logs import format_open_logs
+from tests.support.tiers import LONGEST, TIERS, get_tier
 
 ID_CHARS_MAX = 200
 
@@ -73,7 +73,7 @@ class FileTimer:
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     """Add the options that `./run test` uses."""
-    parser.addoption("--tier", choices=TIERS, help="run only this tier (tests/tiers.py)")
+    parser.addoption("--tier", choices=TIERS, help="run only this tier (tests/support/tiers.py)")
     parser.addoption("--times", action="store_true", help="report the time per test file")
 
 

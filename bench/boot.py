@@ -11,7 +11,7 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.devtools.demos.demo_output import Narrator
 from standfast.devtools.emulated.boot_site import BootSite, build_rack_hardware, create_netboot_lab

@@ -10,7 +10,7 @@ from pathlib import Path
 from statistics import median
 
 from tests.processes.daemon.rig import Node, Rig, rig
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 RUNS = 10
 MANY = 100

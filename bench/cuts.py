@@ -14,7 +14,7 @@ from statistics import median
 from msgspec import Struct
 from tests.corosync.storm_lab import storm_rig
 from tests.corosync.storm_rig import Rig, now_ms
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.lab.client_protocol import DaemonAction
 from standfast.lab.layout import CORE

@@ -19,7 +19,7 @@ from statistics import median
 from bench.machines.usage import processes, usage
 from bench.scale import SERVICE
 from tests.corosync.storm_lab import configuration
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.lab.cluster import Lab, LabOptions
 

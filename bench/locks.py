@@ -18,7 +18,7 @@ from statistics import mean, median
 from bench.managers.manager import must
 from bench.managers.pacemaker import download
 from tests.processes.daemon.lock_clusters import flood_with_locks, start_cluster
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.lab.cluster import Lab, LabOptions
 

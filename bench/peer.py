@@ -21,7 +21,7 @@ from bench.managers.manager import INTERVAL_S, Command, Manager, Site, must, set
 from bench.managers.ours import Standfast
 from bench.managers.pacemaker import Pacemaker, download
 from bench.stalls import measure_longest_stall_s
-from tests.waiting import WAIT_S_MAX, eventually
+from tests.support.waiting import WAIT_S_MAX, eventually
 
 from standfast.fencing.power_probe import REQUEST_PAUSE_MS
 from standfast.lab.prober_control import ProberSession

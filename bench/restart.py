@@ -12,7 +12,7 @@ from datetime import datetime
 from pathlib import Path
 
 from tests.processes.daemon.rig import Node, Rig, rig
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.ids import ServiceName
 from standfast.node.services.restart_backoff import FREE_FAILURES

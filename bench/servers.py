@@ -15,7 +15,7 @@ from pathlib import Path
 from tests.corosync.adopted_shop import WAIT_S, Shop, adopted_shop, main_process
 from tests.corosync.booted import reason_against
 from tests.corosync.debian_servers import SERVERS, Server
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.linux.process_table import read_start_time
 

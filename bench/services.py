@@ -10,7 +10,7 @@ import time
 from pathlib import Path
 
 from tests.processes.daemon.rig import Node, Rig, rig
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 SERVICES = int(os.environ.get("STANDFAST_BENCH_SERVICES", "300"))
 INTERVAL_S = 10  # of the status checks, and of the daemon's timer

@@ -19,8 +19,8 @@ from pathlib import Path
 from bench.machines.usage import usage
 from msgspec import Struct
 from tests.corosync.storm_lab import configuration
-from tests.daemon_calls import status_at
-from tests.waiting import eventually
+from tests.support.daemon_calls import status_at
+from tests.support.waiting import eventually
 
 from standfast.lab import address_ownership
 from standfast.lab.client_protocol import DaemonAction, PowerState

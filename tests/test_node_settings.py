@@ -8,7 +8,8 @@ from pathlib import Path
 import pytest
 from hypothesis import given, seed
 from hypothesis import strategies as st
-from tests.corosync.booted import CONF, eventually, some_machines
+from tests.corosync.booted import CONF, some_machines
+from tests.support.waiting import eventually
 
 from standfast.cli.doctor.settings_checks import check_agents_environment, check_settings_file
 from standfast.this_machine.node_settings import DEFAULTS, find_name_override, parse_settings
@@ -46,7 +47,7 @@ def test_values_are_those_that_systemd_reads() -> None:
         machine.install_free()
         machine.power_on()
         run = ("systemd-run", "--quiet", "--pipe", f"--property=EnvironmentFile=-{DEFAULTS}", "printenv")
-        eventually("it has booted", lambda: machine.run(*run).returncode == 0)
+        eventually(lambda: machine.run(*run).returncode == 0, what="it has booted")
         for data in FILES:
             machine.write(DEFAULTS, data)
             real = machine.run(*run, "CMAN_NODENAME").stdout.removesuffix("\n")

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 from msgspec.structs import replace
-from tests.pacemaker_tools import build_environment, change_cib, create_cib, provide_tools
+from tests.support.pacemaker_tools import build_environment, change_cib, create_cib, provide_tools
 
 from standfast.cli.migration.compare import CrmSimulate
 from standfast.cli.migration.source import load_import

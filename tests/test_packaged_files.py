@@ -10,7 +10,7 @@ import pytest
 from packages.contents import CONFIGURATION
 from tests.corosync.booted import CONF
 from tests.manual.pages import read_example
-from tests.releases import COMMITS, extract_release
+from tests.support.releases import COMMITS, extract_release
 
 from standfast.cli.rollout.operator_command import LOG
 from standfast.command_line.dispatch import dispatch_command

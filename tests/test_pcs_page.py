@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 from tests.manual.rules import check_command
-from tests.pacemaker_tools import provide_tools
+from tests.support.pacemaker_tools import provide_tools
 
 PAGE = (Path(__file__).parents[1] / "docs/migrate/pcs.md").read_text()
 

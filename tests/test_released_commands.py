@@ -8,7 +8,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from tests.releases import COMMITS, EARLY_RELEASES, extract_release, has_history
+from tests.support.releases import COMMITS, EARLY_RELEASES, extract_release, has_history
 
 from standfast.command_line.declaration import Invocation, UsageError, load_command
 from standfast.command_line.dispatch import _CommandLineParser, dispatch_command
@@ -19,10 +19,14 @@ DIRECTORY = Path(__file__).with_name("released_commands")
 FROM_DECLARATIONS = """
 import json
 from standfast.command_line.declaration import load_command
-from standfast.command_line.table import SECTIONS
+from standfast.command_line import table
 
+names = [row[0] for rows in table.SECTIONS.values() for row in rows]
+if hasattr(table, "RENAMED"):  # protocol 4 added former names, and commands that the help does not list
+    listed = [one for one in table.list_command_names() if one.startswith("standfast ")]
+    names += [rename(one).partition(" ")[2] for one in listed for rename in (str, table.get_canonical_name)]
 found = {}
-for name, *_ in (row for rows in SECTIONS.values() for row in rows):
+for name in names:
     command = load_command(f"standfast {name}")
     arguments = ["1" for one in command.arguments if one.is_required]
     found[name] = [

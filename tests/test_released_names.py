@@ -9,7 +9,7 @@ from importlib.util import find_spec
 from pathlib import Path
 
 import pytest
-from tests.releases import COMMITS, extract_release
+from tests.support.releases import COMMITS, extract_release
 
 from standfast.cli.config.downgrade import LAST_VERSIONS
 from standfast.resources.legacy.released_agents import list_released_attributes
@@ -154,11 +154,12 @@ from standfast.{late_import}
     assert ended.stderr == ""
 
 
-def test_downgrade_check_knows_the_latest_release(protocol_3_package) -> None:
+def test_downgrade_check_knows_the_latest_release(tmp_path) -> None:
+    source = extract_release(max(COMMITS), tmp_path / "source", "src") / "src"
     code = "from standfast.resources.builtin import BUILTIN_AGENTS as agents\n"
     code += "for name, agent in agents.items(): print(name, *(one.name for one in agent.parameters))"
-    rows = subprocess.check_output((sys.executable, "-c", code), cwd=protocol_3_package.parent, text=True)
-    assert list_released_attributes(3) == {
+    rows = subprocess.check_output((sys.executable, "-c", code), cwd=source, text=True)
+    assert list_released_attributes(max(COMMITS)) == {
         name: set(rest) for name, *rest in map(str.split, rows.splitlines())
     }
     assert list(LAST_VERSIONS) == list(COMMITS)

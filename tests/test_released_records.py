@@ -7,7 +7,7 @@ from typing import get_args
 import pytest
 from msgspec import Struct
 from msgspec.structs import fields
-from tests.releases import COMMITS
+from tests.support.releases import COMMITS
 
 from standfast.wire.control import protocol as control
 from standfast.wire.management import ricci

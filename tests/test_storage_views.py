@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 from msgspec.structs import replace
-from tests.storage_examples import BLOCKED_MOUNT, FAILED_DISK, FENCE_DISK, GROUP, MOUNT, add_storage
+from tests.support.storage_examples import BLOCKED_MOUNT, FAILED_DISK, FENCE_DISK, GROUP, MOUNT, add_storage
 
 from standfast.alerting.status_problems import assess_status
 from standfast.cli.doctor.storage_checks import check_storage_status

@@ -7,7 +7,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from tests import tiers
+from tests.support import tiers
 
 ROOT = Path(__file__).resolve().parents[1]
 RUN_S_MAX = 110  # longest run of the few tests below
@@ -141,7 +141,7 @@ def test_tier_runs_and_times_only_its_files(tmp_path: Path, options: list[str], 
 
 FAILING_LABS = """
 import pytest
-from tests.lab_logs import report_log_files
+from tests.support.lab_logs import report_log_files
 
 @pytest.fixture(scope="module")
 def shared(tmp_path_factory):

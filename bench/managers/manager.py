@@ -15,7 +15,7 @@ from typing import Protocol
 from bench.managers.constrained import Scene
 from msgspec.structs import replace
 from tests.corosync.storm_lab import configuration, serve_switch
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.lab import starting
 from standfast.lab.client_protocol import DaemonAction

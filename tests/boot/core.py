@@ -9,7 +9,7 @@ from functools import cache
 from pathlib import Path
 from subprocess import CompletedProcess
 
-from tests.lab_logs import report_log_files
+from tests.support.lab_logs import report_log_files
 
 from standfast.boot.loader_programs import obtain_boot_loaders
 from standfast.boot.site.settings import Site

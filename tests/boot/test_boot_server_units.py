@@ -6,7 +6,8 @@ from pathlib import Path
 
 import pytest
 from tests.boot.core import loaders
-from tests.corosync.booted import BootedMachine, eventually, two_machines
+from tests.corosync.booted import BootedMachine, two_machines
+from tests.support.waiting import eventually
 
 from standfast.boot.served.units import ADMISSION, APACHE, DNSMASQ, JOURNAL
 
@@ -23,7 +24,7 @@ def server() -> Iterator[BootedMachine]:
         for path, data in loaders().items():
             machine.put(path, data)
         machine.power_on()
-        eventually("systemd answers", lambda: machine.run("systemctl", "list-jobs").returncode == 0)
+        eventually(lambda: machine.run("systemctl", "list-jobs").returncode == 0, what="systemd answers")
         machine.must(PROGRAM, "boot", "init", "--network", "10.77.0.0/24", "--domain", "test", *FOLDERS)
         yield machine
 
@@ -39,7 +40,7 @@ def test_programs_run_as_units_and_come_back_with_the_machine(server: BootedMach
     server.run("systemctl", "poweroff")
     server.await_end()
     server.power_on()
-    eventually("all programs run", lambda: states(server) == running)
+    eventually(lambda: states(server) == running, what="all programs run")
 
 
 def test_only_what_has_new_settings_begins_anew(server: BootedMachine) -> None:
@@ -53,4 +54,4 @@ def test_only_what_has_new_settings_begins_anew(server: BootedMachine) -> None:
 def test_program_that_is_killed_runs_again(server: BootedMachine) -> None:
     before = server.unit(ADMISSION, "MainPID")
     server.must("kill", "-KILL", before)
-    eventually("it runs again", lambda: server.unit(ADMISSION, "MainPID") not in {"0", before})
+    eventually(lambda: server.unit(ADMISSION, "MainPID") not in {"0", before}, what="it runs again")

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 from tests.boot.core import PROGRAM
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.boot.settings_store import create_site
 from standfast.boot.site.paths import boot_paths_under

@@ -10,7 +10,7 @@ from tests.processes.daemon.rig import rig
 from tests.processes.daemon.test_service_commands import FAIL_ON_REQUEST, run
 from tests.processes.daemon.test_several_services import HOLD_ON_REQUEST
 from tests.processes.ricci.test_ricci_agent import agent, new_code
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.lab
 

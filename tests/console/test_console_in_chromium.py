@@ -16,7 +16,7 @@ from msgspec.structs import replace
 from tests.console.browser import running_console
 from tests.console.chromium import PROGRAM, Chromium, running_chromium
 from tests.console.stand_ins import StandIns, stand_ins, status_of
-from tests.storage_examples import add_storage
+from tests.support.storage_examples import add_storage
 
 from standfast.ids import ServiceName
 from standfast.wire.control.protocol import Move, Moves

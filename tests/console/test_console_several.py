@@ -10,7 +10,7 @@ import pytest
 from msgspec.structs import replace
 from tests.console.browser import Browser, running_console, signed_in
 from tests.console.stand_ins import NOW_S, StandIns, stand_ins, status_of
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.lab
 

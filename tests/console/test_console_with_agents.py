@@ -6,9 +6,9 @@ from collections.abc import Iterator
 import pytest
 from lxml import html
 from tests.console.browser import Answer, Browser, running_console, signed_in
-from tests.plugs import Plugs
 from tests.processes.daemon.rig import Rig, rig
 from tests.processes.ricci.test_ricci_agent import agent, new_code
+from tests.support.fake_power_switch import Plugs
 
 pytestmark = pytest.mark.lab
 

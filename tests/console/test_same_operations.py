@@ -21,7 +21,7 @@ from tests.console.browser import running_console, signed_in
 from tests.processes.daemon.rig import WAIT_S_MAX, rig
 from tests.processes.daemon.test_service_commands import FAIL_ON_REQUEST
 from tests.processes.ricci.test_ricci_agent import agent, new_code
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.cli.ledger.ledger_files import read_ledger
 from standfast.command_line.remote_table import REMOTE_FORMS

@@ -14,8 +14,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from tests.corosync.booted import ROOT, BootedMachine, eventually, reason_against, some_machines
+from tests.corosync.booted import ROOT, BootedMachine, reason_against, some_machines
 from tests.fencing import bmc
+from tests.support.waiting import eventually
 
 BMC_PASSWORD = "s3cret"
 COMMAND_S_MAX = 400.0
@@ -67,7 +68,7 @@ def boot_with_ssh(machine: BootedMachine, key: Path) -> None:
     machine.hide_host_files("/root/.ssh")
     machine.put("/etc/sudoers.d/admin", "admin ALL=(ALL) NOPASSWD: ALL\n", 0o440)
     machine.power_on()
-    eventually("systemd has started", lambda: machine.unit("basic.target", "ActiveState") == "active")
+    eventually(lambda: machine.unit("basic.target", "ActiveState") == "active", what="systemd has started")
     machine.must("sh", "-ec", _PREPARE, timeout_s=COMMAND_S_MAX)
 
 

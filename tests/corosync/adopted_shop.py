@@ -12,10 +12,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from tests import waiting
-from tests.corosync.booted import CONF, BootedMachine, eventually, two_machines
+from tests.corosync.booted import CONF, BootedMachine, two_machines
 from tests.corosync.debian_servers import SERVERS, Client, Server
 from tests.corosync.server_watch import ServerWatch
+from tests.support.waiting import eventually
 
 WAIT_S = 240.0
 DISK_BYTES = 400 * 1024 * 1024  # of each service; the file is sparse
@@ -55,7 +55,7 @@ class Shop:
             return [word for word, count in wanted.items() if len(self.clients[word].acknowledged) < count]
 
         try:
-            eventually(f"{', '.join(words)}: records are taken", lambda: not late(), WAIT_S)
+            eventually(lambda: not late(), what=f"{', '.join(words)}: records are taken", within_s=WAIT_S)
         except AssertionError:
             print({word: self.clients[word].last_words for word in late()})
             print(*(one.journal() for one in self.machines if one.is_on), sep="\n")
@@ -64,15 +64,12 @@ class Shop:
     def missing(self, word: str) -> set[int]:
         """The records that were acknowledged, and that the server does not have."""
         client = self.clients[word]
-        text = waiting.eventually(client.read, what=f"{word} tells its records", within_s=WAIT_S)
+        text = eventually(client.read, what=f"{word} tells its records", within_s=WAIT_S)
         return set(client.acknowledged) - {int(number) for number in re.findall(r"\br(\d+)", text)}
 
     def move(self, word: str, machine: BootedMachine) -> None:
         """See that a service runs on a machine."""
-        if (
-            waiting.eventually(lambda: self.owner(word), what=f"{word} starts", within_s=WAIT_S)
-            is not machine
-        ):
+        if eventually(lambda: self.owner(word), what=f"{word} starts", within_s=WAIT_S) is not machine:
             machine.must("clusvcadm", "-r", word, "-m", machine.name, timeout_s=WAIT_S)
 
 
@@ -119,7 +116,7 @@ def boot(shop: Shop, machine: BootedMachine) -> None:
     machine.put("/usr/local/bin/tick", TICK, 0o755)
     machine.power_on()
     shell(machine, "\n".join(f"mknod {path} b {numbers}" for path, numbers in shop.disks.values()))
-    eventually("it is up", lambda: "Quorate" in machine.run("clustat").stdout, WAIT_S)
+    eventually(lambda: "Quorate" in machine.run("clustat").stdout, what="it is up", within_s=WAIT_S)
     # As on a machine that is no container, init scripts have units and logrotate may call them; each costs systemctl time.
     shell(
         machine,
@@ -144,7 +141,11 @@ def set_up(shop: Shop) -> None:
         shop.first,
         "systemctl start postgresql@15-main slapd\n" + "\n".join(server.after for server in SERVERS),
     )
-    eventually("Tomcat has started", lambda: shop.first.run("curl", "-fs", "127.0.0.1:8080").stdout, WAIT_S)
+    eventually(
+        lambda: shop.first.run("curl", "-fs", "127.0.0.1:8080").stdout,
+        what="Tomcat has started",
+        within_s=WAIT_S,
+    )
 
 
 def take_in(shop: Shop) -> None:

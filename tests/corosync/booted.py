@@ -9,14 +9,14 @@ import signal
 import subprocess
 import sys
 import tempfile
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from subprocess import CompletedProcess
 
 import pytest
-from tests import waiting
-from tests.lab_logs import report_logs
+from tests.support.lab_logs import report_logs
+from tests.support.waiting import eventually
 
 ROOT = Path(__file__).parents[2]
 BOOT = Path(__file__).with_name("booted.sh")
@@ -188,7 +188,8 @@ class BootedMachine:
         self._process.stdin.flush()
         # Until systemd has taken its place, the first process has this machine's disk, and so would commands.
         eventually(
-            "it has a disk of its own", lambda: Path(f"/proc/{self._first}/comm").read_text() == "systemd\n"
+            lambda: Path(f"/proc/{self._first}/comm").read_text() == "systemd\n",
+            what="it has a disk of its own",
         )
 
     @property
@@ -273,11 +274,6 @@ class BootedMachine:
                 os.kill(self._first, signal.SIGKILL)
             self._process.wait(WAIT_S_MAX)
             self._process = None
-
-
-def eventually(what: str, check: Callable[[], object], limit_s: float = WAIT_S_MAX) -> None:
-    """Wait until something is so."""
-    waiting.eventually(check, what=what, within_s=limit_s)
 
 
 @contextmanager

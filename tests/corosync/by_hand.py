@@ -7,8 +7,8 @@ from contextlib import contextmanager, suppress
 from functools import partial
 
 from tests.corosync import machines as corosync_machines
-from tests.daemon_calls import history_at, status_at
-from tests.waiting import eventually
+from tests.support.daemon_calls import history_at, status_at
+from tests.support.waiting import eventually
 
 from standfast.lab.cluster import Lab
 from standfast.wire.control.protocol import (

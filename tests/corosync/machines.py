@@ -10,8 +10,8 @@ from subprocess import CompletedProcess
 
 import pytest
 from tests.corosync.lone_node import reason_against
-from tests.daemon_calls import status_at
-from tests.lab_logs import report_lab_logs
+from tests.support.daemon_calls import status_at
+from tests.support.lab_logs import report_lab_logs
 
 from standfast.lab import isolation
 from standfast.lab.cluster import Lab, LabOptions

@@ -13,8 +13,8 @@ from pathlib import Path
 from tests.corosync.booted import ROOT
 from tests.corosync.storm_lab import TOTEM, need_corosync, storm_rig
 from tests.corosync.storm_rig import Rig
-from tests.releases import COMMITS, CURRENT, extract_release, has_history
-from tests.waiting import WAIT_S_MAX, eventually
+from tests.support.releases import COMMITS, CURRENT, extract_release, has_history
+from tests.support.waiting import WAIT_S_MAX, eventually
 
 from standfast.lab.client_protocol import DaemonAction
 

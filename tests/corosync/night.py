@@ -10,7 +10,7 @@ from msgspec import Struct
 from tests.corosync.storm_lab import ADDRESS, storm_rig
 from tests.corosync.storm_rig import SERVICE, Rig, now_ms
 from tests.corosync.test_storm_of_agents import STUBBORN
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.errors import StandfastError
 from standfast.wire.ledger import HEARTBEAT_FILE

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from tests.corosync.booted import KEY, ROOT, BootedMachine
 from tests.manual.pages import read_example
-from tests.releases import COMMITS, extract_release
+from tests.support.releases import COMMITS, extract_release
 
 LIBRARIES = "/var/lib/libraries"
 TYPED_S_MAX = 400.0  # pip compiles a whole package, beside everything else that the suite does

@@ -7,7 +7,8 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from threading import Thread
 
-from tests.corosync.booted import MEMORY, BootedMachine, eventually
+from tests.corosync.booted import MEMORY, BootedMachine
+from tests.support.waiting import eventually
 
 from standfast.lab.power import Outlet, PowerController
 
@@ -34,7 +35,7 @@ def _serve(folder: Path, machines: Sequence[BootedMachine], log: Callable[[str],
     thread = Thread(target=serve)
     thread.start()
     try:
-        eventually("there is power", path.exists)
+        eventually(path.exists, what="there is power")
         yield path
     finally:
         loop.call_soon_threadsafe(serving.cancel)

@@ -13,7 +13,7 @@ from statistics import median
 
 from tests.corosync.storm_lab import storm_rig
 from tests.corosync.storm_rig import now_ms
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.fencing.power_probe import REQUEST_PAUSE_MS
 

@@ -13,8 +13,8 @@ from pathlib import Path
 import pytest
 from tests.contract.agents.power_socket import power_socket
 from tests.corosync.storm_rig import SERVICE, Rig
-from tests.lab_logs import report_lab_logs
-from tests.waiting import WAIT_S_MAX
+from tests.support.lab_logs import report_lab_logs
+from tests.support.waiting import WAIT_S_MAX
 
 from standfast.lab.client_protocol import DaemonAction
 from standfast.lab.cluster import Lab, LabOptions

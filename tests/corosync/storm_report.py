@@ -5,7 +5,7 @@ from functools import partial
 
 from msgspec import Struct, json
 from tests.corosync.storm_rig import SILENCE_MS_MAX, Rig
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.lab.probe_results import ProbeOutage, find_probe_outages
 

@@ -13,8 +13,8 @@ from typing import Self
 
 from tests.corosync import slow_wire
 from tests.corosync.storm_audit import check_log, kinds_of, view_of
-from tests.daemon_calls import history_at, status_at
-from tests.waiting import WAIT_S_MAX, eventually
+from tests.support.daemon_calls import history_at, status_at
+from tests.support.waiting import WAIT_S_MAX, eventually
 
 from standfast.agents.network.departure import RESETTER_NAME
 from standfast.agents.network.neighbours import ANNOUNCER_NAME

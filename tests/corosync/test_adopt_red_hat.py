@@ -5,7 +5,8 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
-from tests.corosync.booted import BootedMachine, eventually, some_machines
+from tests.corosync.booted import BootedMachine, some_machines
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
 
@@ -55,7 +56,7 @@ def _machine() -> Iterator[BootedMachine]:
             machine.put(f"/etc/systemd/system/{name}.service", f"[Service]\n{text}\n")
         machine.put("/usr/local/bin/rpm", RPM, 0o755)
         machine.power_on()
-        eventually("it has booted", lambda: machine.unit("multi-user.target", "ActiveState") == "active")
+        eventually(lambda: machine.unit("multi-user.target", "ActiveState") == "active", what="it has booted")
         machine.must(
             "sh", "-ec", f"{FOLDERS}rm /usr/bin/dpkg-query; systemctl start {' '.join(UNITS)}; {AFTER}"
         )

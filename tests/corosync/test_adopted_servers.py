@@ -10,8 +10,9 @@ from typing import Any
 
 import pytest
 from tests.corosync.adopted_shop import WAIT_S, Shop, address_of, adopted_shop, main_process, processes, shell
-from tests.corosync.booted import CONF, BootedMachine, eventually
+from tests.corosync.booted import CONF, BootedMachine
 from tests.corosync.debian_servers import SERVERS, Server
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
 
@@ -92,7 +93,7 @@ def test_check_has_nothing_against_the_services(shop: Shop) -> None:
 def await_watch(shop: Shop, machine: BootedMachine, server: Server) -> None:
     """The watch knows the server as it runs now. It knows more runs than there were starts: `nginx -t` listens, too."""
     main = int(main_process(machine, server))
-    eventually(f"{server.word} is seen on {machine.name}", lambda: shop.watch.counts(machine.name, main))
+    eventually(lambda: shop.watch.counts(machine.name, main), what=f"{server.word} is seen on {machine.name}")
 
 
 @each
@@ -105,7 +106,11 @@ def test_server_is_moved_and_killed_and_has_all_that_it_acknowledged(shop: Shop,
             await_watch(shop, machine, server)
         old = processes(shop.first, server)
         shop.first.must("kill", "-9", min(old, key=int))
-        eventually("its workers are gone", lambda: old.isdisjoint(processes(shop.first, server)), WAIT_S)
+        eventually(
+            lambda: old.isdisjoint(processes(shop.first, server)),
+            what="its workers are gone",
+            within_s=WAIT_S,
+        )
         shop.await_records(server.word)
     assert (shop.missing(server.word), processes(shop.second, server)) == (set(), set())
     await_watch(shop, shop.first, server)
@@ -117,7 +122,7 @@ def test_server_that_ran_twice_would_be_seen(shop: Shop) -> None:
         "systemd-run", "--unit=twice", "--property=StateDirectory=ledger", "/usr/local/bin/ledger"
     )
     try:
-        eventually("it is seen", shop.watch.take_overlaps)
+        eventually(shop.watch.take_overlaps, what="it is seen")
     finally:
         shop.second.must("systemctl", "stop", "twice")
 
@@ -162,7 +167,9 @@ def test_servers_are_reloaded_as_their_administrators_do_it_and_run_on(shop: Sho
             shell(shop.first, server.reload.format(at=address_of(server)))
         for server in SERVERS:
             look = partial(shop.first.run, "sh", "-c", server.is_reloaded.format(at=address_of(server)))
-            eventually(f"{server.word} is reloaded", lambda look=look: look().returncode == 0, WAIT_S)  # type: ignore[misc]
+            eventually(
+                lambda look=look: look().returncode == 0, what=f"{server.word} is reloaded", within_s=WAIT_S
+            )  # type: ignore[misc]
     assert main_processes(shop) == before
 
 
@@ -171,7 +178,11 @@ def test_suspended_servers_are_noticed_and_end_in_order_and_start_anew(shop: Sho
         known, killed = len(outages(shop)), shop.first.journal().count("stop.warning")
         old = [pid for server in SERVERS for pid in processes(shop.first, server)]
         shop.first.run("kill", "-STOP", *old)  # one that served a client may have ended
-        eventually("they have ended", lambda: not shop.first.run("ps", "-o", "pid=", *old).stdout, WAIT_S)
+        eventually(
+            lambda: not shop.first.run("ps", "-o", "pid=", *old).stdout,
+            what="they have ended",
+            within_s=WAIT_S,
+        )
     told = {
         one["service"]: "is suspended by a signal" in one["why"] and one["unsure_ms"] > 0
         for one in outages(shop)[known:]
@@ -196,15 +207,19 @@ def test_servers_stay_beside_their_full_disks_and_go_on_when_there_is_room(shop:
             assert "No space left on device" in shell(shop.first, FILL.format(point=point))
         for word in ("apache", "nginx"):  # each record of theirs needs a new block
             client = shop.clients[word]
-            eventually(f"{word} refuses a record", lambda c=client: "error: 50" in c.last_words)  # type: ignore[misc]
-        eventually("each is told to be full", are_told, WAIT_S)
+            eventually(lambda c=client: "error: 50" in c.last_words, what=f"{word} refuses a record")  # type: ignore[misc]
+        eventually(are_told, what="each is told to be full", within_s=WAIT_S)
         # PostgreSQL has room in its log for a while, and none for a start.
         shop.first.must("kill", "-9", main_process(shop.first, SERVERS[0]))
         waits = "postgres-8:postgresql is waiting for disk space"
-        eventually("it waits", lambda: waits in shop.first.run("standfast", "status").stdout, WAIT_S)
+        eventually(
+            lambda: waits in shop.first.run("standfast", "status").stdout, what="it waits", within_s=WAIT_S
+        )
         shop.first.must("rm", "-r", *(f"{point}/filler" for point in disks.values()))
     assert shop.first.journal().count("service.stopping") == stops
-    eventually("none is said to be down", lambda: all(one["until_ms"] for one in outages(shop)), WAIT_S)
+    eventually(
+        lambda: all(one["until_ms"] for one in outages(shop)), what="none is said to be down", within_s=WAIT_S
+    )
 
 
 def test_disk_of_another_service_is_not_offered_for_a_copy(shop: Shop) -> None:
@@ -222,7 +237,7 @@ def test_disk_of_another_service_is_not_offered_for_a_copy(shop: Shop) -> None:
 
 def await_job(machine: BootedMachine) -> None:
     last = ("tail", "-1", "/srv/ledger/ticks")
-    eventually("the job runs there", lambda: machine.name in machine.run(*last).stdout, WAIT_S)
+    eventually(lambda: machine.name in machine.run(*last).stdout, what="the job runs there", within_s=WAIT_S)
 
 
 def test_node_dies_and_nothing_that_was_acknowledged_is_missing_and_no_job_ran_twice(shop: Shop) -> None:
@@ -235,9 +250,9 @@ def test_node_dies_and_nothing_that_was_acknowledged_is_missing_and_no_job_ran_t
         await_job(shop.first)
         shop.first.close()
         eventually(
-            "it is known to be off",
             lambda: shop.second.run(f"{sys.prefix}/bin/fence_ack_manual", "-O", "vapp1").returncode == 0,
-            WAIT_S,
+            what="it is known to be off",
+            within_s=WAIT_S,
         )
         shop.await_records(*shop.clients)
     assert {word: shop.missing(word) for word in shop.clients} == {word: set() for word in shop.clients}

@@ -9,7 +9,7 @@ from itertools import product
 
 import pytest
 from tests.corosync.by_hand import Machine, Rig, rig_by_hand
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.alerting.status_problems import assess_status
 

@@ -7,7 +7,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 import pytest
-from tests.corosync.booted import CONF, BootedMachine, eventually, two_machines
+from tests.corosync.booted import CONF, BootedMachine, two_machines
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
 
@@ -78,7 +79,7 @@ def _node(machines: tuple[BootedMachine, BootedMachine]) -> Iterator[BootedMachi
     if not node.is_on:
         install(node)
         node.power_on()
-    eventually("the service runs", lambda: has_site(node))
+    eventually(lambda: has_site(node), what="the service runs")
     yield node
     if node.is_on:
         print(node.journal())  # shown where the test failed
@@ -93,7 +94,7 @@ def _pair(
     if not other.is_on:
         install(other)
         other.power_on()
-    eventually("the other one is there", lambda: "Online, rgmanager" in node.run("clustat").stdout)
+    eventually(lambda: "Online, rgmanager" in node.run("clustat").stdout, what="the other one is there")
     return node, other
 
 
@@ -117,14 +118,14 @@ def adoptions(node: BootedMachine) -> int:
 def test_killed_daemon_comes_back_and_takes_its_services_over(node: BootedMachine) -> None:
     process, before = front(node), adoptions(node)
     node.must("kill", "-9", node.unit("standfastd", "MainPID"))
-    eventually("another daemon has the service", lambda: adoptions(node) > before)
+    eventually(lambda: adoptions(node) > before, what="another daemon has the service")
     assert front(node) == process
 
 
 def test_daemon_that_hangs_is_replaced(node: BootedMachine) -> None:
     process, before = front(node), adoptions(node)
     node.must("kill", "-STOP", node.unit("standfastd", "MainPID"))
-    eventually("another daemon has the service", lambda: adoptions(node) > before)
+    eventually(lambda: adoptions(node) > before, what="another daemon has the service")
     assert "Watchdog timeout" in node.journal()
     assert front(node) == process
 
@@ -132,7 +133,7 @@ def test_daemon_that_hangs_is_replaced(node: BootedMachine) -> None:
 def test_node_whose_corosync_is_killed_begins_anew(node: BootedMachine) -> None:
     process = front(node)
     node.must("kill", "-9", node.unit("corosync", "MainPID"))
-    eventually("the service runs anew", lambda: has_site(node) and front(node) not in ("", process))
+    eventually(lambda: has_site(node) and front(node) not in ("", process), what="the service runs anew")
     assert node.unit("corosync", "ActiveState") == "active"
 
 
@@ -185,13 +186,13 @@ def test_service_goes_elsewhere_in_order_before_its_machine_shuts_down(
     node, other = pair
     node.must("systemctl", "reboot")
     node.await_end()
-    eventually("the service runs on the other node", lambda: has_site(other))
+    eventually(lambda: has_site(other), what="the service runs on the other node")
     assert "member.left" in other.journal()  # and was not lost: nobody fenced it
     node.power_on()
-    eventually("the node is back", lambda: "Online, rgmanager" in other.run("clustat").stdout)
+    eventually(lambda: "Online, rgmanager" in other.run("clustat").stdout, what="the node is back")
     other.must("systemctl", "--no-block", "--job-mode=replace-irreversibly", "start", "poweroff.target")
     other.await_end()
-    eventually("the service is back", lambda: has_site(node))
+    eventually(lambda: has_site(node), what="the service is back")
     assert "member.left" in node.journal().split("member.online subject=vapp2")[-1]
 
 
@@ -206,11 +207,11 @@ def test_node_that_boots_before_its_network_waits_for_it(node: BootedMachine) ->
     node.must("systemctl", "poweroff")
     node.await_end()
     node.power_on(with_address=False)
-    eventually("it waits for the name", lambda: 'the name "nowhere"' in node.journal("corosync"))
+    eventually(lambda: 'the name "nowhere"' in node.journal("corosync"), what="it waits for the name")
     node.must("sed", "-i", 's/name="nowhere"/name="vapp2"/', "/etc/cluster/cluster.conf")
-    eventually("it waits for its address", lambda: "not on this machine" in node.journal("corosync"))
+    eventually(lambda: "not on this machine" in node.journal("corosync"), what="it waits for its address")
     node.take_address()
-    eventually("the service runs", lambda: has_site(node))
+    eventually(lambda: has_site(node), what="the service runs")
 
 
 def test_quorum_device_has_its_vote_from_the_boot_on() -> None:
@@ -218,7 +219,7 @@ def test_quorum_device_has_its_vote_from_the_boot_on() -> None:
         node.install(conf=CONF.replace('<cman two_node="1" expected_votes="1"/>', DEVICE))
         node.power_on()
         eventually(
-            "one of two nodes is quorate", lambda: "Member Status: Quorate" in node.run("clustat").stdout
+            lambda: "Member Status: Quorate" in node.run("clustat").stdout, what="one of two nodes is quorate"
         )
         assert "Qdevice" in node.must("corosync-quorumtool", "-s").split("Flags:")[1]
 
@@ -233,11 +234,11 @@ def test_operator_vouches_for_the_nodes_that_do_not_come_back(cman: str) -> None
         install(node, CONF.replace('<cman two_node="1" expected_votes="1"/>', cman))
         node.power_on()
         advice = "To continue without nodes that are permanently off: standfast cluster quorum expect 1"
-        eventually("it says what to do", lambda: advice in node.run("standfast", "status").stdout)
+        eventually(lambda: advice in node.run("standfast", "status").stdout, what="it says what to do")
         node.run("cman_tool", "expected", "-e", "2")  # the other one is expected still
         assert "Member Status: Inquorate" in node.run("clustat").stdout
         node.must("cman_tool", "expected", "-e", "1")
-        eventually("the service runs", lambda: has_site(node))
+        eventually(lambda: has_site(node), what="the service runs")
 
 
 def test_unit_is_started_checked_and_stopped_while_systemd_is_upgraded(node: BootedMachine) -> None:
@@ -252,7 +253,7 @@ def test_unit_is_started_checked_and_stopped_while_systemd_is_upgraded(node: Boo
     )
     node.must("systemctl", "daemon-reload")
     assert node.must("sh", "-c", f"{upgrades}; {rounds}; kill $upgrades", timeout_s=200) == ""
-    eventually("systemd is back", lambda: node.run("systemctl", "daemon-reload").returncode == 0)
+    eventually(lambda: node.run("systemctl", "daemon-reload").returncode == 0, what="systemd is back")
 
 
 def test_script_that_lets_systemd_start_a_unit_is_known_by_the_units_main_process(

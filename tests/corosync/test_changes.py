@@ -2,7 +2,7 @@
 
 import pytest
 from tests.corosync.by_hand import TOKEN_MS, rig_by_hand
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
 

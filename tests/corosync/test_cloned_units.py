@@ -3,7 +3,8 @@
 import re
 
 import pytest
-from tests.corosync.booted import BootedMachine, eventually, two_machines
+from tests.corosync.booted import BootedMachine, two_machines
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
 
@@ -13,8 +14,8 @@ CLONE = '<clone><service name="web"><systemd name="web" unit="web"/></service></
 def wait_for_copies(node: BootedMachine, count: int) -> None:
     try:
         eventually(
-            f"{count} copies run",
             lambda: len(re.findall(r"copy:web@.* started", node.run("clustat").stdout)) == count,
+            what=f"{count} copies run",
         )
     except AssertionError as error:
         error.add_note(node.journal())
@@ -32,7 +33,7 @@ def test_copies_of_a_unit_are_independent() -> None:
         assert "0" not in (kept, killed)
 
         second.must("kill", "-9", killed)
-        eventually("the copy is restarted", lambda: second.unit("web", "MainPID") not in ("0", killed))
+        eventually(lambda: second.unit("web", "MainPID") not in ("0", killed), what="the copy is restarted")
         wait_for_copies(first, 2)
 
         second.run("systemctl", "poweroff")

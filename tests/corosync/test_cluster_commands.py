@@ -17,7 +17,8 @@ from tests.corosync.administered import (
     run_json,
     run_refused,
 )
-from tests.corosync.booted import CONF, HOSTS, BootedMachine, eventually, some_machines
+from tests.corosync.booted import CONF, HOSTS, BootedMachine, some_machines
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(1800)]
 
@@ -131,11 +132,11 @@ def check_preflight(vapp1: BootedMachine, vapp2: BootedMachine, vapp3: BootedMac
 
 def check_rollback(vapp1: BootedMachine, vapp2: BootedMachine, vapp3: BootedMachine) -> None:
     interrupt(vapp1, f"{SETUP} --dry-run", "Checking", signal.SIGKILL)
-    eventually("ssh has ended", lambda: ":22" not in vapp1.must("ss", "-Htn", "state", "established"))
-    eventually("its sockets are gone", lambda: not list(vapp1.seen("/tmp").glob("standfast-*")))
+    eventually(lambda: ":22" not in vapp1.must("ss", "-Htn", "state", "established"), what="ssh has ended")
+    eventually(lambda: not list(vapp1.seen("/tmp").glob("standfast-*")), what="its sockets are gone")
     eventually(
-        "the checks have ended",
         lambda: all(":5405" not in one.must("ss", "-Huln") for one in (vapp1, vapp2, vapp3)),
+        what="the checks have ended",
     )
     assert "Rolling back" in interrupt(vapp1, SETUP, "Installing", signal.SIGINT)
     assert_unconfigured(vapp1, vapp2, vapp3)
@@ -156,7 +157,7 @@ def check_setup(vapp1: BootedMachine, vapp2: BootedMachine, vapp3: BootedMachine
     key = vapp2.seen("/etc/cluster/authkey").read_bytes()
     vapp3.must("systemctl", "stop", "ssh")
     code = run_json(vapp3, "pair")["code"]
-    eventually("the agent listens", lambda: ":11111" in vapp3.must("ss", "-ltn"))
+    eventually(lambda: ":11111" in vapp3.must("ss", "-ltn"), what="the agent listens")
     change_once(vapp1, f"{SETUP} --pair vapp3={code}")
     for machine in (vapp1, vapp2, vapp3):
         assert machine.seen("/etc/cluster/authkey").read_bytes() == key

@@ -7,8 +7,9 @@ from pathlib import Path
 
 import pytest
 from tests.console.chromium import PROGRAM, Chromium, running_chromium
-from tests.corosync.booted import BootedMachine, eventually, some_machines
+from tests.corosync.booted import BootedMachine, some_machines
 from tests.corosync.power_strip import power_strip
+from tests.support.waiting import eventually
 
 from standfast.console.pages.badges import TASKS
 from standfast.console.work.task import TaskState
@@ -108,9 +109,11 @@ def test_new_user_makes_a_cluster_whose_service_outlives_its_node(tmp_path: Path
             machine.power_on()
         first, _, third = machines
         eventually(
-            "systemd is up", lambda: first.run("systemctl", "start", "standfast-console").returncode == 0
+            lambda: first.run("systemctl", "start", "standfast-console").returncode == 0, what="systemd is up"
         )
-        eventually("the console runs", lambda: first.run("standfast", "console", "--login").returncode == 0)
+        eventually(
+            lambda: first.run("standfast", "console", "--login").returncode == 0, what="the console runs"
+        )
         with visitor(tmp_path, first) as page:
             make_cluster(page, machines)
             compose(page, machines, power)

@@ -8,7 +8,8 @@ from typing import Any
 
 import pytest
 from tests.corosync.administered import COMMAND_S_MAX, boot_with_ssh, get_ssh_key, run_json
-from tests.corosync.booted import HOSTS, ROOT, BootedMachine, eventually, some_machines
+from tests.corosync.booted import HOSTS, ROOT, BootedMachine, some_machines
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(1800)]
 
@@ -46,7 +47,9 @@ UNITS = ("standfastd", "standfast-alerts")
 
 def call_api(machine: BootedMachine, path: str, **fields: Any) -> Any:
     """POST to the console on this machine. For the path of a task, wait for its end instead."""
-    eventually("the console runs", lambda: machine.run("standfast", "console", "--login").returncode == 0)
+    eventually(
+        lambda: machine.run("standfast", "console", "--login").returncode == 0, what="the console runs"
+    )
     login = machine.must("standfast", "console", "--login").strip()
     words = (
         "env",
@@ -68,7 +71,7 @@ def run_task(machine: BootedMachine, path: str, **fields: Any) -> tuple[str, str
 
 def offer_pairing(machine: BootedMachine) -> dict[str, str]:
     code = run_json(machine, "node pair")["code"]
-    eventually("the agent listens", lambda: ":11111" in machine.must("ss", "-ltn"))
+    eventually(lambda: ":11111" in machine.must("ss", "-ltn"), what="the agent listens")
     return {"address": machine.address, "code": code}
 
 
@@ -160,7 +163,9 @@ def check_third_node(first: BootedMachine, third: BootedMachine) -> None:
 
     task = call_api(first, "/api/clusters/fresh/nodes", **offer_pairing(third))["id"]
     conf = first.seen("/etc/cluster/cluster.conf")
-    eventually("the members have the new node list", lambda: "vapp3" in conf.read_text(), COMMAND_S_MAX)
+    eventually(
+        lambda: "vapp3" in conf.read_text(), what="the members have the new node list", within_s=COMMAND_S_MAX
+    )
     first.must("systemctl", "restart", "standfast-console")
     result = call_api(first, f"/api/tasks/{task}")
     assert (result["state"], result["text"]) == ("done", "")

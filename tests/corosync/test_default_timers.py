@@ -2,8 +2,8 @@
 
 import pytest
 from tests.corosync.mixed_rig import mixed_rig
-from tests.releases import CURRENT
-from tests.waiting import eventually
+from tests.support.releases import CURRENT
+from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.lab
 

@@ -6,7 +6,8 @@ from collections.abc import Iterator
 from subprocess import CompletedProcess
 
 import pytest
-from tests.corosync.booted import BootedMachine, eventually, two_machines
+from tests.corosync.booted import BootedMachine, two_machines
+from tests.support.waiting import eventually
 
 from standfast.wire.agent_calls import DEADLINE_VARIABLE
 
@@ -37,7 +38,7 @@ def _node() -> Iterator[BootedMachine]:
 
 
 def await_web(node: BootedMachine) -> None:
-    eventually("the service runs", lambda: " started" in node.run("clustat", "-s", "web").stdout)
+    eventually(lambda: " started" in node.run("clustat", "-s", "web").stdout, what="the service runs")
 
 
 def page(node: BootedMachine, name: str = "") -> str:
@@ -58,14 +59,14 @@ def slow_unit(node: BootedMachine, saves_s: int, more: str = "") -> None:
     node.write("/run/systemd/system/crane.service", SAVES % saves_s + more)
     node.must("sh", "-c", "rm -f /run/saved /run/ready; systemctl daemon-reload")
     assert agent(node, "systemd", "start", unit="crane").returncode == 0
-    eventually("it is ready", node.seen("/run/ready").exists)
+    eventually(node.seen("/run/ready").exists, what="it is ready")
 
 
 def test_apache_writes_into_the_new_log_after_logrotate(node: BootedMachine) -> None:
     page(node)
-    eventually("it is logged", lambda: node.must("cat", "/var/log/apache2/access.log"))
+    eventually(lambda: node.must("cat", "/var/log/apache2/access.log"), what="it is logged")
     node.must("logrotate", "--force", "/etc/logrotate.d/apache2")
-    eventually("the new log", lambda: page(node) and node.must("cat", "/var/log/apache2/access.log"))
+    eventually(lambda: page(node) and node.must("cat", "/var/log/apache2/access.log"), what="the new log")
 
 
 @pytest.mark.parametrize("verb", ["reload", "restart"])
@@ -74,7 +75,7 @@ def test_apache_takes_its_changed_configuration_from_systemctl(node: BootedMachi
     node.write(f"/var/www/{verb}", verb)
     node.must("sh", "-c", f"echo 'Alias /{verb} /var/www/{verb}' >>/etc/apache2/apache2.conf")
     node.must("systemctl", verb, "apache2")
-    eventually("the new page", lambda: page(node, verb) == verb)
+    eventually(lambda: page(node, verb) == verb, what="the new page")
     assert node.must("cat", "/run/apache2/apache2.pid") == pid
 
 
@@ -82,11 +83,11 @@ def test_server_is_in_a_group_of_its_own_that_the_next_daemon_finds(node: Booted
     pid = node.must("cat", "/run/apache2/apache2.pid").strip()
     assert "/standfastd.service/resources.standfast/apache%3Aweb." in node.must("cat", f"/proc/{pid}/cgroup")
     node.must("systemctl", "kill", "--kill-whom=main", "--signal=KILL", "standfastd")
-    eventually("it is adopted", lambda: "service.adopted" in node.journal())
+    eventually(lambda: "service.adopted" in node.journal(), what="it is adopted")
     await_web(node)
     node.must("clusvcadm", "-d", "web")
     assert node.run("pgrep", "apache2").stdout == ""
-    eventually("the unit is Debian's", lambda: node.unit("apache2", "Type") == "forking")
+    eventually(lambda: node.unit("apache2", "Type") == "forking", what="the unit is Debian's")
     assert node.unit("apache2", "ActiveState") == "inactive"
     node.must("clusvcadm", "-e", "web")
 
@@ -104,10 +105,10 @@ def test_unit_of_another_server_passes_a_reload_on(
     node.write("/etc/bind/named.conf", 'options { directory "/tmp"; recursion no; dnssec-validation no; };\n')
     assert agent(node, kind, "start", config_file=config).returncode == 0
     node.must("sh", "-c", f"echo '{change}' >>{config}; systemctl reload {unit}")
-    eventually("it is taken", lambda: node.seen(f"/tmp/{kind}.log").exists())
+    eventually(lambda: node.seen(f"/tmp/{kind}.log").exists(), what="it is taken")
     assert agent(node, kind, "status", config_file=config).returncode == 0
     assert agent(node, kind, "stop", config_file=config).returncode == 0
-    eventually("the unit is Debian's", lambda: node.unit(unit, "Type") == "notify")
+    eventually(lambda: node.unit(unit, "Type") == "notify", what="the unit is Debian's")
 
 
 def test_wrapper_is_named_and_fails_with_the_database_that_it_stands_for(node: BootedMachine) -> None:
@@ -120,7 +121,9 @@ def test_wrapper_is_named_and_fails_with_the_database_that_it_stands_for(node: B
     assert (checked.returncode, checked.stdout) == (0, f"warning: {advice}\n")
 
     node.must("systemctl", "kill", "--signal=KILL", "postgresql@15-main")
-    eventually("it is missed", lambda: agent(node, "systemd", "status", unit="postgresql").returncode == 7)
+    eventually(
+        lambda: agent(node, "systemd", "status", unit="postgresql").returncode == 7, what="it is missed"
+    )
     assert advice in agent(node, "systemd", "status", unit="postgresql").stdout
 
     assert agent(node, "systemd", "stop", unit="postgresql").returncode == 0
@@ -159,7 +162,7 @@ def test_unit_that_may_not_be_killed_goes_on_and_its_stop_has_failed(node: Boote
 def test_leftovers_of_a_crashed_unit_get_a_short_wait(node: BootedMachine) -> None:
     node.write("/run/systemd/system/hoist.service", LEAVES_WORKER + "TimeoutStopSec=1h\n")
     assert agent(node, "systemd", "start", unit="hoist").returncode == 0
-    eventually("the worker runs", node.seen("/run/worker").exists)
+    eventually(node.seen("/run/worker").exists, what="the worker runs")
     node.must("kill", "-9", node.unit("hoist", "MainPID"))
     stopped = agent(node, "systemd", "stop", unit="hoist")
     assert (stopped.returncode, "did not exit within 20 s" in stopped.stdout) == (0, True), stopped.stdout

@@ -4,7 +4,8 @@ import sys
 from pathlib import Path
 
 import pytest
-from tests.corosync.booted import BootedMachine, eventually, some_machines
+from tests.corosync.booted import BootedMachine, some_machines
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
 
@@ -37,11 +38,11 @@ def test_daemon_restart_quorum_device_fencing_and_start_need_no_dns() -> None:
         server.put("/srv/power", "On")
         server.put("/etc/resolv.conf", "nameserver 10.77.0.3\n")
         server.power_on()
-        eventually("systemd", lambda: server.unit("basic.target", "ActiveState") == "active")
+        eventually(lambda: server.unit("basic.target", "ActiveState") == "active", what="systemd")
         server.must(
             "sh", "-ec", SERVERS, "sh", sys.executable, str(Path(__file__).with_name("redfish_board.py"))
         )
-        eventually("DNS", lambda: server.run("getent", "hosts", "bmc.test").returncode == 0)
+        eventually(lambda: server.run("getent", "hosts", "bmc.test").returncode == 0, what="DNS")
         for node in (one, two):
             node.install(conf=CONF)
             node.put("/etc/hosts", "127.0.0.1 localhost\n")
@@ -49,8 +50,8 @@ def test_daemon_restart_quorum_device_fencing_and_start_need_no_dns() -> None:
             node.put("/etc/ssl/certs/ca-certificates.crt", server.must("cat", "/srv/cert"))
             node.power_on()
         for node in (one, two):
-            eventually("all votes", lambda node=node: has_votes(node, 3))
-            eventually("stored addresses", node.seen("/var/lib/standfast/addresses.json").exists)
+            eventually(lambda node=node: has_votes(node, 3), what="all votes")
+            eventually(node.seen("/var/lib/standfast/addresses.json").exists, what="stored addresses")
 
         server.must("systemctl", "kill", "--signal", "STOP", "dns")
         two.must("rm", "/var/lib/standfast/addresses.json")  # as after an upgrade from an earlier release
@@ -58,23 +59,27 @@ def test_daemon_restart_quorum_device_fencing_and_start_need_no_dns() -> None:
             node.must("standfast", "daemon", "restart")
         one.must("systemctl", "restart", "corosync-qdevice")
         eventually(
-            "the quorum server", lambda: "Connected" in one.run("corosync-qdevice-tool", "-s").stdout, 25
+            lambda: "Connected" in one.run("corosync-qdevice-tool", "-s").stdout,
+            what="the quorum server",
+            within_s=25,
         )
-        eventually("all votes", lambda: has_votes(one, 3))
+        eventually(lambda: has_votes(one, 3), what="all votes")
         assert server.must("cat", "/srv/power") == "On"
         one.write("/run/new.conf", CONF.replace('config_version="1"', 'config_version="2"'), 0o600)
         one.must("ccs_tool", "update", "/run/new.conf")
 
         two.close()
-        eventually("the fencing", lambda: "agent fence_redfish" in one.must("standfast", "history"))
+        eventually(lambda: "agent fence_redfish" in one.must("standfast", "history"), what="the fencing")
         assert server.must("cat", "/srv/power") == "Off"
         assert "fence.last-known-address" in one.journal()
         assert one.must("cat", "/etc/hosts") == "127.0.0.1 localhost\n"
-        eventually("the warning", lambda: "DNS no longer resolves" in one.run("standfast", "status").stdout)
+        eventually(
+            lambda: "DNS no longer resolves" in one.run("standfast", "status").stdout, what="the warning"
+        )
 
         server.write("/srv/zone", ZONE.replace("vapp2", "other"))
         server.must("sh", "-c", "systemctl kill --signal CONT dns; systemctl restart dns")
         one.must("standfast", "down")
         started = one.run("standfast", "up")
         assert "using its last known address 10.77.0.2" in started.stdout + started.stderr
-        eventually("quorum", lambda: has_votes(one, 2))
+        eventually(lambda: has_votes(one, 2), what="quorum")

@@ -23,7 +23,8 @@ from tests.corosync.administered import (
     install_machine,
     run_refused,
 )
-from tests.corosync.booted import ROOT, BootedMachine, eventually
+from tests.corosync.booted import ROOT, BootedMachine
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(2400)]
 
@@ -94,11 +95,11 @@ class Site:
         polls.write_text("")
         self.take_actions()
         self.client.must("systemd-run", "--unit=poll", "--collect", "sh", "-c", POLL)
-        eventually("the client polls", polls.read_text)
+        eventually(polls.read_text, what="the client polls")
         yield
         self.run("wait")
         before = polls.read_text()
-        eventually("the client still polls", lambda: polls.read_text() != before)
+        eventually(lambda: polls.read_text() != before, what="the client still polls")
         answers = set(polls.read_text().split())
         self.client.must("systemctl", "stop", "poll")
         assert (answers, self.vapp2.unit("web", "MainPID"), self.take_actions()) == ({"vapp2"}, pid, [])
@@ -137,7 +138,8 @@ def set_up_cluster(site: Site) -> None:
 
     site.perform(24, "config set token=8000 status_poll_interval=1")
     eventually(
-        "corosync has the timeout", lambda: "= 8000" in site.vapp2.must("corosync-cmapctl", "totem.token")
+        lambda: "= 8000" in site.vapp2.must("corosync-cmapctl", "totem.token"),
+        what="corosync has the timeout",
     )
 
     assert re.search(r"fence_ipmilan .*IPMI", site.perform(2, "agent list fence"))
@@ -158,7 +160,7 @@ def create_web_service(site: Site) -> None:
     assert site.find_address("10.77.0.99") == [site.vapp1]
 
     site.perform(8, f"resource set web ip address={ADDRESS}/24 --yes")
-    eventually("the address has changed", lambda: site.find_address(ADDRESS))
+    eventually(lambda: site.find_address(ADDRESS), what="the address has changed")
     assert not site.find_address("10.77.0.99")
 
     site.perform(7, "resource add web systemd name=web --yes --wait")
@@ -223,10 +225,12 @@ def control_service(site: Site) -> None:
     site.perform(9, "resource set db script monitor.interval=1s")
     checks = site.vapp1.seen("/run/db.checks")
     checks.write_text("")
-    eventually("there are more checks than the default interval allows", lambda: len(checks.read_text()) >= 4)
+    eventually(
+        lambda: len(checks.read_text()) >= 4, what="there are more checks than the default interval allows"
+    )
 
     site.vapp1.must("rm", "/run/db.up")
-    eventually("db has recovered", lambda: site.find_nodes("db"))
+    eventually(lambda: site.find_nodes("db"), what="db has recovered")
     site.run("wait db")
     assert get_service(site.perform(17, "status --json"), "db")["fail_count"] == 1
     site.perform(17, "service cleanup db")
@@ -265,9 +269,9 @@ def fence_node_in_standby(site: Site) -> None:
     site.vapp3.power_on()
     prepare_node(site.vapp3)
     eventually(
-        "vapp3 has rejoined",
         lambda: re.search(r"vapp3.*Online, Local.*rgmanager", site.vapp3.run("clustat").stdout),
-        COMMAND_S_MAX,
+        what="vapp3 has rejoined",
+        within_s=COMMAND_S_MAX,
     )
     assert site.vapp1.run("standfast", "move", "db", "vapp3").returncode
     site.perform(14, "node unstandby vapp3 --yes")
@@ -281,14 +285,14 @@ def replace_dead_node(site: Site) -> None:
     site.vapp3.erase_disk()
     install_machine(site.vapp3, site.package)
     prepare_node(site.vapp3)
-    eventually("vapp3 awaits fencing", lambda: json.loads(site.run("fence why vapp3 --json"))["now"])
+    eventually(lambda: json.loads(site.run("fence why vapp3 --json"))["now"], what="vapp3 awaits fencing")
     assert not site.find_nodes("db")
     assert "has not been fenced" in run_refused(site.vapp1, "node replace vapp3")
     site.perform(4, "fence confirm vapp3 --yes")
-    eventually("db has failed over", lambda: site.find_nodes("db"))
+    eventually(lambda: site.find_nodes("db"), what="db has failed over")
     site.perform(23, "node replace vapp3")
     assert site.count_votes() == 3
-    eventually("the webhook is called", lambda: "vapp3" in site.client.seen("/run/alerts").read_text())
+    eventually(lambda: "vapp3" in site.client.seen("/run/alerts").read_text(), what="the webhook is called")
     site.run("alert remove webhook host=vapp4")
     assert {one.unit("standfast-alerts", "MainPID") for one in site.nodes} == {"0"}
 
@@ -299,7 +303,7 @@ def make_live_changes(site: Site) -> None:
         assert (site.count_votes(), site.vapp3.seen(CONF_PATH).exists()) == (2, False)
 
         site.perform(25, "cluster quorum device add vapp4")
-        eventually("the quorum device votes", lambda: site.count_votes() == 3)
+        eventually(lambda: site.count_votes() == 3, what="the quorum device votes")
         assert "client certificate verified" in site.client.must("corosync-qnetd-tool", "-lv")
         site.run("quorum device remove --yes")
         assert "2Node" in site.vapp2.must("corosync-quorumtool", "-s")
@@ -316,8 +320,8 @@ def make_live_changes(site: Site) -> None:
             node.must("ip", "address", "add", f"10.78.0.{number}/24", "dev", "eth0")
         site.perform(24, "cluster link add vapp1=10.78.0.1 vapp2=10.78.0.2 vapp3=10.78.0.3")
         eventually(
-            "both links reach both peers",
             lambda: site.vapp2.run("corosync-cfgtool", "-n").stdout.count("enabled connected") == 4,
+            what="both links reach both peers",
         )
 
 
@@ -330,7 +334,7 @@ def apply_and_roll_back(site: Site) -> None:
     assert not json.loads(site.run(command))["changed"]
 
     site.perform(27, f"config rollback {result['old']} --yes")
-    eventually("app has stopped", lambda: not site.find_nodes("app"))
+    eventually(lambda: not site.find_nodes("app"), what="app has stopped")
 
     site.perform(20, "service clone db --yes --wait")
     assert site.find_nodes("db") == site.nodes

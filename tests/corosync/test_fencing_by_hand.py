@@ -6,8 +6,8 @@ from typing import Any
 import pytest
 from tests.corosync.lone_node import reason_against
 from tests.corosync.machines import short_folder
-from tests.lab_logs import report_lab_logs
-from tests.waiting import eventually
+from tests.support.lab_logs import report_lab_logs
+from tests.support.waiting import eventually
 
 from standfast.lab import isolation
 from standfast.lab.cluster import Lab, LabOptions

@@ -3,8 +3,9 @@
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from tests.corosync.booted import HOSTS, eventually, two_machines
+from tests.corosync.booted import HOSTS, two_machines
 from tests.corosync.packaged import SCP, carry, install, type_in, warned
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
 
@@ -32,6 +33,6 @@ def test_commands_write_the_file_of_three_machines() -> None:
         type_in(first, warned(CONFIGURE))
         carry(first, second)
         assert all(" is up\n" in text for text in both.map(lambda machine: type_in(machine, up), machines))
-        eventually("each is there", lambda: first.run("clustat").stdout.count("Online, rgmanager") == 1)
+        eventually(lambda: first.run("clustat").stdout.count("Online, rgmanager") == 1, what="each is there")
         assert "Member Status: Quorate" in second.must("clustat")
         assert all("this node is down" in type_in(machine, down) for machine in machines)

@@ -4,8 +4,9 @@ import re
 from collections.abc import Iterator
 
 import pytest
-from tests.corosync.booted import CONF, BootedMachine, eventually, two_machines
+from tests.corosync.booted import CONF, BootedMachine, two_machines
 from tests.corosync.packaged import configure, install, install_units
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
 
@@ -27,7 +28,7 @@ def _machines() -> Iterator[tuple[BootedMachine, BootedMachine]]:
             machine.install_system()
             machine.put("/etc/init.d/worker", SCRIPT, 0o755)
             machine.power_on()
-            eventually("the example runs", lambda: machine.unit("corosync", "ActiveState") == "active")  # noqa: B023
+            eventually(lambda: machine.unit("corosync", "ActiveState") == "active", what="the example runs")  # noqa: B023
         install(machines)
         for machine in machines:
             configure(machine, CONF.format(services=WORKER))
@@ -48,7 +49,7 @@ def start_without_unit(node: BootedMachine) -> str:
     node.must("rm", "-f", "/etc/systemd/system/standfastd.service")
     node.must("systemctl", "daemon-reload")
     node.must("standfast", "up")
-    eventually("the service runs", lambda: works(node))
+    eventually(lambda: works(node), what="the service runs")
     install_units(node)
     assert node.unit("standfastd", "ActiveState") == "inactive"
     return node.must("cat", "/run/worker.pid")
@@ -60,7 +61,7 @@ def test_unit_of_a_fresh_machine_is_enabled_and_started(
     node, _ = machines
     install_units(node)
     node.must("systemctl", "enable", "--now", "standfastd")
-    eventually("the service runs", lambda: works(node))
+    eventually(lambda: works(node), what="the service runs")
     node.must("standfast", "down")
 
 
@@ -70,7 +71,7 @@ def test_unit_takes_over_from_a_daemon_that_was_started_without_it(
     _, node = machines
     worker = start_without_unit(node)
     node.must("systemctl", "enable", "--now", "standfastd")
-    eventually("the service was adopted", lambda: works(node) and "service.adopted" in node.journal())
+    eventually(lambda: works(node) and "service.adopted" in node.journal(), what="the service was adopted")
     assert node.must("cat", "/run/worker.pid") == worker
     assert daemons(node) == [node.unit("standfastd", "MainPID")]
 
@@ -80,4 +81,4 @@ def test_daemon_that_begins_anew_is_handed_to_its_unit(machines: tuple[BootedMac
     worker = start_without_unit(node)
     assert "services here: 1" in node.must("standfast", "daemon", "restart")
     assert node.must("cat", "/run/worker.pid") == worker
-    eventually("the old one has ended", lambda: daemons(node) == [node.unit("standfastd", "MainPID")])
+    eventually(lambda: daemons(node) == [node.unit("standfastd", "MainPID")], what="the old one has ended")

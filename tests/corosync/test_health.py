@@ -5,7 +5,7 @@ import re
 
 import pytest
 from tests.corosync.machines import DOWN, Machine, add_service, machines, owner_of, short_folder, start_all
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
 

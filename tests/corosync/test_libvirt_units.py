@@ -3,7 +3,8 @@
 from xml.sax.saxutils import quoteattr
 
 import pytest
-from tests.corosync.booted import eventually, two_machines
+from tests.corosync.booted import two_machines
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
 
@@ -28,7 +29,7 @@ def test_libvirt_is_started_without_the_clusters_guests() -> None:
         node.put("/etc/systemd/system/libvirtd.service", UNIT.format(f"/bin/ls {AUTOSTART}"))
         node.put("/etc/systemd/system/libvirt-guests.service", UNIT.format(f"/bin/cat {LIST}"))
         node.power_on()
-        eventually("it is booted", lambda: node.unit("multi-user.target", "ActiveState") == "active")
+        eventually(lambda: node.unit("multi-user.target", "ActiveState") == "active", what="it is booted")
         node.must("mkdir", "-p", AUTOSTART)
         for name in GUESTS:
             node.must("ln", "-sf", f"/etc/libvirt/qemu/{name}.xml", AUTOSTART)
@@ -49,11 +50,12 @@ def test_shutdown_does_not_wait_for_the_lock_that_libvirt_holds_while_a_guest_ru
         node.install()
         node.put("/etc/systemd/system/libvirt-guests.service", WITH_GUEST)
         node.power_on()
-        eventually("the daemon holds its lock", lambda: "shutdown.awaited" in node.journal())
+        eventually(lambda: "shutdown.awaited" in node.journal(), what="the daemon holds its lock")
         node.must("systemctl", "start", "libvirt-guests")
         node.must("systemctl", "restart", "standfastd")  # which is no shutdown, and leaves the guests alone
         eventually(
-            "both hold theirs", lambda: {"Libvirt", "standfastd"} <= set(node.must("systemd-inhibit").split())
+            lambda: {"Libvirt", "standfastd"} <= set(node.must("systemd-inhibit").split()),
+            what="both hold theirs",
         )
         node.must("systemctl", "reboot")
         node.await_end()

@@ -10,7 +10,8 @@ from tests.corosync.administered import (
     run_json,
     run_refused,
 )
-from tests.corosync.booted import CONF, KEY, BootedMachine, eventually, some_machines
+from tests.corosync.booted import CONF, KEY, BootedMachine, some_machines
+from tests.support.waiting import eventually
 
 WEB_UNIT = "[Service]\nExecStart=/usr/bin/python3 -m http.server --directory /srv 8080\nStandardError=null\n"
 SERVICE = (
@@ -47,14 +48,14 @@ def test_live_changes_interrupt_no_service(tmp_path):
             node.write("/etc/cluster/authkey", KEY, 0o400)
         third.write("/etc/systemd/system/web.service", WEB_UNIT)
         second.must("sh", "-ec", "ip address add 10.77.0.100/24 dev eth0; systemctl start web")
-        eventually("the server listens", lambda: ":8080" in second.must("ss", "-ltn"))
+        eventually(lambda: ":8080" in second.must("ss", "-ltn"), what="the server listens")
         third.must("systemd-run", "python3", "-c", CLIENT)
         pid, polls = second.unit("web", "MainPID"), third.seen("/run/polls")
-        eventually("the client polls", polls.exists)
+        eventually(polls.exists, what="the client polls")
 
         def assert_uninterrupted(step: str) -> None:
             count = len(polls.read_text())
-            eventually("the client polls again", lambda: len(polls.read_text()) > count)
+            eventually(lambda: len(polls.read_text()) > count, what="the client polls again")
             assert set(polls.read_text().splitlines()) == {"200"}, step
             assert second.unit("web", "MainPID") == pid, step
             status = read_status(first)

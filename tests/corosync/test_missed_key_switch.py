@@ -4,7 +4,8 @@ import json
 
 import pytest
 from tests.corosync.administered import COMMAND_S_MAX, boot_with_ssh, get_ssh_key
-from tests.corosync.booted import CONF, KEY, eventually, two_machines
+from tests.corosync.booted import CONF, KEY, two_machines
+from tests.support.waiting import eventually
 
 WEB_UNIT = "[Service]\nExecStart=/bin/sleep infinity\n"
 SERVICE = '<service name="web" autostart="0"><systemd name="web" unit="web.service"/></service>'
@@ -36,7 +37,8 @@ def test_node_that_misses_the_switch_is_restarted_and_keeps_its_service(tmp_path
             boot_with_ssh(node, get_ssh_key(tmp_path / "key"))
             node.must("standfast", "up", timeout_s=COMMAND_S_MAX)
         eventually(
-            "the service starts", lambda: second.run("clusvcadm", "-e", "web", "-m", "vapp2").returncode == 0
+            lambda: second.run("clusvcadm", "-e", "web", "-m", "vapp2").returncode == 0,
+            what="the service starts",
         )
         web, corosync = second.unit("web", "MainPID"), first.unit("corosync", "MainPID")
 

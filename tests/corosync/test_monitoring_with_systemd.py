@@ -4,7 +4,8 @@ import re
 import sys
 
 import pytest
-from tests.corosync.booted import CONF, HOSTS, ROOT, BootedMachine, eventually, two_machines
+from tests.corosync.booted import CONF, HOSTS, ROOT, BootedMachine, two_machines
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
 
@@ -38,7 +39,11 @@ def test_units_are_off_until_enabled_have_no_privileges_and_see_a_link_fail() ->
     with two_machines() as (first, second):
         boot(first)
         boot(second)
-        eventually("it is booted", lambda: first.unit("multi-user.target", "ActiveState") == "active", 180)
+        eventually(
+            lambda: first.unit("multi-user.target", "ActiveState") == "active",
+            what="it is booted",
+            within_s=180,
+        )
         assert [first.unit(unit, "ActiveState") for unit in UNITS] == ["inactive"] * 2
 
         first.must("systemctl", "enable", "--now", *UNITS)
@@ -48,21 +53,22 @@ def test_units_are_off_until_enabled_have_no_privileges_and_see_a_link_fail() ->
             return re.search(pattern, page, re.MULTILINE) is not None
 
         link = '{cluster="booted",node="vapp1",peer="vapp2",link="1"}'
-        eventually("the link is told", lambda: says(f"^standfast_link_connected{link} 1$"))
-        eventually("its latency is", lambda: says(f"^standfast_link_latency_seconds{link} [0-9]"))
-        eventually("the ledger is read", lambda: says("^standfast_ledger_begin_timestamp_seconds"))
+        eventually(lambda: says(f"^standfast_link_connected{link} 1$"), what="the link is told")
+        eventually(lambda: says(f"^standfast_link_latency_seconds{link} [0-9]"), what="its latency is")
+        eventually(lambda: says("^standfast_ledger_begin_timestamp_seconds"), what="the ledger is read")
         for unit in UNITS:
             assert first.must("ps", "-o", "uid=", "-p", first.unit(unit, "MainPID")).strip() != "0"
 
         second.must("ip", "route", "add", "blackhole", "10.78.0.1/32")
 
-        eventually("the link is down", lambda: says(f"^standfast_link_connected{link} 0$"))
-        eventually("that is counted", lambda: says(f"^standfast_link_downs_total{link} [1-9]"))
-        eventually("it is news", lambda: "link 1 from vapp1 to vapp2 is down" in first.journal(UNITS[1]))
+        eventually(lambda: says(f"^standfast_link_connected{link} 0$"), what="the link is down")
+        eventually(lambda: says(f"^standfast_link_downs_total{link} [1-9]"), what="that is counted")
+        eventually(lambda: "link 1 from vapp1 to vapp2 is down" in first.journal(UNITS[1]), what="it is news")
         eventually(
-            "it is kept", lambda: "link 1" in first.run("cat", "/var/lib/standfast/alerts/memory.json").stdout
+            lambda: "link 1" in first.run("cat", "/var/lib/standfast/alerts/memory.json").stdout,
+            what="it is kept",
         )
         eventually(
-            "the failed delivery",
             lambda: "alert delivery to hook 1 fails" in second.run("standfast", "status").stdout,
+            what="the failed delivery",
         )

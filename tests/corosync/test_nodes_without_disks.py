@@ -9,7 +9,7 @@ import pytest
 from tests.corosync.storm_audit import lost
 from tests.corosync.storm_lab import need_corosync, storm_rig
 from tests.corosync.storm_rig import Rig
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
 

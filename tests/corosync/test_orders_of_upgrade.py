@@ -8,9 +8,9 @@ import pytest
 from tests.corosync.mixed_rig import MixedRig, mixed_rig
 from tests.corosync.storm_audit import lost
 from tests.corosync.storm_rig import SERVICE, now_ms
-from tests.releases import COMMITS, CURRENT, EARLY_RELEASES
-from tests.tiers import mark_long_after
-from tests.waiting import eventually
+from tests.support.releases import COMMITS, CURRENT, EARLY_RELEASES
+from tests.support.tiers import mark_long_after
+from tests.support.waiting import eventually
 
 from standfast.lab.client_protocol import DaemonAction
 from standfast.wire.protocol_versions import STORE_SINCE

@@ -15,14 +15,15 @@ from tests.corosync.administered import (
     emulated_bmcs,
     get_ssh_key,
 )
-from tests.corosync.booted import CONF, BootedMachine, eventually, two_machines
+from tests.corosync.booted import CONF, BootedMachine, two_machines
 from tests.corosync.packaged import (
     OFFLINE,
     configure,
     type_in,
 )
 from tests.manual.pages import read_example
-from tests.releases import COMMITS, has_history
+from tests.support.releases import COMMITS, has_history
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
 
@@ -114,16 +115,16 @@ def test_getting_started_leads_to_a_fenced_cluster(package: Path, tmp_path: Path
         assert "index.md" in type_in(vapp1, move)
         assert "10.77.0.150" in vapp2.must("ip", "address")
         vapp2.unplug()
-        eventually("the BMC has powered vapp2 off", lambda: not vapp2.is_on, COMMAND_S_MAX)
+        eventually(lambda: not vapp2.is_on, what="the BMC has powered vapp2 off", within_s=COMMAND_S_MAX)
         eventually(
-            "the page is back",
             lambda: "index.md" in vapp1.run("curl", "-m5", "http://10.77.0.150/").stdout,
-            COMMAND_S_MAX,
+            what="the page is back",
+            within_s=COMMAND_S_MAX,
         )
         assert "bmc" in type_in(vapp1, f"set +e\n{explain}")
         vapp2.close()
         vapp2.power_on()
-        eventually("it is ready to take over", lambda: "Online, rgmanager" in vapp1.must("clustat"))
+        eventually(lambda: "Online, rgmanager" in vapp1.must("clustat"), what="it is ready to take over")
 
 
 def owner(node: BootedMachine) -> str:
@@ -162,7 +163,7 @@ def test_package_of_the_first_release_is_upgraded_and_removed(package: Path, tmp
             configure(machine, CONF.format(services=SITE))
             machine.must("standfast", "up", "--no-wait")
         eventually(
-            "the service runs", lambda: owner(machines[0]) and owner(machines[0]) == owner(machines[1])
+            lambda: owner(machines[0]) and owner(machines[0]) == owner(machines[1]), what="the service runs"
         )
         node, other = machines if owner(machines[0]) == "vapp1" else machines[::-1]
 
@@ -179,7 +180,9 @@ def test_package_of_the_first_release_is_upgraded_and_removed(package: Path, tmp
         assert f"{other.name}: same version" in node.must("standfast", "version")
         assert (starts(machines), owner(other)) == (1, node.name)
         assert node.must("cat", "/etc/default/standfast") == "STANDFAST_WATCHDOG=none\n"
-        eventually("logind has read our setting", lambda: "shutdown.awaited seconds=900" in node.journal())
+        eventually(
+            lambda: "shutdown.awaited seconds=900" in node.journal(), what="logind has read our setting"
+        )
 
         if has_history():
             later = SITE.replace("<process", '<process kill="0"')
@@ -195,7 +198,7 @@ def test_package_of_the_first_release_is_upgraded_and_removed(package: Path, tmp
         assert "nothing was removed" in node.run("dpkg", "--remove", "standfast", timeout_s=300).stderr
         node.must("clusvcadm", "-U", "site")
         node.must("dpkg", "--purge", "standfast", timeout_s=300)
-        eventually("the service has moved", lambda: owner(other) == other.name)
+        eventually(lambda: owner(other) == other.name, what="the service has moved")
         assert traces(node) - before == {"/etc/corosync/corosync.conf.before-standfast"}
         assert node.must("ls", "/etc/cluster/cluster.conf", "/etc/cluster/authkey")
 
@@ -209,7 +212,7 @@ def crash_daemon(node: BootedMachine) -> None:
     joined = f"member.online subject={node.name}"
     before = node.journal().count(joined)
     node.must("kill", "-KILL", node.unit("standfastd", "MainPID"))
-    eventually("the daemon is back", lambda: node.journal().count(joined) > before)
+    eventually(lambda: node.journal().count(joined) > before, what="the daemon is back")
 
 
 def test_cman_and_rgmanager_are_two_stages(package: Path) -> None:
@@ -228,7 +231,7 @@ def test_cman_and_rgmanager_are_two_stages(package: Path) -> None:
         assert (starts(machines), read_stages(vapp1)) == (0, ["cman"])
 
         vapp2.must("service", "rgmanager", "start")
-        eventually("the service runs", lambda: owner(vapp2) == "vapp2")
+        eventually(lambda: owner(vapp2) == "vapp2", what="the service runs")
         vapp1.must("standfast", "up")
         crash_daemon(vapp2)
         assert read_stages(vapp1) == read_stages(vapp2) == ["cman", "rgmanager"]
@@ -237,12 +240,12 @@ def test_cman_and_rgmanager_are_two_stages(package: Path) -> None:
         vapp2.must("clusvcadm", "-Z", "site")
         for name in ("rgmanager", "cman"):
             assert vapp2.run("service", name, "stop").returncode == 1
-            eventually("both stay active", lambda: read_stages(vapp2) == ["cman", "rgmanager"])
+            eventually(lambda: read_stages(vapp2) == ["cman", "rgmanager"], what="both stay active")
             assert "service:site is frozen" in vapp2.journal(name)
         vapp2.must("clusvcadm", "-U", "site")
         vapp2.must("service", "rgmanager", "stop")
         assert (vapp2.run("pgrep", "-xf", "sleep infinity").stdout, read_stages(vapp2)) == ("", ["cman"])
-        eventually("the service has moved", lambda: owner(vapp1) == "vapp1")
+        eventually(lambda: owner(vapp1) == "vapp1", what="the service has moved")
 
         vapp2.must("service", "cman", "stop")
         assert (vapp2.unit("corosync", "ActiveState"), read_stages(vapp2)) == ("inactive", [])
@@ -254,11 +257,12 @@ def test_cman_and_rgmanager_are_two_stages(package: Path) -> None:
         # Without rgmanager a node still fences, and the service waits for both.
         vapp1.close()
         eventually(
-            "it fences", lambda: "standfast fence confirm vapp1" in vapp2.run("standfast", "status").stdout
+            lambda: "standfast fence confirm vapp1" in vapp2.run("standfast", "status").stdout,
+            what="it fences",
         )
         type_in(vapp2, "echo absolutely | fence_ack_manual vapp1")
         assert vapp2.run("pgrep", "-xf", "sleep infinity").stdout == ""
         vapp2.must("service", "rgmanager", "start")
-        eventually("the service is back", lambda: owner(vapp2) == "vapp2")
+        eventually(lambda: owner(vapp2) == "vapp2", what="the service is back")
         vapp2.must("systemctl", "stop", "standfastd")
         assert read_stages(vapp2) == []

@@ -1,7 +1,8 @@
 """standfast pair on a machine that systemd rules: the agent is off until then, and on from then on."""
 
 import pytest
-from tests.corosync.booted import eventually, two_machines
+from tests.corosync.booted import two_machines
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
 
@@ -10,7 +11,7 @@ def test_agent_is_off_until_somebody_pairs_and_on_from_then_on() -> None:
     with two_machines() as (node, _):
         node.install()
         node.power_on()
-        eventually("it is booted", lambda: node.unit("multi-user.target", "ActiveState") == "active")
+        eventually(lambda: node.unit("multi-user.target", "ActiveState") == "active", what="it is booted")
         assert node.unit("standfast-ricci", "ActiveState") == "inactive"
 
         said = node.must("standfast", "pair")
@@ -29,4 +30,4 @@ def test_agent_starts_at_boot_where_a_file_says_so() -> None:
             "/etc/systemd/system/multi-user.target.d/ricci.conf", "[Unit]\nWants=standfast-ricci.service\n"
         )
         node.power_on()
-        eventually("the agent runs", lambda: node.unit("standfast-ricci", "ActiveState") == "active")
+        eventually(lambda: node.unit("standfast-ricci", "ActiveState") == "active", what="the agent runs")

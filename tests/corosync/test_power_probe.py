@@ -3,7 +3,7 @@
 import pytest
 from tests.corosync.probe_campaign import Device, ProbedRig, probed_rig
 from tests.corosync.storm_lab import need_corosync, start_with_second_link, storm_rig
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.lab
 

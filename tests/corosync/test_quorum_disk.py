@@ -7,8 +7,8 @@ from contextlib import contextmanager
 
 import pytest
 from tests.corosync.machines import Machine, add_service, machines, owner_of, short_folder, start_all
-from tests.daemon_calls import status_at
-from tests.shared_disks import needs_shared_disks
+from tests.support.daemon_calls import status_at
+from tests.support.shared_disks import needs_shared_disks
 
 from standfast.lab.shared_disk import DiskState
 from standfast.wire.control.protocol import Status

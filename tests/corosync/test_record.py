@@ -6,7 +6,7 @@ import sys
 
 import pytest
 from tests.corosync.machines import Machine, add_service, machines, owner_of, short_folder, start_all
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
 

@@ -11,8 +11,9 @@ from pathlib import Path
 
 import pytest
 from tests.console.browser import Browser, running_console, signed_in
-from tests.corosync.booted import CONF, BootedMachine, eventually, two_machines
+from tests.corosync.booted import CONF, BootedMachine, two_machines
 from tests.corosync.test_rollout import SITE, Machines, at_rest, comes_back, owner
+from tests.support.waiting import eventually
 
 from standfast.boot.settings_store import create_site
 from standfast.boot.site.paths import boot_paths_under
@@ -105,7 +106,7 @@ def admin(machines: Machines, server: Path) -> Iterator[Browser]:
 def start_console_reboot(admin: Browser, *machines: BootedMachine) -> str:
     for machine in machines:
         page = f"/clusters/booted/several?do=reboot&on:{machine.name}=yes"
-        eventually("the console offers the reboot", lambda page=page: admin.get(page).status == 200)
+        eventually(lambda page=page: admin.get(page).status == 200, what="the console offers the reboot")
     answer = admin.send(
         "/clusters/booted/several", do="reboot", **{f"on:{one.name}": "yes" for one in machines}
     )
@@ -151,7 +152,7 @@ def test_console_reboots_both_nodes_and_excludes_the_others(
     vapp2.await_end()
     check_all_are_refused(admin, server, vapp1)
     vapp2.power_on()
-    eventually("vapp1 reboots", lambda: not vapp1.is_on, 180)
+    eventually(lambda: not vapp1.is_on, what="vapp1 reboots", within_s=180)
     comes_back(vapp1)
     ended = await_task(admin, task)
     assert [ended["state"], *(step["state"] for step in ended["steps"])] == ["done"] * 3, ended
@@ -168,7 +169,7 @@ def test_boot_server_verifies_each_image_and_excludes_the_others(
     vapp2.await_end()
     check_all_are_refused(admin, server, vapp1)
     vapp2.power_on()
-    eventually("vapp1 reboots", lambda: not vapp1.is_on, 180)
+    eventually(lambda: not vapp1.is_on, what="vapp1 reboots", within_s=180)
     comes_back(vapp1)
     output = process.communicate()[0]
     assert process.returncode != 0

@@ -5,9 +5,10 @@ from collections.abc import Iterator
 
 import pytest
 from tests.corosync import repositories
-from tests.corosync.booted import CONF, BootedMachine, eventually, two_machines
+from tests.corosync.booted import CONF, BootedMachine, two_machines
 from tests.corosync.packaged import type_in
 from tests.manual.pages import read_example
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
 
@@ -45,8 +46,8 @@ def owner(node: BootedMachine) -> str:
 
 def at_rest(machines: Machines) -> Machines:
     """Return the node with the service, then the other."""
-    eventually("both are there", lambda: machines[0].run("clustat").stdout.count(", rgmanager") == 2)
-    eventually("the service runs", lambda: owner(machines[0]))
+    eventually(lambda: machines[0].run("clustat").stdout.count(", rgmanager") == 2, what="both are there")
+    eventually(lambda: owner(machines[0]), what="the service runs")
     for machine in machines:
         machine.must("rm", "-f", "/var/log/updates")
     return machines if owner(machines[0]) == "vapp1" else machines[::-1]
@@ -110,8 +111,7 @@ def test_node_stays_out_until_a_reboot_that_the_command_has_scheduled(machines: 
         "+60",
     )
     eventually(
-        "it waits",
-        lambda: "a shutdown is scheduled" in node.must("standfast", "rollout", "--json"),
+        lambda: "a shutdown is scheduled" in node.must("standfast", "rollout", "--json"), what="it waits"
     )
     other.must("shutdown", "-c")
     node.must("standfast", "rollout", timeout_s=300)
@@ -148,7 +148,7 @@ def test_unattended_upgrades_take_turns_and_move_nothing_without_need(machines: 
     for machine in machines:  # both timers ring at once, as after a boot: the lists are not fetched yet
         machine.must("systemctl", "start", "--no-block", "apt-daily", "apt-daily-upgrade")
     for machine in machines:
-        eventually("it is updated", lambda m=machine: repositories.deb_version(m) == "3", 300)
+        eventually(lambda m=machine: repositories.deb_version(m) == "3", what="it is updated", within_s=300)
     node.must("standfast", "rollout", timeout_s=300)
     assert (was_updated_alone(node, other), was_updated_alone(other, node)) == (True, True)
     assert moves_nothing(node, "apt-daily-upgrade")

@@ -7,9 +7,9 @@ from uuid import uuid4
 import pytest
 from tests.corosync.machines import short_folder
 from tests.corosync.storm_lab import need_corosync
-from tests.daemon_calls import status_at
-from tests.shared_disks import needs_shared_disks
-from tests.waiting import eventually
+from tests.support.daemon_calls import status_at
+from tests.support.shared_disks import needs_shared_disks
+from tests.support.waiting import eventually
 
 from standfast.lab.client_protocol import DiskState
 from standfast.lab.cluster import Lab, LabOptions

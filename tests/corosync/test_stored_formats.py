@@ -12,8 +12,8 @@ import pytest
 from msgspec import Struct
 from tests.corosync.mixed_rig import MixedRig, mixed_rig
 from tests.corosync.storm_rig import SERVICE
-from tests.releases import COMMITS, CURRENT
-from tests.waiting import eventually
+from tests.support.releases import COMMITS, CURRENT
+from tests.support.waiting import eventually
 
 from standfast.lab.client_protocol import DaemonAction
 

@@ -7,7 +7,7 @@ from tests.corosync.storm_audit import lost
 from tests.corosync.storm_lab import need_corosync, storm_rig
 from tests.corosync.storm_report import check_report
 from tests.corosync.storm_rig import Rig, now_ms
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.lab
 

@@ -8,7 +8,7 @@ from tests.corosync.storm_audit import lost, view_of
 from tests.corosync.storm_lab import need_corosync, start_with_second_link, storm_rig
 from tests.corosync.storm_report import check_report
 from tests.corosync.storm_rig import Rig, now_ms
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.lab.client_protocol import DaemonAction
 

@@ -8,7 +8,7 @@ import pytest
 from tests.corosync.storm_audit import lost
 from tests.corosync.storm_lab import need_corosync, storm_rig
 from tests.corosync.storm_rig import Rig, now_ms
-from tests.waiting import WAIT_S_MAX, eventually
+from tests.support.waiting import WAIT_S_MAX, eventually
 
 from standfast.lab.client_protocol import DaemonAction
 

@@ -5,7 +5,7 @@ import re
 import pytest
 from tests.corosync.storm_lab import ADDRESS, need_corosync, storm_rig
 from tests.corosync.storm_rig import SERVICE, Rig, now_ms
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.lab.client_protocol import DaemonAction
 

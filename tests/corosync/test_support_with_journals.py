@@ -5,7 +5,8 @@ import tarfile
 from collections.abc import Iterator
 
 import pytest
-from tests.corosync.booted import CONF, ROOT, BootedMachine, eventually, two_machines
+from tests.corosync.booted import CONF, ROOT, BootedMachine, two_machines
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
 
@@ -27,14 +28,14 @@ def _node() -> Iterator[BootedMachine]:
             machine.power_on()
         node, other = machines
         eventually(
-            "both are there",
             lambda: all(m.run("clustat").stdout.count("rgmanager\n") == 2 for m in (node, other)),
+            what="both are there",
         )
         yield node
 
 
 def test_journals_of_both_nodes_are_in_it_without_passwords(node: BootedMachine) -> None:
-    eventually("an agent says the password", lambda: SECRET in node.journal())
+    eventually(lambda: SECRET in node.journal(), what="an agent says the password")
     said = node.must("standfast", "support", "--yes", "/root/help.tar.gz", timeout_s=120)
     with tarfile.open(fileobj=io.BytesIO(node.seen("/root/help.tar.gz").read_bytes())) as archive:
         files = {

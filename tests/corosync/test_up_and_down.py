@@ -18,7 +18,7 @@ from tests.corosync.machines import (
     short_folder,
     start_all,
 )
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
 

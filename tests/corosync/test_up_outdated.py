@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 from tests.corosync.machines import DOWN, UP, Machine, machines, short_folder, start_all
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 from tests.corosync.machines import DOWN, UP, Machine, machines, short_folder, start_all
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.linux.distribution import suggest_install
 

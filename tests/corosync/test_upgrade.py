@@ -5,9 +5,10 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from tests.corosync.booted import CONF, BootedMachine, eventually, two_machines
+from tests.corosync.booted import CONF, BootedMachine, two_machines
 from tests.corosync.packaged import configure, install, install_units, released_source, type_in
 from tests.manual.pages import read_example
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
 
@@ -76,18 +77,18 @@ def test_service_goes_on_while_its_cluster_is_upgraded(
         return all(owner(machine) == name for machine in machines)
 
     upgrade = read_example("upgrade-with-pip")
-    eventually("both are up", lambda: both_see("vapp1") or both_see("vapp2"))
+    eventually(lambda: both_see("vapp1") or both_see("vapp2"), what="both are up")
     first = owner(machines[0])
     node, other = machines if first == "vapp1" else machines[::-1]
     assert starts() == 1
 
     type_in(other, upgrade)
-    eventually("nodes of both releases agree", lambda: both_see(node.name))
+    eventually(lambda: both_see(node.name), what="nodes of both releases agree")
     assert timers(machines) == ["10000", "10000"]  # the older release's, where the file says nothing
     type_in(node, upgrade)
-    eventually("it is adopted", lambda: both_see(node.name))
+    eventually(lambda: both_see(node.name), what="it is adopted")
     assert starts() == 1
-    eventually("the new release's token is in force", lambda: timers(machines) == ["3000", "3000"])
+    eventually(lambda: timers(machines) == ["3000", "3000"], what="the new release's token is in force")
     for machine in machines:
         assert machine.must("corosync-cmapctl", "-g", "runtime.config.totem.seqno_unchanged_const").endswith(
             "= 10\n"
@@ -97,11 +98,12 @@ def test_service_goes_on_while_its_cluster_is_upgraded(
     found = f"service:site was running on {node.name}"  # by the older release, which kept no ledger
     for machine in machines:
         eventually(
-            "its place is known", lambda m=machine: found in m.run("standfast", "why", "--at", "0s").stdout
+            lambda m=machine: found in m.run("standfast", "why", "--at", "0s").stdout,
+            what="its place is known",
         )
 
     node.must("clusvcadm", "-r", "site", "-m", other.name)
-    eventually("both see it there", lambda: both_see(other.name))
+    eventually(lambda: both_see(other.name), what="both see it there")
     assert starts() == 2
     by_hand = (
         r"fence\.would-fail .*fence_manual"  # the older release says so, where it gets to check its devices

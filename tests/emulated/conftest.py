@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from msgspec import structs
 from tests.emulated.tiny_boot_server import tiny_boot_server
-from tests.lab_logs import report_lab_logs
+from tests.support.lab_logs import report_lab_logs
 
 from standfast.devtools.emulated import emulated_lab, tiny_system
 from standfast.devtools.emulated.acceleration import has_kvm

@@ -12,7 +12,7 @@ import pytest
 from tests.emulated.conftest import BOOT_S_MAX
 from tests.processes.lab.conftest import processes_with
 from tests.processes.lab.test_lab_end import can_run
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.devtools.emulated.kernel_package import Kernel
 

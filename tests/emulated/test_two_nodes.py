@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from tests.lab_logs import report_lab_logs, report_logs
+from tests.support.lab_logs import report_lab_logs, report_logs
 
 from standfast.devtools.demos.demo_output import Narrator
 from standfast.devtools.emulated.boot_site import (

@@ -21,8 +21,8 @@ import pytest
 from msgspec import json
 from tests.contract.agents.power_socket import PowerSocket, power_socket
 from tests.fencing.sites import Kind, Program
-from tests.lab_logs import report_lab_logs
-from tests.waiting import eventually
+from tests.support.lab_logs import report_lab_logs
+from tests.support.waiting import eventually
 
 from standfast.agents.fence.fence_agent import FenceError
 from standfast.agents.fence.fence_power import Power

@@ -11,7 +11,7 @@ from tests.fencing.telnet_pdu import telnet_pdu
 from tests.fencing.vmrun import install, vmx
 from tests.processes.daemon.test_daemon_fence_devices import seen_in_proc
 from tests.processes.daemon.test_daemon_secrets import CANARY, holders
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.wire.control.fencing import FenceRecord, Result
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 from tests.fencing.test_sbd import run, sbd  # noqa: F401 - a fixture
-from tests.shared_disks import needs_shared_disks
+from tests.support.shared_disks import needs_shared_disks
 
 from standfast.lab.shared_disk import SharedDisk
 from standfast.linux.fence_disk_io import run_procedure

@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 from tests.fencing.test_real_agents import fence, victim
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.cluster.state import MemberStatus
 from standfast.conf.model import ClusterNode

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 from tests.fencing.test_real_agents import fence, victim
-from tests.shared_disks import needs_shared_disks
+from tests.support.shared_disks import needs_shared_disks
 
 from standfast.lab.shared_disk import SharedDisk
 

@@ -7,9 +7,9 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
-from tests.daemon_calls import status_at
-from tests.shared_disks import needs_shared_disks
-from tests.waiting import eventually
+from tests.support.daemon_calls import status_at
+from tests.support.shared_disks import needs_shared_disks
+from tests.support.waiting import eventually
 
 from standfast.lab.client_protocol import DaemonAction, DiskState
 from standfast.lab.cluster import Lab, LabOptions

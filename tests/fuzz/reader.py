@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 from msgspec import Struct, json
 from msgspec.structs import replace
 from tests.fuzz.reading import Read
-from tests.values import values_of
+from tests.support.strategies import values_of
 
 GOLDEN = Path(__file__).resolve().parents[1] / "golden"
 JSON_DEPTH = "1000"

@@ -10,9 +10,9 @@ import pytest
 from msgspec import structs
 from tests.console.chromium import running_chromium
 from tests.emulated.conftest import kernel  # noqa: F401 - a fixture
-from tests.lab_logs import report_lab_logs, report_logs
 from tests.machines.console_site import Site, User
 from tests.machines.debian_kernel import Machine
+from tests.support.lab_logs import report_lab_logs, report_logs
 
 from standfast.devtools.demos.demo_output import Narrator
 from standfast.devtools.emulated.boot_site import TOKEN_MS, BootSite, build_rack_hardware, create_netboot_lab

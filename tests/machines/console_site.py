@@ -19,8 +19,8 @@ from typing import Any
 import pytest
 from tests.console.browser import Browser, signed_in
 from tests.console.chromium import PASSWORD, PROGRAM, Chromium
-from tests.lab_logs import report_lab_logs
-from tests.waiting import eventually
+from tests.support.lab_logs import report_lab_logs
+from tests.support.waiting import eventually
 
 from standfast.console.tests.test_mail import MailServer
 from standfast.lab.cluster import Lab, LabOptions, fetch_pairing_code, wait_until_ready

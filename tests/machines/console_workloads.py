@@ -5,7 +5,7 @@ import sys
 from collections import Counter
 
 from tests.machines.console_site import ONE, WAIT_S, Site
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 NODES = ("vapp1", "vapp2", "vapp3")
 _SERVER = """import os, signal, socket, sys

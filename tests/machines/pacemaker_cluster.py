@@ -25,7 +25,8 @@ from tests.corosync.administered import (
     emulated_bmcs,
     get_ssh_key,
 )
-from tests.corosync.booted import BootedMachine, eventually, some_machines
+from tests.corosync.booted import BootedMachine, some_machines
+from tests.support.waiting import eventually
 
 PACKAGES = ("pacemaker", "pacemaker-cli-utils", "pcs", "resource-agents-paf")
 ADDRESS = "10.77.0.150"
@@ -113,7 +114,9 @@ class PacemakerCluster:
         machine.power_on()
         (self.directory / machine.name / "pid").write_text(str(machine.init_pid))
         (self.directory / machine.name / "power").write_text("1")
-        eventually("sshd runs", lambda: machine.unit("ssh", "ActiveState") == "active", COMMAND_S_MAX)
+        eventually(
+            lambda: machine.unit("ssh", "ActiveState") == "active", what="sshd runs", within_s=COMMAND_S_MAX
+        )
         machine.must("systemctl", "start", "systemd-user-sessions")
         for peer in self.machines:  # each boot has a new MAC address
             if peer.is_on:
@@ -126,7 +129,11 @@ class PacemakerCluster:
     def wait_for_pacemaker(self) -> None:
         """Wait until all nodes are online and Pacemaker is idle."""
         first, online = self.machines[0], f"Online: [ {' '.join(one.name for one in self.machines)} ]"
-        eventually("all nodes are online", lambda: online in first.run("crm_mon", "-1").stdout, COMMAND_S_MAX)
+        eventually(
+            lambda: online in first.run("crm_mon", "-1").stdout,
+            what="all nodes are online",
+            within_s=COMMAND_S_MAX,
+        )
         run_script(first, "crm_resource --wait --timeout=300s")
 
     def configure(self, scenario: str) -> None:
@@ -157,9 +164,9 @@ class PacemakerCluster:
         run_script(first, "pcs cluster cib-push /root/cib --config")
         self.wait_for_pacemaker()
         eventually(
-            "the virtual IP is up",
             lambda: "is running" in first.run("crm_resource", "--locate", "-r", "vip").stdout,
-            COMMAND_S_MAX,
+            what="the virtual IP is up",
+            within_s=COMMAND_S_MAX,
         )
 
     def _create_database(self) -> None:

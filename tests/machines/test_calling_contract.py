@@ -8,9 +8,9 @@ from itertools import groupby
 import pytest
 from msgspec import Struct
 from tests.corosync.administered import BMC_PASSWORD
-from tests.corosync.booted import eventually
 from tests.machines.pacemaker_cluster import PacemakerCluster, open_pacemaker_cluster, run_script
 from tests.machines.recording_agents import Call, build_agents, read_calls
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(3600)]
 
@@ -121,7 +121,7 @@ def record_steps(cluster: PacemakerCluster, manager: str) -> Recording:
             expected = {one.format(last_fence_action=FENCE_ACTIONS[manager][-1]) for one in step.last_calls}
             return expected <= {f"{one.resource} {one.node} {one.action}" for one in calls}
 
-        eventually(f"{step.name} is over under {manager}", is_over, LIMIT_S)
+        eventually(is_over, what=f"{step.name} is over under {manager}", within_s=LIMIT_S)
         if manager == "pacemaker":
             run_script(first, f"crm_resource --wait --timeout={LIMIT_S}s")
         recording[step.name] = read_calls(cluster.shared, since_ns)

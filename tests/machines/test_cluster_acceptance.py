@@ -12,7 +12,7 @@ from tests.corosync.administered import (
     emulated_bmcs,
     run_json,
 )
-from tests.corosync.booted import eventually
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(1800)]
 
@@ -36,11 +36,17 @@ def test_cluster_with_clones_passes(tmp_path: Path) -> None:
             (*first.within, *AS_ADMIN, "sudo", "standfast", "cluster", "test", "--yes")
         )
         for machine in (*machines[1:], first):
-            eventually(f"{machine.name} is fenced", lambda m=machine: not m.is_on or command.poll() == 1, 600)
+            eventually(
+                lambda m=machine: not m.is_on or command.poll() == 1,
+                what=f"{machine.name} is fenced",
+                within_s=600,
+            )
             machine.await_end()
             machine.power_on()
         command.wait()
-        eventually("vapp1 has rejoined", lambda: first.run("clustat", "-Q").returncode == 0, 300)
+        eventually(
+            lambda: first.run("clustat", "-Q").returncode == 0, what="vapp1 has rejoined", within_s=300
+        )
         steps = run_json(first, "cluster test --result")["test"]["steps"]
         (tmp_path / "report.html").write_bytes(
             first.seen("/var/lib/standfast/cluster-test.html").read_bytes()

@@ -6,7 +6,7 @@ from pathlib import Path
 from tests.console.chromium import running_chromium
 from tests.machines.console_site import ONE, WAIT_S, User, open_site
 from tests.processes.agents.ocf_cluster import MARKS
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.lab.postgresql import create_servers, find_version
 

@@ -20,7 +20,7 @@ from cryptography.hazmat.primitives.twofactor.totp import TOTP
 from tests.console.chromium import PASSWORD
 from tests.machines.console_site import MARKS, ONE, WAIT_S, Site, User, open_site, receive_alerts, sign_in
 from tests.machines.console_workloads import NODES, Workloads
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.lab.postgresql import create_servers
 

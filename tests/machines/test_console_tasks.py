@@ -36,7 +36,7 @@ from tests.machines.console_site import (
     receive_alerts,
     sign_in,
 )
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.console.certificate import make_certificate
 from standfast.console.serving import ROUTES

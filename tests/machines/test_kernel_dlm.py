@@ -5,7 +5,7 @@ from contextlib import contextmanager
 
 import pytest
 from tests.machines.conftest import boot_storage_lab
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.devtools.emulated.storage_lab import Machine, StorageLab
 

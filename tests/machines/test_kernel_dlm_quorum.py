@@ -4,7 +4,7 @@ import pytest
 from tests.machines.conftest import boot_storage_lab
 from tests.machines.test_drbd_replica import RESTORE_LINK
 from tests.machines.test_kernel_dlm import MOUNTED, STOPPED, WRITE, edit_config
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.devtools.emulated.storage_lab import Machine, StorageLab
 

@@ -16,8 +16,9 @@ from tests.corosync.administered import (
     build_package,
     emulated_bmcs,
 )
-from tests.corosync.booted import BootedMachine, eventually
+from tests.corosync.booted import BootedMachine
 from tests.corosync.test_everyday_tasks import CONF_PATH, SCRIPT, Site, get_service, prepare_node
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(2400)]
 
@@ -72,9 +73,9 @@ def await_return(site: Site, machine: BootedMachine) -> None:
     machine.power_on()
     prepare(machine)
     eventually(
-        f"{machine.name} has rejoined",
         lambda: "Local, rgmanager" in machine.run("clustat").stdout,
-        COMMAND_S_MAX,
+        what=f"{machine.name} has rejoined",
+        within_s=COMMAND_S_MAX,
     )
 
 
@@ -158,7 +159,7 @@ def move_after_third_crash(site: Site) -> None:
     nodes = site.find_nodes("db")
     for _ in range(3):
         nodes[-1].must("rm", "/run/db.up")
-        eventually("db has recovered", lambda: site.find_nodes("db"))
+        eventually(lambda: site.find_nodes("db"), what="db has recovered")
         site.run("wait db")
         nodes += site.find_nodes("db")
     assert nodes[0] is nodes[1] is nodes[2] is not nodes[3]
@@ -171,13 +172,13 @@ def follow_attributes(site: Site) -> None:
     assert site.find_nodes("db") == [site.vapp2]
     site.run("node attribute set site a --node vapp3")
     site.run("node attribute set site b --node vapp2")
-    eventually("db follows the attribute", lambda: site.find_nodes("db") == [site.vapp3])
+    eventually(lambda: site.find_nodes("db") == [site.vapp3], what="db follows the attribute")
 
     site.run(f"node healthcheck add uplink ping={GATEWAY} damping=1s --yes")
     site.run("constraint add web require attribute=uplink min=1 --yes --wait")
     (node,) = site.find_address("10.77.0.100")
     node.must("ip", "route", "add", "unreachable", GATEWAY)
-    eventually("web has left the node", lambda: site.find_address("10.77.0.100") not in ([], [node]))
+    eventually(lambda: site.find_address("10.77.0.100") not in ([], [node]), what="web has left the node")
     node.must("ip", "route", "delete", "unreachable", GATEWAY)
 
 
@@ -207,7 +208,9 @@ def maintain_one_node(site: Site) -> None:
     assert "maintenance" in refuse(site, "service move vip")
     assert node not in site.find_nodes("cache")
     site.run(f"node maintenance off {node.name} --yes")
-    eventually("the copy runs again", lambda: site.find_nodes("cache") == site.nodes, COMMAND_S_MAX)
+    eventually(
+        lambda: site.find_nodes("cache") == site.nodes, what="the copy runs again", within_s=COMMAND_S_MAX
+    )
     site.run("wait")
     assert find_primary(site) == [node]
 
@@ -280,7 +283,9 @@ def keep_quorum_and_edit_in_place(site: Site) -> None:
     site.vapp2.must("standfast", "node", "start", timeout_s=COMMAND_S_MAX)
 
     site.vapp1.must("sed", "-i", 's/max_restarts="2"/max_restarts="5"/', CONF_PATH)
-    eventually("the edit is reported", lambda: "cluster.conf" in site.vapp1.run("standfast", "status").stdout)
+    eventually(
+        lambda: "cluster.conf" in site.vapp1.run("standfast", "status").stdout, what="the edit is reported"
+    )
     site.run(f"config apply --auto-version {CONF_PATH}")
     assert 'max_restarts="5"' in site.read_conf()
 

@@ -8,9 +8,8 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-from tests import waiting
 from tests.corosync.administered import BMC_PASSWORD, run_json, run_refused
-from tests.corosync.booted import BootedMachine, eventually
+from tests.corosync.booted import BootedMachine
 from tests.machines.pacemaker_cluster import (
     ADDRESS,
     PSQL,
@@ -18,6 +17,7 @@ from tests.machines.pacemaker_cluster import (
     open_pacemaker_cluster,
     run_script,
 )
+from tests.support.waiting import eventually
 
 from standfast.operations.takeover.session import REVERT_STAGES, TAKEOVER_STAGES
 
@@ -120,7 +120,7 @@ class Site:
                 )
 
             old = json.loads(first.seen(JOURNAL).read_text()) if first.seen(JOURNAL).exists() else {}
-            waiting.eventually(has_begun, what=f"the stage {stage}", within_s=LIMIT_S)
+            eventually(has_begun, what=f"the stage {stage}", within_s=LIMIT_S)
             first.must("kill", "-KILL", pid)
         self.require_one_manager_at_most()
 
@@ -170,12 +170,12 @@ class Site:
 def open_site(scenario: str, directory: Path) -> Iterator[Site]:
     with open_pacemaker_cluster(scenario, directory) as cluster:
         site = Site(cluster, scenario)
-        eventually("the client can write", site.can_write, LIMIT_S)
+        eventually(site.can_write, what="the client can write", within_s=LIMIT_S)
         if scenario == "postgresql":
             eventually(
-                "all standbys have scores",
                 lambda: min(site.read_scores(PACEMAKER_SCORE).values()) > 1,
-                LIMIT_S,
+                what="all standbys have scores",
+                within_s=LIMIT_S,
             )
             cluster.wait_for_pacemaker()
         yield site
@@ -195,7 +195,7 @@ def web(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
 def lose_and_restore_holder(site: Site) -> None:
     lost = site.find_holder()
     lost.close()
-    eventually("the client can write again", site.can_write, LIMIT_S)
+    eventually(site.can_write, what="the client can write again", within_s=LIMIT_S)
     holder = site.find_holder()
     assert [one["victim"] for one in run_json(holder, "fence history") if one["how"] == "agent"] == [
         lost.name
@@ -203,18 +203,22 @@ def lose_and_restore_holder(site: Site) -> None:
     if site.scenario == "postgresql":  # the agent rejects a former primary's data
         run_script(holder, f"clusvcadm -d copy:pg-clone@{lost.name}")
     site.cluster.power_on(lost)
-    eventually(f"{lost.name} has rejoined", lambda: lost.run("clustat", "-Q").returncode == 0, LIMIT_S)
+    eventually(
+        lambda: lost.run("clustat", "-Q").returncode == 0, what=f"{lost.name} has rejoined", within_s=LIMIT_S
+    )
     assert lost.unit("pacemaker", "ActiveState") == "inactive"
     if site.scenario == "postgresql":
         site.cluster.copy_database(lost, holder.name)
         run_script(holder, f"clusvcadm -e copy:pg-clone@{lost.name}")
         eventually(
-            "all standbys have scores", lambda: min(site.read_scores(STANDFAST_SCORE).values()) > 1, LIMIT_S
+            lambda: min(site.read_scores(STANDFAST_SCORE).values()) > 1,
+            what="all standbys have scores",
+            within_s=LIMIT_S,
         )
     eventually(
-        "the cluster is healthy",
         lambda: holder.run("standfast", "wait", timeout_s=400).returncode == 0,
-        LIMIT_S,
+        what="the cluster is healthy",
+        within_s=LIMIT_S,
     )
 
 

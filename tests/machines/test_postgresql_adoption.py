@@ -8,8 +8,8 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-from tests.lab_logs import report_lab_logs
 from tests.processes.agents.ocf_cluster import MARKS, WAIT_S_MAX, OcfCluster
+from tests.support.lab_logs import report_lab_logs
 
 from standfast.lab import postgresql
 from standfast.lab.client_protocol import DaemonAction

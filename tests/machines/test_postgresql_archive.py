@@ -25,7 +25,7 @@ from tests.contract.agents.postgresql_copies import (
     open_copies,
     run_as_postgres,
 )
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.agents.postgresql.archive import TAKEOVER_FILE, Takeover
 from standfast.agents.postgresql.instance import ArchiveProgress

@@ -19,7 +19,7 @@ from tests.contract.agents.postgresql_copies import (
     run_as_postgres,
 )
 from tests.machines.test_postgresql_environments import find_free_port
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.agents.postgresql.observation import BUNDLE
 from standfast.agents.postgresql.sql import AGENT_ROLE

@@ -11,8 +11,8 @@ from tests.contract.agents.postgresql_copies import (
     create_template,  # noqa: F401 - a fixture
     open_copies,
 )
-from tests.daemon_calls import status_at
 from tests.processes.agents.ocf_cluster import MARKS, open_ocf_cluster
+from tests.support.daemon_calls import status_at
 
 from standfast.agents.postgresql.sql import ROLE
 from standfast.wire.control.replicas import FailoverRisk

@@ -20,7 +20,7 @@ from tests.contract.agents.postgresql_copies import (
     run_as_postgres,
     run_initdb,
 )
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.cluster.replicas.promotion_rule import contains_log
 from standfast.wire.postgresql_names import derive_standby_name

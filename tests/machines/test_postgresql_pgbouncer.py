@@ -8,8 +8,8 @@ import pytest
 from bench.managers.databases import NODES, StandfastDatabase
 from tests.corosync.machines import short_folder
 from tests.corosync.storm_lab import need_corosync
-from tests.lab_logs import report_lab_logs
-from tests.waiting import eventually
+from tests.support.lab_logs import report_lab_logs
+from tests.support.waiting import eventually
 
 from standfast.devtools.demos.row_writer import CREATE_TABLE, TABLE, RowWriter, build_psql_command
 from standfast.lab.cluster import Lab, LabOptions

@@ -17,7 +17,7 @@ from tests.contract.agents.postgresql_copies import (
     open_copies,
     run_as_postgres,
 )
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.agents.postgresql.liveness import STALL_S_MAX
 from standfast.wire.postgresql_names import derive_standby_name

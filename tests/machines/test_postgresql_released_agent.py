@@ -12,7 +12,7 @@ from tests.contract.agents.postgresql_copies import (  # noqa: F401 - create_tem
     create_template,
     open_copies,
 )
-from tests.releases import extract_release
+from tests.support.releases import extract_release
 
 from standfast.wire.replica_agent import ReplicaState
 

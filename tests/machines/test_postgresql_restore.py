@@ -8,10 +8,10 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-from tests.daemon_calls import status_at
 from tests.machines.test_postgresql_cluster import CONFIG, DATA, Database, open_database
-from tests.postgresql_versions import provide_new_bindir  # noqa: F401
 from tests.processes.agents.ocf_cluster import MARKS
+from tests.support.daemon_calls import status_at
+from tests.support.postgresql_versions import provide_new_bindir  # noqa: F401
 
 from standfast.lab.cluster import fetch_pairing_code
 

@@ -15,9 +15,10 @@ from pathlib import Path
 import pytest
 from bench.managers.databases import install_patroni
 from tests.contract.agents.postgresql_copies import BINDIR
-from tests.corosync.booted import CONF, BootedMachine, eventually, two_machines
+from tests.corosync.booted import CONF, BootedMachine, two_machines
 from tests.machines.test_postgresql_units import Layout, query, shell, wait_for_status
 from tests.processes.agents.ocf_cluster import MARKS, WAIT_S_MAX
+from tests.support.waiting import eventually
 
 from standfast.agents.postgresql.slots import FAILOVER_SINCE
 from standfast.wire.postgresql_names import derive_standby_name
@@ -129,7 +130,9 @@ def open_cluster() -> Iterator[tuple[BootedMachine, BootedMachine]]:
 
 def wait_for_cluster(machine: BootedMachine) -> None:
     show = ("sh", "-c", "sleep 2; clustat")
-    eventually("the cluster", lambda: machine.run(*show).stdout.count("rgmanager") == 2, WAIT_S_MAX)
+    eventually(
+        lambda: machine.run(*show).stdout.count("rgmanager") == 2, what="the cluster", within_s=WAIT_S_MAX
+    )
 
 
 def wait_for_row(machine: BootedMachine, layout: Layout, sql: str, row: str) -> None:
@@ -181,7 +184,9 @@ def pause_adoption(primary: BootedMachine) -> Iterator[subprocess.Popen[str]]:
     with subprocess.Popen(words, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as command:
         try:
             paused = primary.seen("/run/paused")
-            eventually("the stop", lambda: command.poll() is not None or paused.exists(), WAIT_S_MAX)
+            eventually(
+                lambda: command.poll() is not None or paused.exists(), what="the stop", within_s=WAIT_S_MAX
+            )
             assert command.poll() is None, command.communicate()[0]
             yield command
         finally:
@@ -275,7 +280,8 @@ def test_standby_keeps_its_data_after_a_rollback_and_a_second_attempt(debian: La
         assert count_starts(log, primary, standby) == [count + 1 for count in starts]
         count = query(primary, debian, "select count(*) from t")
         eventually(
-            "the outside standby", lambda: query(standby, debian, "select count(*) from t", "-p5433") == count
+            lambda: query(standby, debian, "select count(*) from t", "-p5433") == count,
+            what="the outside standby",
         )
 
 
@@ -333,7 +339,7 @@ def create_logical_slots(primary: BootedMachine, standby: BootedMachine, version
             == "t\ncapture"
         )
 
-    eventually("the copy of the slot", is_copied, WAIT_S_MAX)
+    eventually(is_copied, what="the copy of the slot", within_s=WAIT_S_MAX)
     return ["capture"]
 
 

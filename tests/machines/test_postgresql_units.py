@@ -13,9 +13,10 @@ from pathlib import Path
 import pytest
 from msgspec import Struct
 from tests.contract.agents.postgresql_copies import BINDIR
-from tests.corosync.booted import CONF, BootedMachine, eventually, two_machines
+from tests.corosync.booted import CONF, BootedMachine, two_machines
 from tests.manual.pages import read_example
 from tests.processes.agents.ocf_cluster import MARKS, WAIT_S_MAX
+from tests.support.waiting import eventually
 
 pytestmark = MARKS
 
@@ -79,12 +80,16 @@ def query(machine: BootedMachine, layout: Layout, sql: str, *options: str) -> st
 
 def wait_for_status(machine: BootedMachine, text: str) -> None:
     show = ("sh", "-c", "sleep 1; standfast replica status")
-    eventually(text, lambda: text in machine.run(*show).stdout, WAIT_S_MAX)
+    eventually(lambda: text in machine.run(*show).stdout, what=text, within_s=WAIT_S_MAX)
 
 
 def boot(machine: BootedMachine) -> None:
     machine.power_on()
-    eventually("the boot", lambda: machine.unit("multi-user.target", "ActiveState") == "active", WAIT_S_MAX)
+    eventually(
+        lambda: machine.unit("multi-user.target", "ActiveState") == "active",
+        what="the boot",
+        within_s=WAIT_S_MAX,
+    )
 
 
 def describe_units(machine: BootedMachine, layout: Layout) -> str:
@@ -109,7 +114,11 @@ def open_machines(layout: Layout) -> Iterator[tuple[BootedMachine, BootedMachine
         )
         assert query(first, layout, "create table t as select 1 as n; select pg_reload_conf()") == "t"
         code = json.loads(second.must("standfast", "pair", "--json"))["code"]
-        eventually("the cluster", lambda: first.run("clustat").stdout.count("rgmanager") == 2, WAIT_S_MAX)
+        eventually(
+            lambda: first.run("clustat").stdout.count("rgmanager") == 2,
+            what="the cluster",
+            within_s=WAIT_S_MAX,
+        )
         print(shell(first, f"{ADOPT} --pair vapp2={code} --dry-run"))
         yield first, second
 
@@ -128,7 +137,11 @@ def test_unit_starts_no_second_server_after_reboots(layout: Layout) -> None:
             machine.run("systemctl", "poweroff")
             machine.await_end()
             insert = (other, layout, f"insert into t values ({row})", "-h", ADDRESS)
-            eventually("a write on the other node", lambda: query(*insert) is not None, WAIT_S_MAX)  # noqa: B023
+            eventually(
+                lambda insert=insert: query(*insert) is not None,
+                what="a write on the other node",
+                within_s=WAIT_S_MAX,
+            )
             boot(machine)
             wait_for_status(other, "Failover safe")
             assert machine.unit("app.service", "ActiveState") == "active"
@@ -155,7 +168,9 @@ def pause_adoption(machine: BootedMachine, layout: Layout) -> Iterator[subproces
         stderr=subprocess.STDOUT,
         text=True,
     ) as command:
-        eventually("the stop", lambda: machine.unit(layout.unit, "SubState") == "stop-post", WAIT_S_MAX)
+        eventually(
+            lambda: machine.unit(layout.unit, "SubState") == "stop-post", what="the stop", within_s=WAIT_S_MAX
+        )
         yield command
 
 
@@ -171,7 +186,7 @@ def test_interrupt_restores_the_servers_and_a_power_loss_is_resumed(layout: Layo
             shell(first, "kill -TERM $(cat /run/adopt.pid); touch /run/continue")
             assert "Rolling back" in command.communicate(timeout=WAIT_S_MAX)[0]
         assert [describe_units(machine, layout) for machine in (first, second)] == before
-        eventually("the restored server", lambda: query(first, layout, "table t") == "1")
+        eventually(lambda: query(first, layout, "table t") == "1", what="the restored server")
 
         shell(first, "rm /run/continue")
         with pause_adoption(first, layout):
@@ -179,7 +194,11 @@ def test_interrupt_restores_the_servers_and_a_power_loss_is_resumed(layout: Layo
             second.close()
         for machine in (first, second):
             boot(machine)
-        eventually("the cluster", lambda: first.run("clustat").stdout.count("rgmanager") == 2, WAIT_S_MAX)
+        eventually(
+            lambda: first.run("clustat").stdout.count("rgmanager") == 2,
+            what="the cluster",
+            within_s=WAIT_S_MAX,
+        )
         assert "this command resumes it" in shell(first, f"{ADOPT} 2>&1")
         assert query(second, layout, "table t", "-h", ADDRESS) == "1"
         wait_for_status(first, "Failover safe")

@@ -16,7 +16,7 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 from tests.monitoring.hook_receivers import CREDENTIALS, run_receiver
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.alerting.alerts import Alert, News
 from standfast.alerting.delivery_failures import read_delivery_failures

@@ -22,7 +22,7 @@ from tests.monitoring.watchers import (
     snmpd,
 )
 from tests.processes.daemon.rig import Node, Rig, rig
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.console.tests.test_mail import MailServer
 from standfast.ids import ServiceName

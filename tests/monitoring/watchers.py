@@ -16,7 +16,7 @@ from urllib.parse import urlencode
 
 import pytest
 from tests.processes.daemon.rig import WAIT_S_MAX, Node
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 FILES = Path(__file__).resolve().parents[2] / "monitoring"
 STANDFAST = str(Path(sys.executable).with_name("standfast"))

@@ -9,8 +9,8 @@ from random import Random
 
 from msgspec import Struct
 from msgspec.structs import replace
-from tests.releases import CURRENT
 from tests.simulation.released_core import ReleasedCore
+from tests.support.releases import CURRENT
 
 from standfast.cluster import participant
 from standfast.cluster.participant_effects import Effect

@@ -7,7 +7,7 @@ import pytest
 from msgspec.structs import replace
 from tests.simulation.random_files import pair_of
 from tests.simulation.test_plan_is_deed import advance
-from tests.tiers import mark_long_after
+from tests.support.tiers import mark_long_after
 
 from standfast.cluster.forecast.failure_forecast import forecast_node_failure
 from standfast.cluster.replication.replica import has_epoch_begun

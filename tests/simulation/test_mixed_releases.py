@@ -10,9 +10,16 @@ from itertools import permutations, product
 from random import Random
 
 import pytest
-from tests.releases import ALL_RELEASES, COMMITS, CURRENT, EARLY_RELEASES, extract_release, has_history
 from tests.simulation.mixed_releases import Cores, Install, MixedWorld, StoryMachine, draw_mixed
 from tests.simulation.released_core import ReleasedCore
+from tests.support.releases import (
+    ALL_RELEASES,
+    COMMITS,
+    CURRENT,
+    EARLY_RELEASES,
+    extract_release,
+    has_history,
+)
 
 from standfast.cluster import participant
 from standfast.cluster.participant_events import ManagerSwitched

@@ -7,7 +7,7 @@ from random import Random
 
 import pytest
 from tests.simulation.random_files import pair_of
-from tests.tiers import mark_long_after
+from tests.support.tiers import mark_long_after
 
 from standfast.cluster.forecast.planned_actions import Action, PlannedAction
 from standfast.cluster.forecast.request_forecast import forecast_request

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 import pytest
 from msgspec.structs import replace
-from tests.tiers import mark_long_after
+from tests.support.tiers import mark_long_after
 
 from standfast.cluster import participant as core
 from standfast.cluster import recording

@@ -5,7 +5,7 @@ from msgspec.structs import replace
 from tests.simulation.breakages import HERE, SOURCE, Breakage, breakages, broken_tree, run_broken, without
 from tests.simulation.broken_run import Order
 from tests.simulation.schedules import FOLDER, path_of, regression_of
-from tests.tiers import mark_long_after
+from tests.support.tiers import mark_long_after
 
 from standfast.devtools.simulation.rules.outage_reporting import check_outages_reported
 from standfast.devtools.simulation.run import run_world

@@ -2,8 +2,8 @@
 
 import pytest
 from msgspec.structs import replace
-from tests.releases import CURRENT, EARLY_RELEASES, has_history
 from tests.simulation.test_mixed_releases import Cluster, _cores  # noqa: F401
+from tests.support.releases import CURRENT, EARLY_RELEASES, has_history
 
 from standfast.cluster.tests.story_world import state_of
 from standfast.conf.model import StorageFeature

@@ -16,7 +16,7 @@ from tests.console.browser import Browser, signed_in
 from tests.corosync.booted import BootedMachine, some_machines
 from tests.corosync.power_strip import power_strip
 from tests.corosync.storm_lab import ask_power_switch
-from tests.daemon_calls import status_at
+from tests.support.daemon_calls import status_at
 from tests.torture.workload import OCF_PROVIDERS, PROGRAMS, Variant, Workload
 
 from standfast.devtools.simulation.config.structural_edits import Services

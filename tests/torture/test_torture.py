@@ -8,13 +8,13 @@ from threading import Event
 
 import pytest
 from tests.corosync.storm_lab import need_corosync
+from tests.support.waiting import WAIT_S_MAX
 from tests.torture.judge import Violation
 from tests.torture.operations import inject_fault
 from tests.torture.postgresql.trial import await_recovery
 from tests.torture.seeds import open_trial, run_rounds
 from tests.torture.statements.judge import check_statements
 from tests.torture.workload import OCF_PROVIDERS
-from tests.waiting import WAIT_S_MAX
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
 

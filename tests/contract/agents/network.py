@@ -12,7 +12,7 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 import pytest
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 CAPTURE = Path(__file__).with_name("capture.py")
 RUN_S_MAX = 30

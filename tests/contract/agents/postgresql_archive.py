@@ -7,8 +7,8 @@ import time
 from pathlib import Path
 
 from tests.contract.agents.postgresql_copies import BINDIR, WAIT_S_MAX, Copy, run_as_postgres
-from tests.lab_logs import report_log_files
-from tests.waiting import eventually
+from tests.support.lab_logs import report_log_files
+from tests.support.waiting import eventually
 
 
 class PlainArchive:

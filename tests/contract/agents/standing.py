@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from tests.contract.agents.fork_server import ForkServer
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.wire.agent_calls import ADDRESSES_VARIABLE, DEADLINE_VARIABLE, PRECAUTION_VARIABLE, RunAgent
 

@@ -6,7 +6,7 @@ import pytest
 from msgspec import json
 from tests.contract.agents.fork_server import ForkServer
 from tests.contract.agents.network import Cable
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.wire.agent_calls import LOOK_AROUND, RunAgent
 from standfast.wire.client_reachability import LookAround, Surroundings

@@ -11,10 +11,10 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from tests.containers import HOST, IMAGE, USR
 from tests.contract.agents.fork_server import ForkServer, fork_server
 from tests.contract.agents.standing import Bench
-from tests.waiting import eventually
+from tests.support.podman_host import HOST, IMAGE, USR
+from tests.support.waiting import eventually
 
 from standfast.linux.process_table import read_start_time
 from standfast.wire.paths import paths_under

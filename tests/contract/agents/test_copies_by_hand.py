@@ -10,7 +10,7 @@ import pytest
 from tests.contract.agents.fork_server import ForkServer, fork_server
 from tests.contract.agents.standing import Bench
 from tests.processes.daemon.marked_processes import is_alive, kill_marked
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.agents.servers.control_group import PLACES
 from standfast.agents.servers.duplicate_processes import is_service_process

@@ -11,7 +11,7 @@ import pytest
 from tests.contract.agents.apart import main_process
 from tests.contract.agents.fork_server import ForkServer
 from tests.contract.agents.standing import Bench
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 JOB = """#!/bin/sh
 echo $$ >{0}/pid

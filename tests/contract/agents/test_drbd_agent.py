@@ -10,7 +10,7 @@ import pytest
 from tests.contract.agents.fork_server import fork_server
 from tests.contract.agents.standing import Bench
 from tests.processes.daemon.rig import Rig, rig
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root can give an agent a view of its own")
 

@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 from tests.contract.agents.fork_server import ForkServer, environment, fork_server
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 import standfast
 from standfast.agents.fork_server import LOAD_ALL_AFTER_S

@@ -14,7 +14,7 @@ from tests.contract.agents.standing import Bench
 from tests.corosync.packaged import released_source
 from tests.processes.agents import keep_file
 from tests.processes.agents.disks import disk
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.agents.nfs.ganesha_bus import BUS_VARIABLE
 from standfast.linux.distribution import suggest_install

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from tests.contract.agents.fork_server import ForkServer
 from tests.contract.agents.standing import Bench
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.wire.agent_calls import TARGET_VARIABLE, RunAgent
 from standfast.wire.paths import paths_under

@@ -4,7 +4,7 @@ from pathlib import Path
 
 from tests.contract.agents.fork_server import ForkServer
 from tests.contract.agents.standing import Bench
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 
 def test_commands_run_only_where_the_service_starts_and_stops(tmp_path: Path, server: ForkServer) -> None:

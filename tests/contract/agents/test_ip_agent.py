@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 from tests.contract.agents.network import Cable, Namespace
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.agents.network.arp_packets import (
     ETHERTYPE_ARP,

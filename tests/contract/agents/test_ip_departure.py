@@ -6,7 +6,7 @@ from contextlib import contextmanager
 
 import pytest
 from tests.contract.agents.network import Cable
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.agents.network.departure import RESETTER_NAME
 

@@ -5,7 +5,7 @@ import sys
 from pathlib import Path
 
 from tests.contract.agents.network import Cable, Namespace
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 READ = """
 import sys, msgspec

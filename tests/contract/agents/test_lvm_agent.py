@@ -12,7 +12,7 @@ from tests.contract.agents.fork_server import fork_server
 from tests.contract.agents.standing import Bench
 from tests.processes.agents.disks import disk
 from tests.processes.daemon.rig import Rig, rig
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.agents.storage import shared_volumes
 from standfast.cli.doctor.lvm_checks import check_lvm

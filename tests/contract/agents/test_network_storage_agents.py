@@ -15,7 +15,7 @@ import pytest
 from tests.contract.agents.fork_server import fork_server
 from tests.contract.agents.standing import Bench
 from tests.processes.agents.disks import disk
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.wire.paths import paths_under
 

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 from tests.contract.agents.apart import server_apart, shell
 from tests.contract.agents.standing import Bench
-from tests.lab_logs import report_logs
-from tests.waiting import eventually
+from tests.support.lab_logs import report_logs
+from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root can mount")
 

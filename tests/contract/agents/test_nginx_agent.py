@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from tests.contract.agents.apart import ADDRESS, main_process, server_apart, shell
 from tests.contract.agents.standing import Bench
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root can mount")
 

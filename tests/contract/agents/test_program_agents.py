@@ -13,7 +13,7 @@ import pytest
 from tests.contract.agents.fork_server import ForkServer
 from tests.contract.agents.network import Cable
 from tests.contract.agents.standing import Bench
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.agents.program_stop import ProcessStopper
 from standfast.wire.agent_calls import DEADLINE_VARIABLE

@@ -9,7 +9,7 @@ import pytest
 from tests.contract.agents.apart import ADDRESS, main_process, server_apart, shell
 from tests.contract.agents.standing import Bench
 from tests.processes.daemon.marked_processes import is_alive
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root can mount")
 

@@ -10,7 +10,7 @@ import pytest
 from tests.contract.agents.fork_server import ForkServer, fork_server
 from tests.contract.agents.standing import Bench
 from tests.processes.daemon.marked_processes import is_alive
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.agents.program_output import LOG_BYTES_MAX
 from standfast.agents.servers.resource_processes import is_suspended

@@ -8,7 +8,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.wire.agent_calls import SHORT
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 from tests.processes.daemon.marked_processes import is_alive
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.wire.paths import paths_under
 

@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 from tests.contract.agents.fork_server import ForkServer, fork_server
 from tests.contract.agents.standing import STANDINS, Bench
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.linux.process_table import read_start_time
 from standfast.wire.paths import paths_under

@@ -12,7 +12,7 @@ import pytest
 from tests.contract.agents.fork_server import ForkServer, fork_server
 from tests.contract.agents.standing import Bench
 from tests.processes.agents.applications import MODULES, POSTGRES, file
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 pytestmark = [
     pytest.mark.lab,

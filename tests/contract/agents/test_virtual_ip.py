@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 from tests.contract.agents.network import Cable, Namespace
-from tests.releases import extract_release
-from tests.waiting import eventually
+from tests.support.releases import extract_release
+from tests.support.waiting import eventually
 
 from standfast.agents.network.arp_packets import ETHERTYPE_ARP
 from standfast.agents.network.neighbours import REPEAT_GAPS_MS

@@ -10,7 +10,7 @@ from tests.contract.engines.corosync_arena import CorosyncArena, CorosyncLab
 from tests.contract.engines.local_arena import LocalArena
 from tests.contract.engines.promises import broken_promises
 from tests.contract.engines.sim_arena import SimArena
-from tests.lab_logs import report_lab_logs
+from tests.support.lab_logs import report_lab_logs
 
 EMBEDDED = ("local", "sim-1", "sim-2", "sim-3")  # the simulated engine with three seeds
 LOCAL_TOKEN_MS_MIN = 3000  # its nodes are threads of the test, which a busy machine holds up

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from tests.contract.engines.arena import company, equal_votes, flag, gather, heard, last_view, numbered
 from tests.contract.engines.corosync_arena import CorosyncArena
 from tests.contract.engines.promises import Witness
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.engine.contract import Notice
 from standfast.engine.corosync.group_frames import VERSION

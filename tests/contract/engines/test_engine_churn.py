@@ -6,7 +6,7 @@ import pytest
 from tests.contract.engines.arena import Arena, heard, numbered
 from tests.contract.engines.arena_groups import FIVE, isolate, share_a_view
 from tests.contract.engines.promises import Witness
-from tests.tiers import mark_long_after
+from tests.support.tiers import mark_long_after
 
 
 @pytest.mark.parametrize("seed", mark_long_after(1, range(4)))

@@ -5,7 +5,7 @@ import sys
 from pathlib import Path
 
 from msgspec import Struct
-from tests.containers import IMAGE, USR
+from tests.support.podman_host import IMAGE, USR
 
 POSTGRES = "/usr/lib/postgresql/15/bin"
 MODULES = "/usr/lib/apache2/modules"

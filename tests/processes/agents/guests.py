@@ -8,10 +8,10 @@ from pathlib import Path
 from subprocess import CompletedProcess
 from uuid import uuid4
 
-from tests.lab_logs import report_lab_logs
 from tests.processes.agents import small_guest
 from tests.processes.agents.shared_disk_pair import FIRST, SECOND, START_S_MAX, Shelter, configuration
-from tests.waiting import eventually
+from tests.support.lab_logs import report_lab_logs
+from tests.support.waiting import eventually
 
 from standfast.lab.client_protocol import DaemonAction
 from standfast.lab.cluster import Lab, LabOptions

@@ -15,9 +15,9 @@ from typing import TypeVar
 
 import pytest
 from msgspec.structs import replace
-from tests.daemon_calls import status_at
-from tests.lab_logs import report_lab_logs
 from tests.processes.daemon.rig import PATIENT_TOKEN_MS
+from tests.support.daemon_calls import status_at
+from tests.support.lab_logs import report_lab_logs
 
 from standfast.conf.instances import get_configured_name, is_copy, is_primary
 from standfast.errors import StandfastError

@@ -6,9 +6,9 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-from tests.daemon_calls import status_at
-from tests.lab_logs import report_lab_logs
-from tests.waiting import eventually
+from tests.support.daemon_calls import status_at
+from tests.support.lab_logs import report_lab_logs
+from tests.support.waiting import eventually
 
 from standfast.lab.cluster import Lab, LabOptions
 from standfast.lab.layout import LabPaths, node_daemon_command

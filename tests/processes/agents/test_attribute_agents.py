@@ -2,9 +2,9 @@
 
 import re
 
-from tests.daemon_calls import status_at
 from tests.manual.pages import read_example
 from tests.processes.agents.ocf_cluster import MARKS, open_ocf_cluster
+from tests.support.daemon_calls import status_at
 
 pytestmark = MARKS
 

@@ -10,12 +10,12 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
-from tests.containers import HOST, IMAGE, USR
 from tests.processes.agents import keep_file
 from tests.processes.agents.applications import DATA, SERVERS, set_up
 from tests.processes.agents.disks import disk
 from tests.processes.agents.shared_disk_pair import FIRST, SECOND, Shelter, shelter
-from tests.waiting import eventually
+from tests.support.podman_host import HOST, IMAGE, USR
+from tests.support.waiting import eventually
 
 from standfast.lab.client_protocol import DaemonAction
 from standfast.lab.layout import CORE

@@ -10,7 +10,7 @@ import pytest
 from tests.processes.agents.applications import DATA, SERVERS, set_up
 from tests.processes.agents.disks import disk
 from tests.processes.agents.shared_disk_pair import FIRST, SECOND, Shelter, shelter
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 pytestmark = [
     pytest.mark.lab,

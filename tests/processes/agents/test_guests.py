@@ -9,7 +9,7 @@ from subprocess import CompletedProcess
 import pytest
 from tests.processes.agents.guests import Hosts, hosts
 from tests.processes.agents.shared_disk_pair import FIRST, SECOND, START_S_MAX
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.lab.client_protocol import DaemonAction
 

@@ -10,7 +10,7 @@ import pytest
 from tests.processes.agents import small_guest
 from tests.processes.agents.guests import Hosts, libvirts
 from tests.processes.agents.shared_disk_pair import FIRST
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 RESUMER = Path("/usr/lib/libvirt/libvirt-guests.sh")
 UNITS = Path(__file__).resolve().parents[3] / "systemd"

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from tests.processes.agents.disks import disk
 from tests.processes.agents.shared_disk_pair import FIRST, SECOND, Shelter, shelter
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 pytestmark = [
     pytest.mark.lab,

@@ -10,7 +10,7 @@ import pytest
 from tests.processes.agents import small_guest
 from tests.processes.agents.guests import Hosts, libvirts
 from tests.processes.agents.shared_disk_pair import FIRST, SECOND
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.wire.agent_calls import DEADLINE_VARIABLE
 

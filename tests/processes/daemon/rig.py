@@ -13,10 +13,10 @@ from functools import partial
 from pathlib import Path
 
 from tests.contract.agents.power_socket import PowerSocket, power_socket
-from tests.daemon_calls import ask
-from tests.lab_logs import report_log_files
 from tests.processes.daemon.marked_processes import is_alive, kill_marked, marked
-from tests.waiting import eventually
+from tests.support.daemon_calls import ask
+from tests.support.lab_logs import report_log_files
+from tests.support.waiting import eventually
 
 from standfast.wire.control.protocol import (
     Answer,

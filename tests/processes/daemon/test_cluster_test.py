@@ -6,7 +6,7 @@ import subprocess
 import pytest
 from tests.processes.daemon.rig import rig
 from tests.processes.daemon.test_service_commands import FAIL_ON_REQUEST, STANDFAST, run
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.timeout(600)
 

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from tests.processes.daemon.marked_processes import is_alive
 from tests.processes.daemon.rig import rig
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.ids import ServiceName
 from standfast.wire.control.config import UpdateConfig

@@ -7,7 +7,7 @@ import subprocess
 
 import pytest
 from tests.processes.daemon.rig import rig
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.command_line.dispatch import dispatch_command
 

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 from tests.processes.daemon.rig import Node, Rig, rig
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.alerting.status_problems import assess_status
 from standfast.boot.cluster_conf_nodes import read_configuration, write_configuration

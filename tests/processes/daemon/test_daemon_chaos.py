@@ -7,7 +7,7 @@ import time
 
 import pytest
 from tests.processes.daemon.rig import Node, Rig, rig
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.engine.local.sequencer import TOKEN_MS
 

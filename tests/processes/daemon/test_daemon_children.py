@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from tests.processes.daemon.marked_processes import children_of
 from tests.processes.daemon.rig import Node, Rig, rig
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.lab
 

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 import pytest
 from tests.processes.daemon.rig import TOKEN_MS, WAIT_S_MAX, Node, Rig, rig
 from tests.processes.lab.test_lab_end import can_run
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.engine.local import link_faults
 from standfast.ids import NodeId

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 from tests.processes.daemon.rig import Node, Rig, rig
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.ids import ServiceName
 from standfast.wire.control.config import (

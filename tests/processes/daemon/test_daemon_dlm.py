@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 from tests.processes.daemon.rig import WAIT_S_MAX, Node, rig
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.ids import NodeId
 from standfast.wire.control.fencing import ConfirmFenced

@@ -7,7 +7,7 @@ from contextlib import suppress
 import pytest
 from tests.processes.daemon.marked_processes import is_alive
 from tests.processes.daemon.rig import WAIT_S_MAX, Node, rig
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.node.daemon.exit_reason import ExitStatus
 from standfast.wire.control.protocol import Acknowledged, Failure, LeaveCluster, OperateService

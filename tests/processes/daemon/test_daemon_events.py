@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 from tests.processes.daemon.rig import Rig, rig
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.lab
 

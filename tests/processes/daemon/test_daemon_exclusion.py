@@ -5,7 +5,7 @@ import os
 import pytest
 from tests.processes.daemon.rig import rig
 from tests.processes.daemon.test_service_command import run_rg_test
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.ids import ServiceName
 from standfast.wire.control.config import UpdateConfig, Updated

@@ -4,9 +4,9 @@ import os
 from pathlib import Path
 
 import pytest
-from tests.plugs import Plugs
 from tests.processes.daemon.rig import Node, Rig, rig
-from tests.waiting import eventually
+from tests.support.fake_power_switch import Plugs
+from tests.support.waiting import eventually
 
 from standfast.node.files.record_reader import RecordReader
 from standfast.wire.control.fencing import CheckFencing, Fenced, FenceNode, FenceReport, GetFencing, Proof

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from tests.processes.daemon.marked_processes import is_alive
 from tests.processes.daemon.rig import TOKEN_MS, Rig, rig
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.engine.local import link_faults
 from standfast.ids import NodeId

@@ -6,7 +6,7 @@ import subprocess
 import pytest
 from tests.processes.daemon.rig import Node, Rig, rig
 from tests.processes.daemon.test_daemon_plan import run
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.wire.control.protocol import ServiceStatus
 

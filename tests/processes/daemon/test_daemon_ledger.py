@@ -6,7 +6,7 @@ from itertools import chain
 
 import pytest
 from tests.processes.daemon.rig import TOKEN_MS, Node, rig
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.wire.control.protocol import OperateService
 from standfast.wire.ledger import GAP_FILE, LedgerLine, merge_log_lines, read_lines

@@ -13,7 +13,7 @@ import pytest
 from tests.processes.daemon.lock_clusters import connect, flood_with_locks, start_cluster, take_token
 from tests.processes.daemon.marked_processes import is_alive
 from tests.processes.daemon.rig import WAIT_S_MAX, Node
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.client import ClientError, LockLostError, LockTimeoutError
 from standfast.cluster.locks.manager import CLAIMS_MAX

@@ -4,7 +4,7 @@ import subprocess
 
 import pytest
 from tests.processes.daemon.rig import WAIT_S_MAX, Rig, rig
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.cluster.reconcile import INITIALIZE_BATCH_SIZE
 from standfast.wire.control.config import UpdateConfig, Updated

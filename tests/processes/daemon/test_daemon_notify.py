@@ -8,7 +8,7 @@ from contextlib import contextmanager
 
 import pytest
 from tests.processes.daemon.rig import WAIT_S_MAX, Node, Rig, rig
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.ids import ServiceName
 from standfast.node.daemon.exit_reason import ExitStatus

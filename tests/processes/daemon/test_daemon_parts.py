@@ -7,7 +7,7 @@ import signal
 import pytest
 from tests.processes.daemon.marked_processes import children_of
 from tests.processes.daemon.rig import Node, Rig, rig
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.ids import ServiceName
 from standfast.node.tests.undying import undying

@@ -3,10 +3,10 @@
 from pathlib import Path
 
 import pytest
-from tests.plugs import Plugs
 from tests.processes.daemon.rig import rig
 from tests.processes.daemon.test_daemon_boot_server import run
-from tests.waiting import eventually
+from tests.support.fake_power_switch import Plugs
+from tests.support.waiting import eventually
 
 
 @pytest.mark.parametrize("ending", ["restart", "crash", "power failure"])

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from tests.processes.daemon.marked_processes import is_alive
 from tests.processes.daemon.rig import Node, Rig, rig
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.wire.control.config import UpdateConfig, Updated
 from standfast.wire.paths import paths_under

@@ -9,7 +9,7 @@ from contextlib import suppress
 
 import pytest
 from tests.processes.daemon.rig import rig
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.command_line.dispatch import dispatch_command
 from standfast.ids import ServiceName

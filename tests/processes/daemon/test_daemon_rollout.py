@@ -9,7 +9,7 @@ from collections.abc import Iterator
 
 import pytest
 from tests.processes.daemon.rig import Node, Rig, rig
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.wire.control.protocol import DrainNode, LeaveCluster, OperateService
 from standfast.wire.operations import Operation

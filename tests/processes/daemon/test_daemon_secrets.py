@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 from tests.processes.daemon.rig import rig
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.wire.control.daemon import GetDaemon
 from standfast.wire.control.protocol import GetHistory, GetStatus, encode_answer

@@ -5,7 +5,7 @@ import time
 import pytest
 from tests.processes.daemon.marked_processes import is_alive
 from tests.processes.daemon.rig import Rig, rig
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.ids import ServiceName
 from standfast.linux.control_client import send_daemon_request

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 from tests.processes.daemon.rig import Node, rig
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.ids import ServiceName
 from standfast.node.control.control_socket import BUFFERED_BYTES_MAX

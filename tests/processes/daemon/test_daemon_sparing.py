@@ -8,7 +8,7 @@ from collections.abc import Iterator
 import pytest
 from tests.processes.daemon.rig import Node, Rig, rig
 from tests.processes.daemon.test_daemon_rollout import STANDFAST
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.cli.membership import reboot
 from standfast.wire.control.protocol import DrainNode, LockServices, OperatePermanently, OperateService

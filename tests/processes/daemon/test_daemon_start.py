@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 from tests.processes.daemon.rig import Node, Rig, rig
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.node.daemon.exit_reason import ExitStatus
 from standfast.wire.control.config import Changes, GetChanges, UpdateConfig, UpdateRejected

@@ -11,10 +11,10 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 import pytest
-from tests.lab_logs import report_lab_logs
 from tests.processes.daemon.rig import WAIT_S_MAX
 from tests.processes.daemon.small_systemd import READY
-from tests.waiting import eventually
+from tests.support.lab_logs import report_lab_logs
+from tests.support.waiting import eventually
 
 from standfast.lab import isolation
 from standfast.lab.client_protocol import DaemonAction

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 from tests.processes.daemon.rig import TOKEN_MS, WAIT_S_MAX, Node, Rig, rig
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.wire.control.config import UpdateConfig, Updated, UpdateRejected
 

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 import pytest
 from tests.processes.daemon.marked_processes import is_alive
 from tests.processes.daemon.rig import Node, Rig, rig
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.node.daemon.exit_reason import ExitStatus
 from standfast.wire.control.config import UpdateConfig, Updated

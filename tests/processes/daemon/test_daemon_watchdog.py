@@ -12,7 +12,7 @@ from tests.processes.daemon.hardware import Hardware
 from tests.processes.daemon.marked_processes import is_alive
 from tests.processes.daemon.rig import Node, Rig, rig
 from tests.processes.daemon.test_daemon_start import start_and_fail
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.engine.local import link_faults
 from standfast.engine.local.sequencer import TOKEN_MS

@@ -7,7 +7,7 @@ from functools import partial
 
 import pytest
 from tests.processes.daemon.rig import Node, rig
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.cli.ledger.query_context import QueryContext
 from standfast.command_line.dispatch import dispatch_command

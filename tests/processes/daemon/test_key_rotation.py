@@ -6,7 +6,7 @@ import shlex
 import pytest
 from tests.processes.daemon.rig import rig
 from tests.processes.daemon.test_service_commands import STANDFAST, run
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.wire.control.maintenance import ChangeMaintenance, MaintenanceAction
 

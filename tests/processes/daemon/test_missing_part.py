@@ -6,7 +6,7 @@ import pytest
 from tests.processes.daemon.rig import rig
 from tests.processes.daemon.test_daemon_config import update
 from tests.processes.daemon.test_daemon_why import told
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.ids import ServiceName
 from standfast.wire.control.config import Updated, UpdateRejected

@@ -6,7 +6,7 @@ from io import StringIO
 import pytest
 from tests.processes.daemon.rig import Node, rig
 from tests.processes.daemon.test_daemon_parts import die, two_parts
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.command_line.dispatch import dispatch_command
 from standfast.wire.control.protocol import LockServices, Status

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 from tests.processes.daemon.rig import rig
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.ids import ServiceName
 from standfast.node.services.restart_backoff import EVENT, compute_backoff_s

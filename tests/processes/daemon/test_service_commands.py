@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 from tests.processes.daemon.rig import rig
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.timeout(600)
 

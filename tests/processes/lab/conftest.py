@@ -11,8 +11,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from tests.lab_logs import report_lab_logs
-from tests.waiting import eventually
+from tests.support.lab_logs import report_lab_logs
+from tests.support.waiting import eventually
 
 from standfast.lab import channel, isolation
 from standfast.lab.cluster import Lab, LabOptions

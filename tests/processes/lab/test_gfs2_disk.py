@@ -5,8 +5,8 @@ import os
 import subprocess
 
 import pytest
-from tests.shared_disks import needs_shared_disks
-from tests.waiting import eventually
+from tests.support.shared_disks import needs_shared_disks
+from tests.support.waiting import eventually
 
 from standfast.cli.storage.create import DATA_MIB_MIN
 from standfast.lab.shared_disk import SharedDisk

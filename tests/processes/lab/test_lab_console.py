@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 from tests.console.browser import Browser, signed_in
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.lab
 

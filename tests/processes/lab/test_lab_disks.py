@@ -10,8 +10,8 @@ from contextlib import suppress
 from pathlib import Path
 
 import pytest
-from tests.shared_disks import has_pending_io, needs_shared_disks
-from tests.waiting import eventually
+from tests.support.shared_disks import has_pending_io, needs_shared_disks
+from tests.support.waiting import eventually
 
 from standfast.errors import StandfastError
 from standfast.lab.client_protocol import DiskState

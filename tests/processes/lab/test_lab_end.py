@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from msgspec import structs
 from tests.processes.lab.conftest import MARKER, inner_supervisor, parent_of, processes_with, wanted
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.errors import StandfastError, UnreachableError
 from standfast.lab import starting

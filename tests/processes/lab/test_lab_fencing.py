@@ -3,7 +3,7 @@
 import threading
 
 import pytest
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.engine.local import link_faults
 from standfast.lab.cluster import Lab

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 from tests.processes.lab.conftest import MARKER, inner_supervisor, parent_of, processes_with, state_of, wanted
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.errors import StandfastError
 from standfast.lab.client_protocol import DaemonAction, MachineStatus, PowerState

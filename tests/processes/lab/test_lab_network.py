@@ -4,7 +4,7 @@ import time
 
 import pytest
 from tests.processes.lab.test_lab_machines import fetch
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.lab.address_ownership import Verdict, check_single_owner, list_ownership_periods
 from standfast.lab.cluster import Lab

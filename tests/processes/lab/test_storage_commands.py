@@ -6,9 +6,9 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from tests.lab_logs import report_lab_logs
-from tests.shared_disks import needs_shared_disks
-from tests.waiting import eventually
+from tests.support.lab_logs import report_lab_logs
+from tests.support.shared_disks import needs_shared_disks
+from tests.support.waiting import eventually
 
 from standfast.lab.client_protocol import DiskState
 from standfast.lab.cluster import Lab, LabOptions

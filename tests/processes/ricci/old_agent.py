@@ -9,7 +9,7 @@ from pathlib import Path
 
 from tests.processes.daemon.rig import Node
 from tests.processes.ricci.old_client import OldClient
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 
 class OldAgent:

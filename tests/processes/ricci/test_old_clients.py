@@ -15,7 +15,7 @@ from tests.monitoring.watchers import snmpd
 from tests.processes.daemon.rig import Node, rig
 from tests.processes.ricci.old_agent import OldAgent, old_agent
 from tests.processes.ricci.old_client import DECLARATION, OldClient, request, variable
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.lab
 

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 from tests.processes.daemon.rig import Node, rig
 from tests.processes.ricci.remote_console import ALL, Link, open_tls
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.ricci.server import STRANGERS_MAX
 from standfast.wire.control.protocol import Acknowledged, Failure

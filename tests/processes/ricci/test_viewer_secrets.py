@@ -5,7 +5,7 @@ from collections.abc import Iterator, Sequence
 
 import pytest
 from tests.processes.daemon.rig import Node, Rig, rig
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.command_line.declaration import load_command
 from standfast.command_line.remote_table import REMOTE_FORMS

@@ -107,14 +107,6 @@ def make_change(
     return build_change_result(args, change)
 
 
-def prepare_change(
-    args: Invocation, old: Document, edit: Edit, refused_codes: Collection[str]
-) -> tuple[str, ChangeResult]:
-    """Return the validated text of the next version, and the result that applying it would have."""
-    change = _build_operation(args, edit, refused_codes, None).validate(make_context(args), old)
-    return change.text, build_change_result(args, change)
-
-
 def read_config(args: Invocation, *, for_edit: bool = False) -> Document:
     """Return --file or the active configuration. `for_edit` refuses if the local cluster.conf has unapplied edits."""
     with _suggest_file_option(args):

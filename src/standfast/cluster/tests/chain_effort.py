@@ -1,6 +1,6 @@
 """What it costs one node until a chain of services runs, each of which waits for the one before."""
 
-from tests.effort import calls_in
+from tests.support.call_counts import calls_in
 
 from standfast.cluster import participant as core
 from standfast.cluster.tests.cluster_story import ClusterStory

@@ -36,7 +36,7 @@ Looks: `status N`, `clocks`.
 """
 
 from msgspec.structs import replace
-from tests.stories import words
+from tests.support.scenario_files import words
 
 from standfast.cluster.participant_events import CheckFailed, FenceAttemptEnded, PartStopped, RequestSubmitted
 from standfast.cluster.replication import replica as log

@@ -5,7 +5,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec.structs import replace
-from tests.values import values_of
+from tests.support.strategies import values_of
 
 from standfast.cluster import apply as folding
 from standfast.cluster import decide as policy

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 from msgspec import json
-from tests.stories import scenarios
+from tests.support.scenario_files import scenarios
 
 from standfast.cluster.state import digest
 from standfast.cluster.tests.cluster_story import ClusterStory

@@ -3,7 +3,7 @@
 from functools import partial
 
 import pytest
-from tests.effort import calls_in
+from tests.support.call_counts import calls_in
 
 from standfast.conf.checks.machine import MachineFacts
 from standfast.conf.load import load

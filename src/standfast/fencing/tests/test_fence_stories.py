@@ -11,7 +11,7 @@ Commands: `nodes 1 2:pdu1 ...` (node id and devices), `startup present=1,2 [dela
 from pathlib import Path
 
 import pytest
-from tests.stories import difference, scenarios, words
+from tests.support.scenario_files import difference, scenarios, words
 
 from standfast.conf.model import ClusterNode, FenceDaemon, FenceMethod, FenceStep
 from standfast.fencing import domain as fencing

@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import ExitStack
 from pathlib import Path
 
-from tests.awaited import written
+from tests.support.async_waits import written
 
 from standfast.conf.load import load
 from standfast.ids import ServiceName

@@ -6,7 +6,7 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 
 import pytest
-from tests import awaited
+from tests.support import async_waits
 
 from standfast.cluster.participant_events import CheckFailed, InventoryCompleted, NotifyEnded, WorkEnded
 from standfast.conf.load import load
@@ -14,7 +14,7 @@ from standfast.node.tests.test_runner_safety import open_host
 from standfast.services.clones.clone_plan import CloneAction, ClonePlan
 from standfast.services.work.tasks import NotifyCopy
 
-AGENT = Path(awaited.__file__).with_name("stateful_agent.sh")
+AGENT = Path(async_waits.__file__).with_name("stateful_agent.sh")
 COPY, PRIMARY = "copy:db@n", "primary2:db"
 SWITCHOVER = ClonePlan(active=("m", "n"), promoted=("m",), demote=("m",), promote=("n",))
 PRE_PROMOTE = NotifyCopy(service=COPY, action=CloneAction.PROMOTE, is_pre=True, plan=SWITCHOVER, key="k")
@@ -67,7 +67,7 @@ class Node:
         return [call for call in calls if call != "monitor"]
 
     async def read_meta(self, call):
-        lines = (await awaited.written(self.directory / f"r.{call}.env")).splitlines()
+        lines = (await async_waits.written(self.directory / f"r.{call}.env")).splitlines()
         return dict(line.removeprefix("OCF_RESKEY_CRM_meta_").split("=", 1) for line in lines)
 
 

@@ -7,8 +7,8 @@ from pathlib import Path
 from typing import TypeVar
 
 import pytest
-from tests.awaited import found_in
-from tests.plugs import Plugs
+from tests.support.async_waits import found_in
+from tests.support.fake_power_switch import Plugs
 
 from standfast.conf.load import load
 from standfast.conf.model import ClusterNode, FenceMethod, FenceStep

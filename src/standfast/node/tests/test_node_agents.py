@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import TypeVar
 
 import pytest
-from tests.awaited import written
+from tests.support.async_waits import written
 
 from standfast.linux.process_table import read_start_time
 from standfast.node.agents import output

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 from msgspec.structs import replace
-from tests.plugs import Plugs
+from tests.support.fake_power_switch import Plugs
 
 from standfast.cluster.participant_events import Event, FenceAttemptEnded
 from standfast.cluster.replication.initial_state import create_initial_state

@@ -10,7 +10,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import pytest
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.ids import BootId, ServiceName
 from standfast.node.daemon.exit_reason import ExitStatus

@@ -4,7 +4,7 @@ from functools import partial
 from pathlib import Path
 
 import pytest
-from tests.stories import difference, scenarios
+from tests.support.scenario_files import difference, scenarios
 
 from standfast.cluster.participant import Participant
 from standfast.cluster.tests.cluster_story import ClusterStory

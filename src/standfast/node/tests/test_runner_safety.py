@@ -5,7 +5,7 @@ import os
 from contextlib import asynccontextmanager
 
 import pytest
-from tests.awaited import written
+from tests.support.async_waits import written
 
 from standfast.conf.load import load
 from standfast.ids import BootId

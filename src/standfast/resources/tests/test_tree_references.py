@@ -1,6 +1,6 @@
 """References in a service to resources that are defined outside of it: what they take over, and when they are left out."""
 
-from tests.effort import lines_in
+from tests.support.call_counts import lines_in
 
 from standfast.resources.agent import Action
 from standfast.resources.resource import Finding, Independence, iter_subtree

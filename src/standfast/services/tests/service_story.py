@@ -20,7 +20,7 @@ the cluster; `stays vm:NAME` makes its migrations fail.
 from collections.abc import Callable
 
 from msgspec.structs import replace
-from tests.stories import words
+from tests.support.scenario_files import words
 
 from standfast.conf.model import FailoverDomain, Service
 from standfast.ids import NodeId, ServiceName

@@ -3,7 +3,7 @@
 from functools import partial
 
 from msgspec.structs import replace
-from tests.effort import calls_in
+from tests.support.call_counts import calls_in
 
 from standfast.conf.model import ResourceElement, Service
 from standfast.ids import NodeId, ServiceName

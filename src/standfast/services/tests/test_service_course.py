@@ -5,7 +5,7 @@ import pytest
 from hypothesis import assume, given
 from hypothesis import strategies as st
 from msgspec.structs import replace
-from tests.values import values_of
+from tests.support.strategies import values_of
 
 from standfast.ids import NodeId, ServiceName
 from standfast.services.state import transitions

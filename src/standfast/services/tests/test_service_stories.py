@@ -3,7 +3,7 @@
 from pathlib import Path
 
 import pytest
-from tests.stories import difference, scenarios
+from tests.support.scenario_files import difference, scenarios
 
 from standfast.services.tests.service_story import ServiceStory
 

@@ -1,5 +1,5 @@
 import pytest
-from tests.effort import calls_in
+from tests.support.call_counts import calls_in
 
 from standfast.conf.edit.diff import diff_configurations, diff_outlines
 from standfast.conf.syntax.parse import parse, read_outline

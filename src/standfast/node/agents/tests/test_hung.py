@@ -7,7 +7,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
-from tests.awaited import end_of, written
+from tests.support.async_waits import end_of, written
 
 from standfast.ids import ServiceName
 from standfast.linux.process_table import read_process_stat

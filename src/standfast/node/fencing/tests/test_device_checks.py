@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 from msgspec.structs import replace
-from tests.awaited import found_in
-from tests.plugs import Plugs
+from tests.support.async_waits import found_in
+from tests.support.fake_power_switch import Plugs
 
 from standfast.cluster.participant_events import DevicesChecked, Event
 from standfast.cluster.replication.initial_state import create_initial_state

@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 from standfast.node.daemon.health.shared_root_watch import SILENT_MS, SharedRootWatch
 from standfast.node.stall_detection import read_boottime_ms

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from standfast.cluster.state import PROTOCOL_VERSION
 
-ROOT = Path(__file__).parents[1]
+ROOT = Path(__file__).parents[2]
 COMMITS = {1: "24afcb7", 2: "2de0d760", 3: "580965e1"}
 """The commit of each release, by the protocol version that it speaks. Tests identify a release by that version."""
 

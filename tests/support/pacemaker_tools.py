@@ -1,7 +1,7 @@
 """Pacemaker's command-line tools, pcs and crmsh, for work on CIB files without a cluster.
 
 The Debian packages are unpacked into the virtual environment on first use. They are not installed, because
-other tests depend on the host not having Pacemaker. `python -m tests.pacemaker_tools` prints the directory
+other tests depend on the host not having Pacemaker. `python -m tests.support.pacemaker_tools` prints the directory
 of the programs. pcs and crmsh look for resource and fence agents on the host, which has them in the extended
 tier; for other agents, use `pcs --force`.
 """
