@@ -25,7 +25,12 @@ from standfast.wire.protocol_versions import CLONES_SINCE, PACKED_SINCE, POWER_P
 PROGRAM = "standfast version"
 FIRST = "0.1.0"
 FIRST_CONFIG_BYTES_MAX = 255 * 1024  # the file plus its parsed form, in one log entry
-LAST_VERSIONS = {1: (0, 1, 0), 2: (0, 1, 20261227, 63734), 3: (0, 1, 20261229, 15039)}  # by protocol
+LAST_VERSIONS = {  # by protocol
+    1: (0, 1, 0),
+    2: (0, 1, 20261227, 63734),
+    3: (0, 1, 20261229, 15039),
+    4: (0, 1, 20261231, 51437),
+}
 REFUSED = 3  # exit status; 1 could also mean that the program failed to start
 ANSWER_S_MAX = 10.0
 

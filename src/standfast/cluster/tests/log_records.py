@@ -17,6 +17,7 @@ RELEASED = {
     1: Path(__file__).with_name("released_records.json"),
     2: Path(__file__).with_name("released_records_2.json"),
     3: Path(__file__).with_name("released_records_3.json"),
+    4: Path(__file__).with_name("released_records_4.json"),
 }
 
 

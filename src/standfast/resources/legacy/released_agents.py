@@ -74,12 +74,17 @@ process: environment environment_file limits umask;
 service: on_fail;
 vm: hardrecovery on_fail;
 """
+_PROTOCOL_4 = """
+hook: after_start before_stop deadline name user;
+ip: arp_probe;
+postgresql-replica: seed_command seed_rate wal_directory;
+"""
 
 
 def list_released_attributes(protocol: int) -> dict[str, set[str]]:
     """Return the attributes of each built-in agent in the release with this protocol version."""
     known: dict[str, set[str]] = {}
-    for row in "".join((_PROTOCOL_1, _PROTOCOL_2, _PROTOCOL_3)[:protocol]).split(";")[:-1]:
+    for row in "".join((_PROTOCOL_1, _PROTOCOL_2, _PROTOCOL_3, _PROTOCOL_4)[:protocol]).split(";")[:-1]:
         kind, _, names = row.partition(":")
         known.setdefault(kind.strip(), set()).update(names.split())
     return known
