@@ -19,6 +19,7 @@ from standfast.cluster import proposal as cluster_proposal
 from standfast.cluster.attributes.facts import AttributesWritten, apply_attribute_writes
 from standfast.cluster.config import activation, staging
 from standfast.cluster.direct_requests import DIRECT_REQUESTS
+from standfast.cluster.fencing.distrusted_devices import apply_check_report, record_device_evidence
 from standfast.cluster.fencing.victim_last_report import describe_last_report
 from standfast.cluster.health_entries import HealthReported, LinksAndMountsReported
 from standfast.cluster.locks.facts import LockFact, apply_lock_fact
@@ -55,7 +56,6 @@ from standfast.cluster.store.store_replication import StorePersisted, apply_stor
 from standfast.cluster.store.stored_services import disables_on_failure
 from standfast.cluster.vote_requests import apply_vote_change
 from standfast.fencing import domain as fencing
-from standfast.fencing.device_checks import replace_check_report
 from standfast.fencing.device_failures import update_device_failures
 from standfast.fencing.domain import BeginFencing
 from standfast.fencing.requested_fencing import (
@@ -184,8 +184,7 @@ def apply_observation(state: ClusterState, observation: entries.Observation, sen
         case entries.ConfigStaged():
             return staging.apply_config_staged(state, fact, sender)
         case entries.FenceChecked():
-            reports = replace_check_report(state.fence.reports, replace(fact.report, by=sender))
-            return replace(state, fence=replace(state.fence, reports=reports))
+            return apply_check_report(state, fact.report, sender)
         case entries.ConfigWritten():
             return activation.apply_config_written(state, fact, sender)
         case HealthReported():
@@ -483,6 +482,7 @@ def _apply_operator_fence_request(
         state = replace(
             state, fence=_update_fence_device_failures(state, request.victim, request.asked_by, request.runs)
         )
+        state = record_device_evidence(state, request.evidence)
         return finish_request(finish_requested_fencing(state, request), request.id, Code.SUCCESS)
     return state
 

@@ -13,6 +13,7 @@ from standfast.cluster.replication.epoch import Epoch
 from standfast.cluster.replication.releases import encode_for_protocol
 from standfast.cluster.store.durable_store import Store
 from standfast.conf.model import Cluster, ClusterNode
+from standfast.fencing.device_trust import DeviceEvidence
 from standfast.fencing.domain import FenceDomain
 from standfast.ids import BootId, Incarnation, NodeId, ServiceName
 from standfast.membership.quorum import Ballot, is_durable_majority
@@ -162,6 +163,7 @@ class FencedRequest(Struct, frozen=True, tag=True, kw_only=True):
     runs: tuple[AgentRun, ...] = ()
     because: Reason = NO_REASON
     failed: bool = False
+    evidence: tuple[DeviceEvidence, ...] = ()
 
 
 class CheckRequest(Struct, frozen=True, tag=True, kw_only=True):

@@ -9,6 +9,7 @@ from msgspec import Struct
 from standfast.conf.fencing.fence_option_names import (
     ACTION_KEYS,
     SILENT_KEYS,
+    TIMEOUT_SUFFIXES,
     find_accepted_option_name,
     normalize_option_name,
 )
@@ -22,7 +23,6 @@ _TRUE = frozenset({"1", "yes", "on", "true"})
 _FALSE = frozenset({"0", "no", "off", "false"})
 # Assumed for an agent without metadata.
 _DEFAULT_TIMEOUTS = {"power_timeout": 20, "login_timeout": 5, "shell_timeout": 3}
-_TIMEOUT_SUFFIXES = ("timeout", "wait", "delay")  # of parameters that hold a waiting time
 
 
 class TranslatedArguments(Struct, frozen=True, kw_only=True):
@@ -99,7 +99,7 @@ def compute_agent_timeout_ms(arguments: Arguments, metadata: AgentMetadata | Non
     times = dict(_DEFAULT_TIMEOUTS)
     for parameter in () if metadata is None else metadata.parameters:
         name = normalize_option_name(parameter.name)
-        if name.endswith(_TIMEOUT_SUFFIXES):
+        if name.endswith(TIMEOUT_SUFFIXES):
             times[name] = _parse_seconds(parameter.default, times.get(name, 0))
     for key, value in arguments:
         name = (
@@ -107,7 +107,7 @@ def compute_agent_timeout_ms(arguments: Arguments, metadata: AgentMetadata | Non
             if metadata is None
             else find_accepted_option_name(key, times) or normalize_option_name(key)
         )
-        if name.endswith(_TIMEOUT_SUFFIXES):
+        if name.endswith(TIMEOUT_SUFFIXES):
             times[name] = _parse_seconds(value, times.get(name, 0))
     return min(RUN_S_MAX * 1000, max((RUN_S_MIN + sum(times.values())) * 1000, 3 * longest_ms))
 

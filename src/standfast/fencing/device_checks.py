@@ -1,6 +1,6 @@
 """Health checks of fence devices: scheduling, each node's latest report, and warnings.
 
-The results do not exclude devices: one that failed its check is still tried.
+A device that failed its check is still tried, unless it reported a running node as off (device_trust.py).
 """
 
 from collections.abc import Collection
@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from standfast.conf.model import Cluster, ClusterNode, FenceStep
 from standfast.conf.redact import redact_arguments
+from standfast.fencing.device_trust import DeviceEvidence
 from standfast.ids import NodeId
 from standfast.wire.control.fencing import FencePath, Proof
 
@@ -49,6 +50,7 @@ class CheckReport(Struct, frozen=True, kw_only=True):
     at_s: int
     joined_s: int = 0
     paths: tuple[FencePath, ...] = ()
+    evidence: tuple[DeviceEvidence, ...] = ()
 
 
 DeviceChange = tuple[NodeId, str, int]

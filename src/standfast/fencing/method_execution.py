@@ -7,12 +7,23 @@ from collections.abc import Callable, Collection, Generator
 
 from msgspec import Struct
 
+from standfast.conf.fencing.fence_effects import get_fence_effect
+from standfast.fencing.device_trust import (
+    DeviceEvidence,
+    EvidenceKind,
+    explain_distrusted_method,
+    find_distrust,
+    is_power_device,
+)
 from standfast.fencing.method import DeviceTask, MethodTasks
 from standfast.fencing.plug_identity import PlugMatch, get_configured_plugs, identify_plug_owner
 from standfast.wire.control.fencing import Result
 
 STATUS, LIST = "status", "list"
 IS_ON, IS_OFF = 0, 2  # what an agent's `status` returns
+ALREADY_OFF = "Success: Already OFF"  # what the fence-agents library prints if `off` had nothing to switch
+# Ends the text of a fencing. This is a stored format, from which the status derives a warning.
+MAY_BE_SUSPENDED = "; it was not started, because it was already off and may be suspended"
 
 
 class DeviceCommand(Struct, frozen=True, kw_only=True):
@@ -33,7 +44,7 @@ class DeviceResponse(Struct, frozen=True, kw_only=True):
 
 
 class MethodOutcome(Struct, frozen=True, kw_only=True):
-    """The result of a fence method. `reason` is "" if the victim is off; `extra` lists failures to restore power."""
+    """The result of a fence method. `reason` is "" if the victim is off; `extra` says why power was not restored."""
 
     reason: str = ""
     extra: str = ""
@@ -48,16 +59,36 @@ def execute_fence_method(
     others: Collection[str],
     tell: Callable[[DeviceTask, DeviceResponse], None],
     off: Callable[[], None],
+    *,
+    list_distrusted: Callable[[], Collection[DeviceEvidence]] = tuple,
 ) -> MethodExecution:
     """Fence a victim with one method, then restore its power. `tell` is called with the result of each task.
 
     `victim` and `others` are node names; a plug that the device labels with another node's name is not switched.
     `off` is called when the victim is off and power has yet to be restored, so that failover can begin immediately.
+    `list_distrusted` returns the current evidence against the victim's devices.
     """
-    for task in tasks.cuts:
-        reason = yield from _fence_with_device(task, victim, others, tell)
+    outdated = yield from _find_outdated_distrust(tasks, list_distrusted())
+
+    def list_evidence() -> list[DeviceEvidence]:
+        return [one for one in list_distrusted() if one not in outdated]
+
+    def check_trust() -> str:
+        reason = explain_distrusted_method(list_evidence(), (task.device for task in tasks.cuts))
         if reason:
-            return MethodOutcome(reason=reason)
+            task = next(task for task in tasks.cuts if is_power_device(task.device))
+            tell(task, DeviceResponse(reason=reason, result=Result.CONFIG_DEVICE))
+        return reason
+
+    if reason := check_trust():
+        return MethodOutcome(reason=reason)
+    outputs: list[tuple[DeviceTask, str]] = []
+    for task in tasks.cuts:
+        answer = yield from _fence_with_device(task, victim, others)
+        tell(task, answer)
+        if answer.reason:
+            return MethodOutcome(reason=answer.reason)
+        outputs.append((task, answer.output))
     # A device that was switched off earlier may have come back on, automatically or manually.
     for task in tasks.cuts[:-1]:
         if task.confirm:
@@ -65,16 +96,47 @@ def execute_fence_method(
             if reason:
                 tell(task, DeviceResponse(reason=reason, result=Result.AGENT))
                 return MethodOutcome(reason=reason)
-    if tasks.restores:
+    if reason := check_trust():  # a check may have reported in the meantime
+        return MethodOutcome(reason=reason)
+    if any(_may_be_suspended(task, output, list_evidence()) for task, output in outputs):
+        return MethodOutcome(extra=MAY_BE_SUSPENDED)
+    restores = select_restores(tasks, list_evidence())
+    if restores:
         off()
     late: list[str] = []
-    for task in tasks.restores:
+    for task in restores:
         answer = yield DeviceCommand(task=task, action=task.action)
         tell(task, answer)
         late.append(answer.reason)
     return MethodOutcome(
         extra="".join(f"; but it could not be powered on again: {reason}" for reason in late if reason)
     )
+
+
+def select_restores(tasks: MethodTasks, distrusted: Collection[DeviceEvidence]) -> list[DeviceTask]:
+    """Return the tasks that restore power. What was off while the node ran stays off: it may be a copy of the guest."""
+    unused = [one for one in distrusted if one.kind is EvidenceKind.REPORTS_OFF]
+    return [task for task in tasks.restores if find_distrust(unused, task.device) is None]
+
+
+def _may_be_suspended(task: DeviceTask, output: str, distrusted: Collection[DeviceEvidence]) -> bool:
+    """Return True if the agent found the victim off, and cannot tell that from a suspended guest."""
+    is_victim = find_distrust(distrusted, task.device) is None
+    return is_victim and get_fence_effect(task.device).may_resume and ALREADY_OFF in output
+
+
+def _find_outdated_distrust(
+    tasks: MethodTasks, distrusted: Collection[DeviceEvidence]
+) -> Generator[DeviceCommand, DeviceResponse, list[DeviceEvidence]]:
+    """Query the devices that were off at their last check, and return the evidence against those that are on again."""
+    outdated = []
+    for task in tasks.cuts:
+        evidence = find_distrust(distrusted, task.device)
+        if task.confirm and evidence is not None and evidence.kind is EvidenceKind.REPORTS_OFF:
+            answer = yield DeviceCommand(task=task, action=STATUS)
+            if answer.exit_code == IS_ON:
+                outdated.append(evidence)
+    return outdated
 
 
 def describe_plug_mismatch(task: DeviceTask, plugs: tuple[str, ...], name: str, victim: str) -> str:
@@ -86,19 +148,17 @@ def describe_plug_mismatch(task: DeviceTask, plugs: tuple[str, ...], name: str, 
 
 
 def _fence_with_device(
-    task: DeviceTask, victim: str, others: Collection[str], tell: Callable[[DeviceTask, DeviceResponse], None]
-) -> Generator[DeviceCommand, DeviceResponse, str]:
+    task: DeviceTask, victim: str, others: Collection[str]
+) -> Generator[DeviceCommand, DeviceResponse, DeviceResponse]:
     reason = yield from _check_plug_owner(task, victim, others)
     if reason:
-        tell(task, DeviceResponse(reason=reason, result=Result.CONFIG_DEVICE))
-        return reason
+        return DeviceResponse(reason=reason, result=Result.CONFIG_DEVICE)
     answer = yield DeviceCommand(task=task, action=task.action)
     if not answer.reason and task.confirm:
         still = yield from _verify_off(task)
         if still:
             answer = DeviceResponse(reason=still, result=Result.AGENT, ms=answer.ms)
-    tell(task, answer)
-    return answer.reason
+    return answer
 
 
 def _verify_off(task: DeviceTask) -> Generator[DeviceCommand, DeviceResponse, str]:

@@ -134,6 +134,7 @@ def _run_drill(args: Invocation, ask: DaemonRequestSender, sleep: Sleep = pause)
         out.write("Aborted.\n")
         return 1
     before = _find_last_fencing(_fetch_report(ask, fencing.GetFencing()), node)
+    print(f"{PROGRAM}: fencing {node}, and waiting for it to go down", file=args.err, flush=True)
     answer = ask(fencing.FenceNode(nodename=node, drill=True))
     if not isinstance(answer, fencing.Fenced):
         raise FenceRefusedError(describe_unexpected_response(answer))

@@ -7,6 +7,7 @@ from standfast.cluster.explanation.status_warnings import (
     list_unresolved_device_failures,
 )
 from standfast.cluster.explanation.victim_text import describe_victim
+from standfast.cluster.fencing.distrusted_devices import list_check_reports
 from standfast.cluster.fencing.power_probe import build_probe_reports
 from standfast.cluster.participant import Participant
 from standfast.cluster.replication.replica import get_coordinator, has_epoch_begun
@@ -14,7 +15,6 @@ from standfast.cluster.state import ClusterState, MemberStatus
 from standfast.conf.fencing.fence_option_names import GIVES_BACK
 from standfast.fencing.device_checks import (
     CheckReport,
-    filter_current_reports,
     has_only_bmc_fencing,
     is_report_complete,
 )
@@ -67,7 +67,7 @@ def build_fence_report(node: Participant, history: tuple[FenceRecord, ...], time
         for v in fence.victims
     )
     members = _list_online_members(node, state)
-    reports = filter_current_reports(state.config.nodes, members, fence.reports, fence.device_changes)
+    reports = list_check_reports(state, members)
     checked = {
         report.by
         for report in reports

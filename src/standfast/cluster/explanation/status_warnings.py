@@ -10,11 +10,13 @@ from standfast.alerting.problem_builder import build_remark_problem, build_warni
 from standfast.alerting.service_problems import build_unstable_service_problem
 from standfast.cluster.explanation.service_cause import convert_reason_to_cause
 from standfast.cluster.explanation.service_reason import describe_handover_wait
+from standfast.cluster.fencing.distrusted_devices import list_distrusted_devices
 from standfast.cluster.health_entries import Remark
 from standfast.cluster.participant import Participant
 from standfast.cluster.replication.replica import Session
 from standfast.cluster.rollout.rollout_state import list_rollout_warnings
 from standfast.cluster.state import ClusterState
+from standfast.cluster.store.durable_store import FENCED, get_record
 from standfast.conf.checks.resource_conflicts import find_resource_conflicts
 from standfast.conf.fencing.fence_agent_quirks import MANUAL, agent_name
 from standfast.conf.instances import get_configured_name
@@ -22,6 +24,7 @@ from standfast.conf.model import Cluster
 from standfast.conf.resource_identity import describe_exclusive_identifier
 from standfast.fencing.device_checks import CheckReport, describe_failing_devices
 from standfast.fencing.device_failures import DeviceFailure, find_unresolved_failures
+from standfast.fencing.method_execution import MAY_BE_SUSPENDED
 from standfast.ids import NodeId, ServiceName
 from standfast.services.identity_cache import cache_by_identity
 from standfast.services.state.record import ServiceState
@@ -93,6 +96,7 @@ def list_status_warnings(
     problems = (
         *_list_handover_wait_warnings(state),
         *_list_conflict_warnings(state.config),
+        *_list_suspended_guest_warnings(state),
         *_list_store_and_peer_warnings(state, session.me.nodeid),
         *(
             build_warning("", warning, topic="disks", page="storage", kind=ProblemKind.STORAGE)
@@ -116,12 +120,25 @@ def get_node_releases(session: Session) -> dict[NodeId, str]:
 
 
 def list_device_problems(state: ClusterState, reports: tuple[CheckReport, ...], time_s: int) -> list[Problem]:
-    """Return a problem for each fence device that has failed its check or a real fencing."""
+    """Return a problem for each fence device that has failed its check or a real fencing, or is distrusted."""
     checks = describe_failing_devices(state.config.nodes, reports).items()
+    shown = {(node, device, said) for (node, _, device, said), _ in checks}
     return [
         *(
             build_device_problem(node, device, "check failed", said, text)
             for (node, _, device, said), text in checks
+        ),
+        *(
+            build_device_problem(
+                node.name,
+                one.device,
+                "not trusted",
+                one.text,
+                f'fence device "{one.device}" is not trusted for {node.name}: {one.text}',
+            )
+            for node in state.config.nodes
+            for one in list_distrusted_devices(state, node.nodeid)
+            if (node.name, one.device, one.text) not in shown
         ),
         *_list_failed_fencings(state, time_s),
     ]
@@ -165,6 +182,21 @@ def _list_failed_fencings(state: ClusterState, time_s: int) -> Iterator[Problem]
                 name, failure.device, f"failed to fence {name}", failure.said, text
             )
             yield replace(problem, since_s=failure.at_s)
+
+
+def _list_suspended_guest_warnings(state: ClusterState) -> Iterator[Problem]:
+    """Yield a warning for each fenced guest that may only be suspended, until it has rejoined."""
+    for nodeid, done in {one.nodeid: one for one in state.fence.history}.items():
+        if (
+            done.text.endswith(MAY_BE_SUSPENDED)
+            and state.node(nodeid)
+            and get_record(state.store, FENCED, str(nodeid)).value
+        ):
+            warning = WarningFields(
+                "it was already off when it was fenced, and may be suspended with its services",
+                "do not resume it: power it off on its hypervisor, discard any saved state, and start it",
+            )
+            yield build_warning(state.name_of(nodeid), warning, topic="suspended")
 
 
 @cache_by_identity

@@ -8,6 +8,7 @@ from standfast.cluster.entry import (
 )
 from standfast.cluster.node_work import NodeWork
 from standfast.cluster.reconciliation import Reconciliation
+from standfast.cluster.replication.releases import reset_newer_protocol_fields
 from standfast.cluster.state import ClusterState
 from standfast.fencing import domain as fencing
 from standfast.fencing.results import is_late_result_expected
@@ -26,7 +27,9 @@ def reconcile_fencing(step: Reconciliation) -> None:
     if own_work.attempts or own_work.fenced:
         step.facts += _list_fence_results(state, me, own_work)
     if own_work.checked is not None and own_work.checked not in state.fence.reports:
-        step.facts.append(FenceChecked(report=own_work.checked))
+        report = reset_newer_protocol_fields(own_work.checked, state.protocol)
+        if report not in state.fence.reports:
+            step.facts.append(FenceChecked(report=report))
 
 
 def _list_fence_results(state: ClusterState, me: NodeId, own_work: NodeWork) -> Iterator[FenceResult]:

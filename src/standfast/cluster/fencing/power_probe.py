@@ -2,9 +2,9 @@
 
 from collections.abc import Collection
 
+from standfast.cluster.fencing.distrusted_devices import list_check_reports
 from standfast.cluster.state import ClusterState
 from standfast.conf.model import ClusterNode
-from standfast.fencing.device_checks import filter_current_reports
 from standfast.fencing.power_probe import ProbePlan, choose_probing_node, plan_power_probe
 from standfast.ids import NodeId
 from standfast.wire.control.fencing import ProbeReport
@@ -34,7 +34,5 @@ def build_probe_reports(state: ClusterState, members: Collection[NodeId]) -> tup
 
 
 def _plan_from_checks(state: ClusterState, node: ClusterNode, by: NodeId) -> ProbePlan:
-    reports = filter_current_reports(
-        state.config.nodes, (by,), state.fence.reports, state.fence.device_changes
-    )
+    reports = list_check_reports(state, (by,))
     return plan_power_probe(node, (path for report in reports for path in report.paths))

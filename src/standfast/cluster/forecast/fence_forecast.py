@@ -7,12 +7,14 @@ from collections.abc import Collection
 
 from msgspec import Struct
 
+from standfast.cluster.fencing.distrusted_devices import list_distrusted_devices
 from standfast.cluster.state import ClusterState
 from standfast.conf.fencing.fence_agent_quirks import MANUAL, agent_name
 from standfast.conf.fencing.self_fencing import count_required_writes, find_plan, is_self_fencing
 from standfast.conf.model import FenceMethod
 from standfast.fencing.device_checks import filter_current_reports
 from standfast.fencing.device_failures import find_unresolved_failures
+from standfast.fencing.device_trust import explain_distrusted_method
 from standfast.fencing.watchdog_wait import AGENT as WATCHDOG
 from standfast.fencing.watchdog_wait import compute_watchdog_wait_s
 from standfast.ids import NodeId
@@ -58,6 +60,10 @@ def _find_method_obstacle(
             return f"an operator must power it off and confirm with: standfast fence confirm {state.name_of(victim)}"
         if is_self_fencing(step) and by and all(_lacks_fence_disks(state, victim, nodeid) for nodeid in by):
             return f'too few disks of device "{step.device}" are working'
+    distrusted = list_distrusted_devices(state, victim)
+    if reason := explain_distrusted_method(distrusted, method.steps):
+        return reason
+    dead_supplies = {(one.device, one.text) for one in distrusted}
     devices = {step.device for step in method.steps}
     for failure in find_unresolved_failures(
         state.fence.device_failures, state.config.nodes, state.fence.reports
@@ -72,7 +78,9 @@ def _find_method_obstacle(
             for report in reports
             if report.by == nodeid
             for path in report.paths
-            if (path.victim, path.method) == (victim, method.name) and path.proof is Proof.FAILED
+            if (path.victim, path.method) == (victim, method.name)
+            and path.proof is Proof.FAILED
+            and (path.device, path.text) not in dead_supplies
         ]
         if not failing:
             return ""

@@ -129,6 +129,8 @@ FIELDS_SINCE: dict[str, int] = {
     "Stuck.agent_failure": 4,
     "Reduced.agent_failure": 4,
     "Repaired.agent_failure": 4,
+    "CheckReport.evidence": 5,
+    "FencedRequest.evidence": 5,
 }
 """The version that added a field to an existing record, by the encoded names of both. Each such field has a default."""
 
@@ -236,6 +238,8 @@ KINDS_SINCE: dict[str, int] = {
     "ReplicaCondition": 4,
     "AgentFailure": 4,
     "Operation.confirm-stopped": 4,
+    "DeviceEvidence": 5,
+    "EvidenceKind": 5,
 }
 """The version that added a record type, an enumeration or one of its values ("ServiceState.paused").
 

@@ -32,6 +32,7 @@ UNVERIFIED = "unverified"  # by "CLONE NODEID": YES if that node may once have h
 ROLLOUT = "rollout"  # JSON of the last rollout
 TOKENS = "tokens"  # the number of the last block of fencing tokens
 FENCED = "fenced"  # by node id: JSON of its last Fencing, until it is online again
+DISTRUST = "distrust"  # by "NODEID TARGET": JSON of the DeviceEvidence against a fence device
 FIELDS = "fields"  # by service name: JSON of the stored fields of its ServiceRecord
 MEMBER = "member"  # by node id: the boot ID with which it is online, or LOST until it has been fenced
 HANDOVERS = "handovers"  # JSON of stored_handovers.HandoverVersions

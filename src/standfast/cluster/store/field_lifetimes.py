@@ -183,7 +183,8 @@ LIFETIMES: Mapping[str, Mapping[str, Lifetime]] = {
     },
     "AgentRun": _declare(_DISPLAY, "method step device agent action result said ms"),
     "Cut": _declare(_REQUEST, "nodeid incarnation by because drill until_ms heard text runs"),
-    "CheckReport": _declare(_REPORT, "by round version at_s joined_s paths"),
+    "CheckReport": _declare(_REPORT, "by round version at_s joined_s paths evidence"),
+    "DeviceEvidence": _declare(STORED, "nodeid device target kind text"),
     "FencePath": _declare(_REPORT, "victim method device agent proof text ms"),
     "DeviceFailure": _declare(_DISPLAY, "nodeid device times by at_s round said"),
     **{

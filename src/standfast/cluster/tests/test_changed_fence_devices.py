@@ -3,10 +3,13 @@
 from msgspec.structs import replace
 
 from standfast.cluster.explanation.fence_status import build_fence_report
+from standfast.cluster.fencing.distrusted_devices import list_distrusted_devices, record_device_evidence
+from standfast.cluster.forecast.fence_forecast import forecast_fencing
 from standfast.cluster.participant_events import DevicesChecked, RequestSubmitted
 from standfast.cluster.state import ConfigRequest
 from standfast.cluster.tests.constrained_cluster import ConstrainedCluster
 from standfast.fencing.device_checks import CheckReport
+from standfast.fencing.device_trust import EvidenceKind, build_evidence
 from standfast.wire.control.fencing import FencePath, Proof
 
 
@@ -61,3 +64,38 @@ def test_failed_check_of_earlier_parameters_raises_no_warning() -> None:
     change_device_of_node3(cluster)
     (alarm,) = get_report(cluster).alarms
     assert alarm.endswith("fencing node2 may fail")
+
+
+def report_evidence(cluster, kind):
+    evidence = build_evidence(3, cluster.state.config.nodes[2].methods[0].steps[0], kind, "wrong")
+    report = CheckReport(by=1, round=0, version=1, at_s=0, evidence=(evidence,))
+    cluster.world.feed(cluster.world.machines[1], DevicesChecked(report))
+    cluster.tell("settle")
+    return list_distrusted_devices(cluster.state, 3)
+
+
+def test_distrust_outlasts_later_reports_and_ends_with_a_correction() -> None:
+    cluster = ConstrainedCluster()
+    report_evidence(cluster, EvidenceKind.REPORTS_OFF)
+    assert get_report(cluster).alarms == ('fence device "pdu" is not trusted for node3: wrong',)
+    report_check(cluster, 1)
+    assert [one.path.proof for one in get_report(cluster).paths] == [Proof.PROVEN, Proof.FAILED]
+    assert forecast_fencing(cluster.state, 3, (2,)).ms is None
+    change_device_of_node3(cluster)
+    assert get_report(cluster).alarms == ()
+
+
+def test_each_kind_of_distrust_ends_only_with_its_own_counterevidence() -> None:
+    cluster = ConstrainedCluster()
+    assert report_evidence(cluster, EvidenceKind.REPORTS_OFF)
+    assert report_evidence(cluster, EvidenceKind.RIGHT_MACHINE)
+    assert not report_evidence(cluster, EvidenceKind.REPORTS_ON)
+    assert report_evidence(cluster, EvidenceKind.WRONG_MACHINE)
+    assert report_evidence(cluster, EvidenceKind.REPORTS_ON)
+    assert not report_evidence(cluster, EvidenceKind.RIGHT_MACHINE)
+
+
+def test_evidence_is_not_stored_with_a_member_of_an_earlier_release() -> None:
+    cluster = ConstrainedCluster()
+    mixed = replace(cluster.state, protocol=4)
+    assert record_device_evidence(mixed, report_evidence(cluster, EvidenceKind.REPORTS_OFF)) == mixed

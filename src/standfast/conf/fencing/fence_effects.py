@@ -33,6 +33,7 @@ class FenceEffect(Struct, frozen=True, kw_only=True):
     )
     # Its status "off" cannot stand for suspended, migrated, or an answer that the agent does not know.
     is_off_final: bool = False
+    may_resume: bool = False  # it reports a suspended guest as "off", and its `on` resumes that guest
 
 
 _POWER = FenceEffect()
@@ -40,6 +41,7 @@ _FABRIC = FenceEffect(needs_unfencing=True, may_power_on=False)
 _UNCHECKED_CYCLE = FenceEffect(has_checked_cycle=False)
 _FINAL_OFF_AGENTS = """apc bladecenter cyberpower_ssh drac drac5 eaton_snmp hpblade idrac ilo ilo2 ilo3 ilo4 ilo5 imm
 ipmilan ipmilanplus lab lindypdu redfish rsa rsb wti"""
+_RESUMING_AGENTS = "aws azure_arm vbox virsh vmrun vmware vmware_rest vmware_soap vmware_vcloud"
 
 _EFFECTS = {
     **{f"fence_{name}": FenceEffect(is_off_final=True) for name in _FINAL_OFF_AGENTS.split()},
@@ -53,7 +55,9 @@ _EFFECTS = {
     ),
     "fence_sbd": FenceEffect(proof=OffProof.SBD_MESSAGE),
     "fence_heuristics_ping": FenceEffect(proof=OffProof.NOTHING),
-    **dict.fromkeys(("fence_docker", "fence_pve", "fence_zvmip"), _UNCHECKED_CYCLE),
+    **{f"fence_{name}": FenceEffect(may_resume=True) for name in _RESUMING_AGENTS.split()},
+    "fence_pve": FenceEffect(has_checked_cycle=False, may_resume=True),
+    **dict.fromkeys(("fence_docker", "fence_zvmip"), _UNCHECKED_CYCLE),
     **dict.fromkeys(
         ("fence_ilo_ssh", "fence_ilo3_ssh", "fence_ilo4_ssh", "fence_ilo5_ssh"), _UNCHECKED_CYCLE
     ),

@@ -29,6 +29,10 @@ LATER_KEYS: Mapping[str, tuple[str, ...]] = {
 
 PLUG_KEYS = frozenset({"port", "plug", *(old for old, later in LATER_KEYS.items() if "port" in later)})
 """Keys that say which outlet, blade or virtual machine of a device is meant."""
+ADDRESS_KEYS = frozenset({"ipaddr", "ip"})
+LOGIN_KEYS = frozenset({"login", "username"})
+PASSWORD_KEYS = frozenset(name + end for name in ("passwd", "password") for end in ("", "_file", "_script"))
+TIMEOUT_SUFFIXES = ("timeout", "wait", "delay")  # of options that hold a waiting time
 SECRET_ENDS = (
     "_script",
     "_file",

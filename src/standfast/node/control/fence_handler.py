@@ -5,6 +5,8 @@ import time
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 
+from msgspec.structs import replace
+
 from standfast.cluster.explanation.fence_status import build_fence_report
 from standfast.cluster.membership import get_incarnation
 from standfast.cluster.participant import Participant, compute_permission
@@ -13,6 +15,7 @@ from standfast.cluster.state import (
     ClusterState,
     FencedRequest,
     FenceIntentRequest,
+    Member,
     MemberStatus,
     OperatorRequest,
     Outcome,
@@ -20,12 +23,14 @@ from standfast.cluster.state import (
 from standfast.cluster.storage.dlm_use import describe_recovery_obstacle
 from standfast.conf.fencing.self_fencing import is_self_fencing
 from standfast.conf.model import ClusterNode
+from standfast.fencing.device_trust import EvidenceKind, build_evidence, list_wrong_machine_evidence
 from standfast.fencing.watchdog_wait import add_watchdog_arguments, is_being_fenced
 from standfast.ids import Incarnation, NodeId
 from standfast.node.control.control_socket import ReplyCallback
 from standfast.node.control.node_lookup import build_unknown_node_failure, find_node
 from standfast.node.control.operator_requests import SubmitRequest
 from standfast.node.control.status_line import is_active_member
+from standfast.node.fencing.device_checks import POWER_DOWN_S, IsMemberRunning
 from standfast.node.fencing.devices import FenceDeviceController, FenceOperationResult
 from standfast.node.fencing.fencelog import FenceLog
 from standfast.node.files.event_history import NodeHistory
@@ -36,7 +41,9 @@ from standfast.wire.reasons import Reason, ReasonCode
 
 CHECK_S_MAX = 180.0  # timeout for the device checks of all nodes
 ANNOUNCE_S_MAX = 3.0  # timeout for announcing a manual fencing to the cluster
+RESET_S_MAX = 15.0  # how long a node may still run after a device has only accepted the command
 REPORT_S_MAX = 10.0  # how long the answer waits for the cluster to record a manual fencing
+_REQUESTED = "requested by an operator on this node"
 
 
 class FenceHandler:
@@ -49,6 +56,7 @@ class FenceHandler:
         get_participant: Callable[[], Participant],
         read_current_state: Callable[[], Awaitable[ClusterState | None]],
         devices: FenceDeviceController,
+        is_running: IsMemberRunning,
         log: FenceLog,
         history: NodeHistory,
         tasks: asyncio.TaskGroup,
@@ -57,6 +65,7 @@ class FenceHandler:
         self._get_participant = get_participant
         self._read_current_state = read_current_state
         self._devices = devices
+        self._is_running = is_running
         self._log = log
         self._history = history
         self._tasks = tasks
@@ -111,7 +120,6 @@ class FenceHandler:
         if node is None or refusal is not None:
             reply(refusal or Failure(code="node-unknown", text="this node is not in cluster.conf"))
             return
-        action = "unfence" if call.unfence else "fence"
         if not (node.unfence if call.unfence else node.methods):
             reply(fencing.Fenced(nodename=node.name, result="undefined"))
             return
@@ -128,31 +136,97 @@ class FenceHandler:
         if call.ask_only:
             reply(Acknowledged())
             return
+        if call.unfence:
+            self._history.add("unfence.by-hand", node.name, _REQUESTED)
+            reply(self._log_result("unfence", node, await self._devices.unfence(node, never)))
+        else:
+            await self._fence_and_verify(call, node, reply, submit, cause)
+
+    async def _fence_and_verify(
+        self,
+        call: fencing.FenceNode,
+        node: ClusterNode,
+        reply: ReplyCallback,
+        submit: SubmitRequest,
+        cause: Reason | None,
+    ) -> None:
+        """Fence a node, and verify that it goes down. Only a drill delays its answer, and the failover, until then."""
+        never: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         state = self._get_participant().session.state
         member = None if state is None else state.member(node.nodeid)
         incarnation = None if state is None else get_incarnation(state, node.nodeid)
         because = cause or self._build_manual_fence_reason(call)
-        if not call.unfence and (
-            objection := await self._announce_manual_fencing(call, node, incarnation, because, submit)
-        ):
+        if objection := await self._announce_manual_fencing(call, node, incarnation, because, submit):
             reply(Failure(code="fence-refused", text=objection))
             return
-        self._history.add(
-            f"{action}.by-hand", node.name, str(cause or "requested by an operator on this node")
-        )
-        if call.unfence:
-            done = await self._devices.unfence(node, never)
-        else:
-            done = await self._run_fence_methods(node, 0 if member is None else member.watchdog_ms, never)
+        self._history.add("fence.by-hand", node.name, str(cause or _REQUESTED))
+        watchdog_ms = 0 if member is None else member.watchdog_ms
+        done = await self._run_fence_methods(node, watchdog_ms, never, is_drill=call.drill)
+        if call.drill and done.ok:
+            done = await self._compare_with_membership(node, state, done, never)
+        answer = self._log_result("fence", node, done)
+        reporting = self._tasks.create_task(self._report_result(node, incarnation, done, because, submit))
+        await asyncio.wait((reporting,), timeout=REPORT_S_MAX)
+        reply(answer)
+        if done.ok and not call.drill:
+            done = await self._compare_with_membership(node, state, done, never)
+            if not done.ok:
+                self._log_result("fence", node, done)
+                await reporting
+                await self._report_result(node, incarnation, done, because, submit)
+
+    def _log_result(self, action: str, node: ClusterNode, done: FenceOperationResult) -> fencing.Fenced:
+        """Add the result of a manual fencing or unfencing to the history, and return the answer to its call."""
         result = "success" if done.ok else "failed"
         self._history.add(f"{action}.by-hand-{result}", node.name, done.text)
-        if not call.unfence:
-            reporting = self._tasks.create_task(self._report_result(node, incarnation, done, because, submit))
-            await asyncio.wait((reporting,), timeout=REPORT_S_MAX)
-        reply(fencing.Fenced(nodename=node.name, result=result, text=done.text, runs=done.runs))
+        return fencing.Fenced(nodename=node.name, result=result, text=done.text, runs=done.runs)
+
+    async def _compare_with_membership(
+        self,
+        node: ClusterNode,
+        before: ClusterState | None,
+        done: FenceOperationResult,
+        cancel: asyncio.Future[None],
+    ) -> FenceOperationResult:
+        """Return a successful fencing with its evidence, or a failure if the node has kept running."""
+        cuts = await self._devices.list_power_cuts(node.methods[done.runs[-1].method], cancel)
+        member, steps = None if before is None else before.member(node.nodeid), [task.device for task in cuts]
+        if before is None or member is None or not cuts:
+            return done
+        if await self._is_running(
+            member, POWER_DOWN_S if all(task.confirm for task in cuts) else RESET_S_MAX
+        ):
+            evidence = list_wrong_machine_evidence(node, steps, self._list_lost_nodes(before))
+            text = f'device "{evidence[0].device}" reported success, but {evidence[0].text}'
+            return replace(done, ok=False, text=text, evidence=evidence)
+        if all(one.nodeid != node.nodeid for one in self._list_lost_nodes(before)):
+            return done
+        return replace(
+            done,
+            evidence=tuple(build_evidence(node.nodeid, step, EvidenceKind.RIGHT_MACHINE) for step in steps),
+        )
+
+    def _list_lost_nodes(self, before: ClusterState) -> list[ClusterNode]:
+        """Return the nodes that were online in an earlier state, and have since failed or rebooted."""
+        session = self._get_participant().session
+        state, present = session.state or before, () if session.view is None else session.view.hosts
+        boots = {boot.nodeid: boot.boot_id for boot in state.boots}
+
+        def is_lost(member: Member) -> bool:
+            if boots.get(member.nodeid) != member.boot_id or state.fence.victim(member.nodeid):
+                return True
+            return member.nodeid not in present and state.member(member.nodeid) is not None
+
+        lost = {one.nodeid for one in before.members if one.status is MemberStatus.ONLINE and is_lost(one)}
+        lost |= {
+            one.nodeid
+            for one in state.fence.history
+            if one.generation > before.fence.generations and one.how == "agent"
+        }
+        return [node for node in before.config.nodes if node.nodeid in lost]
 
     async def _run_fence_methods(
-        self, node: ClusterNode, watchdog_ms: int, cancel: asyncio.Future[None]
+        self, node: ClusterNode, watchdog_ms: int, cancel: asyncio.Future[None], *, is_drill: bool
     ) -> FenceOperationResult:
         """Fence a node. Self-fencing counts only if the cluster has withheld the node's lease throughout."""
         participant = self._get_participant()
@@ -164,7 +238,7 @@ class FenceHandler:
             session.config, node, watchdog_ms, sender=session.me.name if is_revoked else ""
         )
         self._kept_quorum[cancel] = True
-        done = await self._devices.fence(armed, self._list_other_node_names(node), cancel)
+        done = await self._devices.fence(armed, self._list_other_node_names(node), cancel, is_drill=is_drill)
         has_kept_quorum = self._kept_quorum.pop(cancel)
         has_waited = done.ok and any(map(is_self_fencing, node.methods[done.runs[-1].method].steps))
         if has_waited and not has_kept_quorum:
@@ -251,6 +325,7 @@ class FenceHandler:
                 runs=done.runs,
                 because=because,
                 failed=not done.ok,
+                evidence=done.evidence,
             )
 
         while (await _submit_and_wait(submit, request)).code in {Code.NO_QUORUM, Code.AGAIN}:

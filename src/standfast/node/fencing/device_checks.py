@@ -7,13 +7,23 @@ import asyncio
 import time
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
+from functools import partial
 
+from standfast.cluster.fencing.distrusted_devices import list_distrusted_devices
 from standfast.cluster.participant_events import DevicesChecked, Event
-from standfast.cluster.state import ClusterState, MemberStatus
+from standfast.cluster.state import ClusterState, Member, MemberStatus
 from standfast.conf.fencing.fence_agent_quirks import MANUAL, agent_name
 from standfast.conf.fencing.self_fencing import is_self_fencing
 from standfast.conf.model import ClusterNode, FenceMethod, FenceStep
 from standfast.fencing import device_checks
+from standfast.fencing.device_trust import (
+    DeviceEvidence,
+    EvidenceKind,
+    build_evidence,
+    describe_false_off,
+    find_distrust,
+    is_power_device,
+)
 from standfast.fencing.domain import find_busy_devices
 from standfast.fencing.metadata import AgentMetadata
 from standfast.fencing.method import DeviceTask
@@ -28,11 +38,13 @@ from standfast.wire.control.fencing import FencePath, Proof
 FIRST_S = 60.0  # delay before a node's first automatic check; the devices are busy during startup
 ASK_MS_MAX = 30_000  # timeout of one query
 TURN_S_MAX = 5.0  # longest wait per preceding node when an operator requests a check
-MISSED_S_MAX = 15.0  # how long a powered-off node may still appear to be a member
+POWER_DOWN_S = 3.0  # how long a node may still run after its device has reported it as off
 FREE_S_MAX = 30.0  # longest wait for a device that is in use for fencing
 IN_USE = "it is in use by a fence operation; check again when that has finished"
 
 GetStateIfActive = Callable[[], ClusterState | None]
+IsMemberRunning = Callable[[Member, float], Awaitable[bool]]
+"""Returns True if a member still responds after this many seconds, and has not rebooted."""
 
 
 class FenceDeviceChecker:
@@ -46,6 +58,7 @@ class FenceDeviceChecker:
         get_active_state: GetStateIfActive,
         dispatch: Callable[[Event], None],
         is_drilled: Callable[[NodeId, FenceStep], bool],
+        is_running: IsMemberRunning,
     ) -> None:
         """`get_active_state` returns the state while this node is online in a quorate cluster, else None."""
         self._me = me
@@ -53,6 +66,8 @@ class FenceDeviceChecker:
         self._get_active_state = get_active_state
         self._report = dispatch
         self._is_drilled = is_drilled
+        self._is_running = is_running
+        self._evidence: list[DeviceEvidence] = []  # of the check in progress
         self._check_requested = asyncio.Event()
         self._state_changed = asyncio.Event()
         self._seen = 0
@@ -79,8 +94,10 @@ class FenceDeviceChecker:
                 if _is_operator_check_pending(state, self._get_last_report(state)):
                     await self._wait_for_preceding_nodes(state)
                 report = await self._check_all_devices(state)
-                if device_checks.has_failed_device(report) and not _is_operator_check_pending(
-                    state, self._get_last_report(state)
+                if (
+                    device_checks.has_failed_device(report)
+                    and not _changes_trust(state, report)
+                    and not _is_operator_check_pending(state, self._get_last_report(state))
                 ):
                     # The device may have been busy, so report a failure only if it persists in the next round.
                     await self._wait_for_request(self._compute_stagger_delay_s())
@@ -144,19 +161,24 @@ class FenceDeviceChecker:
             joined_s=_get_last_join_s(state),
         )
 
-    def _is_online(self, nodeid: NodeId) -> bool:
-        """Return True if the node is currently an online member."""
-        state = self._get_active_state()
-        member = None if state is None else state.member(nodeid)
-        return member is not None and member.status is MemberStatus.ONLINE
-
-    async def _wait_until_offline(self, nodeid: NodeId) -> bool:
-        """Wait for a node that is reported off to leave the membership, and return whether it did.
-
-        It may just have failed.
-        """
-        await self._wait_until(lambda: not self._is_online(nodeid) or self._cancel.done(), MISSED_S_MAX)
-        return not self._is_online(nodeid)
+    async def _judge_power_status(
+        self, node: ClusterNode, step: FenceStep, member: Member | None, metadata: AgentMetadata, is_off: bool
+    ) -> bool:
+        """Return True if a device's status is plausible, and note the evidence. `member` predates the query."""
+        if not is_off:
+            if find_distrust(list_distrusted_devices(self._get_active_state(), node.nodeid), step):
+                self._evidence.append(build_evidence(node.nodeid, step, EvidenceKind.REPORTS_ON))
+            return True
+        if (
+            member is None
+            or member.status is not MemberStatus.ONLINE
+            or not await self._is_running(member, POWER_DOWN_S)
+        ):
+            return True
+        if is_power_device(step, metadata) and not self._cancel.done():
+            text = describe_false_off(node.name)
+            self._evidence.append(build_evidence(node.nodeid, step, EvidenceKind.REPORTS_OFF, text))
+        return False
 
     async def _check_all_devices(self, state: ClusterState) -> device_checks.CheckReport:
         nodes = tuple(
@@ -170,6 +192,7 @@ class FenceDeviceChecker:
             for node in state.config.nodes
             for member in (state.member(node.nodeid),)
         )
+        self._evidence = []
         paths = [
             await self._check_device(node, method, step, tuple(n.name for n in nodes if n is not node))
             for node in nodes
@@ -184,6 +207,7 @@ class FenceDeviceChecker:
             at_s=int(time.time()),
             joined_s=_get_last_join_s(state),
             paths=device_checks.truncate_check_results(paths, len(nodes)),
+            evidence=tuple(dict.fromkeys(self._evidence)),
         )
 
     async def _check_device(
@@ -194,13 +218,15 @@ class FenceDeviceChecker:
         while await self._wait_until(lambda: not self._is_device_busy_fencing(step.device), FREE_S_MAX):
             begun_at = time.monotonic()
             self._device, self._cancel = step.device, self._loop.create_future()
+            state = self._get_active_state()
+            member = None if state is None else state.member(node.nodeid)
             found = await query_device(
                 self._devices,
                 node,
                 step,
                 others,
                 self._cancel,
-                may_be_off=lambda _: self._wait_until_offline(node.nodeid),
+                is_plausible=partial(self._judge_power_status, node, step, member),
                 is_drilled=self._is_drilled(node.nodeid, step),
             )
             took_ms = int((time.monotonic() - begun_at) * 1000)
@@ -259,13 +285,13 @@ async def query_device(
     others: tuple[str, ...],
     cancel: asyncio.Future[None],
     *,
-    may_be_off: Callable[[AgentMetadata], Awaitable[bool]],
+    is_plausible: Callable[[AgentMetadata, bool], Awaitable[bool]],
     is_drilled: bool = False,
 ) -> tuple[Proof, str]:
     """Query a device for a node's power state and plug name. `others` names the other nodes.
 
     An agent without metadata is not run, because it might fence regardless of the requested action.
-    `may_be_off` is awaited if the device reports the node as off.
+    `is_plausible` judges the status; its second argument is True if the device reports the node as off.
     `is_drilled` means that it has powered this node off in a drill.
     """
     task = DeviceTask(step=0, device=step, action="")
@@ -283,14 +309,12 @@ async def query_device(
     answer = await devices.run_action(task, action, node.name, cancel, ASK_MS_MAX)
     if answer.exit_code != 0 and not (has_status and answer.exit_code == IS_OFF):
         return Proof.FAILED, answer.reason
-    if answer.exit_code == IS_OFF and has_status and not await may_be_off(metadata):
-        what = f"it reports the running node {node.name} as off, so its fencing results cannot be trusted"
+    if has_status and not await is_plausible(metadata, answer.exit_code == IS_OFF):
         if metadata.is_fabric_fencing:
-            return (
-                Proof.FAILED,
-                f"{what}; restart {node.name}, or run on it: standfast fence unfence",
+            return Proof.FAILED, (
+                f"it reports the running node {node.name} as off; restart {node.name}, or run on it: standfast fence unfence"
             )
-        return Proof.FAILED, f"{what}; switch this power supply on, or correct the plug in cluster.conf"
+        return Proof.FAILED, describe_false_off(node.name)
     proof, text = await _identify_node(devices, task, metadata, node, others, cancel=cancel)
     return (Proof.PROVEN, "") if proof is Proof.UNPROVEN and is_drilled and has_status else (proof, text)
 
@@ -320,6 +344,11 @@ async def _identify_node(
         Proof.UNPROVEN,
         f'plug {",".join(plugs)} is not named "{node.name}"; rename it on the device',
     )
+
+
+def _changes_trust(state: ClusterState, report: device_checks.CheckReport) -> bool:
+    """Return True if a report has evidence that the cluster lacks, and so must not wait for a second round."""
+    return any(one not in list_distrusted_devices(state, one.nodeid) for one in report.evidence)
 
 
 def _is_operator_check_pending(state: ClusterState, last: device_checks.CheckReport | None) -> bool:

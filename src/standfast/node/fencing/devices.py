@@ -13,6 +13,13 @@ from standfast.conf.model import Arguments, ClusterNode, FenceMethod, FenceStep
 from standfast.conf.redact import redact_agent_output
 from standfast.errors import RefusedError
 from standfast.fencing.arguments import compute_agent_timeout_ms, get_configured_action, translate_arguments
+from standfast.fencing.device_trust import (
+    DeviceEvidence,
+    EvidenceKind,
+    explain_distrusted_method,
+    find_distrust,
+    is_power_device,
+)
 from standfast.fencing.metadata import AgentMetadata
 from standfast.fencing.method import DeviceTask, MethodTasks, plan_method_tasks
 from standfast.fencing.method_execution import (
@@ -22,9 +29,11 @@ from standfast.fencing.method_execution import (
     DeviceResponse,
     MethodOutcome,
     execute_fence_method,
+    select_restores,
 )
 from standfast.fencing.record import shorten_agent_output
 from standfast.fencing.sbd import find_sbd_target
+from standfast.ids import NodeId
 from standfast.node.agents.executor import AgentCommand, AgentExecutor, AgentOutcome
 from standfast.node.agents.installed_fence_agents import FenceAgentCatalog
 from standfast.node.agents.output import extract_last_line
@@ -54,12 +63,21 @@ class FenceOperationResult(Struct, frozen=True, kw_only=True):
     ok: bool
     text: str
     runs: tuple[AgentRun, ...] = ()
+    evidence: tuple[DeviceEvidence, ...] = ()  # from comparing a fencing with the membership
 
 
 class FenceDeviceController:
     """Fences, unfences and queries nodes by running fence agents on this node."""
 
-    def __init__(self, executor: AgentExecutor, gate: AgentCallGate, catalog: FenceAgentCatalog) -> None:
+    def __init__(
+        self,
+        executor: AgentExecutor,
+        gate: AgentCallGate,
+        catalog: FenceAgentCatalog,
+        list_distrusted: Callable[[NodeId], Collection[DeviceEvidence]] = lambda _: (),
+    ) -> None:
+        """`list_distrusted` returns the cluster's evidence against a node's devices."""
+        self._list_distrusted = list_distrusted
         self.catalog = catalog
         self._executor = executor
         self._gate = gate
@@ -76,12 +94,13 @@ class FenceDeviceController:
         off: Callable[[FenceOperationResult], None] = lambda _: None,
         listen: WaitForPeer | None = None,
         logged: LoggedDeviceResults | None = None,
+        is_drill: bool = False,
     ) -> FenceOperationResult:
         """Try the victim's fence methods in order until one succeeds completely. `others` names the other nodes.
 
         `off` is called when the victim is off and has yet to be powered on. `listen` is awaited before a method
         switches anything, and may return an unresponsive device. Results in `logged` are not logged again; the caller
-        keeps it between attempts.
+        keeps it between attempts. A drill begins with the devices that once switched the wrong machine, to retest them.
         """
         logged = {} if logged is None else logged
         reasons: list[str] = []
@@ -91,7 +110,16 @@ class FenceDeviceController:
             runs.append(run)
             on_run(run)
 
-        for number, method in enumerate(victim.methods[:METHODS_MAX]):
+        known = self._list_distrusted(victim.nodeid)
+        retested = [one for one in known if is_drill and one.kind is EvidenceKind.WRONG_MACHINE]
+
+        def list_distrusted() -> list[DeviceEvidence]:
+            return [one for one in self._list_distrusted(victim.nodeid) if one not in retested]
+
+        for number, method in sorted(
+            enumerate(victim.methods[:METHODS_MAX]),
+            key=lambda pair: not any(find_distrust(retested, step) for step in pair[1].steps),
+        ):
             if cancel.done():
                 return FenceOperationResult(ok=False, text="cancelled", runs=tuple(runs))
             agents = ", ".join(dict.fromkeys(step.agent for step in method.steps))
@@ -105,7 +133,7 @@ class FenceDeviceController:
             work = _MethodExecution(
                 self, victim, others, number, note, on_power_off=is_off, wait_for_rejoin=listen, logged=logged
             )
-            outcome = await work.execute(method, cancel)
+            outcome = await work.execute(method, list_distrusted, cancel)
             if cancel.done():
                 return FenceOperationResult(ok=False, text="cancelled", runs=tuple(runs))
             if not outcome.reason:
@@ -139,7 +167,7 @@ class FenceDeviceController:
             _build_agent_run(
                 cuts[-1].method, task, await self.run_action(task, task.action, node.name, cancel)
             )
-            for task in tasks.restores
+            for task in select_restores(tasks, self._list_distrusted(node.nodeid))
         ]
         reasons = [run.said for run in runs if run.result is not Result.SUCCESS]
         return FenceOperationResult(ok=not reasons, text="; ".join(reasons), runs=tuple(runs))
@@ -152,15 +180,28 @@ class FenceDeviceController:
         return None if target is None else SbdDisks(target, self._executor, self.catalog)
 
     async def is_powered_off(self, node: ClusterNode, cancel: asyncio.Future[None]) -> bool:
-        """Return True if every device of the node's first method reports it as off. Nothing is switched."""
-        for step in node.methods[0].steps if node.methods else ():
+        """Return True if every device of the node's first trusted method reports it as off. Nothing is switched."""
+        distrusted = self._list_distrusted(node.nodeid)
+        steps = next(
+            (one.steps for one in node.methods if not explain_distrusted_method(distrusted, one.steps)), ()
+        )
+        for step in steps:
             metadata = await self.catalog.get_metadata(self.catalog.resolve_agent(step), cancel)
             if metadata is None or STATUS not in metadata.actions:
                 return False  # such an agent might fence regardless of the requested action
             task = DeviceTask(step=0, device=step, action="")
             if (await self.run_action(task, STATUS, node.name, cancel)).exit_code != IS_OFF:
                 return False
-        return bool(node.methods and node.methods[0].steps)
+        return bool(steps)
+
+    async def list_power_cuts(self, method: FenceMethod, cancel: asyncio.Future[None]) -> list[DeviceTask]:
+        """Return the tasks of a method that are known to cut the node's power."""
+        return [
+            task
+            for task in (await self.plan_method(method, cancel)).cuts
+            if (metadata := await self.catalog.get_metadata(self.catalog.resolve_agent(task.device), cancel))
+            and is_power_device(task.device, metadata)
+        ]
 
     def get_longest_run_s(self, device: str, action: str) -> float:
         """Return the duration of the device's slowest successful run of this action, or 0 if there was none."""
@@ -288,7 +329,12 @@ class _MethodExecution:
         self._wait_for_rejoin = wait_for_rejoin
         self._logged = logged
 
-    async def execute(self, method: FenceMethod, cancel: asyncio.Future[None]) -> MethodOutcome:
+    async def execute(
+        self,
+        method: FenceMethod,
+        list_distrusted: Callable[[], Collection[DeviceEvidence]],
+        cancel: asyncio.Future[None],
+    ) -> MethodOutcome:
         """Run the queries and switching actions of the method, and return its result."""
         tasks = await self._devices.plan_method(method, cancel)
         if tasks.objection:
@@ -303,7 +349,12 @@ class _MethodExecution:
                 self._record_result(*silent)
                 return MethodOutcome(reason=silent[1].reason)
         procedure = execute_fence_method(
-            tasks, self._victim.name, self._others, self._record_result, self._on_power_off
+            tasks,
+            self._victim.name,
+            self._others,
+            self._record_result,
+            self._on_power_off,
+            list_distrusted=list_distrusted,
         )
         try:
             question = next(procedure)

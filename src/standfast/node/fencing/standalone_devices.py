@@ -87,9 +87,9 @@ async def _query(
     if is_self_fencing(step):
         return Proof.UNPROVEN, "not checked: self-fencing can be checked only after activation"
 
-    async def accept_off(agent: AgentMetadata) -> bool:
-        return may_be_off(agent)
+    async def is_plausible(agent: AgentMetadata, is_off: bool) -> bool:
+        return not is_off or may_be_off(agent)
 
     never: asyncio.Future[None] = asyncio.get_running_loop().create_future()
     others = tuple(other.name for other in nodes if other.name != node.name)
-    return await query_device(devices, node, step, others, never, may_be_off=accept_off)
+    return await query_device(devices, node, step, others, never, is_plausible=is_plausible)

@@ -2,7 +2,9 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from functools import partial
 
+from standfast.cluster.fencing.distrusted_devices import list_distrusted_devices
 from standfast.cluster.state import ClusterState
 from standfast.conf.model import ClusterNode
 from standfast.fencing.two_node_race import PEER_IS_OFF, RaceDecision
@@ -12,6 +14,7 @@ from standfast.node.agents.installed_fence_agents import FenceAgentCatalog, buil
 from standfast.node.control.fence_handler import FenceHandler
 from standfast.node.control.status_line import is_active_member
 from standfast.node.daemon.exit_reason import ExitReason
+from standfast.node.daemon.fencing.peer_liveness import is_member_running
 from standfast.node.daemon.log_barrier import await_log_round_trip
 from standfast.node.daemon.runtime import DaemonRuntime
 from standfast.node.daemon.subsystem import Subsystem
@@ -43,7 +46,10 @@ class FenceSubsystem(Subsystem):
         history, tasks, dispatch = runtime.history, runtime.tasks, runtime.dispatcher.dispatch
         self._get_participant = participant = runtime.get_participant
         self._devices = FenceDeviceController(
-            executor, gate, FenceAgentCatalog(executor, build_agent_search_path(path), paths.prefix)
+            executor,
+            gate,
+            FenceAgentCatalog(executor, build_agent_search_path(path), paths.prefix),
+            lambda nodeid: list_distrusted_devices(participant().session.state, nodeid),
         )
         self._paths = paths
         self._wait_for_disks = wait_for_disks
@@ -54,6 +60,7 @@ class FenceSubsystem(Subsystem):
             get_participant=participant,
             read_current_state=lambda: await_log_round_trip(runtime),
             devices=self._devices,
+            is_running=partial(is_member_running, runtime),
             log=self._log,
             history=history,
             tasks=tasks,
@@ -64,6 +71,7 @@ class FenceSubsystem(Subsystem):
             get_active_state=self._get_active_state,
             dispatch=dispatch,
             is_drilled=self._log.is_drilled,
+            is_running=partial(is_member_running, runtime),
         )
         self._has_corosync = runtime.setup.engine == "corosync"
         self._probe = PowerProbe(

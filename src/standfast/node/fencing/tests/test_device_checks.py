@@ -58,7 +58,9 @@ async def nothing_else(_: Callable[[ClusterState], None]) -> None:
     """The state stays as it is."""
 
 
-def check(folder: Path, state: ClusterState, meanwhile: Meanwhile = nothing_else) -> CheckReport:
+def check(
+    folder: Path, state: ClusterState, meanwhile: Meanwhile = nothing_else, *, is_running: bool = True
+) -> CheckReport:
     """Return what this node's check finds, while the state changes as `meanwhile` says."""
 
     async def run() -> CheckReport:
@@ -85,6 +87,7 @@ def check(folder: Path, state: ClusterState, meanwhile: Meanwhile = nothing_else
                     get_active_state=lambda: states[-1],
                     dispatch=tell,
                     is_drilled=lambda *_: False,
+                    is_running=lambda *_: asyncio.sleep(0, is_running),
                 )
 
                 def become(later: ClusterState) -> None:
@@ -180,3 +183,10 @@ def test_warning_names_the_method_that_still_works(tmp_path: Path) -> None:
     assert list_warnings(state, (replace(check(tmp_path, state), paths=paths),)) == (
         'fence device "bmc" failed its check on vapp1 (no answer); vapp2 can still be fenced by method "power"',
     )
+
+
+@pytest.mark.parametrize("is_running", [True, False])
+def test_off_is_evidence_only_if_the_node_responds_afterwards(tmp_path: Path, is_running: bool) -> None:
+    (Plugs(tmp_path, "2", "3").folder / "3").write_text("off\n")
+    report = check(tmp_path, state_with(tmp_path, MemberStatus.ONLINE), is_running=is_running)
+    assert [one.kind for one in report.evidence] == ["reports-off"] * is_running

@@ -1,0 +1,133 @@
+"""Distrusted fence devices: those that have reported a node as off while it was running.
+
+See docs/dev/decisions/fence-device-trust.md.
+"""
+
+from collections.abc import Collection, Iterable
+from enum import StrEnum
+from hashlib import blake2b
+
+from msgspec import Struct, json
+
+from standfast.conf.fencing.fence_agent_quirks import MANUAL, WATCHDOG, agent_name
+from standfast.conf.fencing.fence_effects import OffProof, get_fence_effect
+from standfast.conf.fencing.fence_option_names import (
+    ACTION_KEYS,
+    LOGIN_KEYS,
+    PASSWORD_KEYS,
+    TIMEOUT_SUFFIXES,
+    normalize_option_name,
+)
+from standfast.conf.fencing.self_fencing import is_self_fencing
+from standfast.conf.model import ClusterNode, FenceStep
+from standfast.conf.redact import redact_arguments
+from standfast.fencing.metadata import AgentMetadata
+from standfast.ids import NodeId
+
+_ACCESS_KEYS = ACTION_KEYS | LOGIN_KEYS | PASSWORD_KEYS
+
+
+class EvidenceKind(StrEnum):
+    """What a comparison of a device's answer with the membership has shown."""
+
+    REPORTS_OFF = "reports-off"  # its status was "off" while the node ran
+    REPORTS_ON = "reports-on"  # ends REPORTS_OFF
+    WRONG_MACHINE = "wrong-machine"  # switching showed that it does not control the node
+    RIGHT_MACHINE = "right-machine"  # a drill has powered the node off; ends WRONG_MACHINE
+
+
+class DeviceEvidence(Struct, frozen=True, kw_only=True):
+    """An observation about one outlet, BMC or guest of a node. `target` comes from `compute_target_digest`."""
+
+    nodeid: NodeId
+    device: str
+    target: str
+    kind: EvidenceKind
+    text: str = ""  # the cause and the remedy, if the device is wrong
+
+
+def build_evidence(nodeid: NodeId, step: FenceStep, kind: EvidenceKind, text: str = "") -> DeviceEvidence:
+    """Return an observation about one of a node's devices."""
+    return DeviceEvidence(
+        nodeid=nodeid, device=step.device, target=compute_target_digest(step), kind=kind, text=text
+    )
+
+
+def compute_target_digest(step: FenceStep) -> str:
+    """Return a digest of what a device switches. Its name, action, credentials and timeouts do not affect that."""
+    settings = sorted(
+        (name, value)
+        for key, value in redact_arguments(step.arguments, "device")
+        if (name := normalize_option_name(key)) not in _ACCESS_KEYS and not name.endswith(TIMEOUT_SUFFIXES)
+    )
+    return blake2b(json.encode((step.agent, settings)), digest_size=8).hexdigest()
+
+
+def is_power_device(step: FenceStep, metadata: AgentMetadata | None = None) -> bool:
+    """Return True if the device's "off" means that the node has no power, as opposed to no storage or no lease."""
+    effect = get_fence_effect(step)
+    return (
+        effect.proof is OffProof.STATUS
+        and effect.may_power_on
+        and not (metadata is not None and metadata.is_fabric_fencing)
+        and not is_self_fencing(step)
+        and agent_name(step.agent) not in {*MANUAL, WATCHDOG}
+    )
+
+
+def update_distrust(known: DeviceEvidence | None, new: DeviceEvidence) -> DeviceEvidence | None:
+    """Return the evidence against a device after a new observation, or None if the device is trusted."""
+    if known is not None and known.kind is EvidenceKind.WRONG_MACHINE:
+        return (
+            None if new.kind is EvidenceKind.RIGHT_MACHINE else known
+        )  # its status is that of another machine
+    if new.kind is EvidenceKind.RIGHT_MACHINE:
+        return known  # a method also works if one of its supplies is dead
+    return None if new.kind is EvidenceKind.REPORTS_ON else new
+
+
+def find_distrust(distrusted: Collection[DeviceEvidence], step: FenceStep) -> DeviceEvidence | None:
+    """Return the evidence against a device, given that against all devices of its node."""
+    return next((one for one in distrusted if one.target == compute_target_digest(step)), None)
+
+
+def explain_distrusted_method(distrusted: Collection[DeviceEvidence], steps: Iterable[FenceStep]) -> str:
+    """Return why these devices together cannot confirm that their node is off, or "".
+
+    One trusted power device suffices, because the others may be power supplies that are really off.
+    """
+    found = [find_distrust(distrusted, step) for step in steps if is_power_device(step)]
+    first = found[0] if found and all(found) else None
+    return "" if first is None else f'device "{first.device}" is not trusted: {first.text}'
+
+
+def describe_false_off(name: str) -> str:
+    """Return the cause and the remedy for a power device whose status is "off" while its node runs."""
+    return (
+        f"it reports the running node {name} as off; unless that is a dead power supply, "
+        "correct its plug or address with: standfast fence device set"
+    )
+
+
+def list_wrong_machine_evidence(
+    node: ClusterNode, steps: Collection[FenceStep], lost: Collection[ClusterNode]
+) -> tuple[DeviceEvidence, ...]:
+    """Return the evidence from a fencing that `node` has survived, and during which the nodes `lost` failed.
+
+    Since these plugs feed a lost node, the plugs that are configured for that node must be wrong too.
+    """
+    instead = f", and {', '.join(one.name for one in lost)} went down instead" if lost else ""
+    agents = {step.agent for step in steps}
+    wrong = [(node, step) for step in steps] + [
+        (one, step) for one in lost for method in one.methods for step in method.steps if step.agent in agents
+    ]
+    return tuple(
+        build_evidence(
+            one.nodeid,
+            step,
+            EvidenceKind.WRONG_MACHINE,
+            f"{node.name} kept running when it was fenced{instead}; "
+            f"correct the plugs, addresses or cables, then run: standfast fence drill {one.name}",
+        )
+        for one, step in wrong
+    )

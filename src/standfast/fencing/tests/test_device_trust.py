@@ -1,0 +1,106 @@
+"""A fence method relies on no distrusted device, and starts neither a suspended guest nor a second copy of one."""
+
+import pytest
+
+from standfast.conf.model import FenceMethod, FenceStep
+from standfast.fencing.device_trust import EvidenceKind, build_evidence, compute_target_digest
+from standfast.fencing.metadata import AgentMetadata, AgentParameter
+from standfast.fencing.method import plan_method_tasks
+from standfast.fencing.method_execution import (
+    MAY_BE_SUSPENDED,
+    DeviceResponse,
+    MethodOutcome,
+    execute_fence_method,
+)
+
+METADATA = AgentMetadata(
+    name="fence_x",
+    parameters=(AgentParameter(name="action", default="reboot"),),
+    actions=frozenset({"on", "off", "reboot", "status"}),
+)
+
+
+def build_step(plug, agent="fence_apc", **options):
+    return FenceStep(device="pdu", agent=agent, arguments=(("plug", plug), *options.items()))
+
+
+def run_method(steps, *, on, distrusted=(), kind=EvidenceKind.REPORTS_OFF, is_late=False):
+    """Return the outcome and the switching commands. `is_late` delays the evidence until the first of them."""
+    powered, switched = set(on), []
+    evidence = [build_evidence(2, step, kind, "wrong") for step in distrusted]
+    tasks = plan_method_tasks(FenceMethod(name="m", steps=steps), {step.agent: METADATA for step in steps})
+    execution = execute_fence_method(
+        tasks,
+        "vapp2",
+        (),
+        lambda *_: None,
+        lambda: None,
+        list_distrusted=lambda: evidence if switched or not is_late else (),
+    )
+    answer = None
+    try:
+        while command := execution.send(answer):
+            plug = command.task.device.arguments[0][1]
+            if command.action == "status":
+                answer = DeviceResponse(exit_code=0 if plug in powered else 2)
+            else:
+                answer = DeviceResponse(
+                    exit_code=0, output="" if plug in powered else "Success: Already OFF\n"
+                )
+                switched.append(f"{command.action} {plug}")
+                powered.discard(plug)
+    except StopIteration as end:
+        return end.value, switched
+
+
+A, B = build_step("a"), build_step("b")
+REFUSED = MethodOutcome(reason='device "pdu" is not trusted: wrong')
+
+
+@pytest.mark.parametrize(
+    "steps",
+    [
+        (A,),
+        (A, B),
+        (build_step("c", "fence_heuristics_ping"), A),
+        (build_step("a", action="off"), build_step("a", action="on")),
+    ],
+)
+def test_method_without_a_trusted_power_device_fails_and_switches_nothing(steps):
+    assert run_method(steps, on="", distrusted=(A, B)) == (REFUSED, [])
+
+
+def test_evidence_that_arrives_during_the_method_counts():
+    assert run_method((A,), on="", distrusted=(A,), is_late=True) == (REFUSED, ["off a"])
+
+
+@pytest.mark.parametrize("agent", ["fence_apc", "fence_virsh"])
+def test_dead_supply_or_former_hypervisor_does_not_block_and_stays_off(agent):
+    steps = build_step("a", agent), build_step("b", agent)
+    assert run_method(steps, on="b", distrusted=steps[:1]) == (MethodOutcome(), ["off a", "off b", "on b"])
+
+
+def test_device_that_is_on_again_is_used_unless_it_has_switched_the_wrong_machine():
+    assert run_method((A,), on="a", distrusted=(A,)) == (MethodOutcome(), ["off a", "on a"])
+    assert run_method((A,), on="a", distrusted=(A,), kind=EvidenceKind.WRONG_MACHINE) == (REFUSED, [])
+
+
+@pytest.mark.parametrize(
+    "agent", ["fence_vmware_rest", "fence_vmware_soap", "fence_vbox", "/sbin/fence_virsh"]
+)
+def test_guest_is_started_only_if_the_fencing_has_powered_it_off(agent):
+    explicit = build_step("a", agent, action="off"), build_step("a", agent, action="on")
+    for steps in ((build_step("a", agent),), explicit):
+        assert run_method(steps, on="") == (MethodOutcome(extra=MAY_BE_SUSPENDED), ["off a"])
+        assert run_method(steps, on="a") == (MethodOutcome(), ["off a", "on a"])
+
+
+def test_server_that_was_already_off_is_powered_on():
+    assert run_method((A,), on="") == (MethodOutcome(), ["off a", "on a"])
+
+
+def test_timeouts_and_credentials_do_not_correct_a_device():
+    assert compute_target_digest(
+        build_step("a", delay="5", power_timeout="9", passwd="x")
+    ) == compute_target_digest(A)
+    assert compute_target_digest(build_step("a", ip="10.1.4.9")) != compute_target_digest(A)
