@@ -74,9 +74,13 @@ class Links:
 def is_outvoted_by_foreign_nodes(
     daemon: Daemon, machines: Iterable[Machine], votes: Mapping[NodeId, int]
 ) -> bool:
-    """Whether a daemon sees as many votes from foreign nodes as from its own cluster."""
-    view = daemon.participant.session.view
+    """Whether a daemon sees as many votes from foreign nodes as from its own cluster.
+
+    A node that has announced another cluster in this view is foreign, even if its name has been corrected since.
+    """
+    session = daemon.participant.session
+    view = session.view
+    foreign = {hello.nodeid for hello in session.hellos if hello.cluster != session.me.cluster}
     heard = [m for m in machines if view is not None and m.nodeid in view.members]
-    return 2 * sum(votes[m.nodeid] for m in heard if m.has_true_identity) <= sum(
-        votes[m.nodeid] for m in heard
-    )
+    own = [m for m in heard if m.has_true_identity and m.nodeid not in foreign]
+    return 2 * sum(votes[m.nodeid] for m in own) <= sum(votes[m.nodeid] for m in heard)
