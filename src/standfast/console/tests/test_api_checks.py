@@ -1,4 +1,4 @@
-"""The REST API refuses what the forms refuse, with exact statuses, and administrators manage everybody's tokens."""
+"""The REST API refuses harmful requests with exact statuses, and administrators manage everybody's tokens."""
 
 import asyncio
 import json
@@ -24,9 +24,6 @@ def admin(tmp_path: Path) -> Visitor:
 @pytest.mark.parametrize(
     ("path", "fields", "status", "text"),
     [
-        ("/api/tokens", {"name": "ci"}, 409, "already exists"),
-        ("/api/tokens", {"name": "a", "grants": {}}, 400, "no permissions"),
-        ("/api/tokens", {"name": "a", "grants": {"clusters": {"votus": []}}}, 400, "no permissions"),
         ("/api/tokens", {"name": "a", "grants": {"clusters": {"vots": ["view"]}}}, 400, "vots"),
         ("/api/users/kim/grants", {"clusters": {"vots": ["view"]}}, 400, "vots"),
         ("/api/users", {"name": "a", "is_system_user": True, "grants": {"clusters": {"vots": ["view"]}}}, 400, "vots"),
@@ -78,3 +75,23 @@ def test_administrator_revokes_the_token_of_another_user(admin: Visitor, prefix:
     assert admin.call(f"{prefix}/users/kim/tokens/{token.id}/remove")[0] == (200 if prefix else 303)
     assert admin.console.tokens.find(secret) is None
     assert "revoke the token backup of kim" in admin.get("/api/audit")[1]
+
+
+def test_token_is_rotated_under_its_name(admin: Visitor) -> None:
+    old, new = (json.loads(admin.call("/api/tokens", name="ci")[1]) for _ in range(2))
+    assert admin.call(f"/api/tokens/{old['token']['id']}/remove")[0] == 200
+    assert [bool(admin.console.tokens.find(one["secret"])) for one in (old, new)] == [False, True]
+
+
+def test_reloaded_form_creates_no_second_token(admin: Visitor) -> None:
+    statuses = [admin.send("/account/tokens", name="ci", days="1", unlimited="on")[0] for _ in range(2)]
+    assert (statuses, len(json.loads(admin.get("/api/tokens")[1]))) == ([200, 409], 1)
+
+
+@pytest.mark.parametrize("grants", [{}, {"clusters": {"votus": []}}])
+def test_token_without_permissions_is_accepted_as_limited(admin: Visitor, grants: dict[str, object]) -> None:
+    token = admin.console.tokens.find(
+        json.loads(admin.call("/api/tokens", name="a", grants=grants)[1])["secret"]
+    )
+    assert token is not None
+    assert token.is_limited

@@ -1,7 +1,7 @@
 """Audited operations that both the pages and the REST API offer. Some docstrings are OpenAPI summaries."""
 
 from standfast.console.accounts.tokens import Token
-from standfast.console.http_errors import ConflictError, ForbiddenError, RequestError
+from standfast.console.http_errors import ForbiddenError, RequestError
 from standfast.console.permissions import Grants, describe_grants
 from standfast.console.web.request_context import RequestContext, get_cookie_name
 from standfast.wire.management.ricci import Right
@@ -70,14 +70,6 @@ def create_token(visit: RequestContext, name: str, days: int, grants: Grants | N
         raise ForbiddenError("a token cannot create tokens; sign in instead", code="token-by-token")
     if grants is not None:
         _require_known_clusters(visit, grants)
-        if not (grants.administrator or grants.add or any(grants.clusters.values())):
-            raise RequestError(
-                "the token would have no permissions; select at least one", code="token-permissions"
-            )
-    if any(token.name == name for token in visit.console.tokens.list_for_account(visit.account)):
-        raise ConflictError(
-            f'a token named "{name}" already exists; remove it, or choose another name', code="token-name"
-        )
     return visit.console.tokens.create(visit.account, name, days, grants)
 
 

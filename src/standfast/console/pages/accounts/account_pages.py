@@ -4,7 +4,7 @@ from collections.abc import Mapping
 
 from starlette.responses import Response
 
-from standfast.console.http_errors import RequestError
+from standfast.console.http_errors import ConflictError, RequestError
 from standfast.console.pages.page_rendering import WHOLE, list_visible_clusters, render_page
 from standfast.console.pages.template_functions import quote_path_segment
 from standfast.console.permissions import ROLES, Grants, find_role
@@ -85,6 +85,15 @@ async def add_token(visit: RequestContext) -> Response:
     if not days.isascii() or not days.isdecimal() or len(days) > 6:
         raise RequestError(f'"{days}" is not a valid number of days', code="token-days")
     grants = None if "unlimited" in fields else read_form_grants(fields, _map_cluster_names(visit))
+    if grants == Grants():
+        raise RequestError(
+            "the token would have no permissions; select at least one", code="token-permissions"
+        )
+    # Reloading the result page submits the form again. The API allows equal names, so that a script can rotate a token.
+    if any(token.name == name for token in visit.console.tokens.list_for_account(visit.account)):
+        raise ConflictError(
+            f'a token named "{name}" already exists; remove it, or choose another name', code="token-name"
+        )
     secret, token = operations.create_token(visit, name, int(days), grants)
     return _render_account_page(visit, secret, token.name)
 
