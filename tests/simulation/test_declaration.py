@@ -9,6 +9,7 @@ from standfast.cluster.replicas.replica_set import ReplicaRequest
 from standfast.cluster.replicas.requests import apply_replica_request
 from standfast.cluster.replication.feature_level import find_required_feature_level
 from standfast.cluster.replication.releases import get_min_protocol_for_type
+from standfast.cluster.store.stored_decisions import should_store_request
 from standfast.conf.policy_model import Replication, ReplicationPolicy
 from standfast.devtools.simulation.chronicle import ReplicaPromoted
 from standfast.devtools.simulation.faults.fault import Ask, Crash, EraseDisk, PowerCut
@@ -120,6 +121,15 @@ def test_declaration_needs_the_current_term_and_a_new_identity(changes, refusal)
     before = sample_states(2)[1]
     after = declare(before, **changes)
     assert (after.outcomes[-1].text, after.replicas == before.replicas) == (refusal, bool(refusal))
+
+
+@pytest.mark.parametrize("action", ReplicaAction)
+def test_answer_waits_for_the_disks_only_if_the_record_has_changed(action):
+    change = ChangeReplica(action=action, service=NAME, node="node2", data_id="new")
+    request = ReplicaRequest(id="declare", asked_by=2, change=change)
+    refused, accepted = (declare(state).outcomes[-1] for state in sample_states(2))
+    assert not should_store_request(request, refused)
+    assert should_store_request(request, accepted) is (action is not ReplicaAction.RESEED)
 
 
 def test_declaration_is_refused_while_a_primary_runs():

@@ -86,5 +86,10 @@ def test_seed_switchover_reseed_and_forced_promotion() -> None:
         assert "waiting for the data of node1" in cluster.run("node2", "standfast why db")
         assert "will be LOST" in run_refused(cluster, "node2", "replica promote db node2 --force")
         assert not cluster.find_primaries("db")
-        cluster.run("node2", "standfast replica promote db node2 --force --yes")
+        store = "/var/lib/standfast/store.json"
+        cluster.run("node2", f"rm {store}", f"mkdir {store}")
+        output = cluster.run("node2", "standfast replica promote db node2 --force --yes 2>&1")
+        assert f"may not hold (node2: {store}: Is a directory)" in output
+        assert not cluster.find_primaries("db")
+        cluster.run("node2", f"rmdir {store}")
         assert cluster.wait_for_primary("db") == "node2"

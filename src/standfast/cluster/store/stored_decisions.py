@@ -14,6 +14,7 @@ from standfast.cluster import leaving
 from standfast.cluster.entry import Hello, Joiner
 from standfast.cluster.maintenance.requests import restore_maintenance
 from standfast.cluster.membership import reevaluate_placement
+from standfast.cluster.replicas.replica_set import ReplicaRequest
 from standfast.cluster.rollout.rollout_drain import find_node_drained_by_rollout
 from standfast.cluster.state import (
     ClusterState,
@@ -56,6 +57,7 @@ from standfast.ids import NodeId
 from standfast.membership.quorum import Ballot, is_durable_majority
 from standfast.services.state.proposal import ServiceRequest
 from standfast.wire.control.maintenance import MaintenanceAction
+from standfast.wire.control.replicas import ReplicaAction
 from standfast.wire.control.rollout import Rollout
 from standfast.wire.operations import Code
 from standfast.wire.protocol_versions import STORE_SINCE
@@ -97,6 +99,8 @@ def should_store_request(request: OperatorRequest, outcome: Outcome) -> bool:
     if isinstance(request, ServiceRequest):
         is_done = outcome.code in (Code.SUCCESS, Code.WARNING, Code.RUNNING)
         return is_done and request.operation in stored_services.STORED_OPERATIONS
+    if isinstance(request, ReplicaRequest):
+        return request.change.action is not ReplicaAction.RESEED and outcome.code is Code.SUCCESS
     return isinstance(request, DrainRequest | LockRequest) and outcome.code is Code.SUCCESS
 
 

@@ -65,6 +65,8 @@ class ChangeCopy(Struct, frozen=True, kw_only=True):
         answer = context.ask(plan.call, timeout_s=ANSWER_S_MAX)
         if not isinstance(answer, Acknowledged):
             raise StandfastError(describe_unexpected_response(answer), code="request-failed")
+        if answer.text:
+            context.reporter.warn(answer.text)
         return self.action is not ReplicaAction.RESEED or self._wait_for_reseed(context, plan)
 
     def _wait_for_reseed(self, context: Context, plan: CopyPlan) -> bool:
