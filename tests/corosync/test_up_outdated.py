@@ -14,6 +14,7 @@ pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
 DROP_IN = Path(__file__).resolve().parents[2] / "systemd/corosync.service.d/standfast.conf"
 FOURTH = re.compile(r'    <clusternode name="vapp4".*?</clusternode>\n', re.DOTALL)
 FIRST = re.compile(r'    <clusternode name="vapp1".*?</clusternode>\n', re.DOTALL)
+SECOND = re.compile(r'    <clusternode name="vapp2".*?</clusternode>\n', re.DOTALL)
 THIRD = re.compile(r'    <clusternode name="vapp3".*?</clusternode>\n', re.DOTALL)
 
 
@@ -101,6 +102,26 @@ def test_node_that_was_removed_meanwhile_is_told_so(three: tuple[Machine, ...]) 
     assert "vapp3 with node id 3 is not in version 2 of cluster.conf, which is active on vapp" in text
     assert "standfast node add" in text
     assert third.runs() == []
+
+
+@pytest.mark.parametrize("engine", ["solo", pytest.param("corosync", marks=pytest.mark.long)])
+def test_removed_node_does_not_fence_the_single_node_that_remains(engine: str) -> None:
+    with short_folder() as folder, machines(folder, 2) as (survivor, removed):
+        survivor.conf.write_text(SECOND.sub("", survivor.conf.read_text()))
+        survivor.edit('two_node="1"', "")
+        survivor.edit('config_version="1"', 'config_version="2"')
+        refusal = "vapp2 with node id 2 is not in version 2 of cluster.conf, which is active on vapp1"
+
+        assert "no node sent a list" in removed.must("standfast", "up", "--no-wait")
+        survivor.must(*UP, "--engine", engine)
+        eventually(
+            lambda: f"standfastd: {refusal}" in removed.must("cat", "/var/log/cluster/standfastd.log"),
+            what="the exit of the daemon that started first",
+        )
+        removed.must(*DOWN)
+
+        assert refusal in removed.refuses(*UP)
+        assert (removed.runs(), survivor.members()) == ([], ["vapp1"])
 
 
 def test_node_that_finds_other_addresses_for_the_names_is_told_which(three: tuple[Machine, ...]) -> None:

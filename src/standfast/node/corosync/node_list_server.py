@@ -5,11 +5,12 @@ import hmac
 import socket
 import threading
 from collections.abc import AsyncIterator, Callable, Collection, Iterable, Mapping
-from contextlib import asynccontextmanager
+from contextlib import ExitStack, asynccontextmanager
 from pathlib import Path
 
 from msgspec import json
 
+from standfast.conf.corosync.corosync_conf import render_corosync_conf
 from standfast.conf.corosync.corosync_nodes import NODE_BLOCK, replace_node_addresses
 from standfast.conf.corosync.ports import list_link_ports
 from standfast.conf.messaging import LINKS_MAX
@@ -21,7 +22,7 @@ from standfast.engine.corosync.corosync_settings import list_joined_nodes, read_
 from standfast.errors import StandfastError
 from standfast.ids import NodeId
 from standfast.linux.files import read_file
-from standfast.node.corosync.active_key import read_active_fingerprint
+from standfast.node.corosync.active_key import compute_fingerprint, read_active_fingerprint
 from standfast.node.corosync.corosync_process import (
     get_key_path,
     read_corosync_conf_addresses,
@@ -51,21 +52,25 @@ class NodeListServer:
 
     def __init__(
         self,
-        conf: Path,
+        conf: Path | str,
         key: Path,
         cluster: str,
         joined: Callable[[Iterable[int]], Collection[int]] = list_joined_nodes,
         known: Callable[[int, int], Mapping[int, Mapping[int, str]]] = read_node_addresses,
+        *,
+        read_fingerprint: Callable[[], str] = read_active_fingerprint,
     ) -> None:
-        """`joined` selects the nodes that are in corosync's ring, and `known` returns the addresses that corosync uses.
+        """`conf` is the path of corosync.conf, or its text on a node without corosync.
 
-        Both may raise CorosyncError.
+        `joined` selects the nodes that are in the ring, `known` returns the addresses in use, and `read_fingerprint`
+        identifies the key in use. All three may raise CorosyncError.
         """
         self._conf = conf
         self._key = key
         self._cluster = cluster
         self._joined = joined
         self._known = known
+        self._read_fingerprint = read_fingerprint
         self._server: asyncio.Server | None = None
         self._client_count = 0
         self._query_slots = threading.BoundedSemaphore(CALLERS_MAX)
@@ -112,7 +117,7 @@ class NodeListServer:
             ask.mac.encode(), compute_mac(secret, "ask", ask.nonce, ask.cluster).encode()
         ):
             return b""
-        text = read_file(self._conf).decode()
+        text = self._conf if isinstance(self._conf, str) else read_file(self._conf).decode()
         ring, text = self._read_ring_and_addresses(text)
         mac = compute_mac(secret, "told", ask.nonce, f"{ring}{text}")
         return json.encode(NodeListResponse(v=VERSION, text=text, ring=ring, mac=mac)) + b"\n"
@@ -122,7 +127,7 @@ class NodeListServer:
         if not ask.key_proof or not self._query_slots.acquire(blocking=False):
             return False
         try:
-            proof = compute_key_proof(read_active_fingerprint(), ask.nonce)
+            proof = compute_key_proof(self._read_fingerprint(), ask.nonce)
         except (CorosyncError, StandfastError):
             return False
         finally:
@@ -160,12 +165,46 @@ async def serve_node_list(
             address = addresses[nodeid][0]
         await server.listen(address, list_link_ports(cluster)[0])
     except (StandfastError, OSError) as failure:
-        text = f"cannot serve the node list to returning nodes: {str(failure) or 'DNS does not answer'}"
-        history.add("bulletin.not-told", str(nodeid), text)
+        _record_listen_failure(history, nodeid, failure)
     try:
         yield
     finally:
         server.close()
+
+
+@asynccontextmanager
+async def serve_solo_node_list(
+    cluster_conf: Path, cluster: Cluster, history: NodeHistory
+) -> AsyncIterator[None]:
+    """Serve the node list of a single node without corosync, so that a removed peer does not start and fence it.
+
+    Without a key, nothing is served. A failure to listen is only logged.
+    """
+    key, nodeid = get_key_path(cluster), cluster.nodes[0].nodeid
+    with ExitStack() as serving:
+        try:
+            if key.exists():
+                addresses = await call_in_thread_with_timeout(
+                    lambda: resolve_addresses(cluster, str(cluster_conf)), RESOLVE_S_MAX
+                )
+                server = NodeListServer(
+                    render_corosync_conf(cluster, addresses, keyfile=str(key)),
+                    key,
+                    cluster.name,
+                    joined=tuple,
+                    known=lambda _nodes, _links: {},
+                    read_fingerprint=lambda: compute_fingerprint(key),
+                )
+                serving.callback(server.close)
+                await server.listen(addresses[nodeid][0], list_link_ports(cluster)[0])
+        except (StandfastError, OSError) as failure:
+            _record_listen_failure(history, nodeid, failure)
+        yield
+
+
+def _record_listen_failure(history: NodeHistory, nodeid: NodeId, failure: Exception) -> None:
+    text = f"cannot serve the node list to returning nodes: {str(failure) or 'DNS does not answer'}"
+    history.add("bulletin.not-told", str(nodeid), text)
 
 
 def _bind_listener(address: str, port: int) -> BackoffListener:

@@ -5,7 +5,8 @@ decisions. The node that is missing from the others' ring therefore stays out un
 Source: docs/dev/decisions/partial-partitions.md.
 
 A firewall between two nodes may allow TCP but block corosync's UDP. Before corosync starts, UDP is therefore
-tested by listening for the pings that peers also send to offline nodes.
+tested by listening for the pings that peers also send to offline nodes. The same pings show that a node which
+sends no node list is running corosync, and may be in a ring.
 Source: corosync.conf(5), knet_ping_interval.
 """
 
@@ -19,7 +20,7 @@ from ipaddress import ip_address
 from msgspec import Struct
 
 from standfast.conf.corosync.ports import Protocol, list_link_ports
-from standfast.conf.corosync.timers import compute_effective_token_ms, compute_ping_timers
+from standfast.conf.corosync.timers import KNET_TICK_MS, compute_effective_token_ms, compute_ping_timers
 from standfast.conf.messaging import LinkSettings
 from standfast.conf.model import Cluster
 from standfast.ids import NodeId
@@ -32,6 +33,8 @@ RETRY_S = 2.0  # retry interval while a node waits for a link
 # At startup, the extra time for a busy node to reply while another is unreachable. Starting without its reply could
 # stall the cluster until this node withdraws again.
 STARTUP_EXTENSION_S = 8.0
+NODE_LIST_WAIT_S = 15.0  # long enough for a daemon to start or restart
+NODE_LIST_RETRY_S = 0.5
 PINGS = 3  # ping intervals to wait before a node counts as silent
 _DATAGRAM_BYTES_MAX = 65_536
 
@@ -52,6 +55,13 @@ class PartialPartition(Struct, frozen=True, kw_only=True):
         return f"{missing} and this node cannot reach each other, but {self.reporter} reaches both"
 
 
+class NodeListWait(Struct, frozen=True, kw_only=True):
+    """Why a starting node asks for the node list again. If `is_limited`, it gives up after NODE_LIST_WAIT_S."""
+
+    message: str
+    is_limited: bool
+
+
 def find_partial_partition(
     cluster: Cluster, nodeid: NodeId, peer_confs: Iterable[PeerCorosyncConf], missing: Collection[str]
 ) -> PartialPartition | None:
@@ -59,14 +69,53 @@ def find_partial_partition(
 
     `missing` names the nodes that this node cannot reach.
     """
-    votes = {node.nodeid: node.votes for node in cluster.nodes}
     for peer_conf in peer_confs:
         ring = [node for node in cluster.nodes if node.nodeid in peer_conf.ring]
-        has_majority = 2 * sum(node.votes for node in ring) > sum(votes.values())
+        has_majority = _has_majority(cluster, {node.name for node in ring})
         partition = tuple(node.name for node in ring if node.name in missing)
         if has_majority and partition and nodeid not in peer_conf.ring:
             return PartialPartition(reporter=peer_conf.sender, missing=partition)
     return None
+
+
+def list_unreported_nodes(cluster: Cluster, nodeid: NodeId, answers: NodeListReplies) -> frozenset[str]:
+    """Return the other nodes that may be in a ring that no reply describes; none if the replies cover a majority."""
+    in_rings = {member for peer_conf in answers.peer_confs for member in peer_conf.ring}
+    reported = {node.name for node in cluster.nodes if node.nodeid in in_rings}
+    if _has_majority(cluster, reported):
+        return frozenset()
+    return (
+        frozenset(node.name for node in cluster.nodes if node.nodeid != nodeid) - reported - answers.other_key
+    )
+
+
+def decide_node_list_wait(
+    cluster: Cluster, running: frozenset[str], unreachable: frozenset[str]
+) -> NodeListWait | None:
+    """Return why a starting node must ask again, or None.
+
+    Of the unreported nodes, `running` send corosync's pings, and `unreachable` do not respond over TCP.
+    The wait has no limit if nodes without a working daemon may form a majority ring with nodes that are cut off.
+    That delays no cold start, because the remaining daemons are a minority. Behind a firewall, however, a daemon may
+    work and need this node for quorum.
+    """
+    if not running:
+        return None
+    without_daemon, missing = running - unreachable, unreachable - running
+    problem = (
+        f"corosync is running on {', '.join(sorted(without_daemon or running))}, but no node list has arrived"
+    )
+    remedy = (
+        "run there: standfast node start"
+        if without_daemon
+        else f"open port {list_link_ports(cluster)[0]}/tcp (standfast cluster ports)"
+    )
+    if without_daemon and missing and _has_majority(cluster, without_daemon | missing):
+        risk = f"joining without a link to {', '.join(sorted(missing))} could stall the cluster"
+        return NodeListWait(message=f"{problem}, and {risk}. This node waits; {remedy}", is_limited=False)
+    return NodeListWait(
+        message=f"{problem}. This node waits up to {NODE_LIST_WAIT_S:.0f} s; {remedy}", is_limited=True
+    )
 
 
 def query_peer_node_lists(
@@ -93,12 +142,14 @@ def query_peer_node_lists(
 def wait_until_ring_reachable(
     cluster: Cluster, where: str, nodeid: NodeId, report: Callable[[str], None]
 ) -> NodeListReplies:
-    """Query the other nodes until no partial partition excludes this node, and return their replies.
+    """Query the other nodes until the running ones have replied and no partial partition excludes this node.
 
-    `report` receives the reason for waiting. Raises ConfError, OSError.
+    Return their replies. `report` receives the reason for waiting before each retry. Raises ConfError, OSError.
     """
     others = {node.nodeid for node in cluster.nodes} - {nodeid}
-    last_message = ""
+    deadline = time.monotonic() + NODE_LIST_WAIT_S
+    # Every cold start listens this long, so it covers a single ping.
+    listen_s = compute_ping_wait_s(cluster) / PINGS + 2 * KNET_TICK_MS / 1000
     while True:
         fingerprint = compute_fingerprint(get_key_path(cluster))
         answers = query_peer_node_lists(cluster, where, others, fingerprint, extension_s=STARTUP_EXTENSION_S)
@@ -107,21 +158,44 @@ def wait_until_ring_reachable(
         if partition is None:
             partition = _find_udp_partition(cluster, where, nodeid, answers.peer_confs)
             protocol = Protocol.UDP
-        if partition is None:
+        if partition is not None:
+            report(
+                f"{partition.description}: joining would stall the cluster. This node waits; fix the link, or open "
+                f"port {list_link_ports(cluster)[0]}/{protocol} (standfast cluster ports)"
+            )
+            pause(RETRY_S)  # no event signals that the link has recovered
+            deadline = time.monotonic() + NODE_LIST_WAIT_S
+            continue
+        unreported = list_unreported_nodes(cluster, nodeid, answers)
+        running = unreported - _find_silent_peers(cluster, where, nodeid, unreported, listen_s)
+        wait = decide_node_list_wait(cluster, running, answers.unreachable & unreported)
+        if wait is None or (wait.is_limited and time.monotonic() >= deadline):
             if answers.other_key:
                 report(
                     f"corosync on {', '.join(sorted(answers.other_key))} uses a key that differs from "
                     f"{get_key_path(cluster)} here"
                 )
             return answers
-        why = (
-            f"{partition.description}: joining would stall the cluster. This node waits; fix the link, or open "
-            f"port {list_link_ports(cluster)[0]}/{protocol} (standfast cluster ports)"
-        )
-        if why != last_message:
-            last_message = why
-            report(why)
-        pause(RETRY_S)  # no event signals that the link has recovered
+        report(wait.message)
+        if not wait.is_limited:  # a lost ping must not end this wait
+            listen_s = max(listen_s, compute_ping_wait_s(cluster))
+        pause(NODE_LIST_RETRY_S)
+
+
+def _has_majority(cluster: Cluster, names: Collection[str]) -> bool:
+    votes = {node.name: node.votes for node in cluster.nodes}
+    return 2 * sum(votes[name] for name in names) > sum(votes.values())
+
+
+def _find_silent_peers(
+    cluster: Cluster, where: str, nodeid: NodeId, names: Collection[str], limit_s: float
+) -> frozenset[str]:
+    if not names:
+        return frozenset()
+    addresses = resolve_addresses(cluster, where)
+    peers = {node.name: addresses[node.nodeid] for node in cluster.nodes if node.name in names}
+    links = tuple(zip(addresses[nodeid], list_link_ports(cluster), strict=False))
+    return find_silent_nodes(links, peers, limit_s)
 
 
 def _find_udp_partition(
@@ -132,10 +206,8 @@ def _find_udp_partition(
     A node that receives UDP from no member cannot disturb the ring, so that case does not count.
     """
     ring = {other for peer_conf in peer_confs for other in peer_conf.ring} - {nodeid}
-    addresses = resolve_addresses(cluster, where)
-    members = {node.name: addresses[node.nodeid] for node in cluster.nodes if node.nodeid in ring}
-    links = tuple(zip(addresses[nodeid], list_link_ports(cluster), strict=False))
-    silent = find_silent_nodes(links, members, compute_ping_wait_s(cluster)) if members else frozenset()
+    members = {node.name for node in cluster.nodes if node.nodeid in ring}
+    silent = _find_silent_peers(cluster, where, nodeid, members, compute_ping_wait_s(cluster))
     return find_partial_partition(cluster, nodeid, [b for b in peer_confs if b.sender not in silent], silent)
 
 

@@ -14,7 +14,8 @@ from standfast.node.corosync.knet_links import (
     describe_reachability,
 )
 from standfast.node.corosync.live_reload import CorosyncReloader
-from standfast.node.daemon.exit_reason import GaveWay
+from standfast.node.corosync.removal_monitor import RemovalMonitor
+from standfast.node.daemon.exit_reason import GaveWay, Refused
 from standfast.node.daemon.quorum_disk_subsystem import QuorumDiskSubsystem
 from standfast.node.daemon.runtime import DaemonRuntime
 from standfast.node.daemon.subsystem import Subsystem
@@ -62,16 +63,20 @@ class CorosyncSubsystem(Subsystem):
             withdraw=lambda because: runtime.request_exit(GaveWay(because)),
             record_event=lambda text: runtime.record_event(LINKS_LOST, text),
         )
+        self._removal = RemovalMonitor(
+            lambda: participant().session, str(cluster_conf), lambda text: runtime.request_exit(Refused(text))
+        )
 
     async def run(self) -> None:
         """Update corosync's configuration and monitor its links until cancelled."""
         async with asyncio.TaskGroup() as tasks:
-            for part in (self.reloader, self._reachability, self._links, self._quorum_disk):
+            for part in (self.reloader, self._reachability, self._removal, self._links, self._quorum_disk):
                 tasks.create_task(part.run())
 
     def handle_state_change(self) -> None:
         """Keep corosync and qdiskd consistent with the cluster state."""
         self.reloader.handle_state_change()
+        self._removal.handle_state_change()
         self._quorum_disk.handle_state_change()
 
     def get_qdevice_votes(self) -> VoteCount | None:

@@ -38,7 +38,7 @@ from standfast.membership.votes import build_vote_table
 from standfast.node.agents.memory_privilege import reset_inherited_process_state
 from standfast.node.control.control_socket import open_control_socket
 from standfast.node.corosync.corosync_process import CONF
-from standfast.node.corosync.node_list_server import serve_node_list
+from standfast.node.corosync.node_list_server import serve_node_list, serve_solo_node_list
 from standfast.node.daemon import exit_reason as exits
 from standfast.node.daemon.assembly import Daemon
 from standfast.node.daemon.sd_notify import send_final_status
@@ -276,7 +276,10 @@ async def _connect_and_run(
             return await run_on(corosync, corosync.token_ms)
     if options.sequencer is None:
         solo = SoloEngine(me.nodeid, me.name, votes, view_id=time.time_ns() // 1_000_000)
-        return await run_on(solo, None)
+        if setup.paths.prefix:  # the machine's key and ports belong to another installation
+            return await run_on(solo, None)
+        async with serve_solo_node_list(setup.paths.cluster_conf, setup.config, history):
+            return await run_on(solo, None)
     from standfast.engine.local.local import attach  # not needed on production machines
 
     local = await attach(options.sequencer, me.nodeid, me.name, votes)

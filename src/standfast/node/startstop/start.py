@@ -144,8 +144,16 @@ class NodeStartSequence:
             with running:
                 if self._corosync_serves_this_cluster(cluster, me, text, running):
                     return
-        self._preparation.install_corosync_conf(cluster, me, text)
-        with self._steps.step("corosync", "Starting corosync"):
+        # The unit's own preparation listens on corosync's ports, so a second one would find them in use.
+        is_preparing = (
+            self._manager is not None
+            and self._manager.read_property(COROSYNC_UNIT, "SubState") == "start-pre"
+        )
+        if not is_preparing:
+            self._preparation.install_corosync_conf(cluster, me, text)
+        with self._steps.step("corosync", "Starting corosync") as step:
+            if is_preparing:
+                step.note("systemd is already querying the other nodes; see: journalctl -u corosync")
             if self._manager is not None:
                 self._manager.start(COROSYNC_UNIT)
             else:

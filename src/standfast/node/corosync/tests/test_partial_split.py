@@ -4,8 +4,13 @@ import pytest
 
 from standfast.conf.model import Cluster, ClusterNode
 from standfast.ids import NodeId
-from standfast.node.corosync.node_list_sharing import PeerCorosyncConf
-from standfast.node.corosync.partial_split import PartialPartition, find_partial_partition
+from standfast.node.corosync.node_list_sharing import NodeListReplies, PeerCorosyncConf
+from standfast.node.corosync.partial_split import (
+    PartialPartition,
+    decide_node_list_wait,
+    find_partial_partition,
+    list_unreported_nodes,
+)
 
 
 def cluster(*votes: int) -> Cluster:
@@ -43,3 +48,43 @@ def test_nobody_is_kept_out_where_a_ring_can_hold_him_or_needs_him(
     votes: tuple[int, ...], ring: tuple[int, ...], missing: list[str]
 ) -> None:
     assert find_partial_partition(cluster(*votes), NodeId(1), [told("n3", *ring)], missing) is None
+
+
+@pytest.mark.parametrize(
+    ("answers", "unreported"),
+    [
+        (NodeListReplies(), {"n2", "n3"}),
+        (NodeListReplies(peer_confs=(told("n2"),)), {"n2", "n3"}),
+        (NodeListReplies(peer_confs=(told("n2", 2),)), {"n3"}),
+        (NodeListReplies(peer_confs=(told("n2", 2, 3),)), set()),
+        (NodeListReplies(other_key=frozenset({"n2"})), {"n3"}),
+    ],
+)
+def test_only_a_ring_or_another_key_accounts_for_a_node(
+    answers: NodeListReplies, unreported: set[str]
+) -> None:
+    assert list_unreported_nodes(cluster(1, 1, 1), NodeId(1), answers) == unreported
+
+
+@pytest.mark.parametrize("unreachable", ["", "n2", "n2 n3"])
+def test_dead_and_stopped_nodes_are_not_awaited(unreachable: str) -> None:
+    assert decide_node_list_wait(cluster(1, 1, 1), frozenset(), frozenset(unreachable.split())) is None
+
+
+@pytest.mark.parametrize(
+    ("nodes", "unreachable", "is_limited", "text"),
+    [
+        (3, "n3", False, "without a link to n3"),
+        (5, "n3 n4", False, "without a link to n3, n4"),
+        (5, "n3", True, "standfast node start"),
+        (3, "", True, "standfast node start"),
+        (2, "", True, "standfast node start"),
+        (3, "n2 n3", True, "open port 5405/tcp"),
+    ],
+)
+def test_running_node_without_a_list_is_awaited(
+    nodes: int, unreachable: str, is_limited: bool, text: str
+) -> None:
+    wait = decide_node_list_wait(cluster(*[1] * nodes), frozenset({"n2"}), frozenset(unreachable.split()))
+    assert wait is not None
+    assert (wait.is_limited, text in wait.message) == (is_limited, True)
