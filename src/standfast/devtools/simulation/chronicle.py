@@ -316,11 +316,12 @@ class FenceEnded(Struct, frozen=True):
 
 
 class FalseFenceReport(Struct, frozen=True):
-    """A fence device wrongly reported a victim as off. The cluster cannot protect against this."""
+    """A fence device wrongly reported a victim as off. `is_known`: the asking node knew its method to be wrong."""
 
     at_ms: int
     nodeid: NodeId
     victim: NodeId
+    is_known: bool = False
 
 
 class FencingOverridden(Struct, frozen=True):

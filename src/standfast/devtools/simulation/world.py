@@ -39,6 +39,8 @@ from standfast.devtools.simulation.faults.fault import AskVotes, Moment
 from standfast.devtools.simulation.faults.fault_triggers import FaultTriggers
 from standfast.devtools.simulation.fencing.device_agents import DeviceAgents
 from standfast.devtools.simulation.fencing.device_behaviour import SimulatedFenceDevices
+from standfast.devtools.simulation.fencing.device_checks import DeviceChecks
+from standfast.devtools.simulation.fencing.device_wiring import MISLEADING
 from standfast.devtools.simulation.fencing.fence_races import FenceRaces
 from standfast.devtools.simulation.fencing.fences import LAG_MS, FenceAgents
 from standfast.devtools.simulation.fencing.power_probes import PowerProbes
@@ -143,6 +145,14 @@ class World:
             switch=self.set_power,
         )
         self.devices = DeviceAgents(*told, sockets=self.sockets, feed=self.deliver_event)
+        self.device_checks = DeviceChecks(
+            self.time,
+            self.counts,
+            machines=self.machines,
+            links=self.links,
+            sockets=self.sockets,
+            feed=self.deliver_event,
+        )
         self.probes = PowerProbes(
             *told, machines=self.machines, links=self.links, network=self.network, sockets=self.sockets
         )
@@ -323,6 +333,8 @@ class World:
         self._record_machine_change(machine, step, f"daemon {me.incarnation} starts")
         daemon.services.loop.run_ready()
         self.races.monitor_connectivity(machine, machine.daemon)
+        if any(device.trouble in MISLEADING for device in self.scenario.devices):
+            self.device_checks.watch(machine, daemon)
         if self.scenario.power_probe:
             self.probes.watch(machine, daemon)
         self.aims.fire_on_event(Moment.DAEMON_UP, machine.nodeid, machine.nodeid)

@@ -3,6 +3,7 @@
 from collections import Counter
 from collections.abc import Callable
 
+from standfast.cluster.fencing.distrusted_devices import list_distrusted_devices
 from standfast.cluster.participant_events import FenceAttemptEnded
 from standfast.conf.model import ClusterNode
 from standfast.devtools.simulation.agents import Feed
@@ -51,7 +52,9 @@ class DeviceAgents:
         self._chronicle.append(FenceBegan(self._time.now_ms, machine.nodeid, victim.nodeid))
         others = tuple(other.name for other in state.config.nodes if other is not node)
         work = _FenceAttempt(machine, daemon, attempt)
-        work.procedure = _try_fence_methods(node, others, lambda: self._handle_victim_powered_off(work))
+        work.procedure = _try_fence_methods(
+            daemon, node, others, lambda: self._handle_victim_powered_off(work)
+        )
         self._send_next_request(work, None)
 
     def _send_next_request(self, work: "_FenceAttempt", answer: DeviceResponse | None) -> None:
@@ -108,12 +111,19 @@ class _FenceAttempt:
 
 
 def _try_fence_methods(
-    node: ClusterNode, others: tuple[str, ...], off: Callable[[], None]
+    daemon: Daemon, node: ClusterNode, others: tuple[str, ...], off: Callable[[], None]
 ) -> MethodExecution:
     ending = MethodOutcome(reason="no method")
     for method in node.methods:
         tasks = plan_method_tasks(method, KNOWN)
-        ending = yield from execute_fence_method(tasks, node.name, others, lambda _task, _answer: None, off)
+        ending = yield from execute_fence_method(
+            tasks,
+            node.name,
+            others,
+            lambda _task, _answer: None,
+            off,
+            list_distrusted=lambda: list_distrusted_devices(daemon.participant.session.state, node.nodeid),
+        )
         if not ending.reason:
             break
     return ending

@@ -11,7 +11,7 @@ from standfast.devtools.simulation.chronicle import (
     StorageAccessLost,
     StorageAccessRestored,
 )
-from standfast.devtools.simulation.fencing.device_wiring import HOPELESS, Device, DeviceFault
+from standfast.devtools.simulation.fencing.device_wiring import MISLEADING, Device, DeviceFault
 from standfast.devtools.simulation.machine import Machine
 from standfast.devtools.simulation.timeline import Timeline, derive_rng
 from standfast.fencing.method_execution import IS_OFF, IS_ON, LIST, STATUS, DeviceCommand, DeviceResponse
@@ -47,6 +47,10 @@ class SimulatedFenceDevices:
         self._switch = switch
         self._off: set[tuple[str, NodeId]] = set()
         self._cut_off: set[NodeId] = set()  # running machines without storage access
+        self._unused_on: set[tuple[str, NodeId]] = set()  # unused outlets that a fencing has switched on
+        self._known_wrong: dict[
+            tuple[str, NodeId], set[NodeId]
+        ] = {}  # who knows that this outlet is wrongly off
 
     def clear_faults(self) -> None:
         """Restore all devices and their cables."""
@@ -78,7 +82,7 @@ class SimulatedFenceDevices:
         A device that merely fails, hangs or is slow may have developed its fault since.
         """
         device = self._devices[name]
-        is_wrong = device.trouble in (*HOPELESS, DeviceFault.SWAPPED)
+        is_wrong = device.trouble in (*MISLEADING, DeviceFault.SWAPPED)
         return not is_wrong and not device.storage and device.reached_by in (None, by)
 
     def reports_off(self, name: str, nodeid: NodeId) -> bool:
@@ -88,6 +92,34 @@ class SimulatedFenceDevices:
             device.board_of == nodeid and not self._machines[nodeid].powered
         )
         return is_off and device.trouble not in (DeviceFault.FAILS, DeviceFault.HANGS)
+
+    def mark_known_wrong(self, name: str, by: NodeId, victim: NodeId) -> None:
+        """Note that node `by` has learned that a device reports a running node as off. That holds until it reports "on"."""
+        if self._is_outlet_off(self._devices[name], victim):
+            self._known_wrong.setdefault((name, victim), set()).add(by)
+
+    def read_status(self, name: str, by: NodeId, victim: NodeId) -> int | None:
+        """Return the exit status of a status query from node `by`, or None if the device does not answer."""
+        device = self._devices[name]
+        if device.reached_by not in (None, by) or device.trouble in (DeviceFault.FAILS, DeviceFault.HANGS):
+            return None
+        if self._is_outlet_off(device, victim):
+            return IS_OFF
+        self._known_wrong.pop((name, victim), None)
+        return IS_ON
+
+    def _is_outlet_off(self, device: Device, victim: NodeId) -> bool:
+        if device.trouble is DeviceFault.UNUSED:
+            return (device.name, victim) not in self._unused_on
+        return (
+            device.trouble is DeviceFault.LIES
+            or (device.name, self._find_machine_on_plug(device, victim)) in self._off
+        )
+
+    def _is_method_known_wrong(self, device: Device, by: NodeId, victim: NodeId) -> bool:
+        """Whether a node knows that all devices of this one's method are wrong. One of two looks like a dead supply."""
+        method = (one.name for one in self._devices.values() if one.board_of == device.board_of)
+        return all(by in self._known_wrong.get((name, victim), ()) for name in method)
 
     def execute_request(self, question: DeviceCommand, by: NodeId, victim: NodeId) -> DeviceResponse:
         """Execute a device request and return the response, subject to the device's fault."""
@@ -102,11 +134,16 @@ class SimulatedFenceDevices:
         if question.action == LIST:
             return DeviceResponse(exit_code=0, output=self._list_plugs(device))
         if question.action == STATUS:
-            is_off = (device.name, fed) in self._off or device.trouble is DeviceFault.LIES
-            if is_off and device.trouble in HOPELESS:
-                self._chronicle.append(FalseFenceReport(self._time.now_ms, by, victim))
+            is_off = self.read_status(device.name, by, victim) == IS_OFF
+            if is_off and device.trouble in MISLEADING:
+                is_known = self._is_method_known_wrong(device, by, victim)
+                self._chronicle.append(FalseFenceReport(self._time.now_ms, by, victim, is_known))
             return DeviceResponse(exit_code=IS_OFF if is_off else IS_ON, reason="off" if is_off else "")
-        if device.trouble not in (DeviceFault.CLAIMS, DeviceFault.LIES):
+        if device.trouble is DeviceFault.UNUSED:
+            self._unused_on.discard((device.name, victim))
+            if question.action == "on":
+                self._unused_on.add((device.name, victim))
+        elif device.trouble not in (DeviceFault.CLAIMS, DeviceFault.LIES):
             self._switch_outlet(device, fed, on=question.action == "on")
         return DeviceResponse(exit_code=0)
 
@@ -161,7 +198,7 @@ class SimulatedFenceDevices:
 
     def _list_plugs(self, device: Device) -> str:
         """Return the device's plug names, if it has any. They name the machines that are actually connected."""
-        if device.trouble is DeviceFault.UNNAMED:
+        if device.trouble in (DeviceFault.UNNAMED, DeviceFault.UNUSED):
             return "".join(f"{nodeid},outlet\n" for nodeid in self._machines)
         return "".join(
             f"{n},{self._machines[self._find_machine_on_plug(device, n)].name}\n" for n in self._machines

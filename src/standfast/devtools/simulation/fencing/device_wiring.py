@@ -41,9 +41,10 @@ class DeviceFault(StrEnum):
     RETURNS = "returns"  # power returns spontaneously
     SWAPPED = "swapped"  # each plug feeds the next machine, and the device has their names
     UNNAMED = "unnamed"  # the same, and it has no names
+    UNUSED = "unused"  # each port names an unlabeled outlet that is off and feeds nothing
 
 
-HOPELESS = (DeviceFault.LIES, DeviceFault.UNNAMED)  # nothing can protect against these
+MISLEADING = (DeviceFault.LIES, DeviceFault.UNNAMED, DeviceFault.UNUSED)  # they report running nodes as off
 
 
 class Device(Struct, frozen=True, kw_only=True):

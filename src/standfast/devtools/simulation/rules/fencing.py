@@ -21,7 +21,7 @@ class _ReportedFenceSuccess(Struct, frozen=True):
     at_ms: int
     victim: NodeId
     was_off: bool | None
-    misled: bool
+    false_report: chronicle.FalseFenceReport | None  # the last one during the attempt
 
 
 def check_fenced_node_was_off(history: Sequence[chronicle.Step]) -> verdict.Verdict:
@@ -36,10 +36,19 @@ def check_fenced_node_was_off(history: Sequence[chronicle.Step]) -> verdict.Verd
     return verdict.make_held_verdict("F1")
 
 
+def check_evidence_counts(history: Sequence[chronicle.Step]) -> verdict.Verdict:
+    """S10: no running node counts as fenced by devices that were known to report it as off."""
+    for success in _find_fence_successes(history):
+        if success.was_off is False and success.false_report and success.false_report.is_known:
+            text = f"node {success.victim} counts as fenced by a device that was known to be wrong"
+            return verdict.make_broken_verdict("S10", success.at_ms, text)
+    return verdict.make_held_verdict("S10")
+
+
 def truncate_at_false_fencing(history: Sequence[chronicle.Step]) -> Sequence[chronicle.Step]:
-    """Return the history before a device falsely reported a node as fenced. No rule holds after that."""
+    """Return the history before a false fencing by a device that was not known to be wrong. No rule holds after it."""
     for success in _find_fence_successes(history) if chronicle.FalseFenceReport in map(type, history) else ():
-        if success.was_off is False and success.misled:
+        if success.was_off is False and success.false_report and not success.false_report.is_known:
             return history[: success.place]
     return history
 
@@ -47,7 +56,7 @@ def truncate_at_false_fencing(history: Sequence[chronicle.Step]) -> Sequence[chr
 def _find_fence_successes(history: Sequence[chronicle.Step]) -> Iterator[_ReportedFenceSuccess]:
     powered: set[NodeId] = set()
     was_off: dict[tuple[NodeId, NodeId], bool] = {}
-    misled: set[tuple[NodeId, NodeId]] = set()
+    misled: dict[tuple[NodeId, NodeId], chronicle.FalseFenceReport] = {}
     for place, step in enumerate(history):
         match step:
             case chronicle.PowerOn() | chronicle.StorageAccessRestored() | chronicle.NodeCameOnline():
@@ -57,12 +66,14 @@ def _find_fence_successes(history: Sequence[chronicle.Step]) -> Iterator[_Report
                 was_off.update({pair: True for pair in was_off if pair[1] == step.nodeid})
             case chronicle.FenceBegan():
                 was_off[step.nodeid, step.victim] = step.victim not in powered
-                misled.discard((step.nodeid, step.victim))
+                misled.pop((step.nodeid, step.victim), None)
             case chronicle.FalseFenceReport():
-                misled.add((step.nodeid, step.victim))
+                misled[step.nodeid, step.victim] = step
             case chronicle.FenceEnded(ok=True):
                 pair = (step.nodeid, step.victim)
-                yield _ReportedFenceSuccess(place, step.at_ms, step.victim, was_off.get(pair), pair in misled)
+                yield _ReportedFenceSuccess(
+                    place, step.at_ms, step.victim, was_off.get(pair), misled.get(pair)
+                )
             case _:
                 pass
 

@@ -57,6 +57,7 @@ RULES = (
     acknowledged.check_requests_answered_once,
     acknowledged.check_success_replies,
     ownership.check_fencing_before_recovery,
+    fencing.check_evidence_counts,
     fencing.check_fenced_node_was_off,
     fencing.check_fencer_rotation,
     foreign_nodes.check_only_foreign_nodes_refused,
@@ -91,7 +92,7 @@ NEED_LOG_POSITIONS = (
 
 
 def evaluate_rules(history: Sequence[Step]) -> tuple[Verdict, ...]:
-    """Evaluate every rule on the history up to the first false fencing report."""
+    """Evaluate every rule on the history up to the first false fencing that the cluster could not detect."""
     judged = fencing.truncate_at_false_fencing(history)
     outside = [step for step in judged if not isinstance(step, StateAtPosition)]
     verdicts = (rule(judged if rule in NEED_LOG_POSITIONS else outside) for rule in RULES)

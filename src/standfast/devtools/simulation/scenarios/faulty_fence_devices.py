@@ -2,10 +2,12 @@
 
 from random import Random
 
+from msgspec.structs import replace
+
 from standfast.devtools.simulation.faults import fault as faults
 from standfast.devtools.simulation.faults.fault import Fault
 from standfast.devtools.simulation.faults.scenes import FOR_EVER_MS
-from standfast.devtools.simulation.fencing.device_wiring import HOPELESS, Device, DeviceFault
+from standfast.devtools.simulation.fencing.device_wiring import MISLEADING, Device, DeviceFault
 from standfast.devtools.simulation.scenario import QUIET_MS, SETTLED_MS, Scenario, Scheduled
 from standfast.ids import NodeId
 
@@ -29,7 +31,8 @@ _OF_SWITCHES = (
 )
 _OF_STORAGE = (DeviceFault.NONE, DeviceFault.NONE, DeviceFault.FAILS, DeviceFault.SLOW, DeviceFault.CLAIMS)
 PROBED_FAULTS = 8
-HOPELESS_SHARE = 0.04
+MISLEADING_SHARE = 0.04
+WRONG_PORT_SHARE = 0.25  # of the clusters in which about half of the devices have wrong ports
 STORAGE_SHARE = 0.15  # of the clusters that use storage fencing
 
 
@@ -49,7 +52,7 @@ def draw_with_faulty_fence_devices(seed: int) -> Scenario:
         nodes=len(ids),
         services=services,
         two_node=len(ids) == 2,
-        devices=_draw_storage_switch(seed, ids) or drawn,
+        devices=_draw_storage_switch(seed, ids) or _draw_wrong_ports(seed, drawn),
         scene="faulty devices",
         schedule=tuple(schedule),
         faults_end_ms=at_ms + rng.choice((30_000, 90_000)) + QUIET_MS,
@@ -112,6 +115,14 @@ def _draw_node_failure(rng: Random, ids: list[NodeId]) -> Fault:
     )
 
 
+def _draw_wrong_ports(seed: int, devices: tuple[Device, ...]) -> tuple[Device, ...]:
+    """Return the devices, of which some point to unused outlets in some clusters."""
+    rng = Random(f"{seed} ports")
+    if rng.random() >= WRONG_PORT_SHARE:
+        return devices
+    return tuple(replace(one, trouble=DeviceFault.UNUSED) if rng.random() < 0.5 else one for one in devices)
+
+
 def _draw_storage_switch(seed: int, ids: list[NodeId]) -> tuple[Device, ...]:
     """Return a storage switch for some clusters. It can be faulty like any other device."""
     rng = Random(f"{seed} storage")
@@ -130,7 +141,7 @@ def _draw_fence_devices(rng: Random, ids: list[NodeId]) -> tuple[Device, ...]:
 
 def _draw_fence_device(rng: Random, ids: list[NodeId], name: str, board_of: NodeId | None) -> Device:
     trouble = rng.choice(_OF_SWITCHES if board_of is None else _OF_BOARDS)
-    if rng.random() < HOPELESS_SHARE:
-        trouble = DeviceFault.LIES if board_of else rng.choice(HOPELESS)
+    if rng.random() < MISLEADING_SHARE:
+        trouble = DeviceFault.LIES if board_of else rng.choice(MISLEADING)
     reached_by = rng.choice(ids) if rng.random() < 0.25 else None
     return Device(name=name, board_of=board_of, trouble=trouble, reached_by=reached_by)

@@ -45,6 +45,7 @@ from standfast.devtools.simulation.rules.acknowledged import (
 from standfast.devtools.simulation.rules.clients import FIRST_MS, OUTAGE_MS, check_reachable_node_wins
 from standfast.devtools.simulation.rules.cold_start import check_newest_config_wins
 from standfast.devtools.simulation.rules.fencing import (
+    check_evidence_counts,
     check_fenced_node_was_off,
     check_fencer_rotation,
     truncate_at_false_fencing,
@@ -363,6 +364,13 @@ LIE = FalseFenceReport(25, B, A)
 ])  # fmt: skip
 def test_who_is_fenced_was_off(history: tuple[Step, ...], judgement: RuleOutcome) -> None:
     assert check_fenced_node_was_off(history).judgement is judgement
+
+
+def test_false_fencing_by_a_device_that_is_known_to_be_wrong_is_judged() -> None:
+    history = (*BEGUN, FalseFenceReport(25, B, A, is_known=True), FENCED, ELSEWHERE)
+    assert truncate_at_false_fencing(history) == history
+    assert check_evidence_counts(history).judgement is BROKEN
+    assert check_evidence_counts((*BEGUN, LIE, FENCED)).judgement is HELD
 
 
 def test_what_follows_a_devices_lie_is_not_judged() -> None:
