@@ -12,10 +12,16 @@ from msgspec.structs import replace
 from standfast.alerting.conditions import add_conditions
 from standfast.alerting.legacy_status import decode_legacy_status
 from standfast.alerting.node_problems import find_node_problems, find_unproven_fencing
-from standfast.alerting.problem_builder import build_warning, make_keys_unique, merge_equal_problems
+from standfast.alerting.problem_builder import (
+    add_effects,
+    build_warning,
+    make_keys_unique,
+    merge_equal_problems,
+)
 from standfast.alerting.service_problems import find_service_problems
 from standfast.wire.boot_receipt import RAM_ONLY
 from standfast.wire.control.fencing import FenceReport
+from standfast.wire.control.full_stop import FullStop, StopPhase
 from standfast.wire.control.maintenance import MAINTENANCE_NOTE
 from standfast.wire.control.protocol import NodeState, NodeStatus, Status
 from standfast.wire.health import (
@@ -58,6 +64,8 @@ def complete_status(status: Status, reported: Iterable[Problem], fencing: FenceR
         *find_node_problems(status, services.effects),
         *services.problems,
     ]
+    if status.full_stop is not None:
+        found = _attribute_to_full_stop(status.full_stop, found)
     keys = {one.key for one in found if not one.planned}
     unfenced = {one.node for one in found if one.kind == ProblemKind.FENCING_FAILED}
     found += (
@@ -117,6 +125,34 @@ def _convert_health_warning(warning: HealthWarning, status: Status) -> Problem:
         about, page, kind = item.title, "storage", ProblemKind.STORAGE
     problem = build_warning(warning.node, fields, topic="health", page=page, kind=kind, severity=severity)
     return replace(problem, text=warning.line, about=about, key=f"health:{about}", node=warning.node)
+
+
+def _attribute_to_full_stop(stop: FullStop, found: list[Problem]) -> list[Problem]:
+    """Return the problems with one for the full stop, which replaces those of the services that it keeps stopped."""
+    has_failed = stop.phase == StopPhase.FAILED
+    state = "the cluster stop has failed" if has_failed else "the cluster is being stopped"
+    if stop.phase == StopPhase.CANCELLING:
+        state = "the cluster stop is being cancelled"
+    problem = Problem(
+        severity=Severity.DOWN if has_failed else Severity.HINT,
+        text=f"{state}: {stop.detail}{f'; {stop.remedy}' if has_failed else ''}",
+        place=Place("nodes"),
+        about="full stop",
+        key="full-stop",
+        kind=ProblemKind.FULL_STOP.value,
+        state=state,
+        cause=stop.detail,
+        planned=not has_failed,
+        advice="repeat the stop to finish it, or start the services again" if has_failed else "",
+        remedy=Remedy(RemedyOperation.START_CLUSTER.value) if has_failed else None,
+    )
+    kinds = (
+        ()
+        if stop.phase == StopPhase.PREPARING
+        else (ProblemKind.SERVICE_STOPPED, ProblemKind.SERVICE_WAITING)
+    )
+    stopped = (name for one in found if one.kind in kinds for name in (*one.subjects, *one.affected))
+    return [*(one for one in found if one.kind not in kinds), add_effects(problem, stopped)]
 
 
 def _find_cluster_problems(status: Status) -> Iterator[Problem]:

@@ -14,7 +14,7 @@ of earlier releases apply the same entries and compare digests.
 from msgspec.structs import replace
 
 from standfast.cluster import entry as entries
-from standfast.cluster import leaving, membership
+from standfast.cluster import full_stop, leaving, membership
 from standfast.cluster import proposal as cluster_proposal
 from standfast.cluster.attributes.facts import AttributesWritten, apply_attribute_writes
 from standfast.cluster.config import activation, staging
@@ -143,7 +143,7 @@ def enqueue_operator_request(state: ClusterState, request: entries.Request) -> C
     state = replace(state, requests=(*state.requests, asked))
     if isinstance(asked, DirectRequest):
         return DIRECT_REQUESTS[type(asked)].apply(state, asked)
-    return refuse_during_maintenance(state, asked)
+    return refuse_during_maintenance(full_stop.screen_request(state, asked), asked)
 
 
 @updates_roles
@@ -271,6 +271,8 @@ def _apply_proposal(
             return activation.finish_config_distribution(state, proposal)
         case cluster_proposal.BeginHalt():
             return activation.begin_full_cluster_stop(state, proposal)
+        case cluster_proposal.AdvanceHalt():
+            return full_stop.advance_halt(state)
         case cluster_proposal.BeginLeave():
             state = leaving.set_leaving(state, proposal.nodeid, leaving=True, remove=proposal.remove)
             return finish_request(state, proposal.request, Code.SUCCESS)

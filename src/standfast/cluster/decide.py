@@ -13,6 +13,7 @@ from standfast.cluster.config.update_policy import (
 from standfast.cluster.entry import Hello, Joiner
 from standfast.cluster.forecast.fence_forecast import forecast_fencing
 from standfast.cluster.forecast.redundancy import would_keep_quorum
+from standfast.cluster.full_stop import propose_halt_step
 from standfast.cluster.leaving import (
     describe_drain_obstacle,
     describe_frozen_service,
@@ -20,6 +21,7 @@ from standfast.cluster.leaving import (
 )
 from standfast.cluster.maintenance.requests import find_due_request
 from standfast.cluster.membership import may_still_run_services
+from standfast.cluster.node_removal import changes_membership, describe_running_removal
 from standfast.cluster.proposal import (
     AcceptFencing,
     AdvanceMaintenance,
@@ -33,6 +35,7 @@ from standfast.cluster.proposal import (
     Override,
     Proposal,
     Refuse,
+    RejectConfig,
     RemoveVotes,
     SetDrained,
     SetLock,
@@ -61,7 +64,7 @@ from standfast.services.state.on_fail import (
 from standfast.services.state.proposal import Answer, ServiceRequest, Start, Stop
 from standfast.services.state.record import ServiceState
 from standfast.wire.operations import Code
-from standfast.wire.protocol_versions import NEGOTIATION_SINCE
+from standfast.wire.protocol_versions import CANCELLABLE_STOP_SINCE, NEGOTIATION_SINCE
 from standfast.wire.reasons import Reason, ReasonCode
 
 _is_leaving = attrgetter("leaving")
@@ -94,8 +97,8 @@ def decide(
     Before: this node coordinates a quorate view. After: nothing has changed. Proposals take effect only when the log
     delivers them, and `apply` drops those that are stale by then, so a decision may be lost or repeated.
 
-    The first three cases return alone, because every other proposal depends on their result: which members the epoch
-    has, which records they can read, and whether maintenance mode allows anything.
+    The first four cases return alone, because every other proposal depends on their result: which members the epoch
+    has, which records they can read, whether maintenance mode allows anything, and whether the cluster stops.
     """
     if state.begun_view != view.view_id:
         return (
@@ -120,6 +123,8 @@ def decide(
             *_decide_cluster_requests(state, view, now_ms),
             *propose_distribution_end(state, now_ms),
         )
+    if state.halt is not None and (step := propose_halt_step(state)):
+        return (step,)
     some_leave = any(map(_is_leaving, state.members))
     context = (services or update_context_cache(state, now_ms)).situation
     proposals: list[Proposal] = [
@@ -178,7 +183,7 @@ def list_joiners(state: ClusterState, view: CoordinatorView) -> tuple[Joiner, ..
 
 def find_join_refusal(state: ClusterState, hello: Hello) -> Reason | None:
     """Return why a node is not allowed to join, or None if it is."""
-    if state.halt is not None:
+    if state.halt is not None and not (state.halt.keeps_members and hello.protocol >= CANCELLABLE_STOP_SINCE):
         return ReasonCode.JOIN_WHILE_HALTING()
     node = state.node(hello.nodeid)
     if node is None:
@@ -293,7 +298,10 @@ def _decide_cluster_requests(state: ClusterState, view: CoordinatorView, now_ms:
         r for r in state.requests if isinstance(r, cluster_state.ConfigRequest | cluster_state.HaltRequest)
     ]
     if configs and state.distribution is None:  # one at a time
-        proposals.extend(propose_config_step(state, configs[0], now_ms))
+        if (removal := describe_running_removal(state)) and changes_membership(state, configs[0]):
+            proposals.append(RejectConfig(request=configs[0].id, reason="invalid", because=removal))
+        else:
+            proposals.extend(propose_config_step(state, configs[0], now_ms))
     for request in state.requests:
         if isinstance(request, cluster_state.LeaveRequest):
             proposals.append(_decide_leave(state, request))

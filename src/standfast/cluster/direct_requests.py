@@ -9,9 +9,10 @@ from typing import Any
 
 from msgspec import Struct
 
+from standfast.cluster.node_removal import apply_removal_request
 from standfast.cluster.replicas.replica_set import ReplicaRequest
 from standfast.cluster.replicas.requests import apply_replica_request
-from standfast.cluster.state import ClusterState
+from standfast.cluster.state import ClusterState, RemovalRequest
 from standfast.wire.control.replicas import ACTION_VERBS
 
 
@@ -28,6 +29,11 @@ class DirectRequestKind(Struct, frozen=True, kw_only=True):
 
 
 DIRECT_REQUESTS: Mapping[type, DirectRequestKind] = {
+    RemovalRequest: DirectRequestKind(
+        apply=apply_removal_request,
+        get_subject=lambda state, request: state.name_of(request.nodeid),
+        describe=lambda _request, name: f"let {name} leave for its removal",
+    ),
     ReplicaRequest: DirectRequestKind(
         apply=apply_replica_request,
         get_subject=lambda _state, request: request.change.service,

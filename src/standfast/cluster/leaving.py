@@ -19,7 +19,7 @@ from standfast.services.scheduler.operator_advice import describe_hold, format_c
 from standfast.services.scheduler.placement import make_constraints
 from standfast.services.state import transitions
 from standfast.services.state.record import ServiceState
-from standfast.wire.protocol_versions import MANAGER_SINCE
+from standfast.wire.protocol_versions import CANCELLABLE_STOP_SINCE, MANAGER_SINCE
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 
 
@@ -38,7 +38,10 @@ def apply_node_vacated(state: ClusterState, nodeid: NodeId, incarnation: str) ->
 def set_leaving(state: ClusterState, nodeid: NodeId, *, leaving: bool, remove: bool = False) -> ClusterState:
     """Mark a node as leaving, or cancel that. With `remove`, its votes are removed as well."""
     members = tuple(
-        replace(m, leaving=leaving, removing=remove) if m.nodeid == nodeid else m for m in state.members
+        replace(m, leaving=leaving, removing=remove, is_being_removed=leaving and m.is_being_removed)
+        if m.nodeid == nodeid
+        else m
+        for m in state.members
     )
     return replace(state, members=members)
 
@@ -61,9 +64,11 @@ def set_drained(state: ClusterState, nodeid: NodeId, *, drained: bool) -> Cluste
 
 
 def proceed_or_cancel_cluster_stop(state: ClusterState, *, proceed: bool) -> ClusterState:
-    """Make all members leave if the next configuration is on every disk (`proceed`); otherwise cancel the full stop."""
+    """Begin to stop if the next configuration is on every disk (`proceed`); otherwise cancel the full stop."""
     if state.halt is None or not proceed:
         return replace(state, halt=None)
+    if state.protocol >= CANCELLABLE_STOP_SINCE and state.maintenance is None:
+        return replace(state, halt=replace(state.halt, begun=True, keeps_members=True))
     members = tuple(replace(m, leaving=state.maintenance is None) for m in state.members)
     return replace(state, members=members, halt=replace(state.halt, begun=True))
 

@@ -77,6 +77,12 @@ class BeginHalt(Struct, frozen=True, tag=True, kw_only=True):
     because: Reason
 
 
+class AdvanceHalt(Struct, frozen=True, tag=True, kw_only=True):
+    """Carry out the step of a full stop that is due: fail, continue, cancel, or make the members leave."""
+
+    because: Reason
+
+
 class BeginLeave(Struct, frozen=True, tag=True, kw_only=True):
     """Have a node move its services to other nodes and then leave the cluster."""
 
@@ -195,6 +201,7 @@ Proposal = (
     | RejectConfig
     | FinishDistribution
     | BeginHalt
+    | AdvanceHalt
     | BeginLeave
     | CancelLeave
     | RemoveVotes

@@ -23,6 +23,7 @@ from standfast.cluster.fencing.fence_work import reconcile_fencing
 from standfast.cluster.locks.facts import LockUseReported
 from standfast.cluster.maintenance.survey_work import reconcile_survey
 from standfast.cluster.member_reports import reconcile_member_record
+from standfast.cluster.membership import may_still_run_services
 from standfast.cluster.node_work import NodeWork, has_no_active_services
 from standfast.cluster.participant_effects import (
     PersistEpoch,
@@ -39,7 +40,7 @@ from standfast.cluster.services.agent_failures import attach_agent_failure
 from standfast.cluster.services.service_order import LocalOrder, OrderGate, get_dependency_graph
 from standfast.cluster.services.services_to_reconcile import ServiceComparison, compare_services
 from standfast.cluster.services.unreported_failures import report_stopped_failure
-from standfast.cluster.state import ClusterState, Member, MemberStatus, is_epoch_durable
+from standfast.cluster.state import ClusterState, Member, MemberStatus, is_epoch_durable, is_vacating
 from standfast.cluster.storage.dlm_use import may_hold_dlm_locks
 from standfast.cluster.storage.export_order import list_exports_to_keep
 from standfast.cluster.store.stored_nodes import is_removed_node_stopping
@@ -71,11 +72,13 @@ from standfast.services.work.tasks import (
     StopService,
 )
 from standfast.wire.protocol_versions import (
+    CANCELLABLE_STOP_SINCE,
     EXCLUSION_SINCE,
     FULL_STOP_SINCE,
     LOCKS_SINCE,
     PART_RECOVERY_SINCE,
 )
+from standfast.wire.reasons import ReasonCode
 
 # New services initialized per batch; hundreds of agents could stall the node until it is declared lost.
 INITIALIZE_BATCH_SIZE = 16
@@ -245,7 +248,7 @@ def _is_leaving(state: ClusterState | None, me: Identity) -> bool:
 
 def _may_leave_without_waiting(state: ClusterState | None, me: Identity, allowed: Permission) -> bool:
     """Return True if this node need not wait for others. The node on which a full stop was requested leaves last."""
-    if state is None or state.halt is None:
+    if state is None or state.halt is None or state.halt.keeps_members:
         return True
     if allowed.may_act and (_has_ordered_stops_pending(state) or is_removed_node_stopping(state)):
         return False
@@ -256,6 +259,11 @@ def _has_ordered_stops_pending(state: ClusterState) -> bool:
     """Return True while a full stop needs quorum, without which services stop regardless of remote dependents."""
     if state.protocol < FULL_STOP_SINCE or state.maintenance is not None:
         return False
+    if (
+        state.protocol >= CANCELLABLE_STOP_SINCE
+    ):  # the exports of shared storage stop last, and may need a repair
+        online = [m for m in state.members if m.status is MemberStatus.ONLINE]
+        return any(not m.leaving or may_still_run_services(state, m.nodeid) for m in online)
     needed = get_dependency_graph(state).dependents
     leaving = {m.nodeid for m in state.members if m.leaving and m.status is MemberStatus.ONLINE}
     return any(
@@ -334,7 +342,7 @@ def _reconcile_local_services(step: Reconciliation, services: ServiceComparison)
         return ()
     order = LocalOrder(step.own_work, step.allowed.overdue_stops)
     tasks, facts = _reconcile_services(step.state, step.member, step.allowed, services, order)
-    if step.member.leaving and (kept := list_exports_to_keep(step.state, step.own_work)):
+    if is_vacating(step.state, step.member) and (kept := list_exports_to_keep(step.state, step.own_work)):
         tasks = [task for task in tasks if not (isinstance(task, StopService) and task.service in kept)]
     step.tasks += tasks
     step.facts += facts
@@ -477,7 +485,20 @@ def _is_releasing_resources(
         work.phase in (Phase.CHANGING, Phase.STOPPING)
         or (record is not None and record.removed and record.owner == me and not record.frozen)
         for record, work in unsettled
-        if not work.slow
+        if not work.slow and not _is_stopping_unchanged(record)
+    )
+
+
+def _is_stopping_unchanged(record: ServiceRecord | None) -> bool:
+    """Return True if a service stops for a leave or a full stop, and hands no resource to another service.
+
+    After a cancelled full stop, such a stop must not keep the other services down, however long it takes.
+    """
+    return (
+        record is not None
+        and record.because.code is ReasonCode.OWNER_LEAVING
+        and not record.removed
+        and record.running_definition == record.definition
     )
 
 

@@ -57,6 +57,7 @@ class Member(Struct, frozen=True, kw_only=True):
     has_been_online: bool = False  # since its host joined; preserved across daemon restarts
     leaving: bool = False
     removing: bool = False  # it is leaving permanently, and its votes will be removed
+    is_being_removed: bool = False  # it is leaving so that it can be removed from the configuration
     killed: Reason = NO_REASON  # why its daemon was killed; a killed member gets no grace period
     joined_epoch: int = 0
     joined_s: int = 0  # Unix time, for display only
@@ -110,6 +111,21 @@ class HaltRequest(Struct, frozen=True, tag=True, kw_only=True):
     document: str
     cluster: Cluster
     keeps_services: bool = False  # it is valid only in maintenance mode
+
+
+class CancelHaltRequest(Struct, frozen=True, tag=True, kw_only=True):
+    """A request to cancel the full stop, and to resume with the services that the members find running."""
+
+    id: str
+    asked_by: NodeId
+
+
+class RemovalRequest(Struct, frozen=True, tag=True, kw_only=True):
+    """A request that a node leave the cluster, so that it can be removed from the configuration."""
+
+    id: str
+    asked_by: NodeId
+    nodeid: NodeId
 
 
 class LeaveRequest(Struct, frozen=True, tag=True, kw_only=True):
@@ -230,13 +246,14 @@ class DrainRequest(Struct, frozen=True, tag=True, kw_only=True):
 QuorumRequest = ExpectedRequest | VotesRequest
 """Requests that change votes. ExpectedRequest vouches for absent nodes and is also accepted without quorum."""
 
-DirectRequest = ReplicaRequest
+DirectRequest = ReplicaRequest | RemovalRequest
 """Requests with a row in cluster/direct_requests.py."""
 
 OperatorRequest = (
     ServiceRequest
     | ConfigRequest
     | HaltRequest
+    | CancelHaltRequest
     | LeaveRequest
     | OverrideRequest
     | FenceIntentRequest
@@ -300,8 +317,9 @@ class Distribution(Struct, frozen=True, kw_only=True):
 
 
 class Halt(Struct, frozen=True, kw_only=True):
-    """A full cluster stop for a new configuration. Once all members have written it, `begun` is set and they leave.
+    """A full cluster stop. Once all members have written the configuration for their next start, `begun` is set.
 
+    The services then stop, and the members leave; see full_stop.py.
     Node `asked_by` leaves last, so that its operator can watch the others leave.
     """
 
@@ -309,6 +327,8 @@ class Halt(Struct, frozen=True, kw_only=True):
     document: str
     asked_by: NodeId
     begun: bool = False
+    keeps_members: bool = False  # the members do not leave yet
+    failure: str = ""  # why it waits for an operator
 
 
 class Drained(Struct, frozen=True):
@@ -404,6 +424,11 @@ def is_epoch_durable(state: ClusterState) -> bool:
     fencing the peer provides this guarantee instead.
     """
     return is_durable_majority(state.ballot, state.kept)
+
+
+def is_vacating(state: ClusterState, member: Member) -> bool:
+    """Return True if all services of a member are to stop, because it leaves or because the whole cluster stops."""
+    return member.leaving or (state.halt is not None and state.halt.keeps_members)
 
 
 def reset_protocol_2_fields(state: ClusterState) -> ClusterState:

@@ -24,7 +24,7 @@ from standfast.steps import (
 from standfast.steps.postgresql import steps as postgresql_steps
 from standfast.this_machine.node_settings import find_name_override
 from standfast.wire.control.config import StopCluster
-from standfast.wire.control.protocol import Acknowledged
+from standfast.wire.control.protocol import Acknowledged, Failure
 from standfast.wire.paths import PREFIX_VARIABLE
 from standfast.wire.steps import node_steps
 from standfast.wire.steps.drbd_steps import CreateMirror, InspectMirrorDisk, RemoveMirror
@@ -113,6 +113,8 @@ def _run_step(step: NodeStep, paths: NodePaths, name_override: str) -> StepResul
             return StepResult(answer=_ask_daemon(step, paths))
         case node_steps.StopAllMembers():
             answer = call_daemon(paths.control_socket, StopCluster())
+            if isinstance(answer, Failure) and answer.code == "stop-incomplete":
+                raise RefusedError(answer.text, code="stop-incomplete")
             if not isinstance(answer, Acknowledged):
                 raise RefusedError(describe_call_failure(answer), code="request-failed")
             return StepResult(changed=True)

@@ -40,6 +40,8 @@ SUSPENSION_SINCE = 4  # a freeze and maintenance mode end with a probe of all ro
 TUNED_TIMERS_SINCE = 4  # shorter default timers for three and more nodes
 UNIT_PLACEMENT_SINCE = 4  # services that must run together are placed as one unit
 DEVICE_TRUST_SINCE = 5  # a fence device that has reported a running node as off confirms no fencing
+CANCELLABLE_STOP_SINCE = 5  # the nodes stay members until a full stop has stopped all services
+REMOVAL_LEAVE_SINCE = 5  # the removal of a node excludes other changes of the membership
 
 # What commands and consoles may ask of a node.
 PERMANENT_SINCE = 3  # decisions can be permanent

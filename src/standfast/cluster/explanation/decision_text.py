@@ -128,6 +128,7 @@ def _describe_cluster_proposal(
     | cluster_proposal.RejectConfig
     | cluster_proposal.FinishDistribution
     | cluster_proposal.BeginHalt
+    | cluster_proposal.AdvanceHalt
     | cluster_proposal.SetExpected
     | cluster_proposal.AcceptFencing
     | cluster_proposal.BeginCheck
@@ -149,6 +150,8 @@ def _describe_cluster_proposal(
             return f"version {version} of the configuration has reached the disks"
         case cluster_proposal.BeginHalt():
             return "stop the whole cluster"
+        case cluster_proposal.AdvanceHalt():
+            return "take the next step of the full stop"
         case cluster_proposal.SetExpected(votes=votes):
             return f"{votes} votes are expected"
         case cluster_proposal.AcceptFencing():

@@ -4,6 +4,7 @@ from typing import assert_never
 
 from standfast.cluster.direct_requests import DIRECT_REQUESTS
 from standfast.cluster.state import (
+    CancelHaltRequest,
     CheckRequest,
     ClusterState,
     ConfigRequest,
@@ -45,6 +46,7 @@ def get_request_subject(request: OperatorRequest, state: ClusterState) -> str:
         case (
             ConfigRequest()
             | HaltRequest()
+            | CancelHaltRequest()
             | CheckRequest()
             | ExpectedRequest()
             | LockRequest()
@@ -86,6 +88,8 @@ def describe_request(request: OperatorRequest, state: ClusterState) -> str:
             return f"use version {cluster.config_version} of cluster.conf{how}"
         case HaltRequest(cluster=cluster):
             return f"stop the cluster; its next start uses version {cluster.config_version} of cluster.conf"
+        case CancelHaltRequest():
+            return "cancel the stop of the cluster"
         case LeaveRequest(remove=remove):
             return f"let {name} leave{' permanently' if remove else ''}"
         case OverrideRequest():

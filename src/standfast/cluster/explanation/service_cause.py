@@ -1,7 +1,7 @@
 """The fields of a service's status that say why it is not running, and whether an operator intends that."""
 
 from standfast.alerting.legacy_failures import find_failure_cause
-from standfast.cluster.state import ClusterState
+from standfast.cluster.state import ClusterState, is_vacating
 from standfast.conf.instances import is_copy, is_primary, make_primary_name
 from standfast.services.clones.primaries import find_promotion_obstacle
 from standfast.services.scheduler.coordinator_decisions import decide_next_step
@@ -44,7 +44,9 @@ def is_planned(record: ServiceRecord, state: ClusterState, context: SchedulerCon
         return True
     origin = intent.origin or record.owner
     member = None if origin is None else state.member(origin)
-    return (member is not None and member.leaving) or any(one.nodeid == origin for one in state.drained)
+    return (member is not None and is_vacating(state, member)) or any(
+        one.nodeid == origin for one in state.drained
+    )
 
 
 def find_service_cause(

@@ -113,8 +113,8 @@ def list_state_changes(before: ClusterState, after: ClusterState) -> tuple[State
         old, new = ({d.nodeid for d in state.drained} for state in (before, after))
         lines.extend(StateChange("node.drained", after.name_of(n)) for n in sorted(new - old))
         lines.extend(StateChange("node.undrained", after.name_of(n)) for n in sorted(old - new))
-    if before.halt is not after.halt:
-        lines.append(_describe_full_cluster_stop(after))
+    if (before.halt and before.halt.begun) != (after.halt and after.halt.begun):
+        lines.append(_describe_full_cluster_stop(before, after))
     return tuple(lines)
 
 
@@ -136,7 +136,9 @@ def list_stop_warnings(before: ClusterState | None, entry: Entry) -> tuple[State
     return (StateChange(STOP_WARNING, fact.service, fact.text),)
 
 
-def _describe_full_cluster_stop(after: ClusterState) -> StateChange:
+def _describe_full_cluster_stop(before: ClusterState, after: ClusterState) -> StateChange:
+    if after.halt is None and before.halt is not None and before.halt.begun:
+        return StateChange("cluster.stays", after.config.name, "an operator cancelled the full stop")
     if after.halt is None:
         return StateChange(
             "cluster.stays", after.config.name, "not every member could write the new configuration"

@@ -12,6 +12,7 @@ from standfast.cluster.explanation.cman_status import (
     compute_cluster_id,
 )
 from standfast.cluster.explanation.fence_status import build_fence_report
+from standfast.cluster.explanation.full_stop_status import describe_full_stop
 from standfast.cluster.explanation.replica_status import list_replica_statuses, list_replica_warnings
 from standfast.cluster.explanation.service_cause import find_preferred_node, find_service_cause, is_planned
 from standfast.cluster.explanation.service_reason import (
@@ -139,6 +140,7 @@ def build_cluster_status(
         time_s=time_s,
         election=build_quorum_status(node, config, clients),
         maintenance=get_maintenance(session),
+        full_stop=describe_full_stop(session),
         locked=state is not None and state.locked,
         protocol=0 if state is None else state.protocol,
         protocol_min=required.level,

@@ -3,6 +3,7 @@
 from msgspec import json
 from msgspec.structs import replace
 
+from standfast.cluster.full_stop import find_cancellation_survey
 from standfast.cluster.maintenance.differences import SurveyComparison
 from standfast.cluster.maintenance.freeze_requests import (
     awaits_operation,
@@ -92,7 +93,7 @@ def find_due_survey(state: ClusterState) -> tuple[str, tuple[ServiceName, ...]]:
         if scope.probed:  # a frozen instance still stops when its node leaves or loses quorum
             generations = sum(record.generation for record in scope.probed)
             return f"{scope.request.id} {place} {generations}", tuple(record.name for record in scope.probed)
-    return "", ()
+    return find_cancellation_survey(state)
 
 
 def apply_survey(state: ClusterState, survey: Survey, sender: NodeId) -> ClusterState:

@@ -131,6 +131,9 @@ FIELDS_SINCE: dict[str, int] = {
     "Repaired.agent_failure": 4,
     "CheckReport.evidence": 5,
     "FencedRequest.evidence": 5,
+    "Halt.keeps_members": 5,
+    "Halt.failure": 5,
+    "Member.is_being_removed": 5,
 }
 """The version that added a field to an existing record, by the encoded names of both. Each such field has a default."""
 
@@ -240,6 +243,9 @@ KINDS_SINCE: dict[str, int] = {
     "Operation.confirm-stopped": 4,
     "DeviceEvidence": 5,
     "EvidenceKind": 5,
+    "AdvanceHalt": 5,
+    "CancelHaltRequest": 5,
+    "RemovalRequest": 5,
 }
 """The version that added a record type, an enumeration or one of its values ("ServiceState.paused").
 

@@ -9,7 +9,7 @@ from functools import cached_property
 
 from standfast.cluster.node_work import NodeWork
 from standfast.cluster.roles.role_state import list_primaries
-from standfast.cluster.state import ClusterState
+from standfast.cluster.state import ClusterState, is_vacating
 from standfast.cluster.storage.export_order import list_storage_exports
 from standfast.conf.instances import get_configured_name
 from standfast.ids import NodeId, ServiceName
@@ -130,12 +130,14 @@ class ClusterOrder:
 
     @cached_property
     def _leaving(self) -> Container[NodeId | None]:
-        return {member.nodeid for member in self._state.members if member.leaving}
+        return {member.nodeid for member in self._state.members if is_vacating(self._state, member)}
 
     @cached_property
     def _kept_exports(self) -> Container[ServiceName]:
         """The exports that stop only after all other services of a leaving node; see `export_order`."""
-        is_unmounting = any(member.leaving and member.uses_dlm for member in self._state.members)
+        is_unmounting = any(
+            member.nodeid in self._leaving and member.uses_dlm for member in self._state.members
+        )
         return list_storage_exports(self._state.config) if is_unmounting else ()
 
 

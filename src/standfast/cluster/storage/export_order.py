@@ -4,7 +4,7 @@ GFS2 may be mounted from the cluster's own export, in which case mounting and un
 """
 
 from standfast.cluster.node_work import NodeWork
-from standfast.cluster.state import ClusterState
+from standfast.cluster.state import ClusterState, is_vacating
 from standfast.conf.model import Cluster, walk_resources
 from standfast.conf.storage.iscsi import EXPORT
 from standfast.ids import ServiceName
@@ -36,7 +36,9 @@ def may_stop_shared_storage(config: Cluster, own_work: NodeWork) -> bool:
 
 def list_exports_to_keep(state: ClusterState, own_work: NodeWork) -> set[ServiceName]:
     """Return the exports that a leaving node keeps running, because it or another leaving node has yet to unmount."""
-    if own_work.dlm is None or not any(member.leaving and member.uses_dlm for member in state.members):
+    if own_work.dlm is None or not any(
+        is_vacating(state, member) and member.uses_dlm for member in state.members
+    ):
         return set()
     return {
         name

@@ -133,7 +133,7 @@ LIFETIMES: Mapping[str, Mapping[str, Lifetime]] = {
         "has_been_online": STORED,
         **_declare(_INVENTORY, "watchdog_ms offered_version manager_stopped"),
         **_declare(_REPORT, "remarks storage links_and_mounts store_error uses_dlm uses_locks"),
-        **_declare(_REQUEST, "leaving removing survey"),
+        **_declare(_REQUEST, "leaving removing is_being_removed survey"),
         "killed": Lost("an absent node is fenced, and a service that could not be stopped stays failed"),
         **_declare(_DISPLAY, "joined_s heard_s last_report"),
     },
@@ -198,7 +198,7 @@ LIFETIMES: Mapping[str, Mapping[str, Lifetime]] = {
     "Distribution": _declare(
         _UPDATE, "version old_version request asked_by deadline_ms waiting written failures"
     ),
-    "Halt": _declare(_UPDATE, "version document asked_by begun"),
+    "Halt": _declare(_UPDATE, "version document asked_by begun keeps_members failure"),
     "Drained": _declare(STORED, "nodeid services"),
     "Rollout": _declare(
         STORED, "order finished phase step boot stopped awaits is_cancelled lines told follows"

@@ -29,7 +29,7 @@ another machine is, or it refuses),
 `update by=N version=V [add=S [has=ADDRESS,...] [before=S] [many=N]] [drop=S] [change=S] [with=N] [without=N] [name=X]
 [moves=ADDRESS from=S to=S]
 [renames=N]
-[join=S] [fail=S]`, `halt` with the same options.
+[join=S] [fail=S]`, `halt` with the same options, `stop|cancel by=N` (a full stop), `remove N by=M`.
 Looks: `status N`, `clocks`.
 
 `vm:NAME` is a virtual machine: its migrations are done at once, unless the other machine is not there.

@@ -4,6 +4,7 @@ from msgspec.structs import replace
 
 from standfast.cluster.membership import get_incarnation
 from standfast.cluster.state import (
+    CancelHaltRequest,
     ConfigRequest,
     DrainRequest,
     ExpectedRequest,
@@ -16,6 +17,7 @@ from standfast.cluster.state import (
     MaintenanceRequest,
     OperatorRequest,
     OverrideRequest,
+    RemovalRequest,
     VotesRequest,
 )
 from standfast.cluster.tests.story_configs import nodeid_of, updated
@@ -61,6 +63,14 @@ def request_of(
                 remove=options.get("how") == "remove",
                 unless_busy=options.get("how") == "unless_busy",
             )
+        case "stop", []:
+            state = state_of(world.machines[by := nodeid_of(options["by"])])
+            assert state is not None
+            return HaltRequest(id=number, asked_by=by, document=state.document, cluster=state.config)
+        case "cancel", []:
+            return CancelHaltRequest(id=number, asked_by=nodeid_of(options["by"]))
+        case "remove", [nodeid]:
+            return RemovalRequest(id=number, asked_by=nodeid_of(options["by"]), nodeid=nodeid_of(nodeid))
         case "expected", [votes]:
             return ExpectedRequest(id=number, asked_by=nodeid_of(options["by"]), votes=int(votes))
         case "votes", [nodeid, votes]:

@@ -19,7 +19,9 @@ from standfast.wire.health import Problem, ProblemKind, RemedyOperation, Severit
 
 SHOWN_MAX = 3  # further problems are folded, so that the rest of the page stays in view
 
-_CLUSTER_WIDE = frozenset({ProblemKind.NO_QUORUM, ProblemKind.MAINTENANCE, ProblemKind.SERVICES_LOCKED})
+_CLUSTER_WIDE = frozenset(
+    {ProblemKind.NO_QUORUM, ProblemKind.MAINTENANCE, ProblemKind.FULL_STOP, ProblemKind.SERVICES_LOCKED}
+)
 _ACTION_KEYS: Mapping[str, tuple[str, ...]] = {
     RemedyOperation.CLEANUP: ("cleanup", "retry"),
     RemedyOperation.ENABLE: ("start",),

@@ -141,9 +141,7 @@ class CallHandler:
             case control.PlanOperations():
                 self._services.plan_operations(call, reply)
             case UpdateConfig() | CheckConfig() | GetPlan() | GetChanges() | Reconfigure() | StopCluster():
-                self._config.handle_call(
-                    call, reply, self._build_and_submit, self.membership.leave_waiters.append
-                )
+                self._config.handle_call(call, reply, self._build_and_submit, self.membership.await_full_stop)
             case control.AcknowledgeFencing(nodename=nodename):
                 self.membership.acknowledge_fencing(nodename, reply)
             case control.LeaveCluster() | RestartDaemon() if self.requests.is_closed:

@@ -8,7 +8,13 @@ from msgspec.structs import replace
 
 from standfast.cluster.attributes.values import get_attribute_key, list_attributes
 from standfast.cluster.replication.replica import Session
-from standfast.cluster.state import ClusterState, LockRequest, OperatorRequest
+from standfast.cluster.state import (
+    CancelHaltRequest,
+    ClusterState,
+    LockRequest,
+    OperatorRequest,
+    RemovalRequest,
+)
 from standfast.conf.instances import get_configured_name
 from standfast.ids import NodeId
 from standfast.node.control.node_lookup import find_node
@@ -20,6 +26,7 @@ from standfast.wire.bans import Ban, list_bans
 from standfast.wire.control import config, daemon, fencing, locks, rollout
 from standfast.wire.control import protocol as control
 from standfast.wire.control.forecast import GetForecast
+from standfast.wire.control.full_stop import CancelFullStop
 from standfast.wire.control.maintenance import ChangeMaintenance, MaintenanceAction
 from standfast.wire.control.monitoring import GetMonitoring
 from standfast.wire.control.objections import GetObjections
@@ -157,6 +164,17 @@ def _list_cluster_stop(_call: config.StopCluster, context: CallContext) -> Itera
     yield Change(context.session.config.name, "stop the cluster", "running")
 
 
+def _list_stop_cancellation(_call: CancelFullStop, context: CallContext) -> Iterator[Change]:
+    yield Change(context.session.config.name, "cancel the stop of the cluster")
+
+
+def _list_removal(call: control.BeginRemoval, context: CallContext) -> Iterator[Change]:
+    names = {node.nodeid: node.name for node in context.session.config.nodes}
+    yield _build_node_change(
+        "let {} leave for its removal", names.get(call.nodeid, str(call.nodeid)), context
+    )
+
+
 def _list_vote_changes(
     call: control.SetExpectedVotes | control.SetNodeVotes, context: CallContext
 ) -> Iterator[Change]:
@@ -278,6 +296,16 @@ CALL_POLICIES: Mapping[type, CallPolicy] = {
     config.Reconfigure: CallPolicy(_ALL, _list_config_changes),
     config.ReconfigureInMaintenance: CallPolicy(_ALL, _list_config_changes),
     config.StopCluster: CallPolicy(_ALL, _list_cluster_stop),
+    CancelFullStop: CallPolicy(
+        _ALL,
+        _list_stop_cancellation,
+        lambda _call, request_id, me: CancelHaltRequest(id=request_id, asked_by=me),
+    ),
+    control.BeginRemoval: CallPolicy(
+        _ALL,
+        _list_removal,
+        lambda call, request_id, me: RemovalRequest(id=request_id, asked_by=me, nodeid=call.nodeid),
+    ),
     control.AcknowledgeFencing: CallPolicy(_ALL, _list_acknowledgement),
     control.DrainNode: CallPolicy(_ALL, _list_standby_changes),
     control.DrainNodes: CallPolicy(_ALL, _list_standby_changes),

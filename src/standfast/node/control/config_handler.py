@@ -82,7 +82,7 @@ class ConfigHandler:
         submit: SubmitRequest,
         when_left: Callable[[ReplyCallback], None],
     ) -> None:
-        """Handle a call, possibly replying later. `when_left` registers a reply to send once this node has left."""
+        """Handle a call, possibly replying later. `when_left` registers a reply for the end of a full stop."""
         match call:
             case config.UpdateConfig(document=document, plan=plan):
                 work = self._handle_config_update(document, reply, submit, plan=plan)
@@ -299,7 +299,7 @@ class ConfigHandler:
             text = "a node is still joining or runs an older release; run on each node: standfast down"
             reply(Failure(code="request-failed", text=text))
             return
-        if state.halt is not None and state.halt.begun:
+        if state.halt is not None and state.halt.begun and not state.halt.failure:
             when_left(reply)
             return
         request = HaltRequest(id="", asked_by=self._me, document=state.document, cluster=state.config)

@@ -4,6 +4,7 @@ from standfast.cluster.explanation.cman_status import (
     compute_current_votes,
     describe_qdevice_expected_votes,
 )
+from standfast.cluster.explanation.full_stop_status import describe_full_stop
 from standfast.cluster.maintenance.local_mode import get_maintenance
 from standfast.cluster.participant import Participant, compute_permission
 from standfast.cluster.state import (
@@ -29,6 +30,7 @@ from standfast.node.control.handler_context import HandlerContext
 from standfast.node.control.operator_requests import OutcomeCallback
 from standfast.services.work.reconcile import Phase, may_run_locally
 from standfast.wire.control import protocol as control
+from standfast.wire.control.full_stop import StopPhase
 from standfast.wire.operations import Code
 from standfast.wire.reasons import ReasonCode
 
@@ -44,6 +46,7 @@ class MembershipHandler:
     def __init__(self, context: HandlerContext) -> None:
         self._context = context
         self.leave_waiters: list[ReplyCallback] = []
+        self._stop_waiters: list[ReplyCallback] = []
         self.leaves_alone = False  # leaving without the cluster's consent, which the state does not show
         self._leave_began_at = context.history.count
 
@@ -55,10 +58,38 @@ class MembershipHandler:
 
     def notify_leave_waiters(self, answer: control.Answer) -> None:
         """Send `answer` to all clients that are waiting for this node to leave."""
+        stop = describe_full_stop(self._context.get_participant().session) if self._stop_waiters else None
+        if stop is not None and stop.phase == StopPhase.LEAVING:
+            self.leave_waiters += self._stop_waiters
+            self._stop_waiters.clear()
+        self._fail_stop_waiters("this node was stopped separately; repeat: standfast cluster stop")
         for reply in self.leave_waiters:
             self._context.send_stop_warnings(reply, self._leave_began_at)
             reply(answer)
         self.leave_waiters.clear()
+
+    def await_full_stop(self, reply: ReplyCallback) -> None:
+        """Answer once this node has left, or once the full stop has failed or was cancelled."""
+        self._stop_waiters.append(reply)
+        self.report_incomplete_stop()
+
+    def report_incomplete_stop(self) -> None:
+        """Answer the clients that wait for a full stop, if it has failed or was cancelled."""
+        if not self._stop_waiters:
+            return
+        session = self._context.get_participant().session
+        stop = describe_full_stop(session)
+        if stop is None and session.state is not None:
+            self._fail_stop_waiters("another command cancelled the stop; see: standfast report --events")
+        elif stop is not None and stop.phase == StopPhase.FAILED:
+            self._fail_stop_waiters(
+                f'{stop.detail}; follow the remedy in "standfast status", then {stop.remedy}'
+            )
+
+    def _fail_stop_waiters(self, text: str) -> None:
+        for reply in self._stop_waiters:
+            reply(control.Failure(code="stop-incomplete", text=f"the cluster has not stopped: {text}"))
+        self._stop_waiters.clear()
 
     def leave(self, call: control.LeaveCluster, reply: ReplyCallback) -> None:
         """Leave the cluster, with its consent if possible, and answer once this node has left."""

@@ -437,6 +437,7 @@ class Daemon:
     def _handle_state_change(self) -> None:
         """Notify the components of a possible state change."""
         self._publish_status_line()
+        self._call_handler.membership.report_incomplete_stop()
         self._detect_cancelled_leave()
         for subsystem in self._subsystems:
             subsystem.handle_state_change()

@@ -74,7 +74,11 @@ class DestroyCluster(Struct, frozen=True, kw_only=True):
         if plan.stop is not None:
             try:
                 start_stop.stop_services(context, plan.stop)
-            except StandfastError as error:  # each node still stops its own services, or fails
+            except StandfastError as error:
+                if error.code == "stop-incomplete" or _has_failed_stop(context, plan.stop.leader):
+                    error.add_note("nothing was deleted; afterwards, repeat: standfast cluster destroy")
+                    raise
+                # Each node still stops its own services, or fails.
                 context.reporter.warn(f"the services cannot be stopped in dependency order ({error})")
             start_stop.stop_running_nodes(context, plan.stop)
         access = context.access
@@ -84,6 +88,17 @@ class DestroyCluster(Struct, frozen=True, kw_only=True):
             group = [node for node in plan.configured if access.is_local(node) == is_coordinator]
             access.map(group, lambda node: access.run_step(node, RemoveFiles()))
         return ClusterResult(plan.summary)
+
+
+def _has_failed_stop(context: ClusterContext, node: str) -> bool:
+    """Return True if a member cannot stop a service. Without the other nodes, it would lack the quorum for a repair."""
+    status = preflight.inspect_nodes(context, [node])[node].status
+    if status is None:
+        return False
+    members = {one.name for one in status.nodes if one.manager}
+    return any(
+        one.state == "failed" and members.intersection(one.unconfirmed_on) for one in status.services or ()
+    )
 
 
 def _is_other_key(digest: str, own: str) -> bool:

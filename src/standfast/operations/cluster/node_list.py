@@ -72,6 +72,10 @@ def read_running_cluster(context: ClusterContext) -> RunningCluster:
     if not status.quorate or not status.synced:
         text = "this node has no quorum or is still joining; start more nodes with: standfast cluster start"
         raise NotQuorateError(text, code="not-quorate")
+    if status.full_stop is not None:
+        raise RefusedError(
+            "the cluster is being stopped; run first: standfast cluster start", code="request-failed"
+        )
     document = context.coordinator.read_config(for_edit=True)
     files = provisioning.export_files(context, next(node.name for node in status.nodes if node.local))
     return RunningCluster(status, document, replace(files, conf=document.text, decisions=b""))

@@ -8,9 +8,10 @@ from standfast.errors import StandfastError
 from standfast.linux.waiting import pause
 from standfast.operations.cluster.context import ClusterContext, undo_on_failure
 from standfast.operations.cluster.preflight import Facts, find_node_status, inspect_nodes
-from standfast.wire.control.protocol import Status
+from standfast.wire.control.protocol import GetStatus, Status
 from standfast.wire.steps.node_steps import (
     ALERTS_FILE,
+    AskDaemon,
     ExportFiles,
     InstallAlerts,
     InstallFiles,
@@ -20,6 +21,7 @@ from standfast.wire.steps.node_steps import (
 )
 
 POLL_S = 0.5
+STATUS_S_MAX = 5.0
 SETTLE_S = 2.0  # covers the gap between two steps of the scheduler
 
 
@@ -106,7 +108,37 @@ def start_nodes(context: ClusterContext, facts: Facts) -> None:
 
 def stop_nodes(context: ClusterContext, nodes: Collection[str]) -> None:
     """Run `standfast node stop` on the nodes. Raises StandfastError."""
-    context.access.map(nodes, lambda node: context.access.run(node, "down", timeout_s=None))
+    context.access.map(
+        nodes,
+        lambda node: context.access.run(node, "down", timeout_s=None),
+        make_stop_reporter(context, nodes),
+    )
+
+
+def make_stop_reporter(context: ClusterContext, nodes: Collection[str]) -> Callable[[], None]:
+    """Return a function that reports what these stopping nodes are waiting for, whenever that has changed."""
+    shown: dict[str, str] = {}
+
+    def report() -> None:
+        for node in nodes:
+            with suppress(StandfastError):  # its daemon may have exited
+                status = context.access.run_step(
+                    node, AskDaemon(GetStatus(), STATUS_S_MAX), 2 * STATUS_S_MAX
+                ).answer
+                if isinstance(status, Status) and (text := _describe_stop_wait(status, node)) != shown.get(
+                    node
+                ):
+                    shown[node] = text
+                    context.reporter.report(f"Waiting: {text}")
+
+    return report
+
+
+def _describe_stop_wait(status: Status, node: str) -> str:
+    if status.full_stop is not None:
+        return status.full_stop.detail
+    names = ", ".join(one.name for one in status.services or () if one.owner == node)
+    return f"still stopping {names} on {node}" if names and not status.maintenance else f"{node} is leaving"
 
 
 def wait_for_members(

@@ -16,10 +16,13 @@ from standfast.operations.cluster.context import (
     describe_action,
     undo_on_failure,
 )
+from standfast.operations.cluster.maintenance import fetch_status
 from standfast.operations.cluster.node_list import NodeListChange, Restart, RunningCluster
 from standfast.operations.config.change import Edit
-from standfast.wire.control.protocol import NodeStatus, Status
+from standfast.operations.daemon_client import ANSWER_S_MAX
+from standfast.wire.control.protocol import BeginRemoval, Failure, NodeStatus, Status
 from standfast.wire.node_maintenance import list_maintenance_marks
+from standfast.wire.protocol_versions import REMOVAL_LEAVE_SINCE
 from standfast.wire.reasons import ReasonCode
 from standfast.wire.steps.node_steps import RemoveFiles, compute_key_digest
 
@@ -94,6 +97,8 @@ class RemoveNode(Struct, frozen=True, kw_only=True):
         """Stop the node, change the configuration, and remove the node's files."""
         name, facts, access = self.node, plan.facts, context.access
         if plan.changes:
+            if facts:
+                _begin_removal(context, name)  # a refusal must not undo the work of another command
             with undo_on_failure(
                 context, f"checking that {name} runs as before", lambda: _undo_stop(context, facts)
             ):
@@ -158,6 +163,16 @@ def _check_removal(status: Status, node: NodeStatus, reachable: Collection[str],
     elif status.election and status.election.total_votes - node.membership.votes < status.election.quorum:
         text = f"the cluster would lose quorum without {node.name}; start or remove the offline nodes first"
         raise NotQuorateError(text, code="not-quorate")
+
+
+def _begin_removal(context: ClusterContext, name: str) -> None:
+    """Have the cluster approve and begin the leave of a member. Raises StandfastError."""
+    status = fetch_status(context)
+    node = preflight.find_node_status(status, name)
+    if node is not None and node.online and status.protocol >= REMOVAL_LEAVE_SINCE:
+        answer = context.ask(BeginRemoval(node.nodeid), timeout_s=ANSWER_S_MAX)
+        if isinstance(answer, Failure):
+            raise RefusedError(f"{name} was not removed: {answer.text}", code="request-failed")
 
 
 def _undo_stop(context: ClusterContext, before: preflight.Facts) -> None:

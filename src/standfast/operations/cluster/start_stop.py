@@ -1,5 +1,6 @@
 """Starts or stops all nodes together."""
 
+import time
 from collections.abc import Collection
 
 from msgspec import Struct
@@ -7,14 +8,16 @@ from msgspec import Struct
 from standfast.command_line.declaration import UsageError
 from standfast.conf.instances import get_configured_name
 from standfast.conf.model import Cluster
-from standfast.errors import UnreachableError
+from standfast.errors import RefusedError, StandfastError, UnreachableError
+from standfast.linux.waiting import pause
 from standfast.operations.cluster import preflight, provisioning
 from standfast.operations.cluster.context import ClusterContext, ClusterPlan, ClusterResult, describe_action
-from standfast.wire.control.protocol import Status
+from standfast.wire.control.full_stop import CancelFullStop, FullStop, StopPhase
+from standfast.wire.control.protocol import Failure, Status
 from standfast.wire.node_maintenance import list_nodes_in_maintenance
 from standfast.wire.protocol_versions import FULL_STOP_SINCE
 from standfast.wire.reasons import ReasonCode
-from standfast.wire.steps.node_steps import StopAllMembers
+from standfast.wire.steps.node_steps import AskDaemon, StopAllMembers
 
 
 class StartPlan(ClusterPlan, frozen=True, kw_only=True):
@@ -51,17 +54,23 @@ class StartCluster(Struct, frozen=True, kw_only=True):
                 "maintenance mode is on, so no service is started or recovered; "
                 "end it with: standfast cluster maintenance off"
             )
+        stopped, changes = provisioning.list_stopped_nodes(facts), []
+        if stops := _index_full_stops(facts):
+            if any(stop.can_cancel for stop in stops.values()):
+                changes = ["cancel the stop of the cluster"]
+            else:
+                stopped, changes = list(facts), ["wait for the stop of the cluster"]
         return StartPlan(
             summary=f"Cluster {cluster.name} is running on {', '.join(facts)}",
-            changes=tuple(describe_action("start", provisioning.list_stopped_nodes(facts))),
+            changes=(*changes, *describe_action("start", stopped)),
             consequence="".join(describe_action("may fence", self.without)),
             members=tuple(facts),
             facts=facts,
         )
 
     def execute(self, context: ClusterContext, plan: StartPlan) -> ClusterResult:
-        """Start the nodes, and wait until they have joined."""
-        provisioning.start_nodes(context, plan.facts)
+        """End a full stop that is under way, start the nodes, and wait until they have joined."""
+        provisioning.start_nodes(context, _end_full_stop(context, plan.facts))
         return ClusterResult(plan.summary)
 
 
@@ -80,6 +89,65 @@ class StopCluster(Struct, frozen=True, kw_only=True):
         stop_services(context, plan)
         stop_running_nodes(context, plan)
         return ClusterResult(plan.summary)
+
+
+def _index_full_stops(facts: preflight.Facts) -> dict[str, FullStop]:
+    return {node: f.status.full_stop for node, f in facts.items() if f.status and f.status.full_stop}
+
+
+def _end_full_stop(context: ClusterContext, facts: preflight.Facts) -> preflight.Facts:
+    """Cancel a full stop, or else let it complete, and return the new state of the nodes. Raises StandfastError."""
+    deadline, shown = time.monotonic() + context.timeout_s, ""
+    while stops := _index_full_stops(facts):
+        quorate = [node for node in stops if (status := facts[node].status) and status.quorate]
+        node = (quorate or list(stops))[0]
+        stop = stops[node]
+        if time.monotonic() >= deadline:
+            raise StandfastError(
+                f"timed out after {context.timeout_s} s, while the cluster is being stopped: {stop.detail}; "
+                f'run "standfast status" on {node}, or raise --timeout',
+                code="step-failed",
+            )
+        if stop.can_cancel and quorate:
+            _cancel_full_stop(context, node)
+        elif stop.phase == StopPhase.FAILED and quorate:
+            _stop_all_members(context, node)
+        elif not quorate and stop.phase != StopPhase.LEAVING:
+            provisioning.start_nodes(context, facts)  # only a quorate cluster can end its stop
+        elif stop.detail != shown:
+            shown = stop.detail
+            context.reporter.report(f"Waiting: {shown}")
+        pause(provisioning.POLL_S)
+        facts = preflight.inspect_nodes(context, facts)
+        if not _index_full_stops(facts):  # a node that has left may still be ending its corosync
+            provisioning.stop_nodes(
+                context, [one for one in stops if facts[one].status is None and not stop.can_cancel]
+            )
+    return facts
+
+
+def _cancel_full_stop(context: ClusterContext, node: str) -> None:
+    """Cancel the full stop, unless the nodes have begun to leave meanwhile. Raises StandfastError."""
+    context.reporter.report("Cancelling the stop: probing the stopped services on all nodes")
+    try:
+        answer = context.access.run_step(
+            node, AskDaemon(CancelFullStop(), context.timeout_s), timeout_s=None
+        ).answer
+        if isinstance(answer, Failure):
+            raise RefusedError(f"{node}: {answer.text}", code="request-failed")
+    except StandfastError:
+        if any(
+            stop.can_cancel for stop in _index_full_stops(preflight.inspect_nodes(context, [node])).values()
+        ):
+            raise
+
+
+def _stop_all_members(context: ClusterContext, leader: str) -> None:
+    context.access.map(
+        [leader],
+        lambda node: context.access.run_step(node, StopAllMembers(), timeout_s=None),
+        provisioning.make_stop_reporter(context, [leader]),
+    )
 
 
 def inspect_cluster(context: ClusterContext, cluster: Cluster, without: Collection[str]) -> preflight.Facts:
@@ -162,7 +230,11 @@ def stop_services(context: ClusterContext, plan: StopPlan) -> None:
         context.reporter.report(
             "Stopping the services in dependency order; this continues if you interrupt it"
         )
-        context.access.run_step(plan.leader, StopAllMembers(), timeout_s=None)
+        try:
+            _stop_all_members(context, plan.leader)
+        except KeyboardInterrupt as interrupt:
+            interrupt.add_note("the cluster keeps stopping; to run it again: standfast cluster start")
+            raise
 
 
 def stop_running_nodes(context: ClusterContext, plan: StopPlan) -> None:

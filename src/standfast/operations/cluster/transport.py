@@ -17,6 +17,7 @@ from standfast.wire.steps import node_steps
 T = TypeVar("T")
 
 STEP_S_MAX = 180.0
+WAIT_REPORT_S = 2.0
 
 
 class NodeCommand(Struct, frozen=True):
@@ -73,10 +74,13 @@ class NodeAccess:
         """Connect to the nodes, and return the errors by node."""
         return self._transport.try_connect(list(nodes))
 
-    def map(self, nodes: Iterable[str], work: Callable[[str], T]) -> dict[str, T]:
+    def map(
+        self, nodes: Iterable[str], work: Callable[[str], T], on_wait: Callable[[], None] = lambda: None
+    ) -> dict[str, T]:
         """Call `work` for all nodes in parallel and wait for all. Raises one StandfastError with every failure.
 
         An interrupt abandons commands without a timeout. Others that have begun finish, so that they can be undone.
+        `on_wait` is called every WAIT_REPORT_S in the calling thread.
         """
         futures = {node: Future[T]() for node in nodes}
 
@@ -91,6 +95,8 @@ class NodeAccess:
         try:
             for node in futures:
                 Thread(target=run, args=(node,)).start()
+            while wait(futures.values(), WAIT_REPORT_S).not_done:
+                on_wait()
             outcomes = [future.exception() for future in futures.values()]
         except KeyboardInterrupt:
             # An executor would not wait for a thread that it was just starting, whose work then races with the rollback.

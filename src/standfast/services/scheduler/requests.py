@@ -58,6 +58,7 @@ class RequestRestrictions(Struct, frozen=True, kw_only=True):
 
     victims: frozenset[NodeId] = frozenset()
     drained: frozenset[NodeId] = frozenset()
+    going: frozenset[NodeId] = frozenset()  # leaving nodes that can still stop services
     locked: bool = False
 
 
@@ -96,10 +97,12 @@ def handle_service_request(
         return answer_request(request, Code.FROZEN, NO_REASON)
     if request.operation is Operation.CONFIRM_STOPPED:
         return decide_stop_confirmation(
-            record, request, restrictions.drained.union(context.online), context.names
+            record, request, restrictions.drained.union(context.online, restrictions.going), context.names
         )
     if request.operation is Operation.DISABLE:
-        return _decide_disable(record, request, restrictions.drained.union(context.online))
+        return _decide_disable(
+            record, request, restrictions.drained.union(context.online, restrictions.going)
+        )
     if service is None:
         return unknown
     if request.operation in (*START_OPERATIONS, Operation.MIGRATE):
@@ -329,7 +332,9 @@ def _decide_cleanup(
         return ResetFailures(
             service=record.name, generation=record.generation, request=request.id, because=because
         )
-    if len(record.may_run_on) != 1 or record.may_run_on[0] not in restrictions.drained.union(context.online):
+    if len(record.may_run_on) != 1 or record.may_run_on[0] not in restrictions.drained.union(
+        context.online, restrictions.going
+    ):
         return answer_request(request, Code.ABORT, explain_failed_service(record, context.names))
     (host,) = record.may_run_on
     intent = Intent(

@@ -49,7 +49,9 @@ class SchedulerContext(Struct, frozen=True, kw_only=True):
     @property
     def restrictions(self) -> RequestRestrictions:
         """The cluster-wide restrictions on operator requests."""
-        return RequestRestrictions(victims=self.victims, drained=self.drained, locked=self.locked)
+        return RequestRestrictions(
+            victims=self.victims, drained=self.drained, going=self.going, locked=self.locked
+        )
 
     @property
     def is_probing(self) -> bool:

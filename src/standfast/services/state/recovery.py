@@ -20,8 +20,8 @@ from standfast.services.scheduler.scheduler_context import SchedulerContext
 from standfast.services.state.failed_nodes import add_failures
 from standfast.services.state.proposal import FinishOperation, ServiceProposal, Start
 from standfast.services.state.record import Goal, Intent, ServiceRecord, ServiceState, get_drain_target
-from standfast.wire.operations import Code
-from standfast.wire.reasons import Reason, ReasonCode
+from standfast.wire.operations import Code, Operation
+from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 
 # If no node could start a service, it is retried after this delay or at the next membership event.
 RETRY_START_MS = 60_000
@@ -37,6 +37,8 @@ def continue_after_stop(
         return None
     has_failed = intent.goal is Goal.RECOVER and not intent.tried
     is_disabling = has_failed and service.recovery is Recovery.DISABLE
+    if context.going and not context.placement.online and _is_cleanup(intent, context):
+        return abandon_start(record, None, Code.SUCCESS, NO_REASON)  # the whole cluster stops
     if not is_disabling and not is_dependency_met(service, context.placement):
         return abandon_start(record, None, Code.DEPEND, explain_unmet_dependency(service, context.placement))
     if has_failed:
@@ -45,6 +47,10 @@ def continue_after_stop(
     return _start_on_best_node(
         record, service, intent, context, failures_ms=record.failures_ms if same else ()
     )
+
+
+def _is_cleanup(intent: Intent, context: SchedulerContext) -> bool:
+    return any(r.id == intent.request and r.operation is Operation.CLEANUP for r in context.requests)
 
 
 def _apply_recovery_policy(

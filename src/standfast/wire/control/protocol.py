@@ -16,6 +16,7 @@ from standfast.wire.control.config import ConfigAnswer, ConfigCall, GetConfig
 from standfast.wire.control.daemon import DaemonCall, DaemonReport
 from standfast.wire.control.fencing import FenceAnswer, FenceCall
 from standfast.wire.control.forecast import Forecasts, GetForecast
+from standfast.wire.control.full_stop import CancelFullStop, FullStop
 from standfast.wire.control.locks import ApplicationAnswer, ApplicationCall, LockSummary
 from standfast.wire.control.maintenance import ChangeMaintenance, Maintenance, MaintenancePlan
 from standfast.wire.control.monitoring import GetMonitoring, Monitoring
@@ -134,6 +135,12 @@ class LeaveCluster(Struct, frozen=True, tag="leave", kw_only=True):
     unless_busy: bool = False
 
 
+class BeginRemoval(Struct, frozen=True, tag="begin-removal"):
+    """Make a node leave for its removal, unless that would cost quorum or the membership is changing already."""
+
+    nodeid: NodeId
+
+
 class SetExpectedVotes(Struct, frozen=True, tag="expected"):
     """Set the cluster's expected votes (cman_tool expected). Quorum is not required."""
 
@@ -153,7 +160,7 @@ class KillNode(Struct, frozen=True, tag="kill"):
     nodename: str
 
 
-RequestCall = LockServices
+RequestCall = LockServices | CancelFullStop | BeginRemoval
 """Calls that only submit one replicated request, which their row in node/control/call_policy.py builds."""
 
 OperatorCall = (
@@ -345,6 +352,7 @@ class Status(Struct, frozen=True, tag="status", kw_only=True):
     locked: bool = False  # no service starts (clusvcadm -l)
     election: Election | None = None
     maintenance: Maintenance | None = None
+    full_stop: FullStop | None = None
     protocol: int = 0  # the cluster protocol version in use; 0 if unknown, or from an earlier release
     protocol_min: int = 0  # the required feature level: nodes that speak only older versions are refused
     protocol_reason: str = ""  # the feature in use that requires it

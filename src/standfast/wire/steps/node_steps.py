@@ -17,8 +17,9 @@ from standfast.wire.control.config import (
     ReconfigureInMaintenance,
     UpdateRejected,
 )
+from standfast.wire.control.full_stop import CancelFullStop
 from standfast.wire.control.maintenance import ChangeMaintenance, MaintenancePlan
-from standfast.wire.control.protocol import Acknowledged, Failure, GetStatus, Status
+from standfast.wire.control.protocol import Acknowledged, BeginRemoval, Failure, GetStatus, Status
 from standfast.wire.steps.drbd_steps import CreateMirror, InspectMirrorDisk, MirrorFacts, RemoveMirror
 from standfast.wire.steps.postgresql_steps import (
     CheckPostgresqlTarget,
@@ -109,7 +110,14 @@ class StopAllMembers(Struct, frozen=True, tag="stop-all", forbid_unknown_fields=
 
 
 RelayedCall = (
-    GetStatus | GetChanges | Reconfigure | ReconfigureInMaintenance | ChangeMaintenance | SetAttribute
+    GetStatus
+    | GetChanges
+    | Reconfigure
+    | ReconfigureInMaintenance
+    | ChangeMaintenance
+    | SetAttribute
+    | CancelFullStop
+    | BeginRemoval
 )
 RelayedAnswer = Status | Changes | UpdateRejected | MaintenancePlan | Acknowledged | Failure
 

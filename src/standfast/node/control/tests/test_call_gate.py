@@ -5,6 +5,7 @@ from typing import get_args
 import pytest
 from msgspec.structs import replace
 
+from standfast.ids import NodeId
 from standfast.ledger.legacy.text import parse_requester
 from standfast.ledger.operator_calls import merge_operator_calls
 from standfast.node.control.call_gate import Caller, CallGate
@@ -16,6 +17,7 @@ from standfast.wire.attributes import AttributeKind, NodeAttribute, SetAttribute
 from standfast.wire.bans import Ban, build_ban_write
 from standfast.wire.control import config, daemon, fencing, locks, rollout
 from standfast.wire.control import protocol as control
+from standfast.wire.control.full_stop import CancelFullStop
 from standfast.wire.control.maintenance import ChangeMaintenance, MaintenanceAction
 from standfast.wire.control.replicas import ChangeReplica, ReplicaAction
 from standfast.wire.ledger import LedgerLine
@@ -39,6 +41,8 @@ CHANGES = [
     (config.Reconfigure(CONF), "change cluster.conf with a stop of the cluster"),
     (config.ReconfigureInMaintenance(CONF), "change cluster.conf with a stop of the cluster"),
     (config.StopCluster(), "stop the cluster"),
+    (CancelFullStop(), "cancel the stop of the cluster"),
+    (control.BeginRemoval(NodeId(1)), "let a leave for its removal"),
     (control.AcknowledgeFencing("B"), "acknowledge that b is powered off"),
     (control.DrainNode(nodename="b", drained=True), "drain b"),
     (control.DrainNodes(nodename="b", others=("d",), drained=False), "undrain b; undrain d"),
