@@ -18,6 +18,8 @@ import pytest
 from tests.support.lab_logs import report_logs
 from tests.support.waiting import eventually
 
+from standfast.lab.realtime_guard import guard_realtime_processes
+
 ROOT = Path(__file__).parents[2]
 BOOT = Path(__file__).with_name("booted.sh")
 SYSTEMD = Path("/lib/systemd/systemd")
@@ -294,6 +296,7 @@ def some_machines(count: int) -> Iterator[list[BootedMachine]]:
     folder = Path(tempfile.mkdtemp(prefix=f"{PREFIX}{os.getpid()}-", dir=MEMORY))
     with ExitStack() as stack:
         stack.callback(shutil.rmtree, folder)
+        stack.enter_context(guard_realtime_processes())
         switch = stack.enter_context(_switch())
         machines = [BootedMachine(folder, number, switch) for number in range(1, count + 1)]
         for machine in machines:

@@ -21,6 +21,7 @@ from standfast.errors import StandfastError
 from standfast.lab import isolation, processes
 from standfast.lab.laboratory import LabServer
 from standfast.lab.layout import LabLayout, LabPaths, describe_namespace_requirement, read_layout
+from standfast.lab.realtime_guard import guard_realtime_processes
 from standfast.linux import kernel_calls
 
 READY = "ready"
@@ -104,7 +105,8 @@ def _run_inner(layout: LabLayout, progress: int, owner: int, life: int) -> int:
             isolation.mount_proc()
         else:
             kernel_calls.set_child_subreaper()
-        asyncio.run(_run_lab(layout, progress, owner, life))
+        with guard_realtime_processes() if layout.corosync else contextlib.nullcontext():
+            asyncio.run(_run_lab(layout, progress, owner, life))
     except (OSError, StandfastError) as failure:
         _report_progress(progress, FAILED, str(failure))
         return 1
