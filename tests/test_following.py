@@ -21,6 +21,8 @@ from standfast.services.state.proposal import ServiceRequest
 from standfast.wire.control.protocol import Call, GetStatus, OperateService, ServiceOperationResult
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 
+pytestmark = pytest.mark.system
+
 SERVER, REPLICA = ServiceName("service:db"), ServiceName("service:replica")
 SCRIPT = "from standfast.cli.follow_service import follow_service; follow_service('db', 'replica'{})"
 SCRIPTS_MAX = 40  # events that one command of a story may lead to

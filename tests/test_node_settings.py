@@ -14,6 +14,8 @@ from tests.support.waiting import eventually
 from standfast.cli.doctor.settings_checks import check_agents_environment, check_settings_file
 from standfast.this_machine.node_settings import DEFAULTS, find_name_override, parse_settings
 
+pytestmark = pytest.mark.system
+
 FILES = {  # content, and what doctor says about it
     b"CMAN_NODENAME = a\n": "",
     b'CMAN_NODENAME=b\r\nCMAN_NODENAME="a # b"\r\n': "",

@@ -18,7 +18,7 @@ from standfast.cli.migration.source import load_import
 from standfast.pacemaker.comparison import Comparison
 from standfast.pacemaker.tests.cib_text import build_cib, clone, group, primitive
 
-pytestmark = pytest.mark.xdist_group("comparison")  # one worker builds the base CIB
+pytestmark = [pytest.mark.xdist_group("comparison"), pytest.mark.system]  # one worker builds the base CIB
 
 NODES = ["node3", "node2", "node1"]  # Pacemaker breaks a tie by name, and Standfast by node ID
 BASE = """

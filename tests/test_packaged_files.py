@@ -16,6 +16,8 @@ from standfast.cli.rollout.operator_command import LOG
 from standfast.command_line.dispatch import dispatch_command
 from standfast.node.startstop.launcher import COROSYNC_LOG, DAEMON_LOG
 
+pytestmark = pytest.mark.system
+
 ROOT = Path(__file__).resolve().parents[1]
 FILES = ROOT / "packages/files"
 READER = """

@@ -8,6 +8,8 @@ import pytest
 from tests.manual.rules import check_command
 from tests.support.pacemaker_tools import provide_tools
 
+pytestmark = pytest.mark.system
+
 PAGE = (Path(__file__).parents[1] / "docs/migrate/pcs.md").read_text()
 
 

@@ -14,6 +14,8 @@ from tests.support.releases import COMMITS, extract_release
 from standfast.cli.config.downgrade import LAST_VERSIONS
 from standfast.resources.legacy.released_agents import list_released_attributes
 
+pytestmark = pytest.mark.computing
+
 ENTRIES = {
     "standfast.agents.fence_esxi": ("run",),
     "standfast.agents.fence_lab": ("run",),

@@ -12,6 +12,8 @@ import pytest
 from standfast.node.daemon.exit_reason import ExitStatus
 from standfast.ricci.program import REFUSED
 
+pytestmark = pytest.mark.system
+
 ROOT = Path(__file__).resolve().parents[1]
 UNIT = ROOT / "systemd/standfastd.service"
 AGENT = ROOT / "systemd/standfast-ricci.service"

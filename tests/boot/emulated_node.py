@@ -7,6 +7,7 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 from tests.boot.core import Core
+from tests.support.waiting import WaitTimeoutError
 
 MACHINE = (
     *(
@@ -37,7 +38,8 @@ class Console:
         """Wait until one of the texts is there; returns all that was printed until then."""
         end = time.monotonic() + within_s
         while not any(word in self.text() for word in words):
-            assert time.monotonic() < end, f"no {words} within {within_s} s, but:\n{self.text()}"
+            if time.monotonic() >= end:
+                raise WaitTimeoutError(f"no {words} within {within_s} s, but:\n{self.text()}")
             assert self.process.poll() is None, f"the machine ended, after:\n{self.text()}"
             time.sleep(0.05)
         return self.text()

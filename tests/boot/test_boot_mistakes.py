@@ -8,6 +8,7 @@ from tests.boot.core import NETWORK, PROGRAM, boot_server, reason_against
 pytestmark = [
     pytest.mark.lab,
     pytest.mark.skipif(bool(reason_against()), reason=reason_against()),
+    pytest.mark.long,
 ]
 INIT = (
     *("init", "--network", NETWORK, "--domain", "test.example.com"),

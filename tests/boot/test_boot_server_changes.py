@@ -6,7 +6,11 @@ from pathlib import Path
 import pytest
 from tests.boot.core import NETWORK, PROGRAM, boot_server, loaders, reason_against
 
-pytestmark = [pytest.mark.lab, pytest.mark.skipif(bool(reason_against()), reason=reason_against())]
+pytestmark = [
+    pytest.mark.lab,
+    pytest.mark.skipif(bool(reason_against()), reason=reason_against()),
+    pytest.mark.long,
+]
 INIT = ("init", "--network", NETWORK, "--www", "/srv/www", "--nfs", "/srv/images", "--tftp")
 OLD, NEW = "02:00:00:00:00:01", "02:00:00:00:00:02"
 

@@ -11,7 +11,7 @@ from tests.support.waiting import eventually
 
 from standfast.boot.served.units import ADMISSION, APACHE, DNSMASQ, JOURNAL
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.long]
 PROGRAM = str(Path(sys.prefix) / "bin" / "standfast")
 UNITS = (DNSMASQ, APACHE, JOURNAL, ADMISSION)
 FOLDERS = ("--tftp", "/srv/tftp", "--www", "/srv/www", "--nfs", "/srv/images")  # where `loaders` has them

@@ -108,6 +108,7 @@ def test_a_machine_has_the_time_of_its_boot_server_before_its_system_starts(firs
     assert abs(int(re.search(r"tiny: time (\d+)", first_boot)[1]) - time.time()) < 3600
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("node", "reason"),
     [

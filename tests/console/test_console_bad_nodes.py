@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from tests.console.browser import Browser, running_console, signed_in
 from tests.console.stand_ins import StandIn, StandIns, report_of, stand_ins, status_of
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.long]
 
 PAGE_S_MAX = 3.0
 

@@ -19,7 +19,11 @@ from standfast.console.certificate import make_certificate
 
 NGINX = shutil.which("nginx", path="/usr/sbin:/usr/bin") or ""
 
-pytestmark = [pytest.mark.lab, pytest.mark.skipif(not NGINX, reason="requires nginx: apt-get install nginx")]
+pytestmark = [
+    pytest.mark.lab,
+    pytest.mark.skipif(not NGINX, reason="requires nginx: apt-get install nginx"),
+    pytest.mark.long,
+]
 
 
 class Client(Browser):

@@ -12,7 +12,7 @@ from tests.processes.daemon.test_several_services import HOLD_ON_REQUEST
 from tests.processes.ricci.test_ricci_agent import agent, new_code
 from tests.support.waiting import eventually
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.long]
 
 ONE = "/clusters/rig"
 EMPTY = [f"site{number}" for number in range(70)]  # more than a command line can name

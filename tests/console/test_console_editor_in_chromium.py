@@ -12,6 +12,7 @@ from standfast.conf.example import EXAMPLE
 pytestmark = [
     pytest.mark.lab,
     pytest.mark.skipif(not PROGRAM, reason="there is no chromium: apt-get install chromium"),
+    pytest.mark.long,
 ]
 
 TEXT = "document.querySelector('#text')"

@@ -178,6 +178,7 @@ def test_nodes_that_are_ticked_stay_so_and_are_asked_together(page: Chromium, no
     page.press("Cancel")
 
 
+@pytest.mark.long
 def test_page_that_hears_nothing_of_the_console_says_so_until_it_does(
     page: Chromium, console: tuple[str, Path]
 ) -> None:
@@ -268,6 +269,7 @@ def axe(tmp_path_factory: pytest.TempPathFactory) -> str:
     return (folder / "package/axe.min.js").read_text(encoding="utf-8")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("is_dark", [False, True])
 @pytest.mark.parametrize("width", [1280, 390])
 def test_pages_are_for_everybody(page: Chromium, axe: str, width: int, is_dark: bool) -> None:

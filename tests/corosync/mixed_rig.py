@@ -13,7 +13,7 @@ from pathlib import Path
 from tests.corosync.booted import ROOT
 from tests.corosync.storm_lab import TOTEM, need_corosync, storm_rig
 from tests.corosync.storm_rig import Rig
-from tests.support.releases import COMMITS, CURRENT, extract_release, has_history
+from tests.support.releases import CURRENT, extract_release, has_history
 from tests.support.waiting import WAIT_S_MAX, eventually
 
 from standfast.lab.client_protocol import DaemonAction
@@ -27,13 +27,7 @@ class Releases:
 
     def __init__(self, folder: Path) -> None:
         self.are_distinct = has_history()
-        self.sources = {one: extract_release(one, folder / str(one), "src") / "src" for one in COMMITS}
-        for (
-            source
-        ) in self.sources.values():  # on a busy machine, compiling would exceed a restart's grace period
-            words = (sys.executable, "-m", "standfast.node.daemon", "--help")
-            subprocess.run(words, cwd=source, capture_output=True, check=True)
-        self.sources[CURRENT] = ROOT / "src"
+        self._folder = folder
         venv.create(folder / "venv", symlinks=True)
         self.python = folder / "venv/bin/python"
         packages = folder / f"venv/lib/python{sys.version_info.major}.{sys.version_info.minor}/site-packages"
@@ -44,6 +38,16 @@ class Releases:
                 f"#!{self.python}\nfrom standfast.cli.start import {name}\nraise SystemExit({name}())\n"
             )
             program.chmod(0o755)
+
+    def prepare_source(self, release: int) -> Path:
+        """Return the source of a release, which is extracted at its first use."""
+        source = (ROOT if release == CURRENT else self._folder / str(release)) / "src"
+        if not source.exists():
+            extract_release(release, source.parent, "src")
+            # On a busy machine, compiling would exceed a restart's grace period.
+            words = (sys.executable, "-m", "standfast.node.daemon", "--help")
+            subprocess.run(words, cwd=source, capture_output=True, check=True)
+        return source
 
 
 class MixedRig:
@@ -63,11 +67,12 @@ class MixedRig:
 
     def put(self, on: str, release: int) -> None:
         """Replace the files, as a package does; the daemon does not know yet."""
-        self.rig.shell(on, f"ln -sfn {self.releases.sources[release]} {INSTALLED}")
+        self.rig.shell(on, f"ln -sfn {self.releases.prepare_source(release)} {INSTALLED}")
         self.installed[on] = release
 
     def install(self, on: str, release: int) -> None:
         """Replace the files and the daemon. The one before may have begun a moment ago, and still read its files."""
+        self.releases.prepare_source(release)
         eventually(lambda: self._has_loaded_its_agents(on), what=f"the agents' server of {on}")
         self.put(on, release)
         self.typed(on, "standfast daemon restart")

@@ -14,7 +14,7 @@ from tests.corosync.booted import CONF, BootedMachine
 from tests.corosync.debian_servers import SERVERS, Server
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(900), pytest.mark.long]
 
 # What root may take beyond others, too; the last blocks go to small files.
 FILL = """mkdir {point}/filler; cd {point}/filler; fallocate -l 1G most || true

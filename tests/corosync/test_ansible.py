@@ -19,7 +19,7 @@ from tests.corosync.administered import (
 from tests.corosync.booted import ROOT, BootedMachine
 from tests.manual.pages import read_example
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(1800)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(1800), pytest.mark.long]
 
 PLAYBOOK = read_example("ansible-playbook").replace("10.1.4.", "10.77.0.")
 PLAYBOOK = PLAYBOOK.replace("lanplus:", "cipher: 3, lanplus:")  # ipmi_sim does not list its ciphers

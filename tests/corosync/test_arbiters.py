@@ -13,7 +13,7 @@ from tests.support.waiting import eventually
 
 from standfast.alerting.status_problems import assess_status
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(300), pytest.mark.timing]
 
 DEVICE = '<quorumd model="net" host="10.1.4.1" algorithm="ffsplit" tls="off"/>'
 
@@ -83,6 +83,7 @@ def test_one_of_two_nodes_takes_over_with_the_vote_of_the_quorum_device() -> Non
         assert fenced(survivor) == {first}
 
 
+@pytest.mark.long
 def test_last_daemon_has_quorum_as_long_as_the_device_votes_though_corosync_has_it_throughout() -> None:
     with rig_by_hand(2) as rig, qnetd(rig):
         one, two = rig.start(arranged(rig, 2, "<cman/>", DEVICE), 2)
@@ -98,6 +99,7 @@ def test_last_daemon_has_quorum_as_long_as_the_device_votes_though_corosync_has_
         assert "Expected votes: 3\nTotal votes: 1\n" in one.run("cman_tool", "status").stdout
 
 
+@pytest.mark.long
 def test_who_expects_other_votes_beside_a_device_is_told_what_corosync_expects() -> None:
     with rig_by_hand(2) as rig:
         one, two = rig.start(arranged(rig, 2, "<cman/>", DEVICE), 2)
@@ -114,6 +116,7 @@ def test_who_expects_other_votes_beside_a_device_is_told_what_corosync_expects()
         )
 
 
+@pytest.mark.long
 def test_the_half_with_the_lowest_node_goes_on_and_the_other_does_not() -> None:
     with rig_by_hand(4) as rig:
         nodes = rig.start(arranged(rig, 4, '<cman auto_tie_breaker="1"/>'), 4)
@@ -124,6 +127,7 @@ def test_the_half_with_the_lowest_node_goes_on_and_the_other_does_not() -> None:
         wait_owner(nodes[0], {"vapp1", "vapp2"})
 
 
+@pytest.mark.long
 def test_with_last_man_standing_the_cluster_shrinks_to_two_and_goes_on() -> None:
     with rig_by_hand(4) as rig:
         nodes = rig.start(arranged(rig, 4, '<cman last_man_standing="1" wait_for_all="1"/>'), 4)

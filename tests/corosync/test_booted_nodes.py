@@ -122,6 +122,7 @@ def test_killed_daemon_comes_back_and_takes_its_services_over(node: BootedMachin
     assert front(node) == process
 
 
+@pytest.mark.long
 def test_daemon_that_hangs_is_replaced(node: BootedMachine) -> None:
     process, before = front(node), adoptions(node)
     node.must("kill", "-STOP", node.unit("standfastd", "MainPID"))
@@ -130,6 +131,7 @@ def test_daemon_that_hangs_is_replaced(node: BootedMachine) -> None:
     assert front(node) == process
 
 
+@pytest.mark.long
 def test_node_whose_corosync_is_killed_begins_anew(node: BootedMachine) -> None:
     process = front(node)
     node.must("kill", "-9", node.unit("corosync", "MainPID"))
@@ -137,6 +139,7 @@ def test_node_whose_corosync_is_killed_begins_anew(node: BootedMachine) -> None:
     assert node.unit("corosync", "ActiveState") == "active"
 
 
+@pytest.mark.long
 def test_stop_of_corosync_lets_the_services_go_first(node: BootedMachine) -> None:
     node.must("systemctl", "stop", "corosync")
     assert (node.unit("standfastd", "ActiveState"), node.unit("standfastd", "Result")) == (
@@ -157,6 +160,7 @@ def test_up_and_down_ask_systemd(node: BootedMachine) -> None:
     )  # also where no device is configured
 
 
+@pytest.mark.long
 def test_journal_says_what_keeps_corosync_from_starting(node: BootedMachine) -> None:
     node.must("systemctl", "stop", "corosync")
     node.must("mv", "/etc/cluster/authkey", "/root/authkey")
@@ -166,6 +170,7 @@ def test_journal_says_what_keeps_corosync_from_starting(node: BootedMachine) -> 
     node.must("systemctl", "start", "standfastd")
 
 
+@pytest.mark.long
 def test_daemon_that_is_refused_is_not_started_again(node: BootedMachine) -> None:
     node.must("systemctl", "stop", "standfastd")
     node.must("sed", "-i", 's/name="booted"/name="other"/', "/etc/cluster/cluster.conf")
@@ -196,12 +201,14 @@ def test_service_goes_elsewhere_in_order_before_its_machine_shuts_down(
     assert "member.left" in node.journal().split("member.online subject=vapp2")[-1]
 
 
+@pytest.mark.long
 def test_frozen_service_does_not_hold_up_a_shutdown(node: BootedMachine) -> None:
     node.must("clusvcadm", "-Z", "site")
     node.must("systemctl", "poweroff")
     node.await_end()
 
 
+@pytest.mark.long
 def test_node_that_boots_before_its_network_waits_for_it(node: BootedMachine) -> None:
     node.must("sed", "-i", 's/name="vapp2"/name="nowhere"/', "/etc/cluster/cluster.conf")
     node.must("systemctl", "poweroff")
@@ -214,6 +221,7 @@ def test_node_that_boots_before_its_network_waits_for_it(node: BootedMachine) ->
     eventually(lambda: has_site(node), what="the service runs")
 
 
+@pytest.mark.long
 def test_quorum_device_has_its_vote_from_the_boot_on() -> None:
     with two_machines() as (node, _), qnetd(node.switch):
         node.install(conf=CONF.replace('<cman two_node="1" expected_votes="1"/>', DEVICE))
@@ -224,6 +232,7 @@ def test_quorum_device_has_its_vote_from_the_boot_on() -> None:
         assert "Qdevice" in node.must("corosync-quorumtool", "-s").split("Flags:")[1]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "cman",
     ['<cman two_node="1" expected_votes="1" wait_for_all="1"/>', '<cman expected_votes="3"/>'],
@@ -241,6 +250,7 @@ def test_operator_vouches_for_the_nodes_that_do_not_come_back(cman: str) -> None
         eventually(lambda: has_site(node), what="the service runs")
 
 
+@pytest.mark.long
 def test_unit_is_started_checked_and_stopped_while_systemd_is_upgraded(node: BootedMachine) -> None:
     node.write("/run/systemd/system/crane.service", BASE)
     given = "OCF_RESKEY_unit=crane OCF_RESOURCE_INSTANCE=systemd:crane"
@@ -256,6 +266,7 @@ def test_unit_is_started_checked_and_stopped_while_systemd_is_upgraded(node: Boo
     eventually(lambda: node.run("systemctl", "daemon-reload").returncode == 0, what="systemd is back")
 
 
+@pytest.mark.long
 def test_script_that_lets_systemd_start_a_unit_is_known_by_the_units_main_process(
     node: BootedMachine,
 ) -> None:

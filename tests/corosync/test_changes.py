@@ -11,6 +11,7 @@ TOKEN = "runtime.config.totem.token"
 PING_TIMEOUT = "runtime.config.totem.interface.0.knet_ping_timeout"
 
 
+@pytest.mark.long
 def test_change_that_corosync_cannot_take_is_refused_with_the_procedure_and_nothing_is_stored() -> None:
     with rig_by_hand(3) as rig:
         one, two = rig.start(rig.conf(2), 2)
@@ -72,6 +73,7 @@ def test_node_token_and_votes_are_taken_live_and_a_node_is_removed_again() -> No
         assert "Estranged" in trio[0].must("clustat")
 
 
+@pytest.mark.long
 def test_second_link_is_added_live() -> None:
     with rig_by_hand(3) as rig:
         trio = rig.start(rig.conf(3), 3)
@@ -90,6 +92,7 @@ def test_second_link_is_added_live() -> None:
         )
 
 
+@pytest.mark.long
 def test_link_and_token_are_changed_with_one_command_each() -> None:
     with rig_by_hand(2) as rig:
         one, two = pair = rig.start(rig.conf(2), 2)
@@ -105,6 +108,7 @@ def test_link_and_token_are_changed_with_one_command_each() -> None:
         rig.wait_members(pair)
 
 
+@pytest.mark.long
 def test_name_without_an_address_is_refused_and_named() -> None:
     with rig_by_hand(3) as rig:
         trio = rig.start(rig.conf(3), 3)
@@ -114,6 +118,7 @@ def test_name_without_an_address_is_refused_and_named() -> None:
         assert ["vapp1-1" in machine.conf.read_text() for machine in trio] == [False] * 3
 
 
+@pytest.mark.long
 def test_update_that_a_node_cannot_write_for_corosync_is_taken_nowhere() -> None:
     with rig_by_hand(3) as rig:
         trio = rig.start(rig.conf(3), 3)
@@ -132,6 +137,7 @@ def test_update_that_a_node_cannot_write_for_corosync_is_taken_nowhere() -> None
             machine.wait_no_note()
 
 
+@pytest.mark.long
 def test_node_that_was_away_follows_when_it_is_back() -> None:
     with rig_by_hand(4) as rig:
         trio = rig.start(rig.conf(3), 3)
@@ -175,6 +181,7 @@ def test_two_nodes_become_three_and_two_again_by_one_command() -> None:
         assert rig.start(back, 2)[0].quorum() == (2, 1)
 
 
+@pytest.mark.long
 def test_nothing_stops_where_one_node_cannot_write_the_file() -> None:
     with rig_by_hand(3) as rig:
         pair = rig.start(rig.conf(2), 2)
@@ -187,6 +194,7 @@ def test_nothing_stops_where_one_node_cannot_write_the_file() -> None:
         assert pair[0].quorum() == (2, 1)
 
 
+@pytest.mark.long
 def test_daemon_that_dies_while_an_update_is_stored_does_not_stop_it_from_being_taken() -> None:
     with rig_by_hand(3) as rig:
         trio = rig.start(rig.conf(3), 3)

@@ -6,7 +6,7 @@ import pytest
 from tests.corosync.booted import BootedMachine, two_machines
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(600), pytest.mark.long]
 
 CLONE = '<clone><service name="web"><systemd name="web" unit="web"/></service></clone>'
 

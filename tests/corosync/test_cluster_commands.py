@@ -20,7 +20,7 @@ from tests.corosync.administered import (
 from tests.corosync.booted import CONF, HOSTS, BootedMachine, some_machines
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(1800)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(1800), pytest.mark.long]
 
 SETUP = "cluster setup shop vapp1 vapp2 vapp3"
 CONF_PATH = "/etc/cluster/cluster.conf"

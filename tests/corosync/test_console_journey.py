@@ -18,6 +18,7 @@ pytestmark = [
     pytest.mark.lab,
     pytest.mark.timeout(400),
     pytest.mark.skipif(not PROGRAM, reason="there is no chromium: apt-get install chromium"),
+    pytest.mark.long,
 ]
 
 ADDRESS = "10.77.0.50"

@@ -11,7 +11,7 @@ from tests.corosync.administered import COMMAND_S_MAX, boot_with_ssh, get_ssh_ke
 from tests.corosync.booted import HOSTS, ROOT, BootedMachine, some_machines
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(1800)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(1800), pytest.mark.long]
 
 CLIENT = """
 import json, re, sys

@@ -5,7 +5,7 @@ from tests.corosync.mixed_rig import mixed_rig
 from tests.support.releases import CURRENT
 from tests.support.waiting import eventually
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.long]
 
 KEYS = ("token", "consensus", "hold")
 GENERAL, TWO_NODES, THREE_NODES = (3000, 3600, 561), (3000, 1800, 180), (2800, 3360, 180)

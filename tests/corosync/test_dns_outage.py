@@ -7,7 +7,7 @@ import pytest
 from tests.corosync.booted import BootedMachine, some_machines
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(300), pytest.mark.long]
 
 CONF = """<cluster name="booted" config_version="1"><cman/><totem token="3000"/><fence_daemon clean_start="1"/>
 <quorumd model="net" host="arbiter.test" algorithm="ffsplit" tls="off"/><clusternodes>

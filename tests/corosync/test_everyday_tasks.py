@@ -26,7 +26,7 @@ from tests.corosync.administered import (
 from tests.corosync.booted import ROOT, BootedMachine
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(2400)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(2400), pytest.mark.long]
 
 ROWS = re.findall(r"(?m)^\| (\d+) \|.*\|(.*)\|(.*)\|$", (ROOT / "docs/dev/everyday-tasks.md").read_text())
 PCS_COUNTS = Counter({int(task): pcs.count("`") // 2 for task, pcs, _ in ROWS})

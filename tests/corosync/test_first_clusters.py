@@ -7,7 +7,7 @@ from tests.corosync.booted import HOSTS, two_machines
 from tests.corosync.packaged import SCP, carry, install, type_in, warned
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(900), pytest.mark.long]
 
 CONFIGURE = """
 ccs_tool create shop

@@ -8,7 +8,7 @@ from tests.corosync.booted import CONF, BootedMachine, two_machines
 from tests.corosync.packaged import configure, install, install_units
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(900), pytest.mark.long]
 
 WORKER = '<service name="work"><script name="worker" file="/etc/init.d/worker"/></service>'
 SCRIPT = """#!/bin/sh

@@ -49,6 +49,7 @@ def test_replaced_key_is_reported_and_gets_no_node_fenced() -> None:
         eventually(lambda: "key" not in read_status(one))
 
 
+@pytest.mark.long
 def test_degraded_node_is_reported_everywhere_and_corosync_survives_a_read_only_disk() -> None:
     with short_folder() as folder, machines(folder, 3) as trio:
         one, two, three = trio
@@ -80,6 +81,7 @@ def test_degraded_node_is_reported_everywhere_and_corosync_survives_a_read_only_
         eventually(lambda: two.members() == ["vapp1", "vapp2"] and owner_of(two))
 
 
+@pytest.mark.long
 def test_reload_waits_while_one_node_has_another_key_and_a_changed_address_is_reported() -> None:
     with short_folder() as folder, machines(folder, 2) as pair:
         one, two = pair

@@ -6,7 +6,7 @@ import pytest
 from tests.corosync.booted import two_machines
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(300), pytest.mark.long]
 
 UNIT = "[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart={}\n"
 WITH_GUEST = (

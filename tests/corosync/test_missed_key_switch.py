@@ -7,6 +7,8 @@ from tests.corosync.administered import COMMAND_S_MAX, boot_with_ssh, get_ssh_ke
 from tests.corosync.booted import CONF, KEY, two_machines
 from tests.support.waiting import eventually
 
+pytestmark = pytest.mark.long
+
 WEB_UNIT = "[Service]\nExecStart=/bin/sleep infinity\n"
 SERVICE = '<service name="web" autostart="0"><systemd name="web" unit="web.service"/></service>'
 

@@ -7,7 +7,7 @@ import pytest
 from tests.corosync.booted import CONF, HOSTS, ROOT, BootedMachine, two_machines
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(400), pytest.mark.long]
 
 UNITS = ("standfast-metrics", "standfast-alerts")
 TWO_LINKS = re.sub(r'(<clusternode name="(\w+)" nodeid="\d">)', r'\1<altname name="\2-b"/>', CONF)

@@ -15,7 +15,7 @@ from tests.corosync.storm_lab import need_corosync
 from tests.corosync.storm_report import check_report
 from tests.corosync.storm_rig import SERVICE
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.long]
 
 WEB = f"service:{SERVICE}"
 Ask = Callable[[str, str], tuple[int, str]]

@@ -84,6 +84,7 @@ def files(rig: Rig) -> set[str]:
     return {rig.lab.place.cluster_conf(name).read_text() for name in rig.names}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("first", [("vapp1", "vapp2", "vapp3"), ("vapp3", "vapp1", "vapp2")], ids=" ".join)
 def test_three_that_are_switched_on_again_have_the_newest_file_that_one_has(first: Sequence[str]) -> None:
     with diskless_rig(3) as (rig, server):
@@ -95,6 +96,7 @@ def test_three_that_are_switched_on_again_have_the_newest_file_that_one_has(firs
         eventually(lambda: (versions(rig), files(rig)) == ([2, 2, 2], {newest}), what="the newest file")
 
 
+@pytest.mark.long
 def test_two_of_three_with_an_old_file_go_on_and_take_the_newer_one_of_the_third() -> None:
     with diskless_rig(3) as (rig, server):
         newest = server.copies["vapp3"] = update(rig)
@@ -107,6 +109,7 @@ def test_two_of_three_with_an_old_file_go_on_and_take_the_newer_one_of_the_third
         assert rig.events("vapp1").count(("fence.done", "vapp3")) == 1
 
 
+@pytest.mark.long
 def test_one_of_two_with_an_old_file_goes_on_and_takes_the_newer_one_of_the_other() -> None:
     with diskless_rig(2) as (rig, server):
         newest = server.copies["vapp2"] = update(rig)
@@ -127,6 +130,7 @@ def test_node_that_is_fenced_comes_back_with_an_old_file_and_gets_the_one_in_for
         eventually(lambda: (versions(rig), files(rig)) == ([2, 2, 2], {newest}), what="the newest file")
 
 
+@pytest.mark.long
 def test_newer_file_that_corosync_cannot_take_while_it_runs_is_kept_and_told() -> None:
     with diskless_rig(2) as (rig, server):
         old = server.copies["vapp1"]

@@ -33,7 +33,7 @@ class ClusterKeeper:
 
     def get_cluster(self) -> MixedRig:
         if self._cluster is None:
-            self._cluster = self._stack.enter_context(mixed_rig(min(COMMITS), totem=TOTEM))
+            self._cluster = self._stack.enter_context(mixed_rig(max(COMMITS), totem=TOTEM))
         return self._cluster
 
     def close(self) -> None:
@@ -69,7 +69,7 @@ def runs_release(mixed: MixedRig, name: str, release: int) -> bool:
 
 
 @pytest.mark.parametrize("first", mark_long_after(1, range(len(NODES))))
-@pytest.mark.parametrize("old", COMMITS)
+@pytest.mark.parametrize("old", mark_long_after(1, reversed(COMMITS)))
 def test_upgrade_and_downgrade_touch_no_service(mixed: MixedRig, old: int, first: int) -> None:
     """Each node goes first, second and last. The simulator covers all permutations."""
     rig, order = mixed.rig, NODES[first:] + NODES[:first]
@@ -95,20 +95,22 @@ def test_upgrade_and_downgrade_touch_no_service(mixed: MixedRig, old: int, first
 
 
 @pytest.mark.parametrize(
-    ("releases", "victim"),
-    [
-        ((CURRENT, 2, 1), "vapp1"),
-        ((CURRENT, 1, 2), "vapp1"),
-        ((CURRENT, 1, 2), "vapp3"),
-        ((CURRENT, CURRENT, 1), "vapp3"),
-        ((3, CURRENT, 3), "vapp1"),
-    ],
+    "case",
+    mark_long_after(
+        1,
+        [
+            ((4, CURRENT, 4), "vapp1"),
+            ((CURRENT, 2, 1), "vapp1"),
+            ((CURRENT, 1, 2), "vapp1"),
+            ((CURRENT, 1, 2), "vapp3"),
+            ((CURRENT, CURRENT, 1), "vapp3"),
+            ((3, CURRENT, 3), "vapp1"),
+        ],
+    ),
     ids=str,
 )
-def test_lost_node_is_fenced_by_another_release(
-    mixed: MixedRig, releases: tuple[int, ...], victim: str
-) -> None:
-    rig = mixed.rig
+def test_lost_node_is_fenced_by_another_release(mixed: MixedRig, case: tuple[tuple[int, ...], str]) -> None:
+    rig, (releases, victim) = mixed.rig, case
     mixed.install_all(releases)
     if rig.owner() != victim:
         mixed.typed("vapp2", f"clusvcadm -r {SERVICE} -m {victim}")
@@ -123,6 +125,7 @@ def test_lost_node_is_fenced_by_another_release(
     )
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("old", EARLY_RELEASES)
 def test_old_node_limits_the_protocol_only_while_it_is_a_member(mixed: MixedRig, old: int) -> None:
     """After it has left, new features work. It is refused while one is in use, and admitted again afterwards."""
@@ -152,6 +155,7 @@ def test_old_node_limits_the_protocol_only_while_it_is_a_member(mixed: MixedRig,
     assert "fence.began" not in rig.log()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("old", EARLY_RELEASES)
 def test_shared_storage_and_clones_cannot_be_enabled_during_an_upgrade(mixed: MixedRig, old: int) -> None:
     """The old node coordinates, and does not see the new settings."""

@@ -151,6 +151,7 @@ def traces(machine: BootedMachine) -> set[str]:
     )
 
 
+@pytest.mark.long
 def test_package_of_the_first_release_is_upgraded_and_removed(package: Path, tmp_path: Path) -> None:
     first = build_package(tmp_path, "--commit", COMMITS[1]) if has_history() else package
     upgrade = read_example("upgrade-package")
@@ -215,6 +216,7 @@ def crash_daemon(node: BootedMachine) -> None:
     eventually(lambda: node.journal().count(joined) > before, what="the daemon is back")
 
 
+@pytest.mark.long
 def test_cman_and_rgmanager_are_two_stages(package: Path) -> None:
     with fresh_machines({"/root": package}) as machines:
         vapp1, vapp2 = machines

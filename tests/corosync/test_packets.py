@@ -3,7 +3,7 @@
 import pytest
 from tests.corosync.machines import machines, short_folder, start_all
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(300), pytest.mark.long]
 
 
 def test_packets_that_are_too_large_are_named_and_cluster_conf_says_how_large_they_may_be() -> None:

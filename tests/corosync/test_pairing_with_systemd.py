@@ -4,7 +4,7 @@ import pytest
 from tests.corosync.booted import two_machines
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(300), pytest.mark.long]
 
 
 def test_agent_is_off_until_somebody_pairs_and_on_from_then_on() -> None:

@@ -3,16 +3,17 @@
 import pytest
 from tests.corosync.probe_campaign import Device, ProbedRig, probed_rig
 from tests.corosync.storm_lab import need_corosync, start_with_second_link, storm_rig
+from tests.support.tiers import mark_long_after
 from tests.support.waiting import eventually
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.timing]
 
 
 def read_statistic(rig, node, key):
     return int(rig.shell(node, f"corosync-cmapctl -m stats -g stats.srp.{key}").split()[-1])
 
 
-@pytest.mark.parametrize("nodes", [2, 3])
+@pytest.mark.parametrize("nodes", mark_long_after(1, [2, 3]))
 def test_node_that_is_off_is_expelled_by_the_probe_and_a_stalled_one_stays(nodes):
     need_corosync()
     with probed_rig(nodes) as probed:
@@ -36,6 +37,7 @@ def test_node_that_is_off_is_expelled_by_the_probe_and_a_stalled_one_stays(nodes
         assert "(corosync's token and consensus timeouts)" in probed.run("vapp1", "why", "vapp2")
 
 
+@pytest.mark.long
 def test_probe_waits_for_a_survivor_that_has_just_stalled():
     need_corosync()
     with probed_rig(3) as probed:
@@ -52,6 +54,7 @@ def test_probe_waits_for_a_survivor_that_has_just_stalled():
         assert "quorum.lost" not in rig.log()
 
 
+@pytest.mark.long
 def test_device_without_labels_qualifies_after_a_drill():
     need_corosync()
     device = Device()
@@ -67,6 +70,7 @@ def test_device_without_labels_qualifies_after_a_drill():
         assert f"  used for {spare}" in probed.run(owner, "doctor")
 
 
+@pytest.mark.long
 def test_power_loss_is_found_while_one_of_two_links_is_down():
     need_corosync()
     device = Device()

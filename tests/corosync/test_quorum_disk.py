@@ -9,6 +9,7 @@ import pytest
 from tests.corosync.machines import Machine, add_service, machines, owner_of, short_folder, start_all
 from tests.support.daemon_calls import status_at
 from tests.support.shared_disks import needs_shared_disks
+from tests.support.waiting import WaitTimeoutError
 
 from standfast.lab.shared_disk import DiskState
 from standfast.wire.control.protocol import Status
@@ -25,7 +26,8 @@ TWO_NODE = '<cman two_node="1" expected_votes="1"/>'
 def wait_until(condition: Callable[[], object]) -> None:
     deadline = time.monotonic() + TIMEOUT_S
     while not condition():
-        assert time.monotonic() < deadline
+        if time.monotonic() >= deadline:
+            raise WaitTimeoutError
         time.sleep(0.1)
 
 
@@ -68,6 +70,7 @@ def start_cluster(section: str, nodes: int = 2) -> Iterator[tuple[Machine, ...]]
         yield tuple(sorted(cluster, key=lambda machine: machine.name != owner))
 
 
+@pytest.mark.long
 def test_disk_is_enabled_lost_and_disabled_without_disturbing_the_service() -> None:
     with start_cluster(TWO_NODE) as (owner, other):
         pid = owner.must("cat", "/run/web.pid")
@@ -105,6 +108,7 @@ def test_disk_is_enabled_lost_and_disabled_without_disturbing_the_service() -> N
         assert owner.must("cat", "/run/web.pid") == pid
 
 
+@pytest.mark.timing
 def test_survivor_keeps_its_service_when_the_master_dies_and_its_daemon_restarts() -> None:
     with start_cluster(QUORUMD) as (owner, other):
         pid = owner.must("cat", "/run/web.pid")
@@ -161,6 +165,7 @@ def test_mkqdisk_changes_only_a_suitable_disk() -> None:
         assert '"label":"new"' in other.must(*command, "list", "--json")
 
 
+@pytest.mark.long
 def test_listing_commands_name_a_hung_disk_and_exit() -> None:
     with short_folder() as folder, machines(folder, 1, disks=1) as (one,):
         device = one.must("realpath", "/dev/shared1").strip()

@@ -28,6 +28,7 @@ def test_services_go_on_while_every_daemon_begins_anew() -> None:
             assert "fence.began" not in machine.must("standfast", "history")
 
 
+@pytest.mark.long
 def test_one_of_the_last_two_daemons_begins_anew_and_the_other_keeps_quorum_and_service() -> None:
     with short_folder() as folder, machines(folder, 3) as three:
         add_service(three)

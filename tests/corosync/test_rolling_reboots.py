@@ -19,7 +19,7 @@ from standfast.boot.settings_store import create_site
 from standfast.boot.site.paths import boot_paths_under
 from standfast.boot.site.settings import BootNode, Site
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(600), pytest.mark.long]
 
 PINNED = """<failoverdomains><failoverdomain name="only" restricted="1"><failoverdomainnode name="vapp2"/></failoverdomain>
 </failoverdomains><service name="pinned" domain="only"><process name="pinned" command="/bin/sleep 4322"/></service>"""

@@ -10,7 +10,7 @@ from tests.corosync.packaged import type_in
 from tests.manual.pages import read_example
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(900), pytest.mark.long]
 
 Machines = tuple[BootedMachine, BootedMachine]
 SITE = '<service name="site"><process name="worker" command="/bin/sleep 4321"/></service>'
@@ -35,8 +35,6 @@ def _machines() -> Iterator[Machines]:
         for machine in machines:
             repositories.install_deb(machine)
         yield machines
-        for machine in machines:
-            print(machine.journal(), machine.journal("standfast-ask@*"))
 
 
 def owner(node: BootedMachine) -> str:
@@ -65,6 +63,7 @@ def comes_back(machine: BootedMachine) -> None:
     machine.power_on()
 
 
+@pytest.mark.system
 def test_both_are_updated_and_rebooted_and_nobody_is_fenced(machines: Machines) -> None:
     node, other = at_rest(machines)
     node.must("standfast", "rollout", "--no-wait", "--settle", "1", "--reboot", "--", "/root/update")

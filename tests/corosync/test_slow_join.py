@@ -6,7 +6,7 @@ import pytest
 from tests.corosync.by_hand import rig_by_hand
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(600), pytest.mark.long]
 
 TOKEN_MS = 30_000  # with the consensus timeout, a silent node blocks the ring for 66 s
 

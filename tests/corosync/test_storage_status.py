@@ -14,7 +14,7 @@ from tests.support.waiting import eventually
 from standfast.lab.client_protocol import DiskState
 from standfast.lab.cluster import Lab, LabOptions
 
-pytestmark = [pytest.mark.lab, needs_shared_disks, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.lab, needs_shared_disks, pytest.mark.timeout(600), pytest.mark.long]
 
 TIMEOUT_S = 150
 CONFIG = """<cluster name="views" config_version="1">

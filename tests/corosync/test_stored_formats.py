@@ -13,6 +13,7 @@ from msgspec import Struct
 from tests.corosync.mixed_rig import MixedRig, mixed_rig
 from tests.corosync.storm_rig import SERVICE
 from tests.support.releases import COMMITS, CURRENT
+from tests.support.tiers import mark_long_after
 from tests.support.waiting import eventually
 
 from standfast.lab.client_protocol import DaemonAction
@@ -122,7 +123,7 @@ def live(mixed: MixedRig) -> None:
     mixed.typed("vapp2", "clusvcadm -Z frozen; clusvcadm -l")
 
 
-@pytest.fixture(name="takeover", scope="module", params=COMMITS)
+@pytest.fixture(name="takeover", scope="module", params=mark_long_after(1, reversed(COMMITS)))
 def _takeover(request: pytest.FixtureRequest) -> Iterator[Takeover]:
     with mixed_rig(request.param, agent=AGENT, more=SERVICES) as mixed:
         rig = mixed.rig

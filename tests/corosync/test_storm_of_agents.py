@@ -8,7 +8,7 @@ from tests.corosync.storm_lab import need_corosync, storm_rig
 from tests.corosync.storm_rig import Rig, now_ms
 from tests.support.waiting import eventually
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.long]
 
 STUBBORN = """#!/bin/sh
 # Agrees to everything, but hangs in an operation for which there is a file /run/hang-OPERATION.

@@ -9,9 +9,10 @@ from tests.corosync.storm_report import check_report
 from tests.corosync.storm_rig import Rig, now_ms
 from tests.support.waiting import eventually
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.timing]
 
 
+@pytest.mark.default
 def test_service_of_a_dead_node_moves_to_the_other_of_two(pair: Rig) -> None:
     owner = pair.owner()
     (other,) = pair.others(owner)
@@ -22,6 +23,7 @@ def test_service_of_a_dead_node_moves_to_the_other_of_two(pair: Rig) -> None:
     check_report(pair, since_ms)
 
 
+@pytest.mark.long
 def test_service_of_a_dead_node_moves_to_another_of_three_and_it_is_fenced_once(trio: Rig) -> None:
     owner = trio.owner()
     other = trio.others(owner)[0]
@@ -41,6 +43,7 @@ def test_frozen_node_is_fenced_and_comes_back_without_the_service(trio: Rig) -> 
     check_report(trio, since_ms)
 
 
+@pytest.mark.long
 def test_node_that_freezes_for_less_than_the_token_keeps_the_service() -> None:
     need_corosync()
     with storm_rig(2, totem='<totem token="10000"/>') as pair:
@@ -55,6 +58,7 @@ def test_node_that_freezes_for_less_than_the_token_keeps_the_service() -> None:
         assert (pair.web_server(owner), pair.view(owner)) == (server, view)
 
 
+@pytest.mark.long
 def test_node_that_thaws_before_it_could_be_fenced_goes_on_with_its_service(pair: Rig) -> None:
     owner = pair.owner()
     (other,) = pair.others(owner)

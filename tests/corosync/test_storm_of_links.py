@@ -12,7 +12,7 @@ from tests.support.waiting import eventually
 
 from standfast.lab.client_protocol import DaemonAction
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.timing]
 
 SAID = "the nodes disagree on membership"
 APART = "cannot reach each other"
@@ -52,6 +52,7 @@ def test_exactly_one_of_two_nodes_without_a_link_is_fenced() -> None:
         rig.begin().audit()
 
 
+@pytest.mark.long
 def test_exactly_one_of_two_nodes_is_fenced_where_one_does_not_hear_the_other() -> None:
     with storm_rig(2, fence=OFF) as rig:
         rig.audit()
@@ -76,6 +77,7 @@ def test_node_without_links_stops_or_is_fenced_and_the_majority_takes_over(trio:
     check_report(trio, since_ms, at_least=0)  # it serves until it notices, so it may be short
 
 
+@pytest.mark.long
 def test_bystander_without_links_does_not_disturb_the_service(trio: Rig) -> None:
     owner = trio.owner()
     bystander = trio.others(owner)[0]
@@ -87,6 +89,7 @@ def test_bystander_without_links_does_not_disturb_the_service(trio: Rig) -> None
     assert trio.silences(since_ms) == ()
 
 
+@pytest.mark.long
 def test_of_two_nodes_that_do_not_hear_each_other_one_gives_way_until_they_do() -> None:
     with storm_rig(3, totem=PATIENT) as trio:
         trio.audit()
@@ -104,6 +107,7 @@ def test_of_two_nodes_that_do_not_hear_each_other_one_gives_way_until_they_do() 
         trio.audit(explained=lost(missing), possible=(APART, SAID, ENDED))
 
 
+@pytest.mark.long
 def test_flapping_link_does_no_harm(pair: Rig) -> None:
     pair.owner()
     for _ in range(16):
@@ -114,6 +118,7 @@ def test_flapping_link_does_no_harm(pair: Rig) -> None:
     pair.audit(possible=lost(*pair.names))
 
 
+@pytest.mark.long
 def test_links_that_lose_every_fifth_packet_do_no_harm(trio: Rig) -> None:
     trio.owner()
     for name in trio.names:
@@ -126,6 +131,7 @@ def test_links_that_lose_every_fifth_packet_do_no_harm(trio: Rig) -> None:
     trio.audit(possible=(*lost(*trio.names), SAID, APART, ENDED, GIVES_UP))
 
 
+@pytest.mark.long
 def test_links_that_lose_every_hundredth_packet_carry_the_cluster(trio: Rig) -> None:
     owner = trio.owner()
     since_ms = now_ms()
@@ -142,6 +148,7 @@ def test_links_that_lose_every_hundredth_packet_carry_the_cluster(trio: Rig) -> 
         trio.drop_nothing(name)
 
 
+@pytest.mark.long
 def test_links_on_which_answers_take_a_tenth_of_a_second_carry_the_cluster(trio: Rig) -> None:
     owner = trio.owner()
     since_ms = now_ms()
@@ -164,6 +171,7 @@ def links_told(rig: Rig) -> list[str]:
     return sorted(set(re.findall(r"vapp\d: link .*? is down", told)))
 
 
+@pytest.mark.long
 def test_one_of_two_links_breaks_and_that_is_told_and_nobody_is_missed() -> None:
     with storm_rig(2, altnames=True, start=False, totem=QUICK_PINGS) as rig:
         start_with_second_link(rig)
@@ -191,6 +199,7 @@ def test_one_of_two_links_breaks_and_that_is_told_and_nobody_is_missed() -> None
         assert rig.silences(since_ms) == ()
 
 
+@pytest.mark.long
 def test_cluster_and_service_on_ipv6_alone_survive_a_death() -> None:
     with storm_rig(2, address="fd00:10:1:4::150", start=False) as rig:
         for name in rig.names:

@@ -12,7 +12,7 @@ from standfast.errors import StandfastError
 from standfast.lab.client_protocol import DaemonAction
 from standfast.lab.layout import corosync_daemon_command
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.timing]
 
 COROSYNC = "/corosync -f"
 DAEMON = "standfast.node.daemon"
@@ -30,6 +30,7 @@ def test_owner_whose_corosync_is_killed_stops_and_is_fenced(pair: Rig) -> None:
     )
 
 
+@pytest.mark.long
 def test_bystander_whose_corosync_is_killed_does_not_disturb_the_service(trio: Rig) -> None:
     owner = trio.owner()
     bystander = trio.others(owner)[0]
@@ -44,6 +45,7 @@ def test_bystander_whose_corosync_is_killed_does_not_disturb_the_service(trio: R
     assert trio.silences(since_ms) == ()
 
 
+@pytest.mark.long
 def test_owner_whose_corosync_hangs_stops_and_is_fenced(pair: Rig) -> None:
     owner = pair.owner()
     pair.signal(COROSYNC, owner, "STOP")
@@ -54,6 +56,7 @@ def test_owner_whose_corosync_hangs_stops_and_is_fenced(pair: Rig) -> None:
     )
 
 
+@pytest.mark.long
 def test_daemon_that_is_killed_and_started_again_adopts_the_service(pair: Rig) -> None:
     owner = pair.owner()
     server, since_ms = pair.web_server(owner), now_ms()
@@ -65,6 +68,7 @@ def test_daemon_that_is_killed_and_started_again_adopts_the_service(pair: Rig) -
     assert pair.silences(since_ms) == ()
 
 
+@pytest.mark.long
 def test_daemon_that_runs_out_of_memory_ends_and_the_next_one_adopts_the_service(pair: Rig) -> None:
     owner = pair.owner()
     server, since_ms = pair.web_server(owner), now_ms()
@@ -98,6 +102,7 @@ def test_daemon_that_runs_out_of_memory_ends_and_the_next_one_adopts_the_service
     assert pair.silences(since_ms) == ()
 
 
+@pytest.mark.long
 def test_daemon_that_is_started_again_joins_at_once_however_long_the_token_is() -> None:
     need_corosync()
     with storm_rig(2, totem='<totem token="10000"/>') as rig:
@@ -108,6 +113,7 @@ def test_daemon_that_is_started_again_joins_at_once_however_long_the_token_is() 
         assert rig.audit(explained=(f"member.away subject={owner}", "lab: the daemon (pid")) == owner
 
 
+@pytest.mark.long
 def test_clock_of_one_node_that_is_days_ahead_of_the_others_changes_nothing(pair: Rig) -> None:
     pair.owner()
     pair.lab.operate_daemon("vapp2", DaemonAction.KILL)
@@ -130,6 +136,7 @@ def test_node_whose_daemon_hangs_is_fenced(trio: Rig) -> None:
     assert trio.audit(explained=lost(owner)) != owner
 
 
+@pytest.mark.long
 def test_node_whose_daemon_is_killed_for_good_is_fenced_when_its_grace_is_over(pair: Rig) -> None:
     owner = pair.owner()
     (other,) = pair.others(owner)
@@ -150,6 +157,7 @@ def test_node_whose_daemon_is_killed_for_good_is_fenced_when_its_grace_is_over(p
     )
 
 
+@pytest.mark.long
 def test_node_that_leaves_hands_its_service_over_and_is_not_fenced(pair: Rig) -> None:
     owner = pair.owner()
     (other,) = pair.others(owner)

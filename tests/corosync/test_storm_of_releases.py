@@ -11,7 +11,7 @@ import standfast
 from standfast.cluster.state import PROTOCOL_VERSION, PROTOCOL_VERSION_MIN
 from standfast.lab.layout import corosync_daemon_command
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.long]
 
 VERSIONS = re.compile(r"^(PROTOCOL_VERSION(?:_MIN)?) = \d+", re.MULTILINE)
 

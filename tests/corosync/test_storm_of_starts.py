@@ -12,7 +12,7 @@ from tests.support.waiting import WAIT_S_MAX, eventually
 
 from standfast.lab.client_protocol import DaemonAction
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.long]
 
 OFF = 'action="off"'
 

@@ -9,7 +9,7 @@ from tests.support.waiting import eventually
 
 from standfast.lab.client_protocol import DaemonAction
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.timing]
 
 OFF = 'action="off"'
 
@@ -45,6 +45,7 @@ def test_owner_that_loses_its_link_leaves_the_other_alone_which_takes_over() -> 
         assert rig.powered() == (other,)
 
 
+@pytest.mark.long
 def test_two_whose_switch_was_away_meet_again_and_both_keep_their_power() -> None:
     with storm_rig(2, fence=OFF) as rig:
         for name in rig.names:
@@ -58,6 +59,7 @@ def test_two_whose_switch_was_away_meet_again_and_both_keep_their_power() -> Non
         assert rig.powered() == rig.names
 
 
+@pytest.mark.long
 def test_owner_whose_service_has_stopped_for_want_of_a_link_still_goes_first() -> None:
     """Else both go second, and in the same moment: the other one still takes it for the owner."""
     with storm_rig(2, fence=OFF) as rig:
@@ -77,6 +79,7 @@ def test_owner_whose_service_has_stopped_for_want_of_a_link_still_goes_first() -
         )
 
 
+@pytest.mark.long
 def test_node_that_has_fenced_the_other_and_is_stopped_in_order_does_not_think_that_it_was_fenced() -> None:
     with storm_rig(2, fence=OFF, start=False) as rig:
         rig.lab.cut(*rig.names)
@@ -86,6 +89,7 @@ def test_node_that_has_fenced_the_other_and_is_stopped_in_order_does_not_think_t
         assert '"tries":0' in rig.shell("vapp2", "cat /var/lib/standfast/race.json")
 
 
+@pytest.mark.long
 def test_fenced_node_that_boots_alone_and_gets_its_cable_back_leaves_the_owner_its_power() -> None:
     with storm_rig(2, fence=OFF) as rig:
         fenced = rig.owner()
@@ -104,6 +108,7 @@ def test_fenced_node_that_boots_alone_and_gets_its_cable_back_leaves_the_owner_i
         assert f"fence.done subject={other}" not in rig.log()
 
 
+@pytest.mark.long
 def test_address_that_is_taken_away_comes_back_without_a_regular_check_and_a_wrong_netmask_is_told() -> None:
     unchecked = f'<ip address="{ADDRESS}"><action name="status" depth="*" interval="1h"/></ip>'
     web = '<script name="http" file="/etc/init.d/httpd"/>'

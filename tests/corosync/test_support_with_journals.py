@@ -8,7 +8,7 @@ import pytest
 from tests.corosync.booted import CONF, ROOT, BootedMachine, two_machines
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(300), pytest.mark.long]
 
 SECRET = "c4n4ry-9"
 SERVICE = '<service name="chatty"><script name="chatty" file="/etc/init.d/chatty"/></service>'

@@ -83,6 +83,7 @@ def test_services_go_elsewhere_before_their_node_is_down(two: tuple[Machine, ...
     assert "fence.began" not in stays.must("standfast", "history")
 
 
+@pytest.mark.long
 def test_node_that_leaves_for_good_is_expected_no_more(three: tuple[Machine, ...]) -> None:
     start_all(three)
     said = three[2].must(*DOWN, "--remove")
@@ -108,6 +109,7 @@ def test_progress_for_programs_is_one_object_a_line(two: tuple[Machine, ...]) ->
     )
 
 
+@pytest.mark.long
 def test_corosync_that_runs_for_this_node_is_used(two: tuple[Machine, ...]) -> None:
     first, _ = two
     first.must(*UP)
@@ -122,6 +124,7 @@ def test_corosync_that_runs_for_this_node_is_used(two: tuple[Machine, ...]) -> N
     assert token.endswith("= 3500\n")
 
 
+@pytest.mark.long
 def test_corosync_that_is_about_to_end_is_waited_for(two: tuple[Machine, ...]) -> None:
     first, _ = two
     first.must(*UP)
@@ -130,6 +133,7 @@ def test_corosync_that_is_about_to_end_is_waited_for(two: tuple[Machine, ...]) -
     assert "vapp1 is up\n[  OK  ]\nNext: " in said
 
 
+@pytest.mark.long
 def test_daemon_that_is_leaving_is_waited_for_and_another_one_started(
     two: tuple[Machine, ...], tmp_path: Path
 ) -> None:
@@ -154,6 +158,7 @@ def test_daemon_that_is_leaving_is_waited_for_and_another_one_started(
     assert machine.members() == ["vapp1", "vapp2"]
 
 
+@pytest.mark.long
 def test_stop_outlasts_a_stall_of_the_daemon() -> None:
     with short_folder() as folder, machines(folder, 1) as alone:
         (machine,) = alone
@@ -167,6 +172,7 @@ def test_stop_outlasts_a_stall_of_the_daemon() -> None:
         assert "this node is down" in machine.must(*DOWN)
 
 
+@pytest.mark.long
 def test_machine_that_is_up_as_another_node_says_so(two: tuple[Machine, ...]) -> None:
     first, _ = two
     first.must(*UP)
@@ -174,6 +180,7 @@ def test_machine_that_is_up_as_another_node_says_so(two: tuple[Machine, ...]) ->
     assert "this machine is already up as vapp1, not as vapp2" in text
 
 
+@pytest.mark.long
 def test_down_without_a_daemon_stops_corosync(two: tuple[Machine, ...]) -> None:
     first, _ = two
     first.must(*UP)
@@ -183,6 +190,7 @@ def test_down_without_a_daemon_stops_corosync(two: tuple[Machine, ...]) -> None:
     assert first.runs() == []
 
 
+@pytest.mark.long
 def test_corosync_of_others_is_left_alone_by_down(two: tuple[Machine, ...]) -> None:
     first, _ = two
     first.must(*UP)
@@ -192,6 +200,7 @@ def test_corosync_of_others_is_left_alone_by_down(two: tuple[Machine, ...]) -> N
     assert any(args.startswith("/usr/sbin/corosync") for args in first.runs())
 
 
+@pytest.mark.long
 def test_foreign_corosync_conf_is_kept_once(two: tuple[Machine, ...]) -> None:
     first, _ = two
     first.corosync_conf.write_text(FOREIGN)
@@ -205,6 +214,7 @@ def test_foreign_corosync_conf_is_kept_once(two: tuple[Machine, ...]) -> None:
     assert (first.root / kept[1:]).read_text() == FOREIGN
 
 
+@pytest.mark.long
 def test_daemon_that_hangs_is_named_and_given_up_with_force(two: tuple[Machine, ...]) -> None:
     first, _ = two  # alone, since another node would fence it meanwhile
     add_service(two)
@@ -219,6 +229,7 @@ def test_daemon_that_hangs_is_named_and_given_up_with_force(two: tuple[Machine, 
     eventually(lambda: first.runs() == [], what="the end of the agents' server")
 
 
+@pytest.mark.long
 def test_services_that_a_dead_daemon_left_keep_the_node_up(two: tuple[Machine, ...]) -> None:
     add_service(two)
     first, _ = two
@@ -241,6 +252,7 @@ def test_one_node_alone_needs_no_corosync(one: Machine) -> None:
     assert (one.runs(), one.left_in_run()) == ([], [])
 
 
+@pytest.mark.long
 def test_frozen_service_keeps_its_node_up(two: tuple[Machine, ...]) -> None:
     add_service(two)
     first, _ = two
@@ -254,6 +266,7 @@ def test_frozen_service_keeps_its_node_up(two: tuple[Machine, ...]) -> None:
     assert owner_of(first) == "vapp1"
 
 
+@pytest.mark.long
 def test_interrupted_wait_leaves_what_runs(two: tuple[Machine, ...], tmp_path: Path) -> None:
     first, _ = two
     first.edit('two_node="1"', "")
@@ -289,6 +302,7 @@ def test_cman_tool_joins_and_leaves_with_corosync(two: tuple[Machine, ...]) -> N
     assert eventually(lambda: first.runs() == [], what="the end of corosync")
 
 
+@pytest.mark.long
 def test_node_comes_back_with_its_service_though_its_disks_are_full(one: Machine) -> None:
     add_service((one,))
     up = ("standfast", "up", "--engine", "corosync")
@@ -308,6 +322,7 @@ def test_node_comes_back_with_its_service_though_its_disks_are_full(one: Machine
     one.must(*DOWN)
 
 
+@pytest.mark.long
 def test_up_says_that_two_nodes_without_two_node_need_each_other(two: tuple[Machine, ...]) -> None:
     two[0].edit('<cman expected_votes="1" two_node="1"/>', "<cman/>")
     assert "two nodes without two_node" in two[0].must("standfast", "up", "--no-wait")

@@ -44,6 +44,7 @@ def test_node_that_does_not_reach_a_member_waits_for_the_link() -> None:
         eventually(lambda: first.members() == ["vapp1", "vapp2", "vapp3"], what="the membership")
 
 
+@pytest.mark.long
 def test_node_that_hears_no_udp_of_a_member_waits_although_tcp_leads_there() -> None:
     with short_folder() as folder, machines(folder, 3) as three, ThreadPoolExecutor(1) as pool:
         first, second, third = three

@@ -47,6 +47,7 @@ def times_fenced(machine: Machine) -> int:
     return machine.must("standfast", "history").count("fence.began")
 
 
+@pytest.mark.long
 def test_votes_and_timeouts_that_changed_meanwhile_are_taken_over(three: tuple[Machine, ...]) -> None:
     first, second, third = three
     start_all(three)
@@ -66,6 +67,7 @@ def test_votes_and_timeouts_that_changed_meanwhile_are_taken_over(three: tuple[M
     assert times_fenced(first) == 0
 
 
+@pytest.mark.long
 def test_node_that_was_added_meanwhile_is_known_before_corosync_starts(four: tuple[Machine, ...]) -> None:
     *others, added = four
     whole = added.conf.read_text().replace('name="vapp1" votes="1"', 'name="vapp1" votes="3"')
@@ -124,6 +126,7 @@ def test_removed_node_does_not_fence_the_single_node_that_remains(engine: str) -
         assert (removed.runs(), survivor.members()) == ([], ["vapp1"])
 
 
+@pytest.mark.long
 def test_node_that_finds_other_addresses_for_the_names_is_told_which(three: tuple[Machine, ...]) -> None:
     *others, third = three
     start_all(three)
@@ -168,6 +171,7 @@ def write_hosts(machine: Machine, text: str) -> None:
     machine.must("sh", "-c", f"printf %s {shlex.quote(text)} >/etc/hosts")
 
 
+@pytest.mark.long
 def test_node_of_another_cluster_with_the_same_name_is_refused_and_fences_nobody(
     three: tuple[Machine, ...],
 ) -> None:
@@ -201,6 +205,7 @@ def test_only_who_has_the_key_is_told_the_list_of_nodes(three: tuple[Machine, ..
     )
 
 
+@pytest.mark.long
 def test_corosync_that_runs_with_a_newer_list_of_nodes_keeps_it(three: tuple[Machine, ...]) -> None:
     first, second, third = three
     old = third.conf.read_text()
@@ -215,6 +220,7 @@ def test_corosync_that_runs_with_a_newer_list_of_nodes_keeps_it(three: tuple[Mac
     eventually(lambda: third.conf.read_text() == second.conf.read_text(), what="the file there")
 
 
+@pytest.mark.long
 def test_preparation_for_a_service_manager_starts_nothing(three: tuple[Machine, ...]) -> None:
     first, *_ = three
     assert first.must("standfast", "up", "--prepare").endswith("corosync may start on vapp1\n[  OK  ]\n")
@@ -223,6 +229,7 @@ def test_preparation_for_a_service_manager_starts_nothing(three: tuple[Machine, 
     assert "standfast cluster keygen" in first.refuses("standfast", "up", "--prepare")
 
 
+@pytest.mark.long
 def test_service_manager_prepares_nodes_of_a_cluster_only(three: tuple[Machine, ...]) -> None:
     first, *_ = three
     (line,) = [line for line in DROP_IN.read_text().splitlines() if line.startswith("ExecStartPre=")]

@@ -10,7 +10,7 @@ from tests.corosync.packaged import configure, install, install_units, released_
 from tests.manual.pages import read_example
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(900), pytest.mark.long]
 
 SITE = """
 <service autostart="1" name="site">

@@ -10,6 +10,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Literal, Protocol
 
+from tests.support.waiting import WaitTimeoutError
+
 CHECKOUT = Path(__file__).parents[2]
 WAIT_S_MAX = 60.0
 
@@ -79,7 +81,8 @@ def _wait_for_port(site: Site, port: int, kind: Kind, program: Program, log: Pat
     address = socket.inet_aton(site.address)[::-1].hex().upper()
     deadline = time.monotonic() + WAIT_S_MAX
     while f" {address}:{port:04X} 00000000:0000 " not in site.ports(kind):
-        assert time.monotonic() < deadline, log.read_text(errors="replace")
+        if time.monotonic() >= deadline:
+            raise WaitTimeoutError(log.read_text(errors="replace"))
         try:
             program.wait(0.02)
         except TimeoutError:

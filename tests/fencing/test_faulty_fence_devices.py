@@ -23,6 +23,7 @@ pytestmark = [
         any(shutil.which(p) is None for p in ("fence_ipmilan", "ipmi_sim", "snmpd", "snmpget", "telnet")),
         reason="needs the packages fence-agents, ipmitool, openipmi, snmpd, snmp and inetutils-telnet",
     ),
+    pytest.mark.long,
 ]
 
 

@@ -16,7 +16,7 @@ from standfast.lab.cluster import Lab, LabOptions
 from standfast.lab.layout import LabPaths
 from standfast.wire.control.protocol import Status
 
-pytestmark = [pytest.mark.lab, needs_shared_disks]
+pytestmark = [pytest.mark.lab, needs_shared_disks, pytest.mark.timing]
 NODES = ("vapp1", "vapp2")
 MANUAL = '<fencedevice name="disk" agent="fence_manual"/>'
 
@@ -103,6 +103,7 @@ def test_node_is_fenced_through_two_of_three_disks(cluster: Cluster) -> None:
     assert eventually(cluster.list_resets, within_s=150) == ["vapp1 is reset: it has fenced itself"]
 
 
+@pytest.mark.long
 def test_disk_loss_daemon_crash_and_reconfiguration_reset_nothing(cluster: Cluster) -> None:
     device = cluster.initialize("/dev/shared1", watchdog_s=60)
     cluster.lab.set_disk_state("vapp1", DiskState.FAILED)
@@ -132,6 +133,7 @@ def test_disk_loss_daemon_crash_and_reconfiguration_reset_nothing(cluster: Clust
     assert cluster.list_resets() == []
 
 
+@pytest.mark.long
 def test_daemon_resets_the_node_when_its_watcher_dies(cluster: Cluster) -> None:
     assert cluster.update(cluster.initialize("/dev/shared1", watchdog_s=60), 2).returncode == 0
     cluster.wait_for_conditions("ok", "ok")

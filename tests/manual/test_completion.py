@@ -11,7 +11,7 @@ import pytest
 from standfast.cli.config.completion_names import CLUSTER_CONF, extract_names
 from standfast.wire.paths import paths_under
 
-pytestmark = pytest.mark.xdist_group("manual")
+pytestmark = [pytest.mark.xdist_group("manual"), pytest.mark.system]
 
 CONF = """<cluster name="a" config_version="1"><clusternodes><clusternode name="vapp1"/><clusternode name="vapp2"/>
 </clusternodes><fencedevices><fencedevice name="bmc 1"/></fencedevices><rm><failoverdomains><failoverdomain name="big"/>

@@ -18,7 +18,7 @@ from standfast.devtools.manual.command_page import read_examples
 from standfast.devtools.manual.conf_elements import ELEMENTS, LEGACY_NETWORK_SETTINGS
 from standfast.resources.builtin import BUILTIN_AGENTS
 
-pytestmark = pytest.mark.xdist_group("manual")
+pytestmark = [pytest.mark.xdist_group("manual"), pytest.mark.system]
 
 
 def shown(page) -> str:

@@ -75,6 +75,7 @@ def test_prometheus_sees_a_takeover_and_every_panel_of_the_board_has_figures() -
                 eventually(partial(query, text), what=text)
 
 
+@pytest.mark.long
 def test_metrics_and_snmp_say_when_the_daemon_hangs_or_is_dead() -> None:
     with rig("vapp1", token_ms=PATIENT_MS) as cluster, ExitStack() as stack:
         start(cluster)
@@ -140,6 +141,7 @@ def alerts_of(node: Node):
     return running(node.root.with_name(f"{node.name}-alerts.log"), STANDFAST, "alerts", env=node.environment)
 
 
+@pytest.mark.long
 def test_only_a_requested_stop_of_the_daemon_is_marked_as_planned() -> None:
     with rig("vapp1", token_ms=PATIENT_MS) as cluster:
         start(cluster)
@@ -152,6 +154,7 @@ def test_only_a_requested_stop_of_the_daemon_is_marked_as_planned() -> None:
         assert not marker.exists()
 
 
+@pytest.mark.long
 def test_survivor_tells_of_a_takeover_though_the_chat_is_away_and_it_is_restarted() -> None:
     mails: list[bytes] = []
     with (

@@ -20,6 +20,7 @@ from tests.support.releases import (
     extract_release,
     has_history,
 )
+from tests.support.tiers import mark_long_after
 
 from standfast.cluster import participant
 from standfast.cluster.participant_events import ManagerSwitched
@@ -31,7 +32,7 @@ from standfast.devtools.simulation.run import ScenarioFamily, run_world
 from standfast.devtools.simulation.scenario import Scenario, Scheduled
 
 MIXTURES = [one for one in product(ALL_RELEASES, repeat=3) if CURRENT in one and len(set(one)) > 1]
-ORDERS = list(permutations((1, 2, 3)))
+ORDERS = mark_long_after(2, permutations((1, 2, 3)))
 # The other families use features that exclude the early releases.
 RELEASED_FAMILIES = [
     family
@@ -40,6 +41,11 @@ RELEASED_FAMILIES = [
 ]
 SEEDS = int(os.environ.get("STANDFAST_MIXED_SEEDS", "4"))  # for each kind and set of releases
 SETTING = ("nodes 1 2 3", "service web", "service db", "service mail depend=db")
+
+
+def sample_mixtures(mixtures):
+    """Return the parameters of a test, with all but every seventh in the long tier."""
+    return [pytest.param(one, marks=[pytest.mark.long] * (n % 7 > 0)) for n, one in enumerate(mixtures)]
 
 
 @pytest.fixture(name="cores", scope="module")
@@ -101,7 +107,7 @@ def test_upgrade_and_downgrade_touch_no_service(cores: Cores, old: int, order: t
     assert spoken == ([old, old, CURRENT, old, old, old] if cores else [CURRENT] * 6)
 
 
-@pytest.mark.parametrize("releases", list(permutations(ALL_RELEASES, 3)), ids=str)
+@pytest.mark.parametrize("releases", sample_mixtures(permutations(ALL_RELEASES, 3)), ids=str)
 def test_protocol_follows_the_oldest_member(cores: Cores, releases: tuple[int, ...]) -> None:
     cluster = Cluster(cores, releases)
     oldest, older = (releases.index(one) + 1 for one in sorted(releases)[:2])
@@ -114,7 +120,7 @@ def test_protocol_follows_the_oldest_member(cores: Cores, releases: tuple[int, .
     assert spoken == [low, middle, high, middle]
 
 
-@pytest.mark.parametrize("releases", MIXTURES, ids=str)
+@pytest.mark.parametrize("releases", sample_mixtures(MIXTURES), ids=str)
 @pytest.mark.parametrize("lost", [1, 2, 3])
 def test_mixed_cluster_obeys_operators_and_survives_each_node(
     cores: Cores, releases: tuple[int, ...], lost: int
@@ -137,7 +143,9 @@ def test_mixed_cluster_obeys_operators_and_survives_each_node(
 
 
 @pytest.mark.parametrize("kind", [ScenarioFamily.ANY, ScenarioFamily.GUESTS, ScenarioFamily.DEVICES], ids=str)
-@pytest.mark.parametrize("earlier", [*((one,) for one in COMMITS), tuple(COMMITS)], ids=str)
+@pytest.mark.parametrize(
+    "earlier", mark_long_after(2, [tuple(COMMITS), *((one,) for one in reversed(COMMITS))]), ids=str
+)
 def test_no_seed_with_mixed_releases_breaks_a_rule(
     cores: Cores, earlier: tuple[int, ...], kind: ScenarioFamily
 ) -> None:
@@ -154,11 +162,14 @@ def test_no_seed_with_mixed_releases_breaks_a_rule(
 
 # Locks are left out: the lock manager is not part of the core that `ReleasedCore` runs.
 @pytest.mark.parametrize("kind", ["structure", "clones", "maintenance", "replication"])
-@pytest.mark.timeout(600)  # 40 s of CPU time, beside five other workers
-def test_replicas_of_the_last_release_never_diverge(cores: Cores, kind: str) -> None:
+@pytest.mark.parametrize(
+    "old", mark_long_after(1, [one for one in reversed(COMMITS) if one not in EARLY_RELEASES])
+)
+@pytest.mark.timeout(600)
+def test_replicas_of_a_recent_release_never_diverge(cores: Cores, kind: str, old: int) -> None:
     first = 1_000_000 + 10_000 * list(ScenarioFamily).index(kind)
     results = [
-        run_world(MixedWorld(*draw_mixed(seed, ScenarioFamily(kind), (max(COMMITS),)), cores))
+        run_world(MixedWorld(*draw_mixed(seed, ScenarioFamily(kind), (old,)), cores))
         for seed in range(first, first + SEEDS // 2)
     ]
     assert [(r.seed, line) for r in results for line in r.violations] == []

@@ -53,6 +53,7 @@ def test_schedule_still_shows_the_breakage(breakage: Breakage) -> None:
     assert found.violations, f'renew it: python -m tests.simulation.prove --keep "{breakage.name}"'
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("breakage", [b for b in ALL if b.together], ids=named)
 def test_all_parts_are_needed_to_show_it(breakage: Breakage) -> None:
     scenario = regression_of(breakage).scenario

@@ -1,13 +1,14 @@
 """Shows the logs of a lab when a test that uses it fails.
 
-A fixture never sees its test's exception, so conftest.py also adds the logs of all open labs to each failure report.
+A fixture never sees its test's exception, so a failure report also has the logs of all labs that are still open.
 """
 
+import os
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, suppress
 from pathlib import Path
 
-LINES_MAX = 1000  # of each log; a lab that tests share has a long history
+LINES_MAX = 1000  # printed of each log outside pytest
 
 _readers: list[Callable[[], dict[str, str]]] = []
 
@@ -18,8 +19,11 @@ def report_logs(read: Callable[[], dict[str, str]]) -> Iterator[None]:
     _readers.append(read)
     try:
         yield
-    except BaseException:
-        print(_format_logs(read()))
+    except BaseException as error:
+        if "PYTEST_CURRENT_TEST" not in os.environ:  # the torture test or a benchmark
+            for name, text in read().items():
+                print(f"--- {name}", *text.splitlines()[-LINES_MAX:], sep="\n")
+        vars(error).setdefault("lab_logs", {}).update(read())  # the lab is about to be removed
         raise
     finally:
         _readers.remove(read)
@@ -51,15 +55,10 @@ def report_lab_logs(directory: Path) -> AbstractContextManager[None]:
     )
 
 
-def format_open_logs() -> str:
-    """Return the logs of all labs that are open in this process."""
-    return "".join(_format_logs(read()) for read in _readers)
-
-
-def _format_logs(logs: dict[str, str]) -> str:
-    parts = []
-    for name, text in logs.items():
-        if lines := text.splitlines():
-            omitted = f" (last {LINES_MAX} of {len(lines)} lines)" if len(lines) > LINES_MAX else ""
-            parts += [f"--- {name}{omitted}", *lines[-LINES_MAX:]]
-    return "".join(f"{line}\n" for line in parts)
+def collect_logs(error: BaseException | None) -> dict[str, str]:
+    """Return the logs of all open labs, and of those that this error or an earlier one has closed, by name."""
+    logs = {name: text for read in _readers for name, text in read().items()}
+    while error is not None:
+        logs |= getattr(error, "lab_logs", {})
+        error = error.__context__
+    return logs

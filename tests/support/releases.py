@@ -1,5 +1,6 @@
 """The earlier releases with which the checkout must stay compatible, taken from its git history."""
 
+import os
 import subprocess
 import warnings
 from pathlib import Path
@@ -17,10 +18,11 @@ EARLY_RELEASES = (1, 2)
 
 
 def has_history() -> bool:
-    """Whether the history contains all releases. Warns if it does not, as in a shallow clone."""
+    """Whether the history contains all releases. In a shallow clone, this warns, or fails with CI=true."""
     words = ("git", "-C", str(ROOT), "cat-file", "-e", COMMITS[1])
     if subprocess.run(words, capture_output=True, check=False).returncode == 0:
         return True
+    assert os.environ.get("CI") != "true", f"release {COMMITS[1]} is missing; run: git fetch --unshallow"
     warnings.warn(
         f"the history of this checkout does not reach {COMMITS[1]}: HEAD replaces the earlier releases, so mixed "
         "clusters are not tested; run git fetch --unshallow",

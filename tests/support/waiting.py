@@ -12,6 +12,10 @@ _CHEAP_PAUSE_S_MAX = 0.2
 T = TypeVar("T")
 
 
+class WaitTimeoutError(AssertionError):
+    """A condition did not occur in time. Unlike a wrong result, this allows one repetition of the test."""
+
+
 def eventually(look: Callable[[], T | None], *, what: str = "it", within_s: float = WAIT_S_MAX) -> T:
     """Return the first true value of `look`; fails when there is none in time.
 
@@ -20,7 +24,8 @@ def eventually(look: Callable[[], T | None], *, what: str = "it", within_s: floa
     began = look_began = time.monotonic()
     while not (found := look()):
         now = time.monotonic()
-        assert now - began < within_s, f"{what} did not happen within {within_s:g} s"
+        if now - began >= within_s:
+            raise WaitTimeoutError(f"{what} did not happen within {within_s:g} s")
         for_wait, for_look = (
             min((now - began) / 10, _CHEAP_PAUSE_S_MAX),
             min(2 * (now - look_began), _PAUSE_S_MAX),

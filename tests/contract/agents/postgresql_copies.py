@@ -17,6 +17,7 @@ import pytest
 from msgspec import json, structs
 from tests.contract.agents.fork_server import ForkServer, fork_server
 from tests.contract.agents.standing import Bench
+from tests.support.waiting import WaitTimeoutError
 
 from standfast.resources.agent_call import AgentOperation, has_succeeded
 from standfast.wire.replica_agent import (
@@ -141,7 +142,8 @@ class Copy(Bench):
             self.states.add(report.state)
             if check(report):
                 return report
-            assert time.monotonic() < deadline, report
+            if time.monotonic() >= deadline:
+                raise WaitTimeoutError(report)
             time.sleep(0.2)
 
     def reach(self, state: ReplicaState) -> ReplicaReport:

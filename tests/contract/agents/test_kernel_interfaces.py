@@ -4,6 +4,7 @@ import json
 import sys
 from pathlib import Path
 
+import pytest
 from tests.contract.agents.network import Cable, Namespace
 from tests.support.waiting import eventually
 
@@ -77,6 +78,7 @@ def test_links_and_addresses_of_many_kinds_are_read_as_ip_shows_them(link: Cable
     assert json.loads(node.run(sys.executable, "-c", READ).stdout) == shown(node)
 
 
+@pytest.mark.long
 def test_addresses_that_stay_are_seen_while_hundreds_of_others_are_removed(
     link: Cable, tmp_path: Path
 ) -> None:

@@ -1,4 +1,4 @@
-"""The postgresql-replica agent with real servers. tests/machines/test_postgresql_faults.py has the rarer faults."""
+"""The postgresql-replica agent with real servers. tests/postgresql/test_postgresql_faults.py has the rarer faults."""
 
 import shutil
 from pathlib import Path

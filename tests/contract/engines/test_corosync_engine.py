@@ -38,6 +38,7 @@ def test_when_corosync_dies_the_events_end_with_an_error_and_the_others_go_on(
     assert heard(three) == []
 
 
+@pytest.mark.long
 def test_a_corosync_that_hangs_is_noticed(corosync: CorosyncArena) -> None:
     gather(corosync, (1, 2), PAIR)
     corosync.signal_corosync(2, "STOP")
@@ -47,6 +48,7 @@ def test_a_corosync_that_hangs_is_noticed(corosync: CorosyncArena) -> None:
     assert "vapp2: corosync has not answered for" in str(daemon.end)
 
 
+@pytest.mark.long
 def test_a_daemon_is_silent_after_its_goodbye(corosync: CorosyncArena) -> None:
     """Corosync takes nothing from who has left, and logs an error for each try."""
     one, _ = gather(corosync, (1, 2), PAIR)
@@ -59,6 +61,7 @@ def test_a_daemon_is_silent_after_its_goodbye(corosync: CorosyncArena) -> None:
     assert " error " not in corosync.log(2)[known:]
 
 
+@pytest.mark.long
 def test_without_corosync_a_daemon_is_told_how_to_start_it(corosync: CorosyncArena) -> None:
     gather(corosync, (1,), PAIR)
     corosync.signal_corosync(1, "KILL")
@@ -77,12 +80,14 @@ def test_a_daemon_of_another_cluster_is_turned_away(corosync: CorosyncArena) -> 
         corosync.attach(1, PAIR, cluster="Other")
 
 
+@pytest.mark.long
 def test_a_daemon_with_another_node_id_than_corosync_is_turned_away(corosync: CorosyncArena) -> None:
     corosync.host_up(1)
     with pytest.raises(RefusedError, match=r"corosync has node id 1, but cluster.conf gives this node 2"):
         corosync.attach(1, PAIR, name="vapp1", nodeid_told=2)
 
 
+@pytest.mark.long
 def test_senders_wait_for_a_receiver_that_takes_nothing_and_nothing_is_lost(corosync: CorosyncArena) -> None:
     one, two = gather(corosync, (1, 2), PAIR)
     corosync.daemons[2].order(takes=False)
@@ -96,6 +101,7 @@ def test_senders_wait_for_a_receiver_that_takes_nothing_and_nothing_is_lost(coro
     assert len(one.sent) == total
 
 
+@pytest.mark.long
 def test_a_machine_whose_daemon_is_missing_has_no_vote(corosync: CorosyncArena) -> None:
     (one,) = gather(corosync, (1,), THREE)
     for other in (2, 3):
@@ -107,6 +113,7 @@ def test_a_machine_whose_daemon_is_missing_has_no_vote(corosync: CorosyncArena) 
     corosync.wait(lambda: company(one) == company(two) == (1, 2) and flag(one) is True and flag(two) is True)
 
 
+@pytest.mark.long
 def test_a_ring_that_does_not_form_is_said(corosync: CorosyncArena) -> None:
     witnesses = gather(corosync, (1, 2, 3), THREE)
     corosync.cut(1, 2)
@@ -121,6 +128,7 @@ def test_a_ring_that_does_not_form_is_said(corosync: CorosyncArena) -> None:
     corosync.wait(lambda: all(company(witness) == (1, 2, 3) for witness in witnesses))
 
 
+@pytest.mark.long
 def test_a_daemon_of_another_release_is_named_and_does_not_part_the_others(corosync: CorosyncArena) -> None:
     one, two = gather(corosync, (1, 2), THREE)
     with corosync.stranger(3, bytes((VERSION + 1,)) + b"a frame of later days"):
@@ -134,6 +142,7 @@ def test_a_daemon_of_another_release_is_named_and_does_not_part_the_others(coros
         assert company(one) == company(two) == (1, 2)
 
 
+@pytest.mark.long
 def test_a_daemon_among_others_of_another_release_goes_and_says_why(corosync: CorosyncArena) -> None:
     corosync.token_ms = 4000  # who is slow to say its version is not to be left out as one that hangs
     corosync.host_up(1)
@@ -145,6 +154,7 @@ def test_a_daemon_among_others_of_another_release_goes_and_says_why(corosync: Co
     assert code == "engine-version"
 
 
+@pytest.mark.long
 def test_what_nobody_can_read_is_said_and_does_no_harm(corosync: CorosyncArena) -> None:
     one, two = gather(corosync, (1, 2), PAIR)
     with corosync.stranger(2, bytes((VERSION,)) + b"nonsense"):
@@ -187,6 +197,7 @@ def test_quorum_is_steady_while_an_update_changes_the_votes(corosync: CorosyncAr
     assert [witness.events[count:] for witness, count in zip(witnesses, known, strict=True)] == [[], [], []]
 
 
+@pytest.mark.long
 def test_a_wish_that_corosync_does_not_keep_is_told_once_and_then_left(corosync: CorosyncArena) -> None:
     """It always expects the votes that a quorum device may cast, and goes back to them. exec/votequorum.c."""
     table = VoteTable(votes=PAIR.votes, expected_votes=3, arbiter=True)

@@ -6,10 +6,11 @@ import pytest
 from tests.contract.engines.arena import Arena, heard, numbered
 from tests.contract.engines.arena_groups import FIVE, isolate, share_a_view
 from tests.contract.engines.promises import Witness
-from tests.support.tiers import mark_long_after
+
+pytestmark = pytest.mark.long
 
 
-@pytest.mark.parametrize("seed", mark_long_after(1, range(4)))
+@pytest.mark.parametrize("seed", range(4))
 def test_whatever_happens_the_promises_hold_and_all_meet_again(alert_arena: Arena, seed: int) -> None:
     arena = alert_arena
     rng = Random(seed)

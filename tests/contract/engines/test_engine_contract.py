@@ -132,6 +132,7 @@ def test_a_machine_without_a_daemon_is_a_host_and_not_a_member(arena: Arena) -> 
     assert last_view(one).view_id > before.view_id
 
 
+@pytest.mark.timing
 def test_a_machine_that_dies_takes_its_daemon_along(alert_arena: Arena) -> None:
     arena = alert_arena
     arena.host_up(2)
@@ -144,6 +145,7 @@ def test_a_machine_that_dies_takes_its_daemon_along(alert_arena: Arena) -> None:
     assert departure.reason in {DepartureReason.NODE_DOWN, DepartureReason.PROCESS_DOWN}
 
 
+@pytest.mark.long
 def test_a_machine_that_is_switched_on_again_joins_as_a_new_member(alert_arena: Arena) -> None:
     arena = alert_arena
     arena.host_up(2)
@@ -158,6 +160,7 @@ def test_a_machine_that_is_switched_on_again_joins_as_a_new_member(alert_arena: 
     assert 2 in last_view(two).joined
 
 
+@pytest.mark.long
 def test_a_machine_dies_on_which_no_daemon_ran(alert_arena: Arena) -> None:
     arena = alert_arena
     arena.host_up(2)
@@ -168,6 +171,7 @@ def test_a_machine_dies_on_which_no_daemon_ran(alert_arena: Arena) -> None:
     assert (last_view(one).members, last_view(one).left) == ((1,), ())
 
 
+@pytest.mark.timing
 def test_a_frozen_node_is_dropped_and_comes_back_with_all_others_joined(alert_arena: Arena) -> None:
     arena = alert_arena
     one, two, three = gather(arena, (1, 2, 3), THREE)
@@ -189,6 +193,7 @@ def test_a_frozen_node_is_dropped_and_comes_back_with_all_others_joined(alert_ar
     arena.wait(lambda: heard(one)[-1] == heard(three)[-1] == b"back")
 
 
+@pytest.mark.long
 def test_a_frozen_node_first_gets_the_rest_of_its_old_view(alert_arena: Arena) -> None:
     arena = alert_arena
     one, two = gather(arena, (1, 2), PAIR)
@@ -202,6 +207,7 @@ def test_a_frozen_node_first_gets_the_rest_of_its_old_view(alert_arena: Arena) -
         assert messages == chapters[view.view_id]
 
 
+@pytest.mark.long
 def test_two_frozen_nodes_wake_up_one_after_the_other(alert_arena: Arena) -> None:
     arena = alert_arena
     one, two, three = gather(arena, (1, 2, 3), THREE)
@@ -228,6 +234,7 @@ def test_a_node_that_stands_still_for_a_moment_loses_nothing(arena: Arena) -> No
     assert len(one.views()) == views
 
 
+@pytest.mark.timing
 def test_a_partition_makes_two_clusters_with_their_own_order_and_merges(alert_arena: Arena) -> None:
     arena = alert_arena
     one, two, three = gather(arena, (1, 2, 3), THREE)
@@ -246,6 +253,7 @@ def test_a_partition_makes_two_clusters_with_their_own_order_and_merges(alert_ar
     assert last_view(one).left == last_view(three).left == ()
 
 
+@pytest.mark.long
 def test_what_a_daemon_sends_around_a_partition_comes_back_to_it(alert_arena: Arena) -> None:
     arena = alert_arena
     everyone = gather(arena, (1, 2, 3), THREE)
@@ -264,6 +272,7 @@ def test_what_a_daemon_sends_around_a_partition_comes_back_to_it(alert_arena: Ar
     assert all(len(witness.sent) == 60 for witness in everyone)
 
 
+@pytest.mark.timing
 @pytest.mark.parametrize(
     "arena_of", EMBEDDED, indirect=True
 )  # on corosync no ring forms before the link is mended
@@ -275,6 +284,7 @@ def test_one_broken_link_separates_the_lowest_nodes_company_from_the_rest(alert_
     arena.wait(lambda: company(one) == company(two) == (1, 2))
 
 
+@pytest.mark.long
 def test_a_daemon_that_dies_on_the_other_side_is_not_among_those_who_come_back(alert_arena: Arena) -> None:
     arena = alert_arena
     one, two, _ = gather(arena, (1, 2, 3), THREE)
@@ -289,6 +299,7 @@ def test_a_daemon_that_dies_on_the_other_side_is_not_among_those_who_come_back(a
     assert (last_view(one).joined, last_view(one).left) == ((2,), ())
 
 
+@pytest.mark.timing
 def test_the_flag_tells_each_view_whether_it_is_quorate(alert_arena: Arena) -> None:
     arena = alert_arena
     (one,) = gather(arena, (1,), THREE)
@@ -327,6 +338,7 @@ def test_a_quorum_device_that_has_cast_no_vote_adds_none(arena: Arena) -> None:
     arena.wait(lambda: company(one) == company(two) == (1, 2) and flag(one) is True and flag(two) is True)
 
 
+@pytest.mark.timing
 def test_both_halves_of_a_two_node_cluster_are_quorate(alert_arena: Arena) -> None:
     arena = alert_arena
     votes = equal_votes(1, 2, expected=1, two_node=True)

@@ -178,6 +178,7 @@ def test_a_receiver_that_takes_nothing_for_too_long_is_given_up_until_it_does(
     assert heard(two) == payloads[: len(heard(two))]
 
 
+@pytest.mark.long
 def test_a_daemon_that_works_through_a_long_backlog_is_not_given_up(alert_local: LocalArena) -> None:
     local = alert_local
     (one,) = gather(local, (1,), PAIR)

@@ -9,6 +9,8 @@ from tests.golden.transcript import difference, title_of, transcript
 
 from standfast.command_line.dispatch import dispatch_command
 
+pytestmark = pytest.mark.system
+
 HERE = Path(__file__).parent
 COMMANDS: dict[str, tuple[str, ...]] = {
     "all-nodes": (),

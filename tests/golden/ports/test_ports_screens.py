@@ -11,6 +11,8 @@ from tests.golden.transcript import difference, transcript
 
 from standfast.command_line.dispatch import dispatch_command
 
+pytestmark = pytest.mark.system
+
 HERE = Path(__file__).parent
 EXAMPLES = {
     "three-nodes-two-networks": HERE.parent / "conf/E3.xml",

@@ -137,6 +137,7 @@ def test_agent_is_told_how_long_cluster_conf_lets_it_run(tmp_path: Path, enforce
     assert timeout == "3600"
 
 
+@pytest.mark.system
 @pytest.mark.skipif(not DUMMY.exists(), reason="resource-agents is not installed")
 def test_agent_of_the_distribution_is_run_with_the_others_and_remembers_its_start(tmp_path: Path) -> None:
     path = service(tmp_path)

@@ -18,6 +18,7 @@ from msgspec.structs import replace
 from tests.processes.daemon.rig import PATIENT_TOKEN_MS
 from tests.support.daemon_calls import status_at
 from tests.support.lab_logs import report_lab_logs
+from tests.support.waiting import WaitTimeoutError
 
 from standfast.conf.instances import get_configured_name, is_copy, is_primary
 from standfast.errors import StandfastError
@@ -115,7 +116,8 @@ class OcfCluster:
         """Return the first true result of `check`. A timeout shows the services and the last output of the agents."""
         deadline = time.monotonic() + WAIT_S_MAX
         while not (found := check()):
-            assert time.monotonic() < deadline, f"timed out waiting for {what}\n{self.describe()}"
+            if time.monotonic() >= deadline:
+                raise WaitTimeoutError(f"timed out waiting for {what}\n{self.describe()}")
             time.sleep(0.3)
         return found
 

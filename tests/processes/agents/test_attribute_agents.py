@@ -2,6 +2,7 @@
 
 import re
 
+import pytest
 from tests.manual.pages import read_example
 from tests.processes.agents.ocf_cluster import MARKS, open_ocf_cluster
 from tests.support.daemon_calls import status_at
@@ -75,6 +76,7 @@ def test_documented_virtual_ip_follows_a_healthy_haproxy():
         wait_for_values(cluster, (), node1=None)
 
 
+@pytest.mark.long
 def test_services_follow_the_link_through_node_loss_and_cold_start():
     services = "".join(
         f'<service name="{name}"><require attribute="{name}" min="1"/>'
@@ -104,6 +106,7 @@ def test_services_follow_the_link_through_node_loss_and_cold_start():
         wait_for_services("node2")
 
 
+@pytest.mark.long
 def test_commands_show_roles_and_ban_a_copy():
     clone = '<clone copies="all" primaries="1"><service name="db"><ocf.pacemaker.Stateful name="r"/></service></clone>'
     with open_ocf_cluster(clone, 2) as cluster:

@@ -1,5 +1,6 @@
 """Clones of real processes in the lab, operated with the commands that an administrator uses."""
 
+import pytest
 from tests.processes.agents.ocf_cluster import MARKS, OcfCluster, open_ocf_cluster
 
 pytestmark = MARKS
@@ -54,6 +55,7 @@ def test_operating_two_copies_on_three_nodes() -> None:
         expect_copies(cluster, 1, 2)
 
 
+@pytest.mark.long
 def test_converting_and_changing_a_clone() -> None:
     with open_ocf_cluster(SERVICE, 2) as cluster:
         cluster.start()

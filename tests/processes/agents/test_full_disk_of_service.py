@@ -16,6 +16,7 @@ pytestmark = [
     pytest.mark.lab,
     pytest.mark.timeout(300),
     pytest.mark.skipif(os.geteuid() != 0, reason="only root can mount"),
+    pytest.mark.long,
 ]
 
 POSTGRES = SERVERS["postgres"]

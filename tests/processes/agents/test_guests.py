@@ -36,6 +36,7 @@ def test_guest_is_a_group_of_its_own_that_fails_over() -> None:
         assert made.host("guest1", boots=3) == FIRST
 
 
+@pytest.mark.long
 def test_guest_that_runs_before_the_cluster_goes_on_and_is_missed_as_soon_as_it_dies() -> None:
     never = '<action name="status" interval="1h"/>'
     with hosts(GIVEN.replace("/>", f">{never}</vm>"), "guest1", running=("guest1", SECOND)) as made:
@@ -45,6 +46,7 @@ def test_guest_that_runs_before_the_cluster_goes_on_and_is_missed_as_soon_as_it_
         assert made.host("guest1", boots=2) == SECOND
 
 
+@pytest.mark.long
 def test_guest_that_runs_when_it_is_added_to_the_configuration_goes_on() -> None:
     with hosts('<service name="web"/>', "guest1", running=("guest1", SECOND)) as made:
         added = made.command(FIRST, "ccs", "-h", "localhost", "--addvm", "guest1", "autostart=0")
@@ -53,6 +55,7 @@ def test_guest_that_runs_when_it_is_added_to_the_configuration_goes_on() -> None
         assert made.host("guest1", boots=1) == SECOND
 
 
+@pytest.mark.long
 def test_guest_migrates_while_it_runs_or_stays_where_it_is() -> None:
     with hosts(GIVEN, "guest1") as made:
         made.host("guest1", boots=1)
@@ -68,6 +71,7 @@ def test_guest_migrates_while_it_runs_or_stays_where_it_is() -> None:
         assert (made.host("guest1", boots=1), made.states(FIRST)[GUEST]) == (SECOND, ("started", SECOND))
 
 
+@pytest.mark.long
 def test_guest_whose_node_dies_while_it_migrates_is_started_anew_once() -> None:
     with hosts(SLOW, "guest1") as made:
         made.host("guest1", boots=1)
@@ -78,6 +82,7 @@ def test_guest_whose_node_dies_while_it_migrates_is_started_anew_once() -> None:
         assert (made.host("guest1", boots=2), made.states(SECOND)[GUEST]) == (SECOND, ("started", SECOND))
 
 
+@pytest.mark.long
 def test_migration_whose_daemon_is_killed_is_carried_out_by_the_next_one() -> None:
     with hosts(SLOW, "guest1") as made:
         made.host("guest1", boots=1)
@@ -89,6 +94,7 @@ def test_migration_whose_daemon_is_killed_is_carried_out_by_the_next_one() -> No
         assert made.host("guest1", boots=1) == SECOND
 
 
+@pytest.mark.long
 def test_guest_leaves_a_drained_node_while_it_runs_and_comes_back() -> None:
     with hosts(ANYWHERE, "guest1") as made:
         home = made.host("guest1", boots=1)
@@ -98,6 +104,7 @@ def test_guest_leaves_a_drained_node_while_it_runs_and_comes_back() -> None:
         assert made.host("guest1", boots=1) == home
 
 
+@pytest.mark.long
 def test_guest_with_resources_below_it_is_stopped_and_started_when_its_node_is_drained() -> None:
     with hosts(GIVEN.replace("/>", '><ip address="10.1.4.150"/></vm>'), "guest1") as made:
         made.host("guest1", boots=1)
@@ -108,6 +115,7 @@ def test_guest_with_resources_below_it_is_stopped_and_started_when_its_node_is_d
         assert made.host("guest1", boots=2) == SECOND
 
 
+@pytest.mark.long
 def test_guest_that_was_moved_by_hand_is_found_and_not_started_twice() -> None:
     with hosts(GIVEN, "guest1") as made:
         made.host("guest1", boots=1)

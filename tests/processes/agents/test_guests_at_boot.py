@@ -21,6 +21,7 @@ pytestmark = [
     pytest.mark.lab,
     pytest.mark.skipif(os.geteuid() != 0, reason="only root can make hosts of its own"),
     pytest.mark.skipif(not RESUMER.is_file(), reason="libvirt-guests is not installed"),
+    pytest.mark.long,
 ]
 
 

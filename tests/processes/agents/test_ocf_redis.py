@@ -15,6 +15,7 @@ pytestmark = [
     pytest.mark.skipif(
         not (AGENT.exists() and shutil.which("redis-server")), reason="needs Redis and resource-agents"
     ),
+    pytest.mark.long,
 ]
 
 

@@ -17,6 +17,7 @@ from standfast.wire.agent_calls import DEADLINE_VARIABLE
 pytestmark = [
     pytest.mark.lab,
     pytest.mark.skipif(os.geteuid() != 0, reason="only root can make hosts of its own"),
+    pytest.mark.long,
 ]
 
 RESUMER = Path("/usr/lib/libvirt/libvirt-guests.sh")

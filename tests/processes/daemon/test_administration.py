@@ -90,6 +90,7 @@ def test_service_is_created_placed_cloned_and_deleted(cluster: Rig) -> None:
     assert "<!-- the shop -->" in other.conf.read_text()
 
 
+@pytest.mark.long
 def test_rename_keeps_a_disable_and_a_replacement_asks(cluster: Rig) -> None:
     node, path = cluster.nodes[0], cluster.folder / "replaced.conf"
     assert ", and restarted as service:shop" in run(node, "service rename web shop --dry-run")
@@ -103,6 +104,7 @@ def test_rename_keeps_a_disable_and_a_replacement_asks(cluster: Rig) -> None:
     assert "to discard the decisions about service:shop" in run(node, f"apply --auto-version {path}", 1)
 
 
+@pytest.mark.long
 def test_resources_run_in_their_new_order_and_move_to_another_service(cluster: Rig) -> None:
     node, log = cluster.nodes[0], cluster.folder / "order"
     a, b = (cluster.script(name, f'[ "$1" = status ] || echo "$1 {name}" >>{log}') for name in "ab")
@@ -126,6 +128,7 @@ def test_resources_run_in_their_new_order_and_move_to_another_service(cluster: R
     assert cluster.owner("web").runs("b")
 
 
+@pytest.mark.long
 def test_wait_reports_slow_and_failed_starts(cluster: Rig) -> None:
     node, gate = cluster.nodes[0], cluster.folder / "gate"
     slow = cluster.script("slow", f'while [ "$1" = start ] && [ ! -e {gate} ]; do sleep 0.1; done')
@@ -159,6 +162,7 @@ def test_concurrent_changes_are_all_kept(cluster: Rig) -> None:
         assert [name for name in names if f'<service name="{name}"' in node.conf.read_text()] == names
 
 
+@pytest.mark.long
 def test_changes_during_a_prompt_survive_and_an_interrupt_changes_nothing(cluster: Rig) -> None:
     first, second = cluster.nodes[:2]
     before, template = first.conf.read_text(), cluster.folder / "template.conf"
@@ -178,6 +182,7 @@ def test_changes_during_a_prompt_survive_and_an_interrupt_changes_nothing(cluste
     assert "<service" not in first.conf.read_text()
 
 
+@pytest.mark.long
 def test_command_that_is_killed_while_it_activates_can_be_repeated(cluster: Rig) -> None:
     first, second = cluster.nodes[:2]
     line = f"service create app --resource script file={cluster.script('app')} --wait"
@@ -189,6 +194,7 @@ def test_command_that_is_killed_while_it_activates_can_be_repeated(cluster: Rig)
     eventually(lambda: first.conf.read_text() == second.conf.read_text())
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("daemon_returns", [True, False])
 def test_command_finds_out_the_result_after_it_has_lost_the_daemon(*, daemon_returns: bool) -> None:
     with rig(token_ms=60_000) as cluster:
@@ -221,6 +227,7 @@ def test_apply_is_idempotent(cluster: Rig) -> None:
     assert "service:bad is stopped" in run(node, f"apply --yes --wait {template}", 1)
 
 
+@pytest.mark.long
 def test_editor_keeps_the_text_after_an_error_and_merges_concurrent_changes(cluster: Rig) -> None:
     first, second = cluster.nodes[:2]
     editor, seen, drafts = (cluster.folder / name for name in ("editor", "seen", "drafts"))

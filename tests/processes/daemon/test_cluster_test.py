@@ -66,6 +66,7 @@ def test_every_node_is_fenced_including_the_one_that_started_the_test(cluster):
     assert ": passed</h1>" in (node.state_dir / REPORT).read_text()
 
 
+@pytest.mark.long
 def test_failure_or_interrupt_ends_the_test_and_restores_the_placement(cluster):
     node = cluster.owner("web")
     other = cluster.other(node)
@@ -100,6 +101,7 @@ def test_failure_or_interrupt_ends_the_test_and_restores_the_placement(cluster):
     assert not other.status().attributes
 
 
+@pytest.mark.long
 def test_interrupt_waits_for_a_fenced_node_to_get_its_services_back(cluster):
     owner = cluster.owner("web")
     node = cluster.other(owner)

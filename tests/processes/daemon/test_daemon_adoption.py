@@ -47,6 +47,7 @@ def test_nobody_takes_a_service_over_while_the_daemon_of_a_living_machine_is_awa
         assert "fence.began" not in [line.event for line in other.history()]
 
 
+@pytest.mark.long
 def test_frozen_service_is_left_as_the_operator_has_it() -> None:
     with rig() as cluster:
         cluster.start(cluster.conf(cluster.service("web")))
@@ -62,6 +63,7 @@ def test_frozen_service_is_left_as_the_operator_has_it() -> None:
         assert owner.calls("web") == before
 
 
+@pytest.mark.long
 def test_service_that_died_together_with_the_daemon_is_stopped_and_started_again() -> None:
     with rig() as cluster:
         cluster.start(cluster.conf(cluster.service("web")))
@@ -98,6 +100,7 @@ def test_start_that_was_under_way_is_ended_and_stopped_before_anything_else_is_d
         assert sum(n.runs("web") for n in cluster.nodes) == 1
 
 
+@pytest.mark.long
 def test_stop_that_was_under_way_is_carried_out_by_the_next_daemon() -> None:
     with rig() as cluster:
         cluster.start(cluster.conf(cluster.service("web", HANG_ON_STOP)))
@@ -130,6 +133,7 @@ def test_what_an_earlier_boot_has_started_is_not_believed_to_run() -> None:
         assert (cluster.owner("web"), owner.runs("web")) == (other, False)
 
 
+@pytest.mark.long
 def test_services_are_stopped_once_when_a_machine_has_booted() -> None:
     with rig() as cluster:
         cluster.start(cluster.conf(cluster.service("web", attributes='autostart="0"')))
@@ -141,6 +145,7 @@ def test_services_are_stopped_once_when_a_machine_has_booted() -> None:
         assert first.calls("web") == ["stop"]
 
 
+@pytest.mark.long
 def test_node_whose_agents_server_died_goes_on_with_a_new_one() -> None:
     with rig() as cluster:
         cluster.start(cluster.conf(cluster.service("web")))

@@ -11,7 +11,7 @@ from tests.support.waiting import eventually
 
 from standfast.engine.local.sequencer import TOKEN_MS
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.long]
 
 ROUNDS = 14
 SEEDS = (1, 2)

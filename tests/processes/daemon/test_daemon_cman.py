@@ -81,6 +81,7 @@ def no_power(cluster: Rig) -> None:
     cluster.power.answer = lambda _action, _name: "error no power here"
 
 
+@pytest.mark.long
 def test_m01_one_node_of_the_founding_cluster_alone_is_quorate_at_once() -> None:
     with rig() as cluster:
         first = start_alone(cluster, founding(cluster))
@@ -117,6 +118,7 @@ def test_m02_node_that_is_lost_is_dead_and_a_victim_and_the_other_stays_quorate(
         assert seen.victim
 
 
+@pytest.mark.long
 def test_m03_and_m13_one_of_three_is_blocked_and_waits_in_vain() -> None:
     with rig(*THREE) as cluster:
         first = start_alone(cluster, cluster.conf(cluster.service("web")))
@@ -128,6 +130,7 @@ def test_m03_and_m13_one_of_three_is_blocked_and_waits_in_vain() -> None:
         assert "fence.began" not in [line.event for line in first.history()]
 
 
+@pytest.mark.long
 def test_m04_crash_after_a_removal_blocks() -> None:
     with rig(*THREE) as cluster:
         cluster.start(cluster.conf())
@@ -142,6 +145,7 @@ def test_m04_crash_after_a_removal_blocks() -> None:
         assert (state(first)["Expected votes"], state(first)["Total votes"]) == ("2", "1")
 
 
+@pytest.mark.long
 def test_m05_cluster_that_shrank_to_two_takes_one_back() -> None:
     with rig(*FIVE) as cluster:
         cluster.start(cluster.conf())
@@ -175,6 +179,7 @@ def test_m06_m07_expected_votes() -> None:
         eventually(lambda: [quorum(node) for node in (first, second)] == ["2  "] * 2)
 
 
+@pytest.mark.long
 def test_m08_expected_votes_below_the_total() -> None:
     with rig(*FIVE) as cluster:
         cluster.start(cluster.conf())
@@ -184,6 +189,7 @@ def test_m08_expected_votes_below_the_total() -> None:
             assert quorum(node) == "3  "
 
 
+@pytest.mark.long
 def test_m09_changes_without_a_number_change_nothing() -> None:
     with rig() as cluster:
         cluster.start(founding(cluster))
@@ -194,6 +200,7 @@ def test_m09_changes_without_a_number_change_nothing() -> None:
         assert state(first) == before
 
 
+@pytest.mark.long
 def test_m10_kill_goes_on_after_an_unknown_name() -> None:
     with rig(*THREE) as cluster:
         cluster.start(cluster.conf())
@@ -206,6 +213,7 @@ def test_m10_kill_goes_on_after_an_unknown_name() -> None:
         eventually(lambda: " by fence_lab" in lines(first, "nodes", "-f", "-n", "vapp2")[-1])
 
 
+@pytest.mark.long
 def test_m11_m12_nodes_that_are_chosen() -> None:
     with rig() as cluster:
         cluster.start(founding(cluster))
@@ -221,6 +229,7 @@ def test_m15_every_operation_without_a_daemon() -> None:
             assert cman(node, *argv) == GONE
 
 
+@pytest.mark.long
 def test_m16_five_nodes_in_two_parts_have_one_owner_and_the_smaller_part_restarts() -> None:
     with rig(*FIVE, token_ms=TOKEN_MS) as cluster:
         cluster.start(cluster.conf(cluster.service("web")))
@@ -239,6 +248,7 @@ def test_m16_five_nodes_in_two_parts_have_one_owner_and_the_smaller_part_restart
         assert all(quorum(node) == "3  " for node in cluster.nodes)
 
 
+@pytest.mark.long
 def test_m17_the_half_of_two_that_can_fence_goes_on_and_the_other_is_reset() -> None:
     with rig(token_ms=TOKEN_MS) as cluster:
         cluster.start(founding(cluster).replace("<rm >", f"<rm >{cluster.service('web')}"))
@@ -266,6 +276,7 @@ def started(node: Node) -> int:
     return node.log.count("daemon.started")
 
 
+@pytest.mark.long
 def test_m18_third_node_does_not_get_into_a_two_node_cluster() -> None:
     with rig(*THREE) as cluster:
         conf = cluster.conf().replace("<cman/>", '<cman two_node="1" expected_votes="1"/>')
@@ -296,6 +307,7 @@ def test_m21_leave_is_vetoed_while_a_service_runs_and_force_stops_it_first() -> 
         eventually(lambda: cluster.other(owner).runs("web"))
 
 
+@pytest.mark.long
 def test_services_lists_the_fence_domain_and_the_manager() -> None:
     with rig() as cluster:
         cluster.start(cluster.conf(cluster.service("web")))
@@ -309,6 +321,7 @@ def test_services_lists_the_fence_domain_and_the_manager() -> None:
         ]
 
 
+@pytest.mark.long
 def test_version_makes_the_file_of_one_node_the_cluster_s() -> None:
     with rig() as cluster:
         cluster.start(founding(cluster))
@@ -321,6 +334,7 @@ def test_version_makes_the_file_of_one_node_the_cluster_s() -> None:
         assert second.conf.read_text() == first.conf.read_text()
 
 
+@pytest.mark.long
 def test_debug_makes_the_log_longer_until_it_is_off_again() -> None:
     with rig("vapp1") as cluster:
         cluster.start(cluster.conf())
@@ -335,6 +349,7 @@ def test_debug_makes_the_log_longer_until_it_is_off_again() -> None:
         assert node.log.count(" DEBUG ") == told
 
 
+@pytest.mark.long
 def test_node_removed_from_the_configuration_after_it_left_is_estranged_until_a_restart() -> None:
     with rig(*THREE) as cluster:
         cluster.start(cluster.conf())

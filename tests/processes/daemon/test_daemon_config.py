@@ -40,6 +40,14 @@ def full_disk(node: Node) -> Iterator[None]:
         resource.prlimit(node.daemon.pid, resource.RLIMIT_FSIZE, before)
 
 
+@pytest.fixture(scope="module")
+def shared():
+    """A cluster for the updates that are refused."""
+    with rig() as cluster:
+        cluster.start(cluster.conf())
+        yield cluster
+
+
 def update(node: Node, document: str) -> Answer:
     """Propose a configuration."""
     return node.ask(UpdateConfig(document))
@@ -129,36 +137,28 @@ def _state(cluster: Rig, name: str) -> str:
     return "" if found is None else found.state
 
 
-def test_version_that_is_not_newer_is_refused() -> None:
-    with rig() as cluster:
-        cluster.start(cluster.conf(version=5))
-        answer = rejection(cluster, cluster.conf(version=5))
-        assert (answer.reason, answer.current, answer.proposed) == ("not-newer", 5, 5)
+def test_version_that_is_not_newer_is_refused(shared: Rig) -> None:
+    answer = rejection(shared, shared.conf(version=1))
+    assert (answer.reason, answer.current, answer.proposed) == ("not-newer", 1, 1)
 
 
-def test_document_that_is_not_valid_is_refused_with_all_findings() -> None:
-    with rig() as cluster:
-        cluster.start(cluster.conf())
-        broken = cluster.conf(version=2).replace('nodeid="2"', 'nodeid="1"')
-        answer = rejection(cluster, broken)
-        assert (answer.reason, bool(answer.findings)) == ("invalid", True)
-        assert rejection(cluster, "<cluster").reason == "invalid"
+def test_document_that_is_not_valid_is_refused_with_all_findings(shared: Rig) -> None:
+    broken = shared.conf(version=2).replace('nodeid="2"', 'nodeid="1"')
+    answer = rejection(shared, broken)
+    assert (answer.reason, bool(answer.findings)) == ("invalid", True)
+    assert rejection(shared, "<cluster").reason == "invalid"
 
 
-def test_configuration_of_another_cluster_is_refused() -> None:
-    with rig() as cluster:
-        cluster.start(cluster.conf())
-        other = cluster.conf(version=2).replace('name="rig"', 'name="village"')
-        assert rejection(cluster, other).reason == "other-name"
+def test_configuration_of_another_cluster_is_refused(shared: Rig) -> None:
+    other = shared.conf(version=2).replace('name="rig"', 'name="village"')
+    assert rejection(shared, other).reason == "other-name"
 
 
-def test_configuration_that_is_too_long_for_the_log_is_refused() -> None:
-    with rig() as cluster:
-        cluster.start(cluster.conf())
-        noise = random.Random(1).randbytes(3_500_000).hex()  # it cannot be compressed to less than its half
-        padded = cluster.conf(version=2).replace("</cluster>", f"<!-- {noise} --></cluster>")
-        answer = rejection(cluster, padded)
-        assert "too long" in answer.findings[0]
+def test_configuration_that_is_too_long_for_the_log_is_refused(shared: Rig) -> None:
+    noise = random.Random(1).randbytes(3_500_000).hex()  # it cannot be compressed to less than its half
+    padded = shared.conf(version=2).replace("</cluster>", f"<!-- {noise} --></cluster>")
+    answer = rejection(shared, padded)
+    assert "too long" in answer.findings[0]
 
 
 def test_update_that_one_member_cannot_store_is_taken_nowhere_and_says_on_which() -> None:

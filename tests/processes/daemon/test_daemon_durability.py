@@ -47,6 +47,7 @@ def test_only_a_permanent_disable_survives_a_power_loss_and_the_commands_say_so(
         assert (back.returncode, "service:old is permanently disabled" in back.stderr) == (3, True)
 
 
+@pytest.mark.long
 def test_drifted_file_does_not_found_the_cluster_and_every_node_warns() -> None:
     with rig() as cluster:
         active = cluster.conf(cluster.service("web"), join_s=60)
@@ -65,6 +66,7 @@ def test_drifted_file_does_not_found_the_cluster_and_every_node_warns() -> None:
         )
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("edited", "expected"), [(1, "web"), (3, "edit")])
 def test_edit_of_a_stopped_cluster_is_used_only_if_no_unedited_file_competes(edited, expected) -> None:
     with rig("vapp1", "vapp2", "vapp3") as cluster:

@@ -32,6 +32,7 @@ def test_daemon_that_is_told_to_end_gives_its_services_away_first_and_is_no_vict
         assert "fence.began" not in [line.event for line in other.history()]
 
 
+@pytest.mark.long
 def test_operator_who_asks_a_node_to_leave_hears_when_it_has_left() -> None:
     with rig() as cluster:
         cluster.start(cluster.conf(cluster.service("web")))
@@ -43,6 +44,7 @@ def test_operator_who_asks_a_node_to_leave_hears_when_it_has_left() -> None:
         eventually(lambda: cluster.other(owner).runs("web"))
 
 
+@pytest.mark.long
 def test_node_that_left_comes_back() -> None:
     with rig() as cluster:
         cluster.start(cluster.conf(cluster.service("web")))
@@ -53,6 +55,7 @@ def test_node_that_left_comes_back() -> None:
         assert sum(node.runs("web") for node in cluster.nodes) == 1
 
 
+@pytest.mark.long
 def test_second_signal_ends_the_daemon_at_once_and_leaves_its_services_to_the_next_one() -> None:
     with rig() as cluster:
         cluster.start(cluster.conf(cluster.service("web", SLOW_STOP)))
@@ -65,6 +68,7 @@ def test_second_signal_ends_the_daemon_at_once_and_leaves_its_services_to_the_ne
         assert is_alive(pid)
 
 
+@pytest.mark.long
 def test_last_node_of_a_cluster_that_is_shut_down_ends_without_quorum() -> None:
     with rig("vapp1", "vapp2", "vapp3") as cluster:
         cluster.start(cluster.conf(cluster.service("web", HELD_STOP)))
@@ -110,6 +114,7 @@ def stays(node: Node) -> bool:
     return node.daemon.poll() is None
 
 
+@pytest.mark.long
 def test_a_stop_without_the_cluster_goes_on_when_the_daemon_is_also_told_to_end() -> None:
     with rig() as cluster:
         cluster.start(cluster.conf(cluster.service("web", HELD_STOP)))
@@ -124,6 +129,7 @@ def test_a_stop_without_the_cluster_goes_on_when_the_daemon_is_also_told_to_end(
         assert not owner.runs("web")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("is_patient", [True, False])
 def test_a_stop_without_quorum_outlasts_the_engine_but_not_a_second_signal(is_patient: bool) -> None:
     with rig("vapp1", "vapp2", "vapp3") as cluster:
@@ -146,6 +152,7 @@ def test_a_stop_without_quorum_outlasts_the_engine_but_not_a_second_signal(is_pa
         assert owner.runs("web") is not is_patient
 
 
+@pytest.mark.long
 def test_node_without_quorum_that_cannot_stop_a_service_has_not_left() -> None:
     with rig("vapp1", "vapp2", "vapp3") as cluster:
         cluster.power.answer = lambda action, name: "error no power here"
@@ -200,6 +207,7 @@ def test_services_are_stopped_when_quorum_is_lost_and_started_when_it_is_regaine
         eventually(lambda: any(node.runs("web") for node in cluster.nodes))
 
 
+@pytest.mark.long
 def test_hangup_changes_nothing_and_is_noted() -> None:
     with rig("vapp1") as cluster:
         cluster.start(cluster.conf())
@@ -210,6 +218,7 @@ def test_hangup_changes_nothing_and_is_noted() -> None:
         assert node.daemon.poll() is None
 
 
+@pytest.mark.long
 def test_history_survives_the_daemon() -> None:
     with rig("vapp1") as cluster:
         cluster.start(cluster.conf())

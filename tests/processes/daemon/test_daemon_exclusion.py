@@ -87,6 +87,7 @@ def test_renamed_resources_are_exchanged_only_after_both_have_stopped(cluster):
     eventually(lambda: two.runs("db") and one.runs("web"))
 
 
+@pytest.mark.long
 def test_service_that_cannot_be_changed_keeps_its_resource(cluster):
     one, two = start(cluster, define(cluster, "a", 1, "web", "db"), define(cluster, "b", 2, "mail"))
     assert (cluster.owner("a"), cluster.owner("b")) == (one, two)
@@ -113,6 +114,7 @@ def test_handover_from_a_frozen_service_survives_a_crash_of_all_daemons(cluster)
     eventually(lambda: two.runs("db"))
 
 
+@pytest.mark.long
 def test_renamed_frozen_service_is_left_alone_and_not_started_twice(cluster):
     one, two = start(cluster, define(cluster, "old", 1, "db"))
     cluster.owner("old").ask(order(Operation.FREEZE, "old"))
@@ -131,6 +133,7 @@ def test_renamed_frozen_service_is_left_alone_and_not_started_twice(cluster):
     eventually(lambda: two.runs("db"))
 
 
+@pytest.mark.long
 def test_interrupted_start_is_stopped_and_repeated(cluster):
     script = cluster.folder / "db.sh"
     script.write_text(
@@ -143,6 +146,7 @@ def test_interrupted_start_is_stopped_and_repeated(cluster):
     assert [call for call in one.calls("db") if call != "status"][-3:] == ["start", "stop", "start"]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("daemons", [1, 2])
 def test_recovery_policy_survives_a_crash_during_the_stop(cluster, daemons):
     one, _ = start(cluster, define(cluster, "a", 1, "db", attributes='recovery="disable"'))
@@ -156,6 +160,7 @@ def test_recovery_policy_survives_a_crash_during_the_stop(cluster, daemons):
     assert one.calls("db").count("start") == 1
 
 
+@pytest.mark.long
 def test_slow_stop_after_a_crash_does_not_hold_up_a_failover(cluster):
     one, two = start(cluster, define(cluster, "a", 1, "mail"), define(cluster, "b", 2, "db"))
     assert (cluster.owner("a"), cluster.owner("b")) == (one, two)
@@ -170,6 +175,7 @@ def test_slow_stop_after_a_crash_does_not_hold_up_a_failover(cluster):
     await_service(two, "b", state="disabled")
 
 
+@pytest.mark.long
 def test_hanging_first_stop_holds_up_only_its_own_service(cluster):
     (hold := cluster.folder / "db.sh.hold-stop").touch()
     one, two = start(cluster, define(cluster, "a", 1, "db"), define(cluster, "b", 2, "web"))
@@ -179,6 +185,7 @@ def test_hanging_first_stop_holds_up_only_its_own_service(cluster):
     assert cluster.owner("a") is one
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("operation", "state"), [(Operation.RELOCATE, "started"), (Operation.DISABLE, "disabled")]
 )
@@ -203,6 +210,7 @@ def test_hardrecovery_fences_a_node_that_cannot_stop_the_service(cluster):
     assert one.machine is None
 
 
+@pytest.mark.long
 def test_rg_test_refuses_while_a_stop_is_unconfirmed_or_a_handover_is_pending(cluster):
     mail = define(cluster, "mail", 2, "mail")
     first, _ = start(cluster, define(cluster, "old", 2, "db", "web"), mail)

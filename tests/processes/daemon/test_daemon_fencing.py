@@ -36,6 +36,7 @@ def test_services_of_a_dead_node_start_on_the_survivor_after_it_was_fenced() -> 
         assert told.index("fence.done") < len(told) - told[::-1].index("service.starting") - 1
 
 
+@pytest.mark.long
 def test_fencing_begins_within_milliseconds_of_its_decision_and_the_takeover_follows_at_once() -> None:
     with rig() as cluster:
         cluster.start(cluster.conf(cluster.service("web")))
@@ -64,6 +65,7 @@ def test_victim_whose_agent_fails_is_tried_again_until_an_operator_acknowledges(
         eventually(lambda: other.runs("web"))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("place", ["", "override/file"])
 def test_name_in_the_override_file_acknowledges_a_victim_whose_fencing_fails(place: str) -> None:
     with rig() as cluster:
@@ -84,6 +86,7 @@ def test_name_in_the_override_file_acknowledges_a_victim_whose_fencing_fails(pla
         assert (other.end(), path.exists()) == (0, False)
 
 
+@pytest.mark.long
 @pytest.mark.skipif(os.geteuid() != 0 or not PACKAGED.exists(), reason="it takes root, and fence-agents")
 def test_fence_ack_manual_of_the_package_never_waits_for_a_later_fencing() -> None:
     with rig() as cluster:
@@ -113,6 +116,7 @@ def test_fence_ack_manual_of_the_package_never_waits_for_a_later_fencing() -> No
         eventually(lambda: other.runs("web"))
 
 
+@pytest.mark.long
 def test_file_that_is_in_the_place_of_the_override_file_is_not_touched() -> None:
     with rig() as cluster:
         path = cluster.folder / "notes"
@@ -125,6 +129,7 @@ def test_file_that_is_in_the_place_of_the_override_file_is_not_touched() -> None
         assert isinstance(cluster.nodes[0].ask(AcknowledgeFencing("vapp2")), Acknowledged)
 
 
+@pytest.mark.long
 def test_acknowledging_a_node_that_is_no_victim_is_refused() -> None:
     with rig() as cluster:
         cluster.start(cluster.conf())
@@ -136,6 +141,7 @@ def test_acknowledging_a_node_that_is_no_victim_is_refused() -> None:
         assert unknown.code == "node-unknown"
 
 
+@pytest.mark.long
 def test_victim_without_a_fence_method_is_said_to_need_a_person() -> None:
     with rig() as cluster:
         conf = cluster.conf(cluster.service("web")).replace('<device name="power" plug="vapp1"/>', "")
@@ -164,6 +170,7 @@ def test_password_of_a_fence_device_is_in_no_log_and_no_answer() -> None:
         assert "hush-hush-7" not in cluster.nodes[0].log + repr(cluster.nodes[0].history())
 
 
+@pytest.mark.long
 def test_fence_agent_that_never_ends_is_killed_once_its_victim_is_declared_off() -> None:
     with rig() as cluster:
         agent = cluster.folder / "fence_sleeper"
@@ -179,6 +186,7 @@ def test_fence_agent_that_never_ends_is_killed_once_its_victim_is_declared_off()
         eventually(lambda: not is_alive(int(mark.read_text())))
 
 
+@pytest.mark.timing
 def test_exactly_one_half_of_a_cut_pair_survives_and_serves() -> None:
     with rig(token_ms=TOKEN_MS) as cluster:
         cluster.start(cluster.conf(cluster.service("web")))
@@ -191,6 +199,7 @@ def test_exactly_one_half_of_a_cut_pair_survives_and_serves() -> None:
         assert not cluster.other(survivor).runs("web")
 
 
+@pytest.mark.long
 def test_daemon_that_was_frozen_and_taken_over_from_stops_its_services_and_restarts() -> None:
     with rig(token_ms=TOKEN_MS) as cluster:
         cluster.power.answer = lambda action, name: "ok off" if action in {"off", "status"} else "ok on"

@@ -132,6 +132,7 @@ def test_other_users_may_list_but_not_lock(pair: list[Node]) -> None:
     assert ("standfast node restart-daemon" in result.stderr) == (find_gid(LOCK_GROUP) is None)
 
 
+@pytest.mark.long
 def test_clients_that_never_read_are_limited_and_leave_room_for_operators() -> None:
     with start_cluster(1) as cluster, ExitStack() as stack:
         (node,) = cluster.nodes
@@ -213,6 +214,7 @@ def test_leave_waits_for_holders_and_needs_no_fencing() -> None:
         assert not two.has_seen_a_fencing()
 
 
+@pytest.mark.long
 def test_holder_loses_its_lock_if_the_daemon_stays_down(monkeypatch: pytest.MonkeyPatch) -> None:
     with start_cluster(1) as cluster:
         (node,) = cluster.nodes
@@ -228,6 +230,7 @@ def test_holder_loses_its_lock_if_the_daemon_stays_down(monkeypatch: pytest.Monk
         take_token(node, "job")
 
 
+@pytest.mark.long
 def test_node_is_fenced_during_a_flood_of_lock_requests() -> None:
     with start_cluster(3) as cluster, flood_with_locks(cluster.nodes[:2]):
         one, two, three = cluster.nodes

@@ -31,6 +31,7 @@ def test_new_service_is_stopped_where_it_runs_before_it_is_started() -> None:
         assert cluster.nodes[2].calls("mail")[:2] == ["start", "stop"]
 
 
+@pytest.mark.long
 def test_what_a_running_service_shares_with_a_new_one_is_not_stopped() -> None:
     with rig() as cluster:
         common = f'<resources><script name="common" file="{cluster.script("common")}"/></resources>'
@@ -47,6 +48,7 @@ def test_what_a_running_service_shares_with_a_new_one_is_not_stopped() -> None:
         assert owner.runs("common")
 
 
+@pytest.mark.long
 def test_daemon_that_starts_anew_stops_only_what_is_new_since_an_earlier_one() -> None:
     with rig() as cluster:
         cluster.start(cluster.conf(cluster.service("web")))
@@ -69,6 +71,7 @@ def test_daemon_that_starts_anew_stops_only_what_is_new_since_an_earlier_one() -
         assert other.calls("web") == calls
 
 
+@pytest.mark.long
 def test_node_that_ends_without_quorum_stops_what_it_has_not_looked_for_yet() -> None:
     with rig("vapp1", "vapp2", "vapp3") as cluster:
         cluster.start(cluster.conf())

@@ -90,6 +90,7 @@ def test_daemon_tells_what_it_waits_for_and_what_runs() -> None:
         )
 
 
+@pytest.mark.long
 def test_daemon_without_quorum_is_ready_and_says_that_it_waits() -> None:
     with rig("vapp1", "vapp2", "vapp3") as cluster, managed(cluster) as manager:
         node = cluster.nodes[0]
@@ -115,6 +116,7 @@ def test_daemon_says_that_it_lives_until_it_hangs() -> None:
         assert manager.hear_nothing_for(2 * ALIVE_S)
 
 
+@pytest.mark.long
 def test_daemon_that_ends_asks_for_the_time_that_its_services_take() -> None:
     with rig("vapp1") as cluster, managed(cluster) as manager:
         node = cluster.nodes[0]
@@ -129,6 +131,7 @@ def test_daemon_that_ends_asks_for_the_time_that_its_services_take() -> None:
         assert "STATUS=leaving the cluster, 1 service still here" in manager.told
 
 
+@pytest.mark.long
 def test_node_with_a_frozen_service_stays_and_asks_for_no_more_time() -> None:
     with rig("vapp1") as cluster, managed(cluster) as manager:
         node = cluster.nodes[0]
@@ -148,6 +151,7 @@ def test_node_with_a_frozen_service_stays_and_asks_for_no_more_time() -> None:
         assert "STOPPING=1" not in manager.told
 
 
+@pytest.mark.long
 def test_daemon_that_begins_anew_is_not_killed_while_it_loads() -> None:
     with rig("vapp1") as cluster, managed(cluster) as manager:
         node = cluster.nodes[0]

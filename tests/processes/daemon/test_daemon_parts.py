@@ -72,6 +72,7 @@ def test_independent_part_is_restarted_in_place_while_the_rest_goes_on() -> None
         assert history(owner, "web")[-5:] == told
 
 
+@pytest.mark.long
 def test_what_is_killed_for_a_restart_in_place_is_told() -> None:
     with rig("vapp1") as cluster:
         command = (
@@ -86,6 +87,7 @@ def test_what_is_killed_for_a_restart_in_place_is_told() -> None:
         assert "stop.warning" in history(owner, "web")
 
 
+@pytest.mark.long
 def test_cause_of_a_failed_stop_has_the_whole_message_of_the_agent() -> None:
     message = "busy; fix the cause in the application"  # resembles the advice in a legacy text
     with rig("vapp1") as cluster:
@@ -104,6 +106,7 @@ def test_cause_of_a_failed_stop_has_the_whole_message_of_the_agent() -> None:
         assert message in cause.text
 
 
+@pytest.mark.long
 def test_warning_of_a_start_is_in_history_and_status_until_the_stop() -> None:
     with rig("vapp1") as cluster:
         (cluster.nodes[0].run_dir / "output/process%3Anap").mkdir(parents=True)
@@ -132,6 +135,7 @@ def test_part_that_is_not_critical_is_stopped_until_an_operator_convalesces_the_
         assert (found.state, found.partial) == ("started", False)
 
 
+@pytest.mark.long
 def test_check_that_was_only_late_once_stops_nothing() -> None:
     with rig("vapp1") as cluster:
         path = cluster.script("web", HANG_ONCE)
@@ -146,6 +150,7 @@ def test_check_that_was_only_late_once_stops_nothing() -> None:
         assert (owner.calls("web").count("start"), owner.runs("web")) == (1, True)
 
 
+@pytest.mark.long
 def test_checks_that_cannot_be_run_for_want_of_descriptors_stop_nothing() -> None:
     with rig("vapp1") as cluster:
         path = cluster.script("web")
@@ -162,6 +167,7 @@ def test_checks_that_cannot_be_run_for_want_of_descriptors_stop_nothing() -> Non
         assert (owner.calls("web").count("start"), owner.runs("web")) == (1, True)
 
 
+@pytest.mark.long
 def test_service_whose_start_hangs_in_the_kernel_starts_nowhere_else() -> None:
     with rig() as cluster:
         path = cluster.script("web", f'[ -f "$place.free" ] || {{ {HANG_ON_START}; }}')
@@ -192,6 +198,7 @@ def test_service_whose_start_hangs_in_the_kernel_starts_nowhere_else() -> None:
         assert operate(node, Operation.ENABLE, "web").code is Code.SUCCESS
 
 
+@pytest.mark.long
 def test_start_that_hangs_delays_no_other_service() -> None:
     with rig("vapp1") as cluster:
         services = cluster.service("slow", HANG_ON_START)

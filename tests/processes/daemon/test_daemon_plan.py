@@ -102,6 +102,7 @@ def test_plan_that_was_overtaken_by_events_is_refused_and_nothing_changes() -> N
         assert 'config_version="2"' in first.conf.read_text()
 
 
+@pytest.mark.long
 def test_plan_of_a_file_that_cannot_be_taken_says_why() -> None:
     with rig() as cluster:
         cluster.start(cluster.conf())
@@ -116,6 +117,7 @@ def test_plan_of_a_file_that_cannot_be_taken_says_why() -> None:
         assert (fewer.returncode, "two_node" in fewer.stdout) == (1, True)
 
 
+@pytest.mark.long
 def test_old_version_comes_back_with_a_new_number_and_a_changed_file_is_shown() -> None:
     with rig() as cluster:
         web = cluster.service("web", attributes='autostart="0"')
@@ -140,6 +142,7 @@ def test_old_version_comes_back_with_a_new_number_and_a_changed_file_is_shown() 
         assert (differing.returncode, 'post_join_delay="4"' in differing.stdout) == (1, True)
 
 
+@pytest.mark.long
 def test_plan_knows_an_ocf_agent_that_no_configuration_has_named_before() -> None:
     with rig("vapp1") as cluster:
         cluster.start(cluster.conf())
@@ -149,6 +152,7 @@ def test_plan_knows_an_ocf_agent_that_no_configuration_has_named_before() -> Non
         assert "there is no agent" not in planned.stdout
 
 
+@pytest.mark.long
 def test_plan_promises_nothing_of_an_agent_to_which_ours_has_given_way(tmp_path: Path) -> None:
     agent = tmp_path / "nginx.sh"
     agent.write_text(OWN_NGINX)

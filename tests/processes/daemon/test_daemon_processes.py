@@ -45,6 +45,7 @@ def test_process_that_dies_is_restarted_without_waiting_for_a_check() -> None:
         kill_and_await_successor(made, node)
 
 
+@pytest.mark.long
 def test_program_that_a_script_has_started_is_restarted_without_waiting_for_a_check() -> None:
     with rig("vapp1") as made:
         made.start(made.conf(made.service("nap"), rm=NEVER))
@@ -55,6 +56,7 @@ def test_program_that_a_script_has_started_is_restarted_without_waiting_for_a_ch
         assert made.owner("nap") is node
 
 
+@pytest.mark.long
 def test_process_of_an_adopted_service_is_watched_too() -> None:
     with rig("vapp1") as made:
         made.start(made.conf(SLEEPER, rm=NEVER))
@@ -68,6 +70,7 @@ def test_process_of_an_adopted_service_is_watched_too() -> None:
         kill_and_await_successor(made, node)
 
 
+@pytest.mark.long
 def test_process_that_ends_while_its_service_is_changed_is_missed_afterwards() -> None:
     with rig("vapp1") as made:
         made.start(made.conf(SLEEPER, rm=NEVER))

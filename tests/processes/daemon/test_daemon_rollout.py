@@ -110,6 +110,7 @@ def test_failed_command_stops_it_until_an_operator_lets_it_go_on(cluster: Rig) -
     assert (updated(cluster), drained(cluster)) == (["vapp2", "vapp2", "vapp3"], [])
 
 
+@pytest.mark.long
 def test_it_goes_on_when_the_daemon_begins_anew_beside_the_command(cluster: Rig) -> None:
     _, vapp2, vapp3 = cluster.nodes
     (vapp2.root / "hold").touch()
@@ -122,6 +123,7 @@ def test_it_goes_on_when_the_daemon_begins_anew_beside_the_command(cluster: Rig)
     assert (updated(cluster), cluster.owner("web").name) == (["vapp2"], "vapp2")
 
 
+@pytest.mark.long
 def test_command_whose_end_nobody_has_seen_is_not_run_again_unasked(cluster: Rig) -> None:
     vapp1, vapp2, _ = cluster.nodes
     (vapp2.root / "hold").touch()
@@ -141,6 +143,7 @@ def test_command_whose_end_nobody_has_seen_is_not_run_again_unasked(cluster: Rig
     assert updated(cluster) == ["vapp2"]
 
 
+@pytest.mark.long
 def test_service_that_does_not_start_on_the_updated_node_stops_it(cluster: Rig) -> None:
     (cluster.nodes[1].root / "broken").touch()
     stopped = update(cluster)
@@ -149,6 +152,7 @@ def test_service_that_does_not_start_on_the_updated_node_stops_it(cluster: Rig) 
     assert (stopped.returncode, cluster.owner("web").name != "vapp2") == (1, True)
 
 
+@pytest.mark.long
 def test_node_whose_service_starts_nowhere_else_keeps_it_and_is_not_touched(cluster: Rig) -> None:
     vapp1, vapp2, vapp3 = cluster.nodes
     (vapp1.root / "broken").touch()
@@ -158,12 +162,14 @@ def test_node_whose_service_starts_nowhere_else_keeps_it_and_is_not_touched(clus
     assert (stopped.returncode, updated(cluster), cluster.owner("web")) == (1, [], vapp2)
 
 
+@pytest.mark.long
 def test_step_that_takes_too_long_stops_it(cluster: Rig) -> None:
     (cluster.nodes[2].root / "hold").touch()
     stopped = update(cluster, "--limit", "3", "--without", "vapp1,vapp2")
     assert (stopped.returncode, "vapp3: after 3 s, it" in stopped.stdout) == (1, True)
 
 
+@pytest.mark.long
 def test_service_that_would_be_down_or_is_frozen_refuses_it(cluster: Rig) -> None:
     vapp1 = cluster.nodes[0]
     vapp1.ask(OperateService(operation=Operation.ENABLE, service="service:pinned", target="vapp2"))
@@ -200,6 +206,7 @@ def test_wrong_call_is_told_what_is_wrong(three: Rig, words: tuple[str, ...], sa
     assert (refused.returncode, said in refused.stderr) == (1, True), refused.stderr
 
 
+@pytest.mark.long
 def test_command_that_is_too_long_or_not_there_is_named(cluster: Rig) -> None:
     vapp1 = cluster.nodes[0]
     assert "put the command into a script" in rollout(vapp1, "--", "echo", "x" * 40_000).stderr
@@ -207,6 +214,7 @@ def test_command_that_is_too_long_or_not_there_is_named(cluster: Rig) -> None:
     assert "vapp1: no-such-program: No such file or directory" in stopped.stdout
 
 
+@pytest.mark.long
 def test_no_second_node_goes_out_and_none_that_quorum_needs(cluster: Rig) -> None:
     vapp1, _, vapp3 = cluster.nodes
     vapp1.ask(DrainNode(nodename="vapp3", drained=True))

@@ -29,24 +29,19 @@ def operate(cluster: Rig, operation: Operation, target: str | None = None) -> Se
     return answer
 
 
-def test_service_runs_on_exactly_one_node() -> None:
-    with rig() as cluster:
-        cluster.start(cluster.conf(cluster.service("web")))
-        owner = cluster.owner("web")
-        assert (owner.runs("web"), cluster.other(owner).runs("web")) == (True, False)
-
-
 def test_service_is_stopped_here_and_started_there_when_an_operator_relocates_it() -> None:
     with rig() as cluster:
         cluster.start(cluster.conf(cluster.service("web")))
         owner = cluster.owner("web")
         other = cluster.other(owner)
+        assert (owner.runs("web"), other.runs("web")) == (True, False)
         outcome = operate(cluster, Operation.RELOCATE, other.name)
         assert (outcome.code, outcome.owner) == (Code.SUCCESS, other.name)
         assert (owner.runs("web"), other.runs("web")) == (False, True)
         eventually(lambda: "INFO Service service:web started\n" in other.log)
 
 
+@pytest.mark.long
 def test_service_is_disabled_and_enabled_as_the_operator_asks() -> None:
     with rig() as cluster:
         cluster.start(cluster.conf(cluster.service("web")))
@@ -58,6 +53,7 @@ def test_service_is_disabled_and_enabled_as_the_operator_asks() -> None:
         assert cluster.nodes[1].runs("web")
 
 
+@pytest.mark.long
 def test_operation_on_an_unknown_node_is_refused_with_the_names_to_choose_from() -> None:
     with rig() as cluster:
         cluster.start(cluster.conf(cluster.service("web")))
@@ -90,6 +86,7 @@ def test_start_that_fails_everywhere_is_stopped_and_told_with_the_agents_own_wor
         assert all(node.calls("web")[-1] == "stop" for node in cluster.nodes)
 
 
+@pytest.mark.long
 def test_start_that_hangs_is_given_up_when_the_operator_disables_the_service() -> None:
     with rig() as cluster:
         cluster.start(cluster.conf(cluster.service("web", HANG_ON_START)))
@@ -101,6 +98,7 @@ def test_start_that_hangs_is_given_up_when_the_operator_disables_the_service() -
         assert hung.calls("web")[-1] == "stop"
 
 
+@pytest.mark.long
 def test_operator_is_told_on_every_node_what_his_stop_has_killed() -> None:
     with rig() as cluster:
         stubborn = "/bin/sh -c 'trap &quot;&quot; TERM; echo $$ >self; while :; do sleep 1000; done'"
@@ -121,6 +119,7 @@ def test_operator_is_told_on_every_node_what_his_stop_has_killed() -> None:
             assert [line.subject for line in node.history() if line.event == "stop.warning"] == [WEB]
 
 
+@pytest.mark.long
 def test_agent_that_prints_megabytes_works_like_any_other() -> None:
     with rig() as cluster:
         cluster.start(cluster.conf(cluster.service("web", MEGABYTES)))
@@ -130,6 +129,7 @@ def test_agent_that_prints_megabytes_works_like_any_other() -> None:
         assert sum(file.stat().st_size for file in output.iterdir()) < 64_000_000
 
 
+@pytest.mark.long
 def test_script_that_does_not_exist_is_said_by_name_and_the_service_is_not_started() -> None:
     with rig() as cluster:
         missing = '<service name="web" autostart="0"><script name="web" file="/nonexistent/http"/></service>'
@@ -163,6 +163,7 @@ def test_agent_that_takes_longer_than_cluster_conf_allows_is_killed_with_all_its
         assert [is_alive(int(m.read_text())) for m in markers if m.exists()] in ([False], [False, False])
 
 
+@pytest.mark.long
 def test_frozen_service_is_not_checked() -> None:
     with rig() as cluster:
         action = '<action name="status" interval="1s"/>'

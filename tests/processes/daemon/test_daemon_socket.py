@@ -9,7 +9,7 @@ from contextlib import suppress
 from pathlib import Path
 
 import pytest
-from tests.processes.daemon.rig import Node, rig
+from tests.processes.daemon.rig import Node, Rig, rig
 from tests.support.waiting import eventually
 
 from standfast.ids import ServiceName
@@ -45,6 +45,14 @@ sys.stdout.write(connection.makefile().readline())
 """
 
 
+@pytest.fixture(scope="module")
+def shared():
+    """One node for the tests that change nothing."""
+    with rig("vapp1") as cluster:
+        cluster.start(cluster.conf())
+        yield cluster
+
+
 def exchange(node: Node, data: bytes) -> object:
     """Send these bytes and return the answer."""
     with node.connect() as connection, connection.makefile("rb") as lines:
@@ -74,27 +82,21 @@ def ask_as_nobody(node: Node, call: Call) -> object:
     return decode_answer(done.stdout)
 
 
-def test_any_user_may_look() -> None:
-    with rig("vapp1") as cluster:
-        cluster.start(cluster.conf())
-        assert isinstance(ask_as_nobody(cluster.nodes[0], GetStatus()), Status)
-        assert isinstance(ask_as_nobody(cluster.nodes[0], GetHistory()), History)
+def test_any_user_may_look(shared: Rig) -> None:
+    assert isinstance(ask_as_nobody(shared.nodes[0], GetStatus()), Status)
+    assert isinstance(ask_as_nobody(shared.nodes[0], GetHistory()), History)
 
 
-def test_ordinary_user_may_not_act() -> None:
-    with rig("vapp1") as cluster:
-        cluster.start(cluster.conf())
-        first = cluster.nodes[0]
-        operate = OperateService(operation=Operation.DISABLE, service=ServiceName("service:web"))
-        answers = [ask_as_nobody(first, call) for call in (operate, LeaveCluster())]
-        assert [isinstance(a, Failure) and a.code for a in answers] == ["permission-denied"] * 2
-        assert (
-            ask_as_nobody(first, SetAttribute(NodeAttribute("vapp1", "a", "1"))).code == "permission-denied"
-        )
-        assert ask_as_nobody(first, RunPacemakerCommand("attrd_updater", ("-na", "-v1"))).status == 4
-        assert ask_as_nobody(first, RunPacemakerCommand("attrd_updater", ("-na", "-Q"))).status == 105
-        assert first.daemon is not None
-        assert first.daemon.poll() is None
+def test_ordinary_user_may_not_act(shared: Rig) -> None:
+    first = shared.nodes[0]
+    operate = OperateService(operation=Operation.DISABLE, service=ServiceName("service:web"))
+    answers = [ask_as_nobody(first, call) for call in (operate, LeaveCluster())]
+    assert [isinstance(a, Failure) and a.code for a in answers] == ["permission-denied"] * 2
+    assert ask_as_nobody(first, SetAttribute(NodeAttribute("vapp1", "a", "1"))).code == "permission-denied"
+    assert ask_as_nobody(first, RunPacemakerCommand("attrd_updater", ("-na", "-v1"))).status == 4
+    assert ask_as_nobody(first, RunPacemakerCommand("attrd_updater", ("-na", "-Q"))).status == 105
+    assert first.daemon is not None
+    assert first.daemon.poll() is None
 
 
 @pytest.mark.parametrize(
@@ -124,14 +126,12 @@ def test_ordinary_user_may_not_act() -> None:
         "latin",
     ],
 )
-def test_line_that_is_no_call_gets_a_sentence_and_harms_nobody(line: bytes, code: str) -> None:
-    with rig("vapp1") as cluster:
-        cluster.start(cluster.conf())
-        first = cluster.nodes[0]
-        answer = exchange_or_hang_up(first, line)
-        assert isinstance(answer, Failure)
-        assert answer.code == code
-        assert isinstance(first.ask(GetStatus()), Status)
+def test_line_that_is_no_call_gets_a_sentence_and_harms_nobody(shared: Rig, line: bytes, code: str) -> None:
+    first = shared.nodes[0]
+    answer = exchange_or_hang_up(first, line)
+    assert isinstance(answer, Failure)
+    assert answer.code == code
+    assert isinstance(first.ask(GetStatus()), Status)
 
 
 def exchange_or_hang_up(node: Node, data: bytes) -> object:
@@ -142,26 +142,20 @@ def exchange_or_hang_up(node: Node, data: bytes) -> object:
         return decode_answer(lines.readline())
 
 
-def test_call_that_arrives_in_pieces_is_answered() -> None:
-    with rig("vapp1") as cluster:
-        cluster.start(cluster.conf())
-        line = encode_call(GetStatus())
-        with cluster.nodes[0].connect() as connection, connection.makefile("rb") as lines:
-            connection.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 1)
-            for byte in line:
-                connection.sendall(bytes([byte]))
-            assert isinstance(decode_answer(lines.readline()), Status)
+def test_call_that_arrives_in_pieces_is_answered(shared: Rig) -> None:
+    line = encode_call(GetStatus())
+    with shared.nodes[0].connect() as connection, connection.makefile("rb") as lines:
+        connection.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 1)
+        for byte in line:
+            connection.sendall(bytes([byte]))
+        assert isinstance(decode_answer(lines.readline()), Status)
 
 
-def test_several_calls_on_one_connection_are_answered_in_order() -> None:
-    with rig("vapp1") as cluster:
-        cluster.start(cluster.conf())
-        with cluster.nodes[0].connect() as connection, connection.makefile("rb") as lines:
-            connection.sendall(
-                encode_call(GetStatus()) + encode_call(GetHistory()) + encode_call(GetStatus())
-            )
-            kinds = [type(decode_answer(lines.readline())) for _ in range(3)]
-        assert kinds == [Status, History, Status]
+def test_several_calls_on_one_connection_are_answered_in_order(shared: Rig) -> None:
+    with shared.nodes[0].connect() as connection, connection.makefile("rb") as lines:
+        connection.sendall(encode_call(GetStatus()) + encode_call(GetHistory()) + encode_call(GetStatus()))
+        kinds = [type(decode_answer(lines.readline())) for _ in range(3)]
+    assert kinds == [Status, History, Status]
 
 
 def test_clients_that_never_read_or_never_speak_do_not_keep_others_waiting() -> None:

@@ -80,6 +80,7 @@ def test_rollouts_wait_and_other_commands_warn_while_a_node_is_needed(cluster: R
     assert (down.returncode, warning in down.stdout) == (0, True)
 
 
+@pytest.mark.long
 def test_drain_of_a_stopped_rollout_is_lifted_when_the_other_node_dies(cluster: Rig) -> None:
     vapp1, vapp2 = cluster.nodes
     assert run(vapp1, "rollout", "--", "false").returncode == 1
@@ -103,6 +104,7 @@ def test_drain_of_a_stopped_rollout_is_lifted_when_the_other_node_dies(cluster: 
     )
 
 
+@pytest.mark.long
 def test_last_node_to_stop_lists_the_decisions_that_will_be_forgotten() -> None:
     with rig("vapp1", "vapp2") as cluster:
         cluster.start(

@@ -29,6 +29,7 @@ def one_node(cluster: Rig) -> Node:
     return node
 
 
+@pytest.mark.long
 def test_missing_cluster_conf_is_named() -> None:
     with rig("vapp1") as cluster:
         node = cluster.nodes[0]
@@ -46,6 +47,7 @@ def test_all_findings_of_a_bad_cluster_conf_are_printed() -> None:
         assert said.count(": error: ") >= 2
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "text",
     ["", "<cluster", '<!DOCTYPE x [<!ENTITY a "b">]><cluster/>', "\0\1"],
@@ -58,6 +60,7 @@ def test_file_that_is_no_cluster_conf_is_refused(text: str) -> None:
         assert f"{node.conf}:1" in start_and_fail(node)
 
 
+@pytest.mark.long
 def test_emptied_cluster_conf_comes_back_by_the_command_that_is_named() -> None:
     with rig("vapp1") as cluster:
         cluster.start(cluster.conf().replace("<fencedevice ", '<fencedevice passwd="Zq7" '))
@@ -73,6 +76,7 @@ def test_emptied_cluster_conf_comes_back_by_the_command_that_is_named() -> None:
         assert node.conf.stat().st_mode & 0o777 == 0o640
 
 
+@pytest.mark.long
 def test_daemon_closes_its_copies_of_cluster_conf_that_a_backup_has_opened() -> None:
     with rig("vapp1") as cluster:
         node = cluster.nodes[0]
@@ -85,6 +89,7 @@ def test_daemon_closes_its_copies_of_cluster_conf_that_a_backup_has_opened() -> 
         assert [file.stat().st_mode & 0o777 for file in copies] == [0o640, 0o600]
 
 
+@pytest.mark.long
 def test_name_that_the_file_does_not_have_is_refused_with_those_that_it_has() -> None:
     with rig("vapp1", "vapp2") as cluster:
         node = one_node(cluster)
@@ -105,6 +110,7 @@ def test_second_daemon_on_a_node_is_refused_and_the_first_goes_on() -> None:
         node.daemon = first
 
 
+@pytest.mark.long
 def test_missing_sequencer_is_said_with_the_command_that_starts_it() -> None:
     with rig("vapp1") as cluster:
         node = one_node(cluster)
@@ -112,6 +118,7 @@ def test_missing_sequencer_is_said_with_the_command_that_starts_it() -> None:
         assert "python3 -m standfast.engine.local.sequencer /nonexistent/seq.sock" in said
 
 
+@pytest.mark.long
 def test_node_id_that_another_daemon_uses_is_refused() -> None:
     with rig("vapp1", "vapp2") as cluster:
         cluster.start(cluster.conf())
@@ -132,6 +139,7 @@ def test_cluster_starts_although_a_loss_of_power_has_emptied_all_epochs() -> Non
         assert cluster.owner("web").runs("web")
 
 
+@pytest.mark.long
 def test_folder_that_cannot_be_made_is_named() -> None:
     with rig("vapp1") as cluster:
         node = one_node(cluster)
@@ -140,6 +148,7 @@ def test_folder_that_cannot_be_made_is_named() -> None:
         assert f"standfastd: {node.run_dir}" in said
 
 
+@pytest.mark.long
 def test_socket_path_that_is_too_long_for_the_kernel_is_named() -> None:
     with rig("vapp1") as cluster:
         deep = Node(cluster, "d" * 120, 1)
@@ -148,6 +157,7 @@ def test_socket_path_that_is_too_long_for_the_kernel_is_named() -> None:
         assert "control.sock" in said
 
 
+@pytest.mark.long
 def test_options_that_do_not_belong_together_are_refused() -> None:
     with rig("vapp1") as cluster:
         node = one_node(cluster)
@@ -188,6 +198,7 @@ def test_daemon_goes_to_the_background_when_it_is_ready() -> None:
         assert Path(f"/proc/{pid}/stat").read_text().split()[5] == str(pid)
 
 
+@pytest.mark.long
 def test_daemon_that_cannot_start_in_the_background_says_so_in_the_foreground() -> None:
     with rig("vapp1") as cluster:
         node = cluster.nodes[0]
@@ -198,6 +209,7 @@ def test_daemon_that_cannot_start_in_the_background_says_so_in_the_foreground() 
         assert (done.returncode, "cannot read" in done.stderr) == (1, True)
 
 
+@pytest.mark.long
 def test_other_peoples_agents_are_found_in_the_folders_that_are_named() -> None:
     with rig("vapp1") as cluster:
         node = one_node(cluster)
@@ -243,6 +255,7 @@ esac
 """
 
 
+@pytest.mark.long
 def test_watchdog_of_the_settings_file_is_used_without_systemd() -> None:
     with rig("vapp1") as cluster:
         node = one_node(cluster)
@@ -251,6 +264,7 @@ def test_watchdog_of_the_settings_file_is_used_without_systemd() -> None:
         assert "/dev/null: not a watchdog device" in start_and_fail(node)
 
 
+@pytest.mark.long
 def test_node_without_the_sbd_daemon_neither_starts_with_fence_sbd_nor_accepts_it() -> None:
     with rig("vapp1") as cluster:
         node = one_node(cluster)

@@ -119,6 +119,7 @@ def test_archive_has_what_all_nodes_tell_and_no_password() -> None:
         assert b"operator.asked" in b"".join(data for name, data in found.items() if name.endswith(".ledger"))
 
 
+@pytest.mark.long
 def test_node_that_does_not_answer_is_named_on_the_screen_and_in_the_archive() -> None:
     with rig(*THREE, token_ms=TOKEN_MS) as cluster:
         cluster.start(cluster.conf(cluster.service("web")))
@@ -139,6 +140,7 @@ def test_node_that_does_not_answer_is_named_on_the_screen_and_in_the_archive() -
         three.thaw()
 
 
+@pytest.mark.long
 def test_without_a_daemon_and_without_quorum_this_node_is_told_of() -> None:
     with rig(*THREE, token_ms=TOKEN_MS) as cluster:
         cluster.power.answer = lambda _action, _name: (

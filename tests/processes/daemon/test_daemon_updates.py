@@ -74,6 +74,7 @@ def halfway(cluster: Rig) -> Iterator[Path]:
         second.thaw()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGKILL], ids=["Ctrl-C", "SIGKILL"])
 def test_update_whose_command_is_interrupted_goes_on(number: signal.Signals) -> None:
     with rig(token_ms=PATIENT_MS) as cluster:
@@ -127,6 +128,7 @@ def test_of_two_updates_at_once_one_wins_and_the_other_is_told() -> None:
         eventually(lambda: files(cluster) == [won, won])
 
 
+@pytest.mark.long
 def test_update_while_a_node_joins_reaches_it_too() -> None:
     with rig() as cluster:
         cluster.start(cluster.conf())
@@ -139,6 +141,7 @@ def test_update_while_a_node_joins_reaches_it_too() -> None:
         eventually(lambda: files(cluster) == [cluster.conf(version=2)] * 2)
 
 
+@pytest.mark.long
 def test_update_during_a_failover_and_the_failover_both_come_to_their_end() -> None:
     with rig() as cluster:
         web = cluster.service("web")
@@ -152,6 +155,7 @@ def test_update_during_a_failover_and_the_failover_both_come_to_their_end() -> N
         assert other.conf.read_text() == new
 
 
+@pytest.mark.long
 def test_update_without_quorum_is_refused_and_changes_nothing() -> None:
     with rig("vapp1", "vapp2", "vapp3", token_ms=TOKEN_MS) as cluster:
         cluster.start(cluster.conf())
@@ -165,6 +169,7 @@ def test_update_without_quorum_is_refused_and_changes_nothing() -> None:
         assert first.conf.read_text() == cluster.conf()
 
 
+@pytest.mark.long
 def test_nodes_that_share_one_folder_all_take_an_update() -> None:
     with rig() as cluster:
         first, second = cluster.nodes

@@ -67,6 +67,7 @@ def state_of(node: Node, name: str) -> NodeState | None:
     return None if seen is None else seen.membership.state
 
 
+@pytest.mark.long
 def test_expected_votes_rise_block_and_fall_also_without_quorum() -> None:
     with rig(*THREE) as cluster:
         cluster.start(cluster.conf())
@@ -100,6 +101,7 @@ def test_operator_vouches_for_absent_nodes_and_the_service_starts_after_fencing(
         assert fenced == ["vapp2", "vapp3"]
 
 
+@pytest.mark.long
 def test_joiner_learns_what_operators_changed_and_brings_its_own_expected_votes() -> None:
     with rig(*THREE) as cluster:
         cluster.start(cluster.conf())
@@ -118,6 +120,7 @@ def test_joiner_learns_what_operators_changed_and_brings_its_own_expected_votes(
         assert seen.membership.votes == 3
 
 
+@pytest.mark.long
 def test_votes_that_would_cost_the_quorum_are_refused_and_change_nothing() -> None:
     with rig(*THREE) as cluster:
         cluster.start(cluster.conf())
@@ -130,6 +133,7 @@ def test_votes_that_would_cost_the_quorum_are_refused_and_change_nothing() -> No
         counts((first, second), "3/2/2")
 
 
+@pytest.mark.long
 def test_next_configuration_takes_the_place_of_what_operators_changed() -> None:
     with rig(*THREE) as cluster:
         cluster.start(cluster.conf())
@@ -141,6 +145,7 @@ def test_next_configuration_takes_the_place_of_what_operators_changed() -> None:
         counts(cluster.nodes, "3/3/2")
 
 
+@pytest.mark.long
 def test_nodes_that_leave_for_good_take_their_votes_along_and_quorum_is_never_lost() -> None:
     with rig(*FIVE) as cluster:
         cluster.start(cluster.conf())
@@ -164,6 +169,7 @@ def test_nodes_that_leave_for_good_take_their_votes_along_and_quorum_is_never_lo
         counts((first, second, third), "5/3/3")
 
 
+@pytest.mark.long
 def test_crash_after_a_removal_blocks_the_one_that_is_left() -> None:
     with rig(*THREE) as cluster:
         cluster.start(cluster.conf())
@@ -174,6 +180,7 @@ def test_crash_after_a_removal_blocks_the_one_that_is_left() -> None:
         counts((first,), "2/1/2 blocked")
 
 
+@pytest.mark.long
 def test_leave_with_a_service_on_the_node_is_vetoed_and_names_who_objects() -> None:
     with rig() as cluster:
         cluster.start(cluster.conf(cluster.service("web")))
@@ -204,6 +211,7 @@ def test_killed_node_ends_with_its_services_and_is_fenced() -> None:
         assert refusal(asker.ask(KillNode(owner.name))) == "node-not-member"
 
 
+@pytest.mark.long
 def test_node_kills_itself_with_every_process_of_its_services_and_is_not_to_be_started_again() -> None:
     with rig() as cluster:
         cluster.start(cluster.conf(cluster.service("web")))
@@ -216,6 +224,7 @@ def test_node_kills_itself_with_every_process_of_its_services_and_is_not_to_be_s
         assert owner.calls("web").count("stop") == 1  # the one at the boot
 
 
+@pytest.mark.long
 def test_node_without_quorum_leaves_alone() -> None:
     with rig(*THREE) as cluster:
         first = cluster.nodes[0]

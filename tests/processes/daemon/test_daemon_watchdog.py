@@ -22,7 +22,7 @@ from standfast.node.daemon.exit_reason import ExitStatus
 from standfast.node.daemon.liveness import GRACE_TIMEOUTS
 from standfast.wire.control.daemon import DaemonReport, GetDaemon
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.timing]
 
 TIMEOUT_MS = 4_000
 PATIENT_MS = 8_000  # where daemons are to start within it, one after the other, on a loaded machine
@@ -119,6 +119,7 @@ def test_daemon_that_is_killed_or_hangs_costs_the_node(number: signal.Signals) -
             assert not is_alive(service)
 
 
+@pytest.mark.long
 def test_daemon_that_comes_back_takes_the_watchdog_over_with_its_services() -> None:
     with rig("vapp1") as cluster:
         node = cluster.nodes[0]
@@ -134,6 +135,7 @@ def test_daemon_that_comes_back_takes_the_watchdog_over_with_its_services() -> N
             eventually(lambda: not (node.run_dir / "disorder").exists())
 
 
+@pytest.mark.long
 def test_daemon_that_finds_a_damaged_note_of_its_deadline_leaves_the_node_to_the_watchdog() -> None:
     with rig("vapp1") as cluster:
         node = cluster.nodes[0]
@@ -147,6 +149,7 @@ def test_daemon_that_finds_a_damaged_note_of_its_deadline_leaves_the_node_to_the
             assert (hardware.openings, is_alive(service)) == (1, False)
 
 
+@pytest.mark.long
 def test_node_that_stops_its_services_when_quorum_is_lost_is_not_reset() -> None:
     with rig("vapp1", "vapp2", "vapp3") as cluster, watched(cluster, cluster.nodes[0]) as hardware:
         first = start_three(cluster, hardware, "")
@@ -157,6 +160,7 @@ def test_node_that_stops_its_services_when_quorum_is_lost_is_not_reset() -> None
         pettings_go_on(hardware)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("extra", [STUCK, HANGS], ids=["stop fails", "stop hangs"])
 def test_node_that_cannot_stop_its_services_when_quorum_is_lost_is_reset(extra: str) -> None:
     with rig("vapp1", "vapp2", "vapp3") as cluster, watched(cluster, cluster.nodes[0]) as hardware:
@@ -191,6 +195,7 @@ def test_service_of_a_node_without_a_fence_device_starts_elsewhere_only_after_it
         assert "agent fence_watchdog" in last.text
 
 
+@pytest.mark.long
 def test_daemon_that_dies_again_and_again_gets_no_more_time_than_one_that_lives() -> None:
     with rig("vapp1") as cluster:
         node = cluster.nodes[0]
@@ -216,6 +221,7 @@ def die_as_soon_as_it_pets(cluster: Rig, node: Node, hardware: Hardware) -> None
     daemon.wait()
 
 
+@pytest.mark.long
 def test_daemon_that_was_told_to_end_at_once_leaves_the_watchdog_counting() -> None:
     with rig("vapp1") as cluster:
         node = cluster.nodes[0]
@@ -228,6 +234,7 @@ def test_daemon_that_was_told_to_end_at_once_leaves_the_watchdog_counting() -> N
             assert "watchdog.left-counting" in node.log
 
 
+@pytest.mark.long
 def test_daemon_without_a_watchdog_says_so_once() -> None:
     with rig("vapp1") as cluster:
         cluster.start(cluster.conf())
@@ -237,6 +244,7 @@ def test_daemon_without_a_watchdog_says_so_once() -> None:
         assert (report.watchdog, report.watchdog_ms, report.is_petted) == ("", 0, False)
 
 
+@pytest.mark.long
 def test_daemon_reports_what_it_has_of_the_machine() -> None:
     with rig("vapp1") as cluster, watched(cluster, cluster.nodes[0], PATIENT_MS) as hardware:
         daemon = start_alone(cluster, hardware)
@@ -251,6 +259,7 @@ def test_daemon_reports_what_it_has_of_the_machine() -> None:
         )
 
 
+@pytest.mark.long
 def test_watchdog_that_cannot_be_used_is_refused_and_nothing_is_done() -> None:
     with rig("vapp1") as cluster:
         node = cluster.nodes[0]

@@ -47,6 +47,7 @@ def test_service_starts_only_where_all_of_it_can_be_loaded() -> None:
         assert cluster.owner("web").runs("web")
 
 
+@pytest.mark.long
 def test_running_service_goes_on_where_a_new_file_adds_what_cannot_be_loaded() -> None:
     with rig("vapp1", "vapp2") as cluster:
         script = f'<script name="web" file="{cluster.script("web")}"/>'
@@ -68,6 +69,7 @@ def install_sap(agents: Path) -> None:
     (agents / "sapdatabase").chmod(0o755)
 
 
+@pytest.mark.long
 def test_agent_that_was_installed_meanwhile_counts_for_a_new_file(tmp_path: Path) -> None:
     with rig("vapp1") as cluster:
         cluster.start(cluster.conf(), "--agents", str(tmp_path))
@@ -77,6 +79,7 @@ def test_agent_that_was_installed_meanwhile_counts_for_a_new_file(tmp_path: Path
         assert "SAPDatabase without SID" in "".join(refused.findings)
 
 
+@pytest.mark.long
 def test_node_with_an_agent_finds_the_error_that_the_proposing_one_cannot() -> None:
     with rig("vapp1", "vapp2") as cluster:
         agents = cluster.folder / "agents"

@@ -21,6 +21,7 @@ def test_pause_begins_after_five_failures_and_grows_to_half_a_minute() -> None:
     assert [compute_backoff_s(n) for n in (0, 5, 6, 7, 10, 11, 10**6)] == [0, 0, 1, 2, 16, 30, 30]
 
 
+@pytest.mark.long
 @pytest.mark.lab
 @pytest.mark.parametrize(("place", "what"), [("", "it"), ('__independent_subtree="1"', "a resource")])
 def test_pauses_between_restarts_grow_are_told_and_end_with_the_service(place: str, what: str) -> None:
@@ -43,6 +44,7 @@ def test_pauses_between_restarts_grow_are_told_and_end_with_the_service(place: s
         assert found.state == "disabled"
 
 
+@pytest.mark.long
 def test_status_names_the_script_that_is_restarted_because_it_knows_no_status() -> None:
     with rig("vapp1") as cluster:
         script = cluster.script("web", text='#!/bin/sh\ncase "$1" in start|stop) ;; *) exit 3 ;; esac\n')

@@ -67,6 +67,7 @@ def test_ban_survives_a_cold_start_and_expires(cluster):
     assert [run(node, "service clear web --json")["changed"] for _ in range(2)] == [True, False]
 
 
+@pytest.mark.long
 def test_restart_replaces_the_process_on_the_same_node(cluster):
     node = cluster.owner("web")
     other = cluster.other(node)
@@ -105,6 +106,7 @@ def test_cleanup_resets_failures_but_never_skips_a_failed_stop(cluster):
     assert f"is running on {node.name}" in run(node, "service cleanup web --wait")
 
 
+@pytest.mark.long
 def test_deleted_service_that_failed_to_stop_is_cleaned_up_and_created_again(cluster):
     node = cluster.owner("web")
     resource = f"--resource script file={cluster.folder / 'web.sh'}"
@@ -151,12 +153,14 @@ def test_operator_confirms_a_stop_that_cannot_succeed(cluster):
     assert f"count service:web as stopped on {node.name}" in run(other, "history")
 
 
+@pytest.mark.long
 def test_standby_with_wait_fails_if_a_service_stays_stopped(cluster):
     node = cluster.owner("web")
     run(node, f"node standby {node.name} --yes --wait")
     assert "service:web is stopped" in run(node, f"node standby {cluster.other(node).name} --yes --wait", 1)
 
 
+@pytest.mark.long
 def test_debug_start_needs_a_disabled_service(cluster):
     node = cluster.other(cluster.owner("web"))
     assert "disable it first" in run(node, "service debug-start web", 1)
@@ -171,6 +175,7 @@ def test_debug_start_needs_a_disabled_service(cluster):
     assert "cannot start today" in run(node, "service debug-start web", 1)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("no_color", "started"), [("", "\x1b[32mrunning"), ("1", "  running")])
 def test_watch_follows_a_daemon_restart(cluster, no_color, started):
     node = cluster.nodes[0]
@@ -200,6 +205,7 @@ def answer_on_terminal(node, command, answer):
         return done.returncode, screen.read(4096).decode()
 
 
+@pytest.mark.long
 def test_stopping_a_node_asks_on_a_terminal_only_if_it_costs_quorum():
     with rig("a", "b", "c") as cluster:
         cluster.start(cluster.conf(join_s=120))

@@ -10,7 +10,7 @@ import pytest
 from tests.console.browser import Browser, signed_in
 from tests.support.waiting import eventually
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.long]
 
 LAB = (sys.executable, "-m", "standfast.lab", "--dir")
 

@@ -61,6 +61,7 @@ def test_nodes_share_data_but_not_faults(tmp_path: Path, sector: int) -> None:
         assert b.read(sector, 5) == b"late\0"
 
 
+@pytest.mark.long
 def test_death_of_the_owner_releases_blocked_readers_and_the_device(tmp_path: Path) -> None:
     script = (
         "import sys; from standfast.lab.shared_disk import SharedDisk; disk = SharedDisk(sys.argv[1], ['a']);"
@@ -83,6 +84,7 @@ def test_death_of_the_owner_releases_blocked_readers_and_the_device(tmp_path: Pa
     eventually(lambda: (sysfs / "diskseq").read_text() != attachment)
 
 
+@pytest.mark.long
 def test_node_with_a_hung_disk_can_be_powered_off_and_its_write_is_lost(folder: Path) -> None:
     write, read = (
         ("dd", "of=/dev/shared2", "conv=fsync"),
@@ -111,6 +113,7 @@ def test_node_with_a_hung_disk_can_be_powered_off_and_its_write_is_lost(folder: 
             lab.set_disk_state("vapp1", DiskState.FAILED, 3)
 
 
+@pytest.mark.long
 def test_file_system_of_another_node_is_seen_despite_the_page_cache(disk: SharedDisk) -> None:
     assert read_signatures(disk.devices["b"]) == ()
     identity = str(uuid.uuid4())
@@ -118,6 +121,7 @@ def test_file_system_of_another_node_is_seen_despite_the_page_cache(disk: Shared
     assert read_signatures(disk.devices["b"]) == (Signature("ext4", 'a "b"', identity),)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("offset", "data", "text"),
     [
@@ -134,6 +138,7 @@ def test_disk_with_data_is_refused(disk: SharedDisk, offset: int, data: bytes, t
     require_suitable_disk(disk.devices["b"], min_size=SIZE, allowed=[SBD, QUORUM_DISK, UNKNOWN_DATA])
 
 
+@pytest.mark.long
 def test_unusable_disks_are_refused(disk: SharedDisk) -> None:
     def assert_refused(path: str, text: str, size: int = SIZE) -> None:
         with pytest.raises(DiskError, match=text):

@@ -40,6 +40,7 @@ def test_down_leaves_nothing(lab: Lab, folder: Path) -> None:
         lab.status()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT, signal.SIGKILL])
 @pytest.mark.parametrize("outer", [True, False], ids=["outer", "inner"])
 def test_a_supervisor_that_gets_a_signal_takes_everything_with_it(
@@ -65,6 +66,7 @@ def test_a_lab_dies_with_the_program_that_owns_it(folder: Path, isolated: bool) 
     eventually(lambda: nothing_is_left(folder))
 
 
+@pytest.mark.long
 def test_ctrl_c_while_a_lab_starts_removes_it(folder: Path) -> None:
     starter = subprocess.Popen(
         (*LAB, "up", "--dir", str(folder), "--nodes", "16"),
@@ -81,6 +83,7 @@ def test_ctrl_c_while_a_lab_starts_removes_it(folder: Path) -> None:
     assert nothing_is_left(folder)
 
 
+@pytest.mark.long
 def test_sixteen_nodes_come_up(folder: Path, isolated: bool) -> None:
     with Lab.up(wanted(folder, isolated=isolated, nodes=16)) as lab:
         assert lab.node("vapp16").run(["true"]).returncode == 0
@@ -88,12 +91,14 @@ def test_sixteen_nodes_come_up(folder: Path, isolated: bool) -> None:
     assert nothing_is_left(folder)
 
 
+@pytest.mark.long
 def test_a_second_lab_in_the_same_folder_is_refused(lab: Lab, folder: Path) -> None:
     with pytest.raises(StandfastError, match=f"a lab is already running in {folder}"):
         Lab.up(wanted(folder, isolated=False))
     assert lab.status().machines[0].name == "core"
 
 
+@pytest.mark.long
 def test_what_a_dead_lab_left_is_cleared_away_by_the_next(folder: Path) -> None:
     place = LabPaths(directory=folder)
     place.logs.mkdir(parents=True)
@@ -117,6 +122,7 @@ def test_a_folder_whose_path_is_too_long_for_sockets_is_a_sentence(folder: Path)
         Lab.up(wanted(folder / ("x" * 100), isolated=False))
 
 
+@pytest.mark.long
 def test_a_sequencer_that_does_not_start_is_a_sentence(folder: Path) -> None:
     plan = structs.replace(wanted(folder, isolated=False), sequencer=("false",))
     with pytest.raises(StandfastError, match="the sequencer is not accepting connections"):
@@ -124,6 +130,7 @@ def test_a_sequencer_that_does_not_start_is_a_sentence(folder: Path) -> None:
     assert nothing_is_left(folder)
 
 
+@pytest.mark.long
 def test_the_command_line_says_what_is_wrong_in_one_sentence(folder: Path) -> None:
     nothing = f"standfast lab: no lab is running in {folder}; start one with: standfast lab up\n"
     assert (run_lab(folder, "status").returncode, run_lab(folder, "status").stderr) == (1, nothing)
@@ -140,6 +147,7 @@ def test_the_command_line_says_what_is_wrong_in_one_sentence(folder: Path) -> No
     )
 
 
+@pytest.mark.long
 def test_the_command_line_runs_a_lab(folder: Path) -> None:
     up = run_lab(folder, "up", "--no-daemons", "--no-namespaces")
     assert (up.returncode, up.stdout.splitlines()[-1]) == (
@@ -162,6 +170,7 @@ def test_the_command_line_runs_a_lab(folder: Path) -> None:
 FORBID = 'echo 0 >/proc/sys/user/max_user_namespaces && exec setpriv --bounding-set=-sys_admin --inh-caps=-all "$@"'
 
 
+@pytest.mark.long
 def test_where_namespaces_are_forbidden_the_lab_says_so_and_uses_the_loopback(
     folder: Path, namespaces_allowed: bool
 ) -> None:

@@ -30,12 +30,14 @@ def test_a_node_fences_another(lab: Lab) -> None:
     eventually(lambda: lab.node("vapp1").run(["true"]).returncode == 0)
 
 
+@pytest.mark.long
 def test_a_frozen_node_is_fenced_like_any_other(lab: Lab) -> None:
     lab.freeze("vapp1")
     assert fence(lab, "vapp2", "vapp1", "off")[0] == 0
     assert power_of(lab, "vapp1") == "off"
 
 
+@pytest.mark.long
 def test_two_nodes_that_fence_each_other_do_not_both_die(lab: Lab) -> None:
     labs = [Lab(lab.place.directory), Lab(lab.place.directory)]
 
@@ -57,6 +59,7 @@ def test_two_nodes_that_fence_each_other_do_not_both_die(lab: Lab) -> None:
     assert sorted(power_of(lab, name) for name in ("vapp1", "vapp2")) == ["off", "on"]
 
 
+@pytest.mark.long
 def test_the_engine_knows_which_machines_are_on_and_which_are_cut_off(lab: Lab) -> None:
     def machines() -> list[tuple[int, ...]]:
         return [tuple(part.hosts) for part in link_faults.query_partitions(str(lab.place.sequencer_socket))]

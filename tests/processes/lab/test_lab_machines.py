@@ -10,7 +10,9 @@ from pathlib import Path
 
 import pytest
 from msgspec.structs import replace
+from tests.corosync.machines import short_folder
 from tests.processes.lab.conftest import MARKER, inner_supervisor, parent_of, processes_with, state_of, wanted
+from tests.support.lab_logs import report_lab_logs
 from tests.support.waiting import eventually
 
 from standfast.errors import StandfastError
@@ -27,6 +29,18 @@ from standfast.lab.remote_command import CommandStartError, MachineLostError
 pytestmark = pytest.mark.lab
 
 
+@pytest.fixture(scope="module", params=["namespaces", "loopback"])
+def shared(request):
+    """A lab of each kind for the tests that only run a command."""
+    isolated = request.param == "namespaces" and request.getfixturevalue("namespaces_allowed")
+    with (
+        short_folder() as directory,
+        Lab.up(LabOptions(directory=directory, nodes=2, isolated=isolated, daemon=())) as lab,
+        report_lab_logs(directory),
+    ):
+        yield lab
+
+
 def machine(lab: Lab, name: str) -> MachineStatus:
     return next(machine for machine in lab.status().machines if machine.name == name)
 
@@ -35,16 +49,17 @@ def boot_id(lab: Lab, name: str) -> str:
     return lab.node(name).run(["sh", "-c", "echo $STANDFAST_BOOT_ID"]).stdout.strip()
 
 
-def test_a_command_has_its_input_output_and_exit_code(lab: Lab) -> None:
-    done = lab.node("vapp1").run(["sh", "-c", "cat; echo sorry >&2; exit 7"], text="a\nb\n")
+def test_a_command_has_its_input_output_and_exit_code(shared: Lab) -> None:
+    done = shared.node("vapp1").run(["sh", "-c", "cat; echo sorry >&2; exit 7"], text="a\nb\n")
     assert (done.stdout, done.stderr, done.returncode) == ("a\nb\n", "sorry\n", 7)
 
 
-def test_much_output_arrives_whole(lab: Lab) -> None:
-    done = lab.node("vapp2").run(["head", "-c", "3000000", "/dev/zero"])
+def test_much_output_arrives_whole(shared: Lab) -> None:
+    done = shared.node("vapp2").run(["head", "-c", "3000000", "/dev/zero"])
     assert len(done.stdout) == 3_000_000
 
 
+@pytest.mark.long
 def test_cluster_conf_of_a_thousand_services_is_on_each_node(folder: Path) -> None:
     services = "".join(f'<service name="{"s" * 50}{n}"/>{" " * 200}\n' for n in range(1000))
     plain = default_cluster_conf(
@@ -56,38 +71,39 @@ def test_cluster_conf_of_a_thousand_services_is_on_each_node(folder: Path) -> No
         assert lab.place.cluster_conf("vapp2").read_text() == config.read_text()
 
 
-def test_a_command_s_death_by_signal_is_a_negative_status(lab: Lab) -> None:
-    assert lab.node("vapp1").run(["sh", "-c", "kill -TERM $$"]).returncode == -signal.SIGTERM
+def test_a_command_s_death_by_signal_is_a_negative_status(shared: Lab) -> None:
+    assert shared.node("vapp1").run(["sh", "-c", "kill -TERM $$"]).returncode == -signal.SIGTERM
 
 
-def test_commands_of_the_suite_are_in_the_path(lab: Lab) -> None:
-    assert lab.node("vapp1").run(["fence_lab", "-o", "metadata"]).returncode == 0
+def test_commands_of_the_suite_are_in_the_path(shared: Lab) -> None:
+    assert shared.node("vapp1").run(["fence_lab", "-o", "metadata"]).returncode == 0
 
 
-def test_a_command_that_does_not_exist_is_a_sentence(lab: Lab) -> None:
+def test_a_command_that_does_not_exist_is_a_sentence(shared: Lab) -> None:
     with pytest.raises(CommandStartError, match="vapp1: nonesuch: command not found") as failure:
-        lab.node("vapp1").run(["nonesuch"])
+        shared.node("vapp1").run(["nonesuch"])
     assert failure.value.status == 127
 
 
-def test_a_machine_that_does_not_exist_is_a_sentence(lab: Lab) -> None:
+def test_a_machine_that_does_not_exist_is_a_sentence(shared: Lab) -> None:
     with pytest.raises(StandfastError, match='unknown machine "vapp9"; choose one of core, vapp1, vapp2'):
-        lab.node("vapp9").run(["true"])
+        shared.node("vapp9").run(["true"])
     with pytest.raises(StandfastError, match='"core" is the client machine, not a cluster node'):
-        lab.kill("core")
+        shared.kill("core")
 
 
-def test_a_command_line_without_end_is_refused(lab: Lab) -> None:
+def test_a_command_line_without_end_is_refused(shared: Lab) -> None:
     with pytest.raises(StandfastError, match="put it into a script"):
-        lab.node("vapp1").run(["true", "x" * 300_000])
+        shared.node("vapp1").run(["true", "x" * 300_000])
 
 
-def test_a_command_that_takes_too_long_is_ended(lab: Lab) -> None:
+def test_a_command_that_takes_too_long_is_ended(shared: Lab) -> None:
     with pytest.raises(subprocess.TimeoutExpired):
-        lab.node("vapp1").run(["sleep", f"{MARKER}1"], timeout_s=0.2)
+        shared.node("vapp1").run(["sleep", f"{MARKER}1"], timeout_s=0.2)
     eventually(lambda: not processes_with(f"{MARKER}1"))
 
 
+@pytest.mark.long
 def test_two_labs_live_side_by_side(lab: Lab, folder: Path) -> None:
     second = folder.parent / "second"
     with Lab.up(LabOptions(directory=second, nodes=1, isolated=lab.layout().isolated, daemon=())) as other:
@@ -114,12 +130,14 @@ def test_a_killed_node_leaves_no_process_behind(lab: Lab) -> None:
         node.run(["true"])
 
 
+@pytest.mark.long
 def test_killing_a_dead_node_changes_nothing(lab: Lab) -> None:
     lab.kill("vapp1")
     lab.kill("vapp1")
     assert machine(lab, "vapp1").power is PowerState.OFF
 
 
+@pytest.mark.long
 def test_a_command_whose_machine_dies_says_so(lab: Lab) -> None:
     ended: list[BaseException] = []
 
@@ -155,6 +173,7 @@ def test_a_node_that_is_switched_on_is_a_new_boot_with_its_old_disk(lab: Lab) ->
     assert machine(lab, "vapp1").daemon_pid is not None
 
 
+@pytest.mark.long
 def test_machines_whose_first_processes_die_are_off_and_leave_nothing(lab: Lab) -> None:
     supervisor = inner_supervisor(lab)
     for pid in processes_with("standfast.lab.machine_init"):
@@ -185,6 +204,7 @@ def test_a_frozen_node_stands_still_and_goes_on_where_it_stood(lab: Lab, tmp_pat
     assert lab.node("vapp1").run(["true"]).returncode == 0
 
 
+@pytest.mark.long
 def test_a_node_freezes_while_a_program_is_being_started(lab: Lab, tmp_path: Path) -> None:
     tmp_path.chmod(0o777)
     gate, passed = tmp_path / "gate", tmp_path / "passed"
@@ -208,6 +228,7 @@ open({str(passed)!r}, "w").close()
         eventually(passed.exists)
 
 
+@pytest.mark.long
 def test_a_frozen_node_can_be_killed(lab: Lab) -> None:
     lab.freeze("vapp1")
     lab.kill("vapp1")
@@ -215,6 +236,7 @@ def test_a_frozen_node_can_be_killed(lab: Lab) -> None:
     assert lab.node("vapp1").run(["true"]).returncode == 0
 
 
+@pytest.mark.long
 def test_a_daemon_can_die_and_be_started_alone(lab: Lab) -> None:
     before = boot_id(lab, "vapp1")
     for action in (DaemonAction.KILL, DaemonAction.STOP):
@@ -229,6 +251,7 @@ def test_a_daemon_can_die_and_be_started_alone(lab: Lab) -> None:
     assert boot_id(lab, "vapp1") == before
 
 
+@pytest.mark.long
 def test_what_daemons_say_is_in_the_logs_with_the_node_s_name(folder: Path, isolated: bool) -> None:
     daemon = ("sh", "-c", "echo begun; printf unfinished >&2")
     with Lab.up(LabOptions(directory=folder, isolated=isolated, daemon=daemon)) as lab:
@@ -238,6 +261,7 @@ def test_what_daemons_say_is_in_the_logs_with_the_node_s_name(folder: Path, isol
         eventually(lambda: "vapp1  begun\n" in lab.place.log("all").read_text())
 
 
+@pytest.mark.long
 def test_the_web_server_follows_the_rules_of_init_scripts(loopback_web_port, lab: Lab) -> None:
     node, script = lab.node("vapp1"), lab.httpd_init_script
 
@@ -261,6 +285,7 @@ def test_the_web_server_follows_the_rules_of_init_scripts(loopback_web_port, lab
     ]
 
 
+@pytest.mark.long
 def test_the_web_server_answers_with_the_node_s_name_as_soon_as_it_is_started(
     loopback_web_port, lab: Lab
 ) -> None:
@@ -269,6 +294,7 @@ def test_the_web_server_answers_with_the_node_s_name_as_soon_as_it_is_started(
     assert fetch(lab, f"http://{address}:{lab.network.web_port}/") == "Hello from vapp1\n"
 
 
+@pytest.mark.long
 def test_the_web_server_that_was_killed_is_dead_to_its_script(loopback_web_port, lab: Lab) -> None:
     node = lab.node("vapp1")
     node.run([lab.httpd_init_script, "start"], check=True)
@@ -277,6 +303,7 @@ def test_the_web_server_that_was_killed_is_dead_to_its_script(loopback_web_port,
     assert node.run([lab.httpd_init_script, "start"]).returncode == 0
 
 
+@pytest.mark.long
 def test_the_web_server_serves_its_folder_and_nothing_else(loopback_web_port, lab: Lab) -> None:
     lab.node("vapp1").run([lab.httpd_init_script, "start"], check=True)
     (lab.place.get_machine_root("vapp1") / "var/www/html/page.txt").write_text("a page\n")
@@ -300,10 +327,10 @@ def fetch(lab: Lab, url: str) -> str:
     return done.stdout
 
 
-def test_a_terminal_is_the_command_s_controlling_terminal(lab: Lab) -> None:
+def test_a_terminal_is_the_command_s_controlling_terminal(shared: Lab) -> None:
     near, far = os.openpty()
     try:
-        remote = lab.node("vapp1").start(
+        remote = shared.node("vapp1").start(
             ["sh", "-c", "tty >/dev/tty; exec sleep 100"], stdin=far, stdout=far, stderr=far, terminal=True
         )
         assert os.read(near, 1000).startswith(b"/dev/pts/")

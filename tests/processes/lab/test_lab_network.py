@@ -38,6 +38,7 @@ def is_cut_off(lab: Lab, one: str, address: str) -> bool:
     return not reaches(lab, one, address, within_s=0.3)
 
 
+@pytest.mark.long
 def test_every_machine_reaches_every_other_by_both_protocols(network_lab: Lab) -> None:
     addresses = ("10.1.4.1", "10.1.4.201", "10.1.4.202", "10.1.4.203", "fd00:10:1:4::1", "fd00:10:1:4::203")
     names = ("core", "vapp1", "vapp2", "vapp3")
@@ -46,6 +47,7 @@ def test_every_machine_reaches_every_other_by_both_protocols(network_lab: Lab) -
     ] == []
 
 
+@pytest.mark.long
 def test_a_node_looks_like_a_machine_of_its_own(network_lab: Lab) -> None:
     node = network_lab.node("vapp2")
     assert node.run(["hostname"]).stdout == "vapp2\n"
@@ -62,10 +64,12 @@ def test_a_node_looks_like_a_machine_of_its_own(network_lab: Lab) -> None:
     assert shown != network_lab.node("vapp1").run(["cat", "/proc/sys/kernel/random/boot_id"]).stdout
 
 
+@pytest.mark.long
 def test_the_host_s_other_files_are_there(network_lab: Lab) -> None:
     assert network_lab.node("vapp1").run(["cat", "/etc/passwd"]).stdout == open("/etc/passwd").read()  # noqa: PTH123, SIM115
 
 
+@pytest.mark.long
 def test_a_cut_parts_two_nodes_and_no_others(network_lab: Lab) -> None:
     network_lab.cut("vapp1", "vapp2")
     assert is_cut_off(network_lab, "vapp1", "10.1.4.202")
@@ -83,6 +87,7 @@ def test_a_cut_parts_two_nodes_and_no_others(network_lab: Lab) -> None:
     assert network_lab.status().cuts == ()
 
 
+@pytest.mark.long
 def test_a_cut_is_mended_whichever_node_is_named_first(network_lab: Lab) -> None:
     network_lab.cut("vapp3", "vapp1")
     assert is_cut_off(network_lab, "vapp1", "10.1.4.203")
@@ -90,6 +95,7 @@ def test_a_cut_is_mended_whichever_node_is_named_first(network_lab: Lab) -> None
     assert reaches(network_lab, "vapp1", "10.1.4.203")
 
 
+@pytest.mark.long
 def test_a_cut_outlives_a_reboot(network_lab: Lab) -> None:
     network_lab.cut("vapp1", "vapp2")
     network_lab.kill("vapp1")
@@ -98,6 +104,7 @@ def test_a_cut_outlives_a_reboot(network_lab: Lab) -> None:
     assert reaches(network_lab, "vapp1", "10.1.4.1")
 
 
+@pytest.mark.long
 def test_a_dead_node_answers_nothing(network_lab: Lab) -> None:
     assert reaches(network_lab, "core", "10.1.4.201")
     network_lab.kill("vapp1")
@@ -138,6 +145,7 @@ def test_an_address_on_two_nodes_at_once_does_not_go_unseen(network_lab: Lab) ->
     )
 
 
+@pytest.mark.long
 def test_moves_back_and_forth_are_heard_in_their_order(network_lab: Lab) -> None:
     rounds = 20
     for _ in range(rounds):
@@ -148,6 +156,7 @@ def test_moves_back_and_forth_are_heard_in_their_order(network_lab: Lab) -> None
     assert check_single_owner(network_lab.address_events(), "10.1.4.150").verdict is Verdict.KEPT
 
 
+@pytest.mark.long
 def test_a_claim_on_a_loopback_address_is_heard_like_an_address(loopback_lab: Lab) -> None:
     claim = "$STANDFAST_PREFIX/run/standfast/addresses/127.1.4.150"
     loopback_lab.node("vapp1").run(["sh", "-c", f"touch {claim}"], check=True)
@@ -157,6 +166,7 @@ def test_a_claim_on_a_loopback_address_is_heard_like_an_address(loopback_lab: La
     assert check_single_owner(loopback_lab.address_events(), "127.1.4.150").verdict is Verdict.KEPT
 
 
+@pytest.mark.long
 def test_on_loopback_two_nodes_cannot_serve_the_address_at_once(loopback_web_port, loopback_lab: Lab) -> None:
     assert loopback_lab.node("vapp1").run([loopback_lab.httpd_init_script, "start"]).returncode == 0
     refused = loopback_lab.node("vapp2").run([loopback_lab.httpd_init_script, "start"])

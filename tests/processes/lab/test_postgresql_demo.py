@@ -4,9 +4,10 @@ import re
 import subprocess
 from pathlib import Path
 
+import pytest
 from tests.processes.agents.ocf_cluster import MARKS
 
-pytestmark = MARKS
+pytestmark = [*MARKS, pytest.mark.long]
 
 
 def test_demo_loses_no_row_in_a_switchover_and_a_failover() -> None:

@@ -57,6 +57,7 @@ def test_greeting_and_refusals_are_those_of_old_to_the_byte() -> None:
             assert client.hear() == ""
 
 
+@pytest.mark.long
 def test_each_success_code_is_that_of_old_to_the_byte() -> None:
     with rig("vapp1") as cluster, old_agent(node := cluster.nodes[0]) as agent:
         node.conf.write_text(cluster.conf())
@@ -87,6 +88,7 @@ def test_each_success_code_is_that_of_old_to_the_byte() -> None:
             assert told(client.ask_text("process_batch", NOTHING)) == known.format(6)
 
 
+@pytest.mark.long
 def test_fourth_wrong_code_closes_and_the_right_one_is_remembered_until_it_is_taken_back() -> None:
     with rig("vapp1") as cluster, old_agent(cluster.nodes[0], "--hide-cluster") as agent:
         cluster.nodes[0].conf.write_text(cluster.conf())
@@ -119,6 +121,7 @@ def ended(client: OldClient, number: str) -> ET.Element:
     return eventually(look, what=f"the end of batch {number}")[0]
 
 
+@pytest.mark.long
 def test_batch_whose_second_module_fails() -> None:
     with rig("vapp1") as cluster, old_agent(cluster.nodes[0]) as agent, agent.paired() as client:
         agent.has_program("systemd-detect-virt", "echo kvm")
@@ -155,6 +158,7 @@ def begin(agent: OldAgent, *modules: str) -> str:
 CMAN = variable("services", "list_xml", "", '<service name="cman"/>')
 
 
+@pytest.mark.long
 def test_batch_goes_on_after_the_agent_was_killed() -> None:
     with rig("vapp1") as cluster, old_agent(cluster.nodes[0]) as agent:
         gate = cluster.nodes[0].root / "gate"
@@ -172,6 +176,7 @@ def test_batch_goes_on_after_the_agent_was_killed() -> None:
         assert changes == ["systemctl disable standfastd.service", "systemctl enable standfastd.service"]
 
 
+@pytest.mark.long
 def test_batch_goes_on_after_the_reboot_that_it_asked_for() -> None:
     with rig("vapp1") as cluster, old_agent(cluster.nodes[0]) as agent:
         agent.has_program("systemctl", f'[ "$1" != reboot ] || kill -9 {agent.pid}')
@@ -234,6 +239,7 @@ def by_snmp(ask: Callable[..., str]) -> View:
     return View("rhcClusterQuorate.0 = 1" in walk, nodes, services)
 
 
+@pytest.mark.long
 def test_status_agrees_with_clustat_whatever_happens() -> None:
     with (
         rig("vapp1", "vapp2", "vapp3") as cluster,
@@ -325,6 +331,7 @@ def test_services_and_nodes_are_operated_as_ccs_and_luci_do() -> None:
             assert said.get("value") == 'x&"$(y): no such cluster service'
 
 
+@pytest.mark.long
 def test_nodes_that_are_stopped_at_once_hand_no_service_over() -> None:
     with rig() as cluster, old_agent(cluster.nodes[0]) as one, old_agent(cluster.nodes[1]) as two:
         gate = cluster.folder / "gate"

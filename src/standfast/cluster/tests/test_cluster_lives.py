@@ -16,7 +16,10 @@ from standfast.cluster.tests.story_world import state_of
 from standfast.ids import NodeId
 from standfast.services.state.record import ServiceState
 
-pytestmark = pytest.mark.timeout(600)  # thousands of steps, on a machine that may be busy
+pytestmark = [
+    pytest.mark.timeout(600),
+    pytest.mark.computing,
+]  # thousands of steps, on a machine that may be busy
 
 THREE = """
 nodes 1 2 3

@@ -87,6 +87,7 @@ def states(story: ClusterStory) -> set[ServiceState]:
     return {record.state for record in known if record is not None}
 
 
+@pytest.mark.computing
 @pytest.mark.parametrize("request_", REQUESTS)
 @pytest.mark.parametrize("role", ROLES)
 @settings(max_examples=12)

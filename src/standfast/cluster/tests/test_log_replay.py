@@ -19,6 +19,7 @@ from standfast.wire.reason_encoding import encode_reason
 pytestmark = [
     pytest.mark.timeout(400),  # thousands of steps, on a machine that may be busy
     pytest.mark.xdist_group("log_replay"),  # the stories are told once
+    pytest.mark.computing,
 ]
 SPOILT = "diverged"  # their daemons hold what no log made
 

@@ -6,6 +6,8 @@ from standfast.cluster.explanation.state_change_text import NEW_SERVICES_LOGGED_
 from standfast.cluster.reconcile import INITIALIZE_BATCH_SIZE
 from standfast.cluster.tests.cluster_story import ClusterStory
 
+pytestmark = pytest.mark.computing
+
 STARTED = "service.started mail"
 
 

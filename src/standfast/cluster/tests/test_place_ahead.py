@@ -2,6 +2,7 @@
 
 from random import Random
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec.structs import replace
@@ -22,6 +23,8 @@ from standfast.services.scheduler.placement import PlacementContext, Score
 from standfast.services.scheduler.scheduler_context import SchedulerContext
 from standfast.services.state.proposal import Start
 from standfast.services.state.record import ServiceRecord
+
+pytestmark = pytest.mark.computing
 
 NODES = tuple(NodeId(n) for n in (1, 2, 3))
 NAMES = {n: f"node{n}" for n in NODES}

@@ -11,6 +11,8 @@ from standfast.services.scheduler.coordinator_decisions import decide_next_step
 from standfast.services.scheduler.placement import rank_candidate_nodes
 from standfast.services.state.record import ServiceState
 
+pytestmark = pytest.mark.computing
+
 
 class Comparison:
     """A real cluster, whose agents finish in random order, and its twin."""

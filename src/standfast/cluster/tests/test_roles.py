@@ -608,6 +608,7 @@ def _disturb(db, random):
         db.run(random.choice([*faults, *(f"{request} by={node}" for request in requests)]))
 
 
+@pytest.mark.computing
 @pytest.mark.parametrize("seed", range(12))
 def test_clone_recovers_from_random_events(seed):
     db, random = Database(10, 5, 1, primaries=1 + seed % 2), Random(seed)

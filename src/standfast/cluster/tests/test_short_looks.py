@@ -11,7 +11,10 @@ from standfast.cluster.tests.story_machine import Machine
 from standfast.cluster.tests.test_cluster_lives import THREE, Life, ended_well, lives
 from standfast.services.scheduler import coordinator_decisions
 
-pytestmark = pytest.mark.timeout(600)  # thousands of steps, on a machine that may be busy
+pytestmark = [
+    pytest.mark.timeout(600),
+    pytest.mark.computing,
+]  # thousands of steps, on a machine that may be busy
 
 CHAIN = THREE.replace("autostart=0", "").replace(
     "service web", "service web depend=mail\nservice zip depend=web"

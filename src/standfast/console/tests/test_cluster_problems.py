@@ -1,5 +1,6 @@
 """What the console says of a cluster follows from what its nodes report, whatever that is."""
 
+import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from msgspec.structs import replace
@@ -147,6 +148,7 @@ def test_metrics_have_names_of_any_kind() -> None:
     assert 'standfast_cluster_problems{cluster="votus",severity="down"} 1\n' in text
 
 
+@pytest.mark.computing
 @settings(max_examples=60, suppress_health_check=list(HealthCheck))
 @given(st.lists(st.tuples(st.from_type(Status) | st.none(), st.integers(), st.text()), max_size=4))
 def test_any_report_is_shown(said: list[tuple[Status | None, int, str]]) -> None:

@@ -27,6 +27,8 @@ from standfast.wire.ledger import DAY_MS, encode_line, make_log_file_name
 from standfast.wire.management.ricci import Daemon, NodeReport
 from standfast.wire.paths import paths_under
 
+pytestmark = pytest.mark.system
+
 SERVICES = service("service:db"), service("service:web", "stopped", None)
 LINKS = Monitoring(
     links=(

@@ -154,6 +154,7 @@ def test_agent_is_told_its_time_and_its_place_as_pacemaker_tells_them(tmp_path: 
     with_lamp(tmp_path, work, '<action name="stop" timeout="5m"/>')
 
 
+@pytest.mark.system
 @pytest.mark.skipif(not LUN.is_file(), reason="resource-agents is not installed")
 def test_two_disks_that_an_agent_serves_have_two_identities() -> None:
     """The agent itself says which identity a disk has that is given none: the first characters of its instance."""

@@ -18,6 +18,8 @@ from standfast.node.files.node_paths import build_node_paths, create_node_direct
 from standfast.node.services.trees import TreeStore
 from standfast.resources.resource import ResourceKey, ResourceNode
 
+pytestmark = pytest.mark.system
+
 WAIT_S_MAX = 60.0
 CONF = '<cluster name="c" config_version="1"><clusternodes><clusternode name="a" nodeid="1"/></clusternodes></cluster>'
 WEB = ResourceNode(key=ResourceKey("service:web"), type="service", name="web")

@@ -21,6 +21,8 @@ from standfast.node.watchdog import (
     list_defects,
 )
 
+pytestmark = pytest.mark.system
+
 HEADER = Path("/usr/include/linux/watchdog.h")
 
 

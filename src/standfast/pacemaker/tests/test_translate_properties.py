@@ -4,6 +4,7 @@ import re
 from contextlib import suppress
 from pathlib import Path
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -14,6 +15,8 @@ from standfast.pacemaker.cib import PacemakerInputError
 from standfast.pacemaker.findings import Verdict
 from standfast.pacemaker.report import render_report
 from standfast.pacemaker.tests.cib_text import build_cib, clone, group, import_text, primitive
+
+pytestmark = pytest.mark.computing
 
 DATABASE = (Path(__file__).with_name("clusters") / "database.xml").read_text()
 VALUES = [match.span(1) for match in re.finditer(r'="([^"]*)"', DATABASE)]

@@ -6,6 +6,8 @@ import pytest
 
 from standfast.resources.pacemaker_only import explain_pacemaker_dependency
 
+pytestmark = pytest.mark.system
+
 HEARTBEAT = Path("/usr/lib/ocf/resource.d/heartbeat")
 ROLES = '<?xml version="1.0"?><resource-agent><action name="promote" timeout="9"/></resource-agent>\n'
 REFUSED = {

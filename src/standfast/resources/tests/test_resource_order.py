@@ -1,11 +1,14 @@
 """The order of start and stop: worked examples, and rules over random trees."""
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from standfast.resources.order import start_order, stop_order
 from standfast.resources.resource import ResourceKey, ResourceNode, iter_subtree
 from standfast.resources.tests.sample import tree_of
+
+pytestmark = pytest.mark.computing
 
 WORKED = """
 <service name="all">

@@ -186,6 +186,7 @@ def _same(old: ResourceNode | None, new: ResourceNode | None) -> bool:
     return {**before, "r": ""} == {**after, "r": ""}
 
 
+@pytest.mark.computing
 @given(_trees(), _trees())
 def test_delta_is_what_the_rules_say_of_each_place(old: ResourceNode, new: ResourceNode) -> None:
     before = {node.key: node for node in iter_subtree(old)}
@@ -202,6 +203,7 @@ def test_delta_is_what_the_rules_say_of_each_place(old: ResourceNode, new: Resou
     assert set(delta.reconfig) == told
 
 
+@pytest.mark.computing
 @given(_trees(), _trees())
 def test_delta_is_in_the_orders_of_stop_and_start(old: ResourceNode, new: ResourceNode) -> None:
     delta = compare_trees(old, new)

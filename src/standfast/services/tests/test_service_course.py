@@ -40,6 +40,8 @@ from standfast.services.state.record import (
 from standfast.wire.reason_encoding import decode_reason_hook, encode_reason
 from standfast.wire.reasons import NO_REASON, ReasonCode
 
+pytestmark = pytest.mark.computing
+
 WEB = ServiceName("service:web")
 ME, OTHER = NodeId(1), NodeId(2)
 

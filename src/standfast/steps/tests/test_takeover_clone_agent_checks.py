@@ -10,6 +10,8 @@ from standfast.steps.takeover_steps import _check_configuration
 from standfast.wire.steps.node_steps import Inspect
 from standfast.wire.steps.takeover_steps import InspectTakeover, TakeoverFacts
 
+pytestmark = pytest.mark.system
+
 SERVICE = '<service name="db"><ocf.heartbeat.Stateful name="s"/></service>'
 
 

@@ -14,6 +14,8 @@ from standfast.resources.agent_call import AGENT_DIRECTORY
 from standfast.this_machine.agent_descriptions import describe_external_agents
 from standfast.this_machine.facts import collect_machine_facts
 
+pytestmark = pytest.mark.system
+
 METADATA = """<resource-agent name="{}"><version>1.0</version><parameters>
 <parameter name="{}" required="1"/><parameter name="size"/></parameters><actions/></resource-agent>"""
 CONF = """<cluster><rm><service name="s"><ocf.our.Crane name="a"/><ocf.our.Gone name="b"/><winch name="c"/>

@@ -6,6 +6,8 @@ import pytest
 
 from standfast.this_machine.facts import load_with_machine_facts
 
+pytestmark = pytest.mark.system
+
 PGSQL = '<ocf.heartbeat.pgsql name="p" rep_mode="sync"/>'
 STATEFUL = '<ocf.heartbeat.Stateful name="s"/>'
 WITH_ROLE = '<ocf.heartbeat.Stateful name="s"><action name="monitor" role="{}" interval="20"/></ocf.heartbeat.Stateful>'

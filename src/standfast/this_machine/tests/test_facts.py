@@ -11,6 +11,8 @@ from standfast.linux.distribution import suggest_install
 from standfast.linux.programs import SYSTEM_PATH
 from standfast.this_machine.facts import load_with_machine_facts
 
+pytestmark = pytest.mark.system
+
 DUMMY = Path("/usr/lib/ocf/resource.d/heartbeat/Dummy")
 DISK = next((path for path in sorted(Path("/dev").iterdir()) if path.is_block_device()), None)
 CONF = """<cluster name="c" config_version="1"><clusternodes><clusternode name="a" nodeid="1"><fence><method name="m">

@@ -71,6 +71,7 @@ def _memory():
         yield Path(directory)
 
 
+@pytest.mark.computing
 @pytest.mark.parametrize("has_wal_volume", [False, True])
 def test_activation_survives_a_kill_at_any_point(memory, has_wal_volume):
     for changes in count():

@@ -30,7 +30,7 @@ from standfast.boot.site_key import make_site_key
 from standfast.boot.tests.known_key import put_site_key
 from standfast.errors import ConfError, RefusedError
 
-pytestmark = pytest.mark.xdist_group("known_key")  # made once
+pytestmark = [pytest.mark.xdist_group("known_key"), pytest.mark.system]  # made once
 
 SECRET = "5e" * 32
 CARD = "00:0c:29:10:52:d4"

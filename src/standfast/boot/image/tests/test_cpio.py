@@ -7,6 +7,8 @@ import pytest
 
 from standfast.boot.image.cpio import Entry, build_archive
 
+pytestmark = pytest.mark.system
+
 
 @pytest.mark.skipif(shutil.which("busybox") is None, reason="busybox is not installed")
 def test_files_come_out_as_they_went_in(tmp_path) -> None:

@@ -3,9 +3,13 @@
 import lzma
 from pathlib import Path
 
+import pytest
+
 from standfast.boot.image.base import ROOT, VERSION, BaseLayer
 from standfast.boot.image.build_tools import pack_squashfs
 from standfast.boot.image.first_stage import build_initramfs
+
+pytestmark = pytest.mark.system
 
 FILES = {
     "modules/1/modules.dep": b"overlay.ko:\nr8169.ko:\nrealtek.ko: libphy.ko\nlibphy.ko:\ncrc-a.ko:\nbnx2.ko.xz:\nsnd.ko:\n",

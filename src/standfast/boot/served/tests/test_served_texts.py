@@ -9,6 +9,8 @@ from standfast.boot.served.loader_files import build_kernel_command_line
 from standfast.boot.served.served_texts import ServerPathsAndAccount, render_served_files
 from standfast.boot.site.settings import BootNode, RootMode, Site
 
+pytestmark = pytest.mark.system
+
 NODES = (
     BootNode(name="vapp1", macs=("00:0c:29:10:52:d4",), address="10.1.4.201"),
     BootNode(name="vapp2", macs=("00:0c:29:10:52:d5", "00:0c:29:10:52:d6"), address="10.1.4.202", image=2),

@@ -340,6 +340,7 @@ def test_values_are_stored_verbatim(tmp_path_factory: pytest.TempPathFactory, va
     assert parse("file", file.read_bytes()).root.find_all("rm", "service")[0].get("note") == value
 
 
+@pytest.mark.system
 def test_installed_fence_agent_gets_one_bmc_per_node_and_hides_passwords(file: Path) -> None:
     secret = file.with_name("secret")
     secret.write_text("second-secret\r\n", encoding="utf-8-sig")
@@ -355,11 +356,13 @@ def test_installed_fence_agent_gets_one_bmc_per_node_and_hides_passwords(file: P
     assert file.read_text() == CONF.replace('config_version="1"', 'config_version="4"')
 
 
+@pytest.mark.system
 def test_installed_fabric_agent_gets_unfencing(file: Path) -> None:
     run(file, "fence device add disks fence_scsi devices=/dev/shared key_value=hash")
     assert file.read_text().count('<device name="disks" action="on"/>') == 3
 
 
+@pytest.mark.system
 def test_installed_agents_are_listed_and_described() -> None:
     assert "Fence agent for IPMI" in run(None, "agent list ipmilan")
     assert "fence_ack_manual" not in run(None, "agent list fence --names")

@@ -21,6 +21,8 @@ from standfast.conf.syntax.grammar import (
 from standfast.conf.syntax.parse import parse
 from standfast.resources.special_attributes import SPECIAL_ATTRIBUTES
 
+pytestmark = pytest.mark.computing
+
 A, B, C = "127.0.0.1", "127.0.0.2", "127.0.0.3"
 CONF = f"""\
 <cluster name="shop" config_version="1">

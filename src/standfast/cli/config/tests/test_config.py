@@ -79,6 +79,7 @@ def run(
     return status, out.getvalue(), err.getvalue()
 
 
+@pytest.mark.system
 @pytest.mark.skipif(shutil.which("fence_ipmilan") is None, reason="fence-agents is not installed")
 def test_example_is_complete_and_has_no_findings(files: command.ConfigPaths, tmp_path: Path) -> None:
     status, text, _ = run(files, "example")

@@ -22,6 +22,8 @@ from standfast.cli.doctor.tests.well_node import CONF, WELL
 from standfast.conf.corosync.ports import Port, Protocol
 from standfast.conf.load import load
 
+pytestmark = pytest.mark.system
+
 
 def test_doctor_of_an_empty_machine_says_what_is_missing(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch

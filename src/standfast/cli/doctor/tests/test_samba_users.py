@@ -10,7 +10,10 @@ from standfast.cli.doctor.samba_users import find_samba_problems
 from standfast.conf.syntax.document import walk
 from standfast.conf.syntax.parse import parse
 
-pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root can add a user to Samba")
+pytestmark = [
+    pytest.mark.skipif(os.geteuid() != 0, reason="only root can add a user to Samba"),
+    pytest.mark.system,
+]
 
 
 def configured(folder: Path) -> Path:

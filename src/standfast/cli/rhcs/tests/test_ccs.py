@@ -79,6 +79,7 @@ def test_agents_and_their_arguments_are_listed(prefix: Path, tmp_path: Path) -> 
     assert run(prefix, "--lsresourceopts", "ipp")[0] == 1
 
 
+@pytest.mark.system
 def test_programs_learn_all_that_agents_say(prefix: Path, tmp_path: Path) -> None:
     agent = tmp_path / "fence_home"
     agent.write_text(

@@ -1,5 +1,6 @@
 """Edits of any file: the same as the same edit of the tree (the twin), with everything else in the text as it was."""
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from msgspec import structs
@@ -19,6 +20,8 @@ from standfast.conf.syntax.parse import parse
 from standfast.conf.syntax.write import escape_value, render_canonical_xml
 from standfast.conf.tests.conf_documents import bare_document
 from standfast.errors import ConfError
+
+pytestmark = pytest.mark.computing
 
 BLANK = st.sampled_from(["", " ", "\n", "\n  ", "\n\t", "\n\n    "])
 ASIDE = st.sampled_from(["", "", "<!-- a word -->", "<!--<clusternode name='z'/>-->", "<?p q?>"])

@@ -140,6 +140,7 @@ def test_token_is_shown_once(visitor: Visitor) -> None:
     assert "standfast_" not in visitor.get("/account")[1]
 
 
+@pytest.mark.computing
 def test_every_link_leads_somewhere(visitor: Visitor) -> None:
     seen: set[str] = set()
     found = {"/"}

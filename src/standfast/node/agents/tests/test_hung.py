@@ -19,6 +19,8 @@ from standfast.node.tests.undying import undying
 from standfast.resources.checks import build_probe_schedule
 from standfast.resources.walk import begin_start_walk, begin_status_walk, begin_stop_walk
 
+pytestmark = pytest.mark.system
+
 
 def parent_of(pid: int) -> int:
     stat = read_process_stat(pid)

@@ -1,5 +1,6 @@
 """Where services may run, against a second opinion: tables, row by row."""
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
@@ -17,6 +18,8 @@ from standfast.services.scheduler.placement import (
 )
 from standfast.services.state.record import RUNNING_STATES, ServiceRecord, ServiceState
 from standfast.services.tests import slow_placement as slow
+
+pytestmark = pytest.mark.computing
 
 NODES = tuple(NodeId(n) for n in range(1, 5))
 WEB = ServiceName("service:web")

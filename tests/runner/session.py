@@ -16,7 +16,7 @@ _PR_SET_CHILD_SUBREAPER = 36
 END_S_MAX = 10  # longest wait for the end of killed processes; what is left hangs in the kernel
 
 
-def main(argv: Sequence[str]) -> int:
+def run_pytest(argv: Sequence[str]) -> int:
     """Run pytest with these arguments and return its exit status."""
     if ctypes.CDLL(None).prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) != 0:
         print("run: cannot adopt orphans; an interrupted test may leave processes behind", file=sys.stderr)
@@ -57,4 +57,4 @@ def end_children() -> list[str]:
 
 
 if __name__ == "__main__":
-    sys.exit(main(sys.argv[1:]))
+    sys.exit(run_pytest(sys.argv[1:]))

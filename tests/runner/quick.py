@@ -1,10 +1,11 @@
 """./run quick: checks what a change touches, and tests it with whatever depends on it, nearest first, within a minute.
 
 A change is what git sees: files that are not committed, and the commits since the branch left `main`; on a clean `main`, its
-last commit. Lab tests and the extended tier are left to `./run test --all`.
+last commit. Lab tests and the other tiers are left to `./run test --all`.
 """
 
 import re
+import shutil
 import signal
 import subprocess
 import sys
@@ -12,7 +13,9 @@ import time
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[1]
+from tests.runner.failures import read_failures
+
+ROOT = Path(__file__).resolve().parents[2]
 WITHIN_S = 60.0
 START_S = 3.0  # what pytest and its workers take before the first test
 FIRST_BATCH = 12  # test files; what they take tells how many the next one may have
@@ -31,7 +34,7 @@ PYTEST = (
     "not lab",
     "--tier=default",
 )
-FAILED, NONE_CHOSEN = 1, 5  # pytest's exit status: a test failed; no test was selected
+NONE_CHOSEN = 5  # pytest's exit status if no test was selected
 
 _FROM = re.compile(r"^[ \t]*from[ \t]+([\w.]+)[ \t]+import[ \t]+(\([^)]*\)|[^\n#]+)", re.MULTILINE)
 _NAME = re.compile(r"(\w+)(?:\s+as\s+\w+)?")
@@ -110,19 +113,25 @@ def _passes(command: Sequence[str]) -> bool:
     return result.returncode == 0
 
 
-def _test(files: list[str], ends_at: float) -> bool:
+def run_tests_until(ends_at: float, files: list[str], root: Path, reports: Path) -> bool:
     """Run as many of the test files as the time allows, and return whether no test failed."""
     size = FIRST_BATCH
     while files and (began := time.monotonic()) + START_S < ends_at:
-        with subprocess.Popen([*PYTEST, *files[:size]], cwd=ROOT) as pytest:
+        shutil.rmtree(reports, ignore_errors=True)
+        reports.mkdir(parents=True)
+        with subprocess.Popen([*PYTEST, f"--report-directory={reports}", *files[:size]], cwd=root) as pytest:
             try:
                 status = pytest.wait(ends_at - began)
             except subprocess.TimeoutExpired:
-                pytest.send_signal(signal.SIGINT)  # it ends its workers, and says what has failed
-                status = pytest.wait()
-        if status == FAILED:
+                status = None  # after an interrupt, pytest's status does not tell whether a test has failed
+                pytest.send_signal(signal.SIGINT)
+                pytest.wait()
+        failures = read_failures(reports)
+        for failure in failures:
+            print(f"=== FAILED: {failure.test}\n{failure.explanation}")
+        if failures or status not in {0, NONE_CHOSEN, None}:
             return False
-        if status not in {0, NONE_CHOSEN}:
+        if status is None:
             break
         files = files[size:]
         each_s = max(time.monotonic() - began - START_S, 0.1) / size
@@ -133,7 +142,7 @@ def _test(files: list[str], ends_at: float) -> bool:
 
 
 def main() -> int:
-    """Check and test the change."""
+    """Check and test the change. The argument is the directory for the logs of failures."""
     ends_at = time.monotonic() + WITHIN_S
     changed = changed_files()
     if not changed:
@@ -150,7 +159,7 @@ def main() -> int:
     failed = [" ".join(words[:2]) for words in checks if python and not _passes(words)]
     listed = _git("ls-files", "-z", "--cached", "--others", "--exclude-standard", "*.py")
     sources = {path: (ROOT / path).read_text(encoding="utf-8") for path in listed if (ROOT / path).is_file()}
-    if not _test(chosen_tests(changed, sources), ends_at):
+    if not run_tests_until(ends_at, chosen_tests(changed, sources), ROOT, Path(sys.argv[1])):
         failed.append("tests")
     print(f"quick: failed: {', '.join(failed)}" if failed else "quick: passed")
     return 1 if failed else 0

@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-from tests.machines.test_postgresql_cluster import CONFIG, DATA, Database, open_database
+from tests.postgresql.test_postgresql_cluster import CONFIG, DATA, Database, open_database
 from tests.processes.agents.ocf_cluster import MARKS
 from tests.support.daemon_calls import status_at
 from tests.support.postgresql_versions import provide_new_bindir  # noqa: F401
@@ -91,6 +91,7 @@ def open_site(directory: str = DATA) -> Iterator[Site]:
         yield Site(database)
 
 
+@pytest.mark.system
 def test_plain_backup_is_restored_reverted_and_confirmed() -> None:
     with open_site() as site:
         share, wal = site.share, site.share / "wal"

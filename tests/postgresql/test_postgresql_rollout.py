@@ -3,8 +3,8 @@
 import json
 import re
 
-from tests.machines.test_postgresql_cluster import CONFIG, DATA, EXAMPLE, open_database
 from tests.manual.pages import read_example
+from tests.postgresql.test_postgresql_cluster import CONFIG, DATA, EXAMPLE, open_database
 from tests.processes.agents.ocf_cluster import MARKS
 
 pytestmark = MARKS

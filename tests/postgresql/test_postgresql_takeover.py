@@ -16,7 +16,7 @@ import pytest
 from bench.managers.databases import install_patroni
 from tests.contract.agents.postgresql_copies import BINDIR
 from tests.corosync.booted import CONF, BootedMachine, two_machines
-from tests.machines.test_postgresql_units import Layout, query, shell, wait_for_status
+from tests.postgresql.test_postgresql_units import Layout, query, shell, wait_for_status
 from tests.processes.agents.ocf_cluster import MARKS, WAIT_S_MAX
 from tests.support.waiting import eventually
 

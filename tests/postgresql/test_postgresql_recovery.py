@@ -17,7 +17,7 @@ from tests.contract.agents.postgresql_copies import (
     open_copies,
     run_as_postgres,
 )
-from tests.machines.test_postgresql_layouts import describe_layout, mount_data_and_link_wal, mount_wal
+from tests.postgresql.test_postgresql_layouts import describe_layout, mount_data_and_link_wal, mount_wal
 from tests.support.postgresql_versions import provide_new_bindir  # noqa: F401 - a fixture
 
 from standfast.agents.postgresql.sql import AGENT_ROLE

@@ -1,6 +1,6 @@
 """Which tests `./run quick` chooses for a change."""
 
-from tests.quick import chosen_tests, imports_of
+from tests.runner.quick import chosen_tests, imports_of
 
 SOURCES = {
     "src/house/wall.py": "",

@@ -18,7 +18,7 @@ from tests.contract.agents.postgresql_copies import (
     open_copies,
     run_as_postgres,
 )
-from tests.machines.test_postgresql_environments import find_free_port
+from tests.postgresql.test_postgresql_environments import find_free_port
 from tests.support.waiting import eventually
 
 from standfast.agents.postgresql.observation import BUNDLE

@@ -1,0 +1,160 @@
+"""./run test: runs one tier after the other, repeats timeouts alone, and ends with an explanation of each failure."""
+
+import argparse
+import os
+import re
+import shutil
+import sys
+import tempfile
+import time
+from collections.abc import Sequence
+from pathlib import Path
+
+import pytest
+from tests.runner.failures import Failure, format_repeat_command, read_failures
+from tests.runner.session import run_pytest
+from tests.runner.slow_results import RECORD, needs_whole_host, read_results
+from tests.support.tiers import EXTENDED_TIERS, SLOW_TIERS, TIERS
+
+CORES = min(len(os.sched_getaffinity(0)), 4)
+WORKERS = {
+    "default": CORES,
+    "computing": CORES,
+    "system": 2 * CORES,  # labs mostly wait
+    "timing": CORES,
+    "long": CORES,
+    "machines": 0,  # pytest itself runs the tests
+}
+REPEATS_MAX = 5  # in one phase; more timeouts than this are not bad luck
+
+
+class Run:
+    """The phases of one `./run test`. A phase is one run of pytest, with its own report directory."""
+
+    def __init__(self, directory: Path, arguments: Sequence[str]) -> None:
+        self.directory = directory
+        self.arguments = arguments
+        self.statuses: list[int] = []
+        self.explanations: list[str] = []
+        self.verdicts: list[str] = []
+        self.is_stopped = False
+        self._stops_at_failure = any(re.match(r"-[qvsl]*x|--exitfirst|--maxfail", one) for one in arguments)
+
+    def run_phase(self, name: str, tiers: Sequence[str], workers: int, files: Sequence[str] = ()) -> None:
+        """Run the tests of these tiers. In a whole tier of CI, repeat those that only timed out."""
+        began = time.monotonic()
+        options = [*(f"--tier={tier}" for tier in tiers), f"-n{workers}", "--dist=loadgroup"]
+        status, failures = self._run_pytest(name, [*options, *self.arguments, *files])
+        tests = {one.test: [other for other in failures if other.test == one.test] for one in failures}
+        timeouts = [test for test, found in tests.items() if all(one.is_timeout for one in found)]
+        may_repeat = name in {"default", *EXTENDED_TIERS} and len(timeouts) <= REPEATS_MAX
+        flaky = 0
+        for number, (test, found) in enumerate(tests.items(), 1):
+            verdict = "FAILED"
+            if may_repeat and test in timeouts and not self.is_stopped:
+                repeated, again = self._run_pytest(f"{name}/repeat-{number}", [test])
+                found.extend(again)
+                verdict = (
+                    "FAILED (also when repeated alone)"
+                    if repeated
+                    else "FLAKY (timed out, then passed alone)"
+                )
+                flaky += not repeated
+            self.explanations += (f"\n=== {verdict}: {test}\n{one.explanation}" for one in found)
+            self.verdicts.append(f"{verdict}: {format_repeat_command(test)}")
+        if flaky and flaky == len(tests):
+            status = 0
+        self.statuses.append(status)
+        outcome = {0: "passed", 1: "failed", 5: "no tests"}.get(
+            status, f"incomplete (pytest status {status})"
+        )
+        minutes, seconds = divmod(round(time.monotonic() - began), 60)
+        self.verdicts.append(f"{' '.join(files) or name}: {outcome} in {minutes}:{seconds:02}")
+
+    def run_stalest(self, minutes: float) -> None:
+        """Run the slow test files, stalest first, except those whose last duration exceeds the remaining time."""
+        root, ends_at = Path.cwd(), time.monotonic() + 60 * minutes
+        waiting = read_results(root)
+        while not self.is_stopped:
+            fitting = [file for file, last in waiting.items() if time.monotonic() + last.seconds < ends_at]
+            if not fitting:
+                break
+            files = fitting[:1]
+            if not needs_whole_host(root, files[0]):
+                files = [file for file in fitting if not needs_whole_host(root, file)][: WORKERS["long"]]
+            print(f"\nrun: {(ends_at - time.monotonic()) / 60:.0f} minutes left; next:", *files, flush=True)
+            self.run_phase(Path(files[0]).stem, SLOW_TIERS, len(files), files)
+            waiting = {file: last for file, last in waiting.items() if file not in files}
+        self.verdicts += (
+            f"{file}: not run; it needs {last.seconds // 60 + 1} minutes"
+            for file, last in waiting.items()
+            if last.seconds > 60 * minutes
+        )
+        self.verdicts.append(f"slow test files left for another run: {len(waiting)}; commit {RECORD}")
+
+    def _run_pytest(self, name: str, arguments: Sequence[str]) -> tuple[int, list[Failure]]:
+        directory = self.directory / name
+        shutil.rmtree(directory, ignore_errors=True)
+        directory.mkdir(parents=True)
+        reports = (f"--report-directory={directory}", f"--junit-xml={directory}/junit.xml")
+        status = run_pytest(("--tb=short", "-rs", *reports, *arguments))
+        has_failed = status == pytest.ExitCode.TESTS_FAILED
+        self.is_stopped = self._stops_at_failure if has_failed else status not in {0, 5}
+        return status, read_failures(directory)
+
+
+def parse_options(argv: Sequence[str]) -> tuple[argparse.Namespace, list[str]]:
+    """Return the runner's options, and the arguments for pytest."""
+    parser = argparse.ArgumentParser("./run test", "see ./run --help", add_help=False, allow_abbrev=False)
+    parser.add_argument("--build-directory", type=Path, default=Path("build"))
+    choice = parser.add_mutually_exclusive_group()
+    choice.add_argument("--tier", dest="tiers", action="append", choices=TIERS)
+    groups = {"--extended": EXTENDED_TIERS, "--long": ("long",), "--all": TIERS[:-1], "--machines": TIERS}
+    for flag, tiers in groups.items():
+        choice.add_argument(flag, dest="tiers", action="store_const", const=tiers)
+    choice.add_argument("--stalest", type=float, metavar="MINUTES")
+    options, arguments = parser.parse_known_args(argv)
+    options.has_paths = any(
+        one[:1] != "-" and ("/" in one or one.endswith(".py") or one in {".", "src", "tests"})
+        for one in arguments
+    )
+    if options.stalest is not None and (options.has_paths or not options.stalest > 0):
+        parser.error("--stalest takes a positive number of minutes, and no paths")
+    return options, arguments
+
+
+def main(argv: Sequence[str]) -> int:
+    """Run the tests, print the summary, and return the first failing exit status of pytest."""
+    options, arguments = parse_options(argv)
+    is_ci = os.environ.get("CI") == "true"
+    directory = options.build_directory / ("ci" if is_ci else "test")
+    directory.mkdir(parents=True, exist_ok=True)
+    run = Run(directory if is_ci else Path(tempfile.mkdtemp(prefix="", dir=directory)), arguments)
+    if options.stalest:
+        run.run_stalest(options.stalest)
+    elif options.has_paths:
+        run.run_phase("named", options.tiers or (), 0)
+    else:
+        for tier in options.tiers or ("default",):
+            if not run.is_stopped:
+                print(f"\nrun: the {tier} tier", flush=True)
+                run.run_phase(tier, (tier,), WORKERS[tier])
+    for name, lines in (("explanations", run.explanations), ("verdicts", ["", *run.verdicts])):
+        text = "".join(f"{line}\n" for line in lines)
+        sys.stdout.write(text)
+        with (run.directory / f"{name}.txt").open("a") as file:  # .ci/run ends with those of all its runs
+            file.write(text)
+    if not (is_ci or run.explanations):
+        shutil.rmtree(run.directory)
+    # With -k, some tiers have no tests.
+    statuses = [
+        one for one in run.statuses if is_ci or one != pytest.ExitCode.NO_TESTS_COLLECTED
+    ] or run.statuses
+    return next(filter(None, statuses), 0)
+
+
+if __name__ == "__main__":
+    try:
+        sys.exit(main(sys.argv[1:]))
+    except pytest.UsageError as error:
+        sys.exit(f"run: {error}")

@@ -1,0 +1,131 @@
+"""The last result of each slow test file, and a pytest plugin that records it."""
+
+import fcntl
+import os
+import subprocess
+from collections import Counter, defaultdict
+from collections.abc import Sequence
+from datetime import UTC, datetime
+from pathlib import Path
+
+import pytest
+from msgspec import Struct
+from tests.support.tiers import SLOW_TIERS, find_file_tiers, get_directory_tier
+
+RECORD = "tests/slow-results.txt"
+HEADER = "# Written by ./run test: file, result, commit (+: with uncommitted changes), time (UTC), seconds\n"
+OUTCOMES = ("failed", "never", "skipped", "passed")  # the most urgent first
+
+
+class Result(Struct, frozen=True):
+    """How the slow tests of one file last ended."""
+
+    outcome: str = "never"
+    commit: str = "-"
+    time: str = "-"
+    seconds: int = 0
+
+
+def read_results(root: Path) -> dict[str, Result]:
+    """Return the result of every file that has slow tests, in the order in which they should run next."""
+    record, recorded = root / RECORD, {}
+    text = record.read_text(encoding="utf-8-sig", errors="replace") if record.exists() else ""
+    for number, line in enumerate(text.splitlines(), 1):
+        match line.partition("#")[0].split():
+            case []:
+                pass
+            case [file, outcome, commit, time, seconds] if outcome in OUTCOMES and seconds.isdecimal():
+                recorded[file] = Result(outcome, commit, time, int(seconds[:9]))
+            case _:
+                raise pytest.UsageError(f"{RECORD}:{number}: not a valid result; delete the line")
+    paths = (path for top in ("src", "tests") for path in (root / top).rglob("test_*.py"))
+    files = [str(path.relative_to(root)) for path in paths if find_file_tiers(path, root) & {*SLOW_TIERS}]
+
+    def rank_staleness(file: str) -> tuple[object, ...]:
+        result = recorded.get(file, Result())
+        return OUTCOMES.index(result.outcome), result.time, needs_whole_host(root, file), file
+
+    return {file: recorded.get(file, Result()) for file in sorted(files, key=rank_staleness)}
+
+
+def needs_whole_host(root: Path, file: str) -> bool:
+    """Return whether a test file must run alone."""
+    return get_directory_tier(root / file, root) == "machines"
+
+
+def write_result(root: Path, file: str, result: Result) -> None:
+    """Replace the result of one file, and drop those of files that no longer have slow tests."""
+    with Path(__file__).open("rb") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        results = read_results(root)
+        if file in results and (result.outcome != "skipped" or results[file].outcome == "never"):
+            results[file] = result
+            rows = (
+                f"{name:64} {one.outcome:7} {one.commit:9} {one.time:19} {one.seconds:5}\n"
+                for name, one in sorted(results.items())
+            )
+            draft = root / f"{RECORD}.new"
+            draft.write_text(HEADER + "".join(rows))
+            draft.replace(root / RECORD)
+
+
+def describe_commit(root: Path) -> str:
+    """Return the abbreviated commit of a checkout, with a plus sign if anything but the record has changed."""
+
+    def run_git(*words: str) -> str:
+        return subprocess.run(("git", *words), cwd=root, capture_output=True, text=True, check=False).stdout
+
+    is_changed = bool(run_git("status", "--porcelain", "--", ".", f":!{RECORD}"))
+    return (run_git("rev-parse", "--short=8", "HEAD").strip() or "-") + "+" * is_changed
+
+
+class ResultRecorder:
+    """Records a file at its first failure and after its last test, so that an interruption loses nothing."""
+
+    def __init__(self, root: Path) -> None:
+        self._root = root
+        self._commit = describe_commit(root)
+        self._remaining: Counter[str] = Counter()
+        self._outcomes: defaultdict[str, set[str]] = defaultdict(set)
+        self._seconds: Counter[str] = Counter()
+
+    def pytest_collection_finish(self, session: pytest.Session) -> None:
+        """Count the tests of a serial run."""
+        self._remaining = Counter(_get_file(item.nodeid) for item in session.items)
+
+    def pytest_xdist_node_collection_finished(self, ids: Sequence[str]) -> None:
+        """Count the tests of a parallel run. Every worker reports all of them."""
+        self._remaining = self._remaining or Counter(map(_get_file, ids))
+
+    def pytest_collectreport(self, report: pytest.CollectReport) -> None:
+        if not report.passed:
+            self._record(_get_file(report.nodeid), report.outcome)
+
+    def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
+        file = _get_file(report.nodeid)
+        self._outcomes[file].add(report.outcome)
+        self._seconds[file] += report.duration
+        self._remaining[file] -= report.when == "teardown"
+        if report.failed or self._remaining[file] == 0:
+            self._record(file, min(self._outcomes[file], key=OUTCOMES.index))
+
+    def _record(self, file: str, outcome: str) -> None:
+        time = f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%S}"
+        write_result(self._root, file, Result(outcome, self._commit, time, round(self._seconds[file])))
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    """Register the recorder if this run executes whole files of a slow tier."""
+    options, root = config.option, config.rootpath
+    if hasattr(config, "workerinput") or not {*options.tier} & {*SLOW_TIERS}:
+        return
+    read_results(root)  # refuses a damaged record before any test runs
+    is_partial = (
+        options.keyword or options.markexpr or options.deselect or any("::" in one for one in config.args)
+    )
+    if not (is_partial or options.setuponly or options.setupplan) and os.access(root / "tests", os.W_OK):
+        config.pluginmanager.register(ResultRecorder(root))
+
+
+def _get_file(nodeid: str) -> str:
+    return nodeid.partition("::")[0]
