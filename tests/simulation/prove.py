@@ -92,6 +92,7 @@ def _try(
                     ScenarioFamily.OPERATIONS,
                     ScenarioFamily.STRUCTURE,
                     ScenarioFamily.CLONES,
+                    ScenarioFamily.STOP,
                     ScenarioFamily.REPLICATION,
                 ),
                 rule=breakage.rule,

@@ -32,6 +32,7 @@ BATCHES = {
     ScenarioFamily.CLONES: (4, 3),
     ScenarioFamily.OPERATIONS: (4, 2),
     ScenarioFamily.MAINTENANCE: (8, 3),
+    ScenarioFamily.STOP: (8, 3),
     ScenarioFamily.REPLICATION: (4, 2),
 }
 """The seeds in a batch, and the number of batches. All batches but the first are in the long tier."""
@@ -64,6 +65,10 @@ def check_coverage(family: ScenarioFamily, results: list[Result]) -> None:
             assert total["compared"]
         case ScenarioFamily.MAINTENANCE:
             assert total["moves: by hand"]
+        case ScenarioFamily.STOP:
+            assert total["full stops: repaired"]
+            assert total["requests: cancel stop"]
+            assert total["daemons: left"]
         case ScenarioFamily.REPLICATION:
             assert total["moves: taken over"] > 2 * len(results)
 

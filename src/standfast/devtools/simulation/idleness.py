@@ -80,7 +80,7 @@ class IdleObserver:
             n: m.daemon.participant.session for n, m in self._machines.items() if m.daemon is not None
         }
         state = next((one.state for one in sessions.values() if one.quorate and one.state), None)
-        if state is None or state.requests or state.fence.victims or state.distribution:
+        if state is None or state.requests or state.fence.victims or state.distribution or state.halt:
             return None
         roles = (state.service(make_primary_name(name)) for name in state.replicas)
         if any(role is not None and role.state is ServiceState.STOPPING for role in roles):

@@ -9,9 +9,11 @@ from standfast.cluster.participant_effects import OfferConfig
 from standfast.cluster.participant_events import ConfigOffered
 from standfast.cluster.replicas.replica_set import ReplicaRequest
 from standfast.cluster.state import (
+    CancelHaltRequest,
     ConfigRequest,
     DrainRequest,
     ExpectedRequest,
+    HaltRequest,
     KillRequest,
     LeaveRequest,
     MaintenanceRequest,
@@ -115,6 +117,22 @@ class Operators:
     def _set_maintenance(self, *, is_on: bool) -> None:
         self.may_work_by_hand = is_on
         self._chronicle.append(steps.MaintenanceChanged(self._time.now_ms, is_on))
+
+    def stop_request(self, machine: Machine) -> OperatorRequest | None:
+        """Request a full stop with the active configuration; None if that is unknown."""
+        state = None if machine.daemon is None else machine.daemon.participant.session.state
+        if state is None:
+            return None
+        request_id = self._next_id(machine, "full stop")
+        return self._register_request(
+            HaltRequest(id=request_id, asked_by=machine.nodeid, document=state.document, cluster=state.config)
+        )
+
+    def cancel_stop_request(self, machine: Machine) -> OperatorRequest:
+        """Cancel the full stop."""
+        return self._register_request(
+            CancelHaltRequest(id=self._next_id(machine, "cancel stop"), asked_by=machine.nodeid)
+        )
 
     def leave_request(self, machine: Machine) -> OperatorRequest:
         """Request that the node leave the cluster."""

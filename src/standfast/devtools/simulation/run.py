@@ -28,7 +28,9 @@ from standfast.devtools.simulation.faults.fault import (
     EditService,
     IdleOperation,
     RestartDaemons,
+    StopCluster,
 )
+from standfast.devtools.simulation.full_stop import end_remaining_stop
 from standfast.devtools.simulation.idle_operations import IdleOperations
 from standfast.devtools.simulation.machine import Machine
 from standfast.devtools.simulation.maintenance import end_remaining_maintenance
@@ -48,6 +50,7 @@ from standfast.devtools.simulation.scenarios.faulty_fence_devices import (
     draw_with_faulty_fence_devices,
     draw_with_power_probe,
 )
+from standfast.devtools.simulation.scenarios.full_stop import draw_full_stop_scenario
 from standfast.devtools.simulation.scenarios.maintenance import draw_maintenance_scenario
 from standfast.devtools.simulation.scenarios.operations import add_operations, draw_operations_scenario
 from standfast.devtools.simulation.scenarios.quorum_disk import draw_quorum_disk_scenario
@@ -89,6 +92,7 @@ class ScenarioFamily(StrEnum):
     STRUCTURE = "structure"  # services of several resources, structural edits and operators' decisions
     FAILOVERS = "failovers"  # the same clusters, which lose one node after the other
     MAINTENANCE = "maintenance"  # faults and manual moves in and around maintenance mode
+    STOP = "stop"  # faults and other commands during a full stop
     REPLICATION = "replication"  # a replicated database, with cold starts and erased disks
     CLONES = "clones"  # clones, primaries, constraints, attributes and capacity
     OPERATIONS = "operations"  # the same clusters, with one operation or defect at a time
@@ -146,6 +150,8 @@ def draw_family_scenario(seed: int, kind: ScenarioFamily) -> Scenario:
             return draw_operations_scenario(seed)
         case ScenarioFamily.MAINTENANCE:
             return draw_maintenance_scenario(seed)
+        case ScenarioFamily.STOP:
+            return draw_full_stop_scenario(seed)
         case ScenarioFamily.PARTS:
             return variants.draw_with_missing_agents(seed)
 
@@ -243,6 +249,11 @@ def _simulate_faults_and_operations(world: World) -> list[str]:
     if not _advance_until(world, scenario.faults_end_ms):
         return [_describe_livelock(world)]
     fault_effects.end_faults(world)
+    if any(isinstance(one.fault, StopCluster) for one in scenario.schedule):
+        world.agents.defects.repair()
+        if violations := end_remaining_stop(world, lambda ms: _advance_until(world, world.time.now_ms + ms)):
+            return violations
+        fault_effects.start_everything(world)
     violations = _recover_unattended(world)
     if not violations and (scenario.operations or _has_defects(world)):
         violations = IdleOperations(world, lambda ms: _advance_until(world, world.time.now_ms + ms)).run()

@@ -93,6 +93,12 @@ def list_stopped_nodes(facts: Facts) -> list[str]:
 
 def start_nodes(context: ClusterContext, facts: Facts) -> None:
     """Start the stopped nodes together, and wait until all nodes of `facts` are members. Raises StandfastError."""
+    launch_nodes(context, facts)
+    wait_for_members(context, facts)
+
+
+def launch_nodes(context: ClusterContext, facts: Facts) -> None:
+    """Start the stopped nodes together, without waiting for them to join. Raises StandfastError."""
 
     def start(node: str) -> None:
         engine = (
@@ -103,7 +109,6 @@ def start_nodes(context: ClusterContext, facts: Facts) -> None:
     if stopped := list_stopped_nodes(facts):
         context.reporter.report(f"Starting {', '.join(stopped)}")
         context.access.map(stopped, start)
-    wait_for_members(context, facts)
 
 
 def stop_nodes(context: ClusterContext, nodes: Collection[str]) -> None:

@@ -112,8 +112,10 @@ def _end_full_stop(context: ClusterContext, facts: preflight.Facts) -> preflight
             _cancel_full_stop(context, node)
         elif stop.phase == StopPhase.FAILED and quorate:
             _stop_all_members(context, node)
-        elif not quorate and stop.phase != StopPhase.LEAVING:
-            provisioning.start_nodes(context, facts)  # only a quorate cluster can end its stop
+        elif (
+            not quorate and stop.phase != StopPhase.LEAVING and not all(f.is_running for f in facts.values())
+        ):
+            provisioning.launch_nodes(context, facts)  # only a quorate cluster can end its stop
         elif stop.detail != shown:
             shown = stop.detail
             context.reporter.report(f"Waiting: {shown}")

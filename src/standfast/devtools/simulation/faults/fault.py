@@ -302,6 +302,18 @@ class Maintain(Struct, frozen=True, tag=True):
     is_on: bool
 
 
+class StopCluster(Struct, frozen=True, tag=True):
+    """An operator requests a full stop."""
+
+    nodeid: NodeId
+
+
+class StartCluster(Struct, frozen=True, tag=True):
+    """An operator cancels a full stop, if there is one, and starts the daemons that have exited."""
+
+    nodeid: NodeId
+
+
 class AbandonRequests(Struct, frozen=True, tag=True):
     """The commands on a node that wait for a freeze, an unfreeze or a change of maintenance mode are killed."""
 
@@ -524,6 +536,8 @@ OperatorAction = (
     | BanService
     | ChangeFenceDisks
     | Maintain
+    | StopCluster
+    | StartCluster
     | AbandonRequests
     | MoveByHand
 )

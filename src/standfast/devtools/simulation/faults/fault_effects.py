@@ -16,6 +16,7 @@ from standfast.devtools.simulation.config.service_edits import edit_service
 from standfast.devtools.simulation.config.structured_services import apply_random_config_edits
 from standfast.devtools.simulation.faults import fault as faults
 from standfast.devtools.simulation.faults.fault import Aimed, Blow, Fault
+from standfast.devtools.simulation.full_stop import start_cluster, stop_cluster
 from standfast.devtools.simulation.machine import Machine
 from standfast.devtools.simulation.maintenance import abandon_requests, move_by_hand, switch_maintenance
 from standfast.devtools.simulation.world import World
@@ -247,6 +248,10 @@ def _perform_operator_action(world: World, fault: faults.OperatorAction) -> None
             _send_operator_request(world, fault)
         case faults.Maintain():
             switch_maintenance(world, machines[fault.nodeid], is_on=fault.is_on)
+        case faults.StopCluster():
+            stop_cluster(world, machines[fault.nodeid])
+        case faults.StartCluster():
+            start_cluster(world, machines[fault.nodeid])
         case faults.AbandonRequests():
             abandon_requests(world, machines[fault.nodeid])
         case faults.MoveByHand():

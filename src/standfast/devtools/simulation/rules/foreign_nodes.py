@@ -9,6 +9,7 @@ from standfast.devtools.simulation import chronicle as steps
 from standfast.devtools.simulation.chronicle import Step
 from standfast.devtools.simulation.rules import verdict
 from standfast.ids import NodeId
+from standfast.wire.reasons import ReasonCode
 
 
 def check_no_invalid_actions(history: Sequence[Step]) -> verdict.Verdict:
@@ -23,12 +24,20 @@ def check_only_foreign_nodes_refused(history: Sequence[Step]) -> verdict.Verdict
     """N1: a configured node is never rejected, and an unlisted node runs nothing.
 
     A node that sees as many foreign nodes as cluster nodes cannot determine which side is foreign.
+    No node may join while the members leave at the end of a full stop.
     """
     claims: dict[NodeId, steps.ClaimedIdentity] = {}
+    is_stop_requested = False
     for step in history:
         match step:
             case steps.DaemonUp():
                 claims[step.nodeid] = step.claim
+            case steps.OperatorRequestSent(operation="full stop"):
+                is_stop_requested = True
+            case steps.DaemonRejected() if is_stop_requested and step.text == str(
+                ReasonCode.JOIN_WHILE_HALTING()
+            ):
+                pass
             case steps.DaemonRejected():
                 if step.nodeid not in claims:
                     return verdict.make_unknown_verdict(

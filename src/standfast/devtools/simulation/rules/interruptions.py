@@ -141,6 +141,8 @@ class NeedlessInterruption(InstanceRule):
                 self._add_event(get_configured_name(ServiceName(step.service)))
             case steps.OperatorRequestSent(operation="leave" | "remove"):
                 self._add_nodes((step.nodeid,))
+            case steps.OperatorRequestSent(operation="full stop" | "cancel stop"):
+                self._add_event(*(service.name for service in self._list_services()))
             case steps.AttributeChanged() if step.service:
                 self._add_event(ServiceName(step.service))
             case steps.AttributeChanged():
