@@ -279,3 +279,18 @@ def test_script_that_lets_systemd_start_a_unit_is_known_by_the_units_main_proces
     (line,) = node.must("cat", "/run/standfast/processes/script%3Atower").splitlines()
     assert line.split()[0] == node.must("systemctl", "show", "--property=MainPID", "--value", "tower").strip()
     node.must("sh", "-c", f"{agent} stop")
+
+
+@pytest.mark.long
+def test_start_joins_a_preparation_that_systemd_has_begun(node: BootedMachine) -> None:
+    node.must("standfast", "node", "stop")
+    node.write(
+        "/run/systemd/system/corosync.service.d/wait.conf",
+        "[Service]\nExecStartPre=/bin/sh -c 'until grep -qs querying /run/start.log; do sleep 0.2; done'\n",
+    )
+    node.must("systemctl", "daemon-reload")
+    node.must("systemctl", "start", "--no-block", "corosync")
+    eventually(lambda: "start-pre" in node.must("systemctl", "show", "corosync"), what="the preparation")
+    node.must("sh", "-c", "standfast node start >/run/start.log")
+    assert "Checking the ports" not in node.must("cat", "/run/start.log")
+    eventually(lambda: has_site(node), what="the service runs")
