@@ -22,6 +22,7 @@ from standfast.wire.health import (
     RemedyOperation,
     Severity,
 )
+from standfast.wire.node_maintenance import list_nodes_in_maintenance
 
 _QUORUM_RISK = "one more node failure would lose quorum and stop all services"
 
@@ -193,13 +194,14 @@ def _assess_node(node: NodeStatus, status: Status) -> Problem | None:
         return replace(base, text=text, kind=ProblemKind.ROLLOUT.value, state="being updated", planned=True)
     match node.condition:
         case NodeCondition.OFFLINE if not node.estranged:
+            mode = "maintenance" if node.name in list_nodes_in_maintenance(status) else "standby"
             is_planned = not node.was_fenced and (node.drained or status.maintenance is not None)
             problem = replace(
                 base,
                 severity=Severity.HINT if is_planned else Severity.DANGER,
                 text=f"{node.name} is down{node.note_summary and f': {node.note_summary}'}",
                 kind=ProblemKind.NODE_OFFLINE.value,
-                state="offline, in standby" if node.drained else "offline",
+                state=f"offline, in {mode}" if node.drained else "offline",
                 cause="it was fenced and has not rejoined" if node.was_fenced else "",
                 advice="if it is running, fix its network; otherwise start it" if node.was_fenced else "",
                 since_s=node.membership.fenced_s if node.was_fenced else 0,

@@ -37,6 +37,7 @@ from standfast.wire.health import (
     Severity,
     WarningFields,
 )
+from standfast.wire.node_maintenance import index_maintained_services
 from standfast.wire.replica_agent import ReplicaState
 
 _NO_CAUSE = Cause(kind=CauseKind.OTHER.value, text="")
@@ -71,6 +72,7 @@ def find_service_problems(status: Status) -> ServiceProblems:
     found = ServiceProblems([], [])
     instances = group_instances(status.services or ())
     fenced = {node.name for node in status.nodes if node.was_fenced}
+    maintained = index_maintained_services(status)
     own: dict[str, Problem] = {}
     waiting: dict[str, ServiceStatus] = {}  # for a dependency
     for service in list_all_rows(status):
@@ -87,6 +89,10 @@ def find_service_problems(status: Status) -> ServiceProblems:
         ]
         if troubled:
             row, own[service.name] = min(troubled, key=lambda pair: _rank_within_clone(*pair))
+            if row.frozen:  # every other request would be refused
+                is_whole = isinstance(service, CloneStatus) and service.frozen
+                target = service.name if is_whole else row.unfreeze_name
+                own[service.name] = _add_unfreeze_remedy(own[service.name], target, maintained)
             if row.condition == ServiceCondition.WAITING and is_caused_by(row, CauseKind.DEPENDENCY):
                 waiting[service.name] = row
         elif isinstance(service, CloneStatus) and not nodes and status.maintenance is None:
@@ -100,7 +106,7 @@ def find_service_problems(status: Status) -> ServiceProblems:
     )
     _assess_replication(status, found)
     found.problems.extend(find_paused_changes(status.services or ()))
-    found.problems.extend(_find_freezes_and_remarks(status))
+    found.problems.extend(_find_freezes_and_remarks(status, maintained))
     return found
 
 
@@ -346,10 +352,17 @@ def _is_first_seed(replica: ReplicaStatus) -> bool:
     return replica.term <= 1 and any(one.state in _SEEDING and not one.problem for one in reports)
 
 
-def _find_freezes_and_remarks(status: Status) -> Iterator[Problem]:
+def _add_unfreeze_remedy(problem: Problem, target: str, maintained: dict[str, str]) -> Problem:
+    """Return the problem with the remedy that ends a freeze, which may belong to the maintenance of a node."""
+    if node := maintained.get(target):
+        return replace(problem, cure=(), remedy=Remedy(RemedyOperation.END_NODE_MAINTENANCE.value, (node,)))
+    return _add_remedy(problem, RemedyOperation.UNFREEZE, target)
+
+
+def _find_freezes_and_remarks(status: Status, maintained: dict[str, str]) -> Iterator[Problem]:
     in_maintenance = {node.name for node in status.nodes if node.condition == NodeCondition.MAINTENANCE}
     rows = status.services or ()
-    covered = {row.unfreeze_name for row in rows if (row.owner or row.last_owner) in in_maintenance}
+    covered = {name for name, node in maintained.items() if node in in_maintenance}
     frozen_clones = {clone.name for clone in status.clones if clone.frozen}
     frozen: dict[str, Problem] = {}
     for row in rows:
@@ -369,7 +382,7 @@ def _find_freezes_and_remarks(status: Status) -> Iterator[Problem]:
                 state="frozen" if target == name else f"the copy on {target.rpartition('@')[2]} is frozen",
                 risk="it is not monitored, and is not recovered if it fails",
             )
-            frozen[target] = _add_remedy(problem, RemedyOperation.UNFREEZE, target)
+            frozen[target] = _add_unfreeze_remedy(problem, target, maintained)
         if row.remark:
             yield build_remark_problem(name, row.remark, row.remark_fields)
     yield from frozen.values()

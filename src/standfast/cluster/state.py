@@ -234,6 +234,15 @@ class MaintenanceRequest(Struct, frozen=True, tag=True, kw_only=True):
     is_entering: bool = False
 
 
+class NodeMaintenanceRequest(Struct, frozen=True, tag=True, kw_only=True):
+    """A request to begin or end the maintenance of one node."""
+
+    id: str
+    asked_by: NodeId
+    nodeid: NodeId
+    is_on: bool
+
+
 class DrainRequest(Struct, frozen=True, tag=True, kw_only=True):
     """A request to drain a node (move its services off and assign no new ones), or to undrain it."""
 
@@ -263,6 +272,7 @@ OperatorRequest = (
     | KillRequest
     | LockRequest
     | MaintenanceRequest
+    | NodeMaintenanceRequest
     | DrainRequest
     | DirectRequest
 )

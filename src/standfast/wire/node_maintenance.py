@@ -3,7 +3,7 @@
 from msgspec import Struct
 
 from standfast.wire.attributes import AttributeKind, NodeAttribute
-from standfast.wire.control.protocol import Status
+from standfast.wire.control.protocol import ServiceStatus, Status
 
 MAINTENANCE_ATTRIBUTE = "#maintenance"
 _ON, _FROM_STANDBY = "on", "from-standby"  # the first word of its value; the others name the frozen services
@@ -50,6 +50,34 @@ def parse_mark(value: str) -> MaintenanceMark:
 def list_nodes_in_maintenance(status: Status) -> set[str]:
     """Return the nodes that are marked and in standby."""
     return {node.name for node in status.nodes if node.drained}.intersection(list_maintenance_marks(status))
+
+
+def is_frozen_for_node(row: ServiceStatus, node: str, mark: MaintenanceMark) -> bool:
+    """Return True if a frozen instance runs on a marked node, or is stopped and belongs to that node's maintenance."""
+    if not row.frozen or row.owner:
+        return row.frozen and row.owner == node
+    is_own_copy = row.is_copy and row.name.endswith(f"@{node}")
+    return is_own_copy or mark.covers(row.name) or mark.covers(row.service)
+
+
+def index_maintained_services(status: Status) -> dict[str, str]:
+    """Return, by name, the node whose maintenance keeps an instance frozen.
+
+    A clone is included if that holds for one of its primaries, or for all its frozen copies.
+    """
+    marks, rows = list_maintenance_marks(status), status.services or ()
+    held: dict[str, str] = {
+        row.name: node
+        for node in sorted(list_nodes_in_maintenance(status))
+        for row in rows
+        if is_frozen_for_node(row, node, marks[node])
+    }
+    free = {row.service for row in rows if row.frozen and row.name not in held}
+    return held | {
+        row.service: held[row.name]
+        for row in rows
+        if row.service and row.name in held and not (row.is_copy and row.service in free)
+    }
 
 
 def _format_mark(mark: MaintenanceMark) -> str:

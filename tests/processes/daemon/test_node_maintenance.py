@@ -1,6 +1,7 @@
 """Maintenance of one node, with real daemons."""
 
 import os
+import re
 import signal
 
 import pytest
@@ -31,6 +32,7 @@ def test_only_the_services_of_that_node_are_left_alone():
         assert "unfreeze" not in status
         assert f"standfast node maintenance off {node.name}" in run(other, "service move web", 245)
         assert f"standfast node maintenance off {node.name}" in run(other, "service rename web www --yes", 1)
+        assert f"standfast node maintenance off {node.name}" in run(other, "service unfreeze web", 1)
         assert 'did you mean "web"' in run(other, "service move wbe", 252)
         assert f"site a --node {node.name}" in run(other, f"node attribute set {node.name} site=a", 2)
 
@@ -64,6 +66,10 @@ def test_end_of_maintenance_after_a_cold_start_unfreezes_only_what_it_froze():
         node.start()
         cluster.wait_online(node)
         assert node.service("web").frozen
+        for form in ("status", "status --summary"):
+            status = run(node, form)
+            assert "standfast node maintenance off vapp1" in status
+            assert set(re.findall(r"standfast service (?:unfreeze|enable) (\S+)", status)) == {"idle"}
         run(node, "node maintenance off vapp1 --yes")
         eventually(lambda: node.runs("web") and node.runs("app"))
         assert "standfast service unfreeze idle" in run(node, "service move idle", 245)

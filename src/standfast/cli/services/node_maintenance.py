@@ -36,7 +36,8 @@ def _begin_maintenance(args: Invocation) -> int:
 @Command(
     f"{PROGRAM} off",
     _NODE,
-    description="This also unfreezes services of the node that were frozen before. An earlier standby remains.",
+    description="All nodes first probe the node's services, which are adopted where they run. "
+    "This also unfreezes services of the node that were frozen before. A separate standby remains.",
 )
 def _end_maintenance(args: Invocation) -> int:
     return run_operation(

@@ -18,7 +18,7 @@ from standfast.wire.control.capacity import describe_capacity
 from standfast.wire.control.maintenance import MAINTENANCE_NOTE
 from standfast.wire.control.protocol import PERMANENT, UNTIL_FULL_STOP, ServiceStatus, Status
 from standfast.wire.control.status_rows import collect_node_attributes, list_all_rows, list_notable_rows
-from standfast.wire.node_maintenance import list_nodes_in_maintenance
+from standfast.wire.node_maintenance import index_maintained_services, list_nodes_in_maintenance
 from standfast.wire.storage_overview import list_storage_states
 
 PROGRAM = "standfast status"
@@ -181,12 +181,7 @@ def render_warnings_and_notes(status: Status) -> str:
             )
         elif member.note and member.note not in notes:
             notes.append(f"{member.name}: {member.note}")
-    covered = {
-        name
-        for row in status.services or ()
-        if row.frozen and (row.owner or row.last_owner) in in_maintenance
-        for name in (row.name, row.unfreeze_name)
-    }
+    covered = index_maintained_services(status)
     replica_notes, replaced = _list_replica_notes(status)
     notes += replica_notes
     notes += [
@@ -227,7 +222,7 @@ def describe_ban(ban: Ban) -> str:
 
 def _list_freeze_notes(service: ServiceStatus, covered: Collection[str]) -> list[str]:
     """Return the note about a freeze, unless the note about a node's maintenance has `covered` it."""
-    if not service.frozen or service.name in covered:
+    if not service.frozen or service.unfreeze_name in covered:
         return []
     if lifetime := _LIFETIMES.get(service.freeze_lifetime):
         target = service.unfreeze_name.removeprefix("service:")

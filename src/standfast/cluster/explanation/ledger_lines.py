@@ -284,6 +284,8 @@ def _build_change_line(
         "node.undrained": SetDrained,
     }
     decision = decisions.get(change.event)
+    if decision is SetDrained and (cause := _find_request_cause(AdvanceMaintenance, applied)):
+        return replace(line, cause=cause)
     return line if decision is None else replace(line, cause=_find_request_cause(decision, applied))
 
 

@@ -18,6 +18,7 @@ from standfast.cluster.state import (
     LeaveRequest,
     LockRequest,
     MaintenanceRequest,
+    NodeMaintenanceRequest,
     OperatorRequest,
     OverrideRequest,
     VotesRequest,
@@ -41,7 +42,7 @@ def get_request_subject(request: OperatorRequest, state: ClusterState) -> str:
             return state.name_of(nodeid)
         case KillRequest(nodeid=nodeid) | DrainRequest(nodeid=nodeid) | VotesRequest(nodeid=nodeid):
             return state.name_of(nodeid)
-        case LeaveRequest(asked_by=nodeid):
+        case LeaveRequest(asked_by=nodeid) | NodeMaintenanceRequest(nodeid=nodeid):
             return state.name_of(nodeid)
         case (
             ConfigRequest()
@@ -110,6 +111,8 @@ def describe_request(request: OperatorRequest, state: ClusterState) -> str:
             return "probe all services"
         case MaintenanceRequest(action=action, purpose=purpose):
             return f"turn maintenance mode {action}{f' ({purpose})' if purpose else ''}"
+        case NodeMaintenanceRequest(is_on=is_on):
+            return f"{'begin' if is_on else 'end'} the maintenance of {name}"
         case LockRequest(locked=locked):
             return "start no service" if locked else "start services again"
         case DrainRequest(drained=drained):

@@ -7,6 +7,7 @@ from collections.abc import Iterable
 
 from msgspec.structs import replace
 
+from standfast.cluster.forecast.dry_run import DryRunCluster
 from standfast.cluster.forecast.planned_actions import (
     Action,
     PlannedAction,
@@ -17,7 +18,7 @@ from standfast.cluster.forecast.request_forecast import forecast_attribute_write
 from standfast.cluster.leaving import describe_drain_obstacle, set_drained
 from standfast.cluster.replicas.availability import find_missing_successor
 from standfast.cluster.replicas.switchover import predict_slot_loss
-from standfast.cluster.state import ClusterState, DrainRequest, MemberStatus
+from standfast.cluster.state import ClusterState, DrainRequest, MemberStatus, NodeMaintenanceRequest
 from standfast.conf.instances import get_configured_name, is_copy, is_primary
 from standfast.ids import NodeId, ServiceName
 from standfast.services.scheduler.targets import is_stuck
@@ -66,6 +67,20 @@ def forecast_moves(state: ClusterState, request: MoveCause) -> Moves:
     for drain in request if isinstance(request, tuple) else ():
         moves.extend(_list_remaining_services(state, drain.nodeid) if drain.drained else ())
     return Moves(tuple(moves), forecast.obstacle)
+
+
+def forecast_node_maintenance(state: ClusterState, request: NodeMaintenanceRequest) -> Moves:
+    """Return the moves that a node maintenance request would cause if the probes found no difference."""
+    forecast = forecast_request(state, request, {}, {})
+    frozen = frozenset(record.name for record in state.services if record.frozen or record.pinned_to)
+    return Moves(tuple(describe_moves(state, frozen, forecast.after, forecast.actions)), forecast.obstacle)
+
+
+def forecast_pending_moves(state: ClusterState) -> Moves:
+    """Return the moves that the cluster is about to make without any further request."""
+    dry_run = DryRunCluster(state, assumes_scores=True)
+    dry_run.run()
+    return Moves(tuple(describe_moves(state, frozenset(), dry_run.state, dry_run.actions)))
 
 
 def describe_moves(

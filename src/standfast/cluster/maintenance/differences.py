@@ -6,6 +6,7 @@ from functools import reduce
 
 from msgspec.structs import replace
 
+from standfast.cluster.maintenance.freeze_requests import has_roles_or_fences
 from standfast.cluster.state import ClusterState, digest_document
 from standfast.conf.fencing.fence_agent_quirks import agent_name
 from standfast.conf.fencing.fence_effects import FABRIC_AGENTS
@@ -25,7 +26,7 @@ from standfast.services.state.transitions import (
 )
 from standfast.wire.control.maintenance import Difference, DifferenceKind, describe_omitted_node
 from standfast.wire.health import AgentFailure
-from standfast.wire.protocol_versions import SUSPENSION_SINCE
+from standfast.wire.protocol_versions import NODE_MAINTENANCE_SINCE, SUSPENSION_SINCE
 from standfast.wire.reasons import ReasonCode
 
 _ADOPTABLE = (ServiceState.STARTED, ServiceState.STOPPED, ServiceState.RECOVERING)
@@ -62,9 +63,7 @@ class SurveyComparison:
                     self._report_unknown_role(get_configured_name(name), member.nodeid)
         for victim in state.fence.victims if unfrozen is None else ():
             self._report_victim(victim.nodeid)
-        self.records = tuple(
-            self._require_confirmation(self._resolve(r)) if self._covers(r) else r for r in state.services
-        )
+        self.records = tuple(self._resume(r) if self._covers(r) else r for r in state.services)
         self.differences = tuple(self._found)
         findings = [(d.kind.value, d.subject, d.text) for d in self._found]
         # The consequences of a partial stop depend on which resources are missing.
@@ -73,6 +72,21 @@ class SurveyComparison:
 
     def _covers(self, record: ServiceRecord) -> bool:
         return self._unfrozen is None or record.name in self._unfrozen
+
+    def _resume(self, record: ServiceRecord) -> ServiceRecord:
+        """Return the record with which management resumes.
+
+        After the unfreeze of an ordinary service, the status checks judge what has failed on its owner, as in RHCS.
+        Unless it has moved or is about to start, only the nodes that found a part of it must stop it.
+        """
+        name, running = record.name, self._running[record.name]
+        is_ordinary = self._unfrozen is not None and not has_roles_or_fences(self._state, name)
+        if not is_ordinary or (running and record.owner not in running):
+            return self._require_confirmation(self._resolve(record))
+        found = running + self._partial[name]
+        if record.owner in found or record.parked or record.state is ServiceState.DISABLED:
+            return reduce(add_possible_host, found, record)
+        return self._require_confirmation(record)
 
     def _require_confirmation(self, record: ServiceRecord) -> ServiceRecord:
         """Block starts until every other node has stopped the service or is fenced: a failed probe proves no stop."""
@@ -228,6 +242,7 @@ class SurveyComparison:
             generation=record.generation + 1,
             intent=None,
             parked=False,
+            home=None if self._state.protocol >= NODE_MAINTENANCE_SINCE else record.home,
             running_definition=0,
             transition_s=self._state.wall_s,
             because=ReasonCode.FOUND_AFTER_MAINTENANCE(),

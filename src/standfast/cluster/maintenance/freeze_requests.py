@@ -1,23 +1,25 @@
 """Finds the freezes and unfreezes that take the path of maintenance requests, and says when each is due.
 
-They are those of a whole clone, which change all instances in one log entry, and the unfreezes after which outdated
-records could do harm: of a clone with primaries, and under on_fail="fence". The scheduler handles all others.
+They are those of a whole clone, which change all instances in one log entry, and the unfreezes that begin with a
+survey. The scheduler handles all others.
 """
 
 from collections.abc import Iterator
 
 from msgspec import Struct
+from msgspec.structs import replace
 
+from standfast.cluster.maintenance.node_marks import describe_node_maintenance, find_holding_node
 from standfast.cluster.state import ClusterState, MemberStatus, OperatorRequest
 from standfast.conf.instances import get_configured_name, is_primary, make_copy_prefix
 from standfast.conf.policy_model import OnFail
-from standfast.ids import ServiceName
+from standfast.ids import NodeId, ServiceName
 from standfast.services.instance_index import index_instances
 from standfast.services.state.proposal import Answer, ServiceRequest, answer_request
 from standfast.services.state.record import ServiceRecord, ServiceState
 from standfast.services.state.sorted_records import select_by_prefix
 from standfast.wire.operations import Code, Operation
-from standfast.wire.protocol_versions import SUSPENSION_SINCE
+from standfast.wire.protocol_versions import NODE_MAINTENANCE_SINCE, SUSPENSION_SINCE
 from standfast.wire.reasons import Reason, ReasonCode
 
 FREEZE_OPERATIONS = (Operation.FREEZE, Operation.UNFREEZE)
@@ -32,6 +34,7 @@ class FreezeScope(Struct, frozen=True, kw_only=True):
     records: tuple[ServiceRecord, ...]
     is_whole_clone: bool = False
     probed: tuple[ServiceRecord, ...] = ()
+    held_by: NodeId | None = None  # a node whose maintenance keeps instances frozen, which `records` omits
 
 
 def find_scope(state: ClusterState, request: OperatorRequest) -> FreezeScope | None:
@@ -44,7 +47,10 @@ def find_scope(state: ClusterState, request: OperatorRequest) -> FreezeScope | N
     own, instances = state.service(request.service), list_clone_instances(state, name)
     instances = [r for r in instances if not r.removed or (r.frozen and not is_freeze)]
     if instances and name == request.service and request.target is None:
-        return _find_clone_scope(state, request, instances)
+        scope = _find_clone_scope(state, request, instances)
+        return scope if scope is None or is_freeze else _omit_held_instances(state, scope)
+    if not is_freeze and own is not None and own.frozen and (holder := find_holding_node(state, own)):
+        return FreezeScope(request=request, records=(), held_by=holder)
     if is_freeze or own is None or is_primary(own.name) or not needs_survey(state, own):
         return None
     if any(
@@ -68,10 +74,32 @@ def _find_clone_scope(
     return FreezeScope(request=request, records=(*instances, *former), is_whole_clone=True, probed=probed)
 
 
+def _omit_held_instances(state: ClusterState, scope: FreezeScope) -> FreezeScope:
+    """Leave the copies on nodes in maintenance frozen, and the whole clone if a primary is on such a node.
+
+    Those copies are still probed, because one of them may have been promoted by hand.
+    """
+    held = {r.name: node for r in scope.records if r.frozen and (node := find_holding_node(state, r))}
+    if primary := next(filter(is_primary, held), None):
+        return replace(scope, records=(), probed=(), held_by=held[primary])
+    free = tuple(record for record in scope.records if record.name not in held)
+    probed = scope.probed if any(record.frozen for record in free) else ()
+    return replace(scope, records=free, probed=probed, held_by=min(held.values(), default=None))
+
+
 def needs_survey(state: ClusterState, record: ServiceRecord) -> bool:
-    """Return True for a frozen instance whose outdated record could lead to a second primary or to a fencing."""
-    service = index_instances(state.config).get(record.name)
-    if service is None or not record.frozen or state.protocol < SUSPENSION_SINCE:
+    """Return True for a frozen instance that the nodes must probe before it is unfrozen."""
+    if not record.frozen or state.protocol < SUSPENSION_SINCE:
+        return False
+    if state.protocol >= NODE_MAINTENANCE_SINCE:
+        return record.name in index_instances(state.config)
+    return has_roles_or_fences(state, record.name)
+
+
+def has_roles_or_fences(state: ClusterState, name: ServiceName) -> bool:
+    """Return True for an instance whose outdated record could lead to a second primary or to a fencing."""
+    service = index_instances(state.config).get(name)
+    if service is None:
         return False
     return service.on_fail is OnFail.FENCE or bool(service.clone and service.clone.primaries)
 
@@ -126,6 +154,9 @@ def find_refusal(state: ClusterState, scope: FreezeScope) -> Answer | None:
         text = ReasonCode.TEXT(text=f"{record.name}: {why}") if scope.is_whole_clone else why
         return answer_request(scope.request, code, text)
 
+    if scope.held_by is not None and not scope.records:
+        text = ReasonCode.TEXT(text=f"it stays frozen: {describe_node_maintenance(state, scope.held_by)}")
+        return answer_request(scope.request, Code.FAIL, text)
     for record in (r for r in scope.records if r.frozen != is_freeze):
         if record.owner is not None and state.fence.victim(record.owner) is not None:
             return refuse(record, Code.FENCING, ReasonCode.OWNER_NOT_FENCED())

@@ -1,12 +1,16 @@
 """Freezes or unfreezes all instances of a request in one log entry, with what the nodes have found. Part of `apply`."""
 
+from collections.abc import Iterable
+
 from msgspec.structs import replace
 
 from standfast.cluster.maintenance.differences import SurveyComparison
 from standfast.cluster.maintenance.freeze_requests import FreezeScope, find_refusal, list_clone_instances
+from standfast.cluster.maintenance.node_marks import describe_node_maintenance, list_active_marks
 from standfast.cluster.state import ClusterState, finish_request
 from standfast.cluster.store.stored_services import record_request
 from standfast.conf.instances import get_configured_name, is_primary
+from standfast.ids import ServiceName
 from standfast.services.scheduler.requests import build_freeze
 from standfast.services.state.sorted_records import upsert_record
 from standfast.services.state.transitions import apply_service_proposal
@@ -20,29 +24,55 @@ def finish_freeze_request(state: ClusterState, scope: FreezeScope) -> ClusterSta
     request = scope.request
     if (refusal := find_refusal(state, scope)) is not None:
         return finish_request(state, request.id, refusal.code, text=refusal.text)
-    changed = state
+    changed, conflict = adopt_findings(switch_freezes(state, scope), [scope])
+    if conflict := conflict or _describe_unmanaged_owner(changed, scope):
+        why = ReasonCode.TEXT(text=f"it stays frozen: {conflict}")
+        return finish_request(discard_surveys(state), request.id, Code.FAIL, text=why)
+    if scope.held_by is None:
+        return finish_request(changed, request.id, Code.SUCCESS)
+    note = f"a copy stays frozen, because {describe_node_maintenance(state, scope.held_by)}"
+    return finish_request(changed, request.id, Code.SUCCESS, text=ReasonCode.TEXT(text=note))
+
+
+def switch_freezes(state: ClusterState, scope: FreezeScope) -> ClusterState:
+    """Freeze or unfreeze the instances of a scope, and store that for those of a whole clone."""
+    request = scope.request
     for record in scope.records:
         switched = apply_service_proposal(record, build_freeze(record, request), state.wall_s)
-        changed = replace(changed, services=upsert_record(changed.services, switched or record))
+        state = replace(state, services=upsert_record(state.services, switched or record))
         if scope.is_whole_clone:
-            changed = record_request(changed, replace(request, service=record.name, for_whole_clone=True))
-    if scope.probed:
-        comparison = _compare_surveys(changed, scope)
-        if text := describe_exit_obstacle(comparison.differences, force=True):
-            why = ReasonCode.TEXT(text=f"it stays frozen: {text}")
-            return finish_request(_discard_surveys(state), request.id, Code.FAIL, text=why)
-        changed = _discard_surveys(replace(changed, services=comparison.records))
-    return finish_request(changed, request.id, Code.SUCCESS)
+            state = record_request(state, replace(request, service=record.name, for_whole_clone=True))
+    return state
 
 
-def _compare_surveys(state: ClusterState, scope: FreezeScope) -> SurveyComparison:
-    """Compare the probed instances, and the vacant roles that a copy may have been promoted to by hand."""
+def adopt_findings(state: ClusterState, scopes: Iterable[FreezeScope]) -> tuple[ClusterState, str]:
+    """Return the state with what the surveys found of the unfrozen instances, and the conflict that forbids it, or ""."""
+    names = {name for scope in scopes if scope.probed for name in _list_compared(state, scope)}
+    if not names:
+        return state, ""
+    comparison = SurveyComparison(state, names)
+    conflict = describe_exit_obstacle(comparison.differences, force=True)
+    return discard_surveys(replace(state, services=comparison.records)), conflict
+
+
+def _list_compared(state: ClusterState, scope: FreezeScope) -> list[ServiceName]:
+    """Return the probed instances that were unfrozen, and the vacant roles that a copy may have been promoted to by hand."""
     instances = list_clone_instances(state, get_configured_name(scope.request.service))
     vacant = (
         r for r in instances if is_primary(r.name) and not (r.owner or r.intent or r.frozen or r.removed)
     )
-    return SurveyComparison(state, {record.name for record in (*scope.probed, *vacant)})
+    return [record.name for record in (*(r for r in scope.probed if r in scope.records), *vacant)]
 
 
-def _discard_surveys(state: ClusterState) -> ClusterState:
+def _describe_unmanaged_owner(state: ClusterState, scope: FreezeScope) -> str:
+    """Return which unfrozen instance was found on a node in maintenance, whose standby would stop it, or ""."""
+    for record in filter(None, (state.service(one.name) for one in scope.probed)):
+        if not record.frozen and record.owner is not None and record.owner in list_active_marks(state):
+            node = state.name_of(record.owner)
+            return f"{record.name} runs on {node}, and {describe_node_maintenance(state, record.owner)}"
+    return ""
+
+
+def discard_surveys(state: ClusterState) -> ClusterState:
+    """Return the state without the members' surveys."""
     return replace(state, members=tuple(replace(member, survey=None) for member in state.members))

@@ -1,6 +1,7 @@
 """What maintenance mode and an unfreeze mean for one node, including a node that has no quorum or no cluster state."""
 
 from standfast.cluster.entry import Observation
+from standfast.cluster.maintenance.freeze_requests import has_roles_or_fences
 from standfast.cluster.maintenance.requests import find_due_survey, read_stored_maintenance
 from standfast.cluster.maintenance.survey import Survey
 from standfast.cluster.maintenance.withdrawal import iter_withdrawals
@@ -12,7 +13,7 @@ from standfast.conf.checks.stack_restart import describe_stack_dependency
 from standfast.conf.fencing.self_fencing import is_fenced_by_watchdog
 from standfast.conf.instances import get_configured_name, is_primary, make_copy_name
 from standfast.ids import ServiceName
-from standfast.services.state.record import ServiceState
+from standfast.services.state.record import ServiceRecord, ServiceState
 from standfast.services.work.reconcile import Phase
 from standfast.wire.control.maintenance import Maintenance
 from standfast.wire.protocol_versions import SUSPENSION_SINCE
@@ -51,7 +52,8 @@ def reconcile_mode(session: Session, own_work: NodeWork) -> SuspendServices | Re
     if state is None or survey is None or survey.key == find_due_survey(state)[0]:
         return None
     # If the unfreeze was refused or withdrawn, the task covers nothing and only discards the survey.
-    unfrozen = tuple(r.name for r in map(state.service, survey.scope) if r is not None and not r.frozen)
+    records = filter(None, map(state.service, survey.scope))
+    unfrozen = tuple(r.name for r in records if _needs_resumption(state, r, session.me, own_work))
     return _build_resumption(state, session.me, own_work, survey, unfrozen)
 
 
@@ -66,6 +68,16 @@ def report_withdrawals(session: Session, own_work: NodeWork) -> tuple[Observatio
         return ()
     facts = iter_withdrawals(state, me.nodeid, own_work.asked)
     return tuple(Observation(incarnation=me.incarnation, fact=fact) for fact in facts)
+
+
+def _needs_resumption(state: ClusterState, record: ServiceRecord, me: Identity, own_work: NodeWork) -> bool:
+    """Return True if this node must adopt or stop a surveyed instance. An ordinary one that it runs needs neither."""
+    if record.frozen or me.nodeid not in record.may_run_on:
+        return False
+    return (
+        has_roles_or_fences(state, record.name)
+        or own_work.get_service(record.name).phase is not Phase.RUNNING
+    )
 
 
 def _build_resumption(

@@ -12,6 +12,13 @@ from standfast.cluster.maintenance.freeze_requests import (
     iter_current_scopes,
 )
 from standfast.cluster.maintenance.freezing import finish_freeze_request
+from standfast.cluster.maintenance.node_requests import (
+    defer_standby_change,
+    finish_node_request,
+    is_node_request_due,
+    iter_current_node_requests,
+    list_probed_instances,
+)
 from standfast.cluster.maintenance.survey import Survey
 from standfast.cluster.maintenance.withdrawal import (
     RESTORE_REQUEST_PREFIX,
@@ -26,6 +33,7 @@ from standfast.cluster.state import (
     LeaveRequest,
     MaintenanceRequest,
     MemberStatus,
+    NodeMaintenanceRequest,
     OperatorRequest,
     finish_request,
 )
@@ -36,7 +44,7 @@ from standfast.conf.fencing.self_fencing import is_fenced_by_watchdog
 from standfast.conf.model import Cluster
 from standfast.ids import NodeId, ServiceName
 from standfast.services.state.proposal import ServiceRequest
-from standfast.services.state.record import ServiceState, is_guest
+from standfast.services.state.record import ServiceRecord, ServiceState, is_guest
 from standfast.services.state.restart_needed import resolve_definitions
 from standfast.wire.control.maintenance import Maintenance, MaintenanceAction, describe_exit_obstacle
 from standfast.wire.operations import Code
@@ -70,8 +78,10 @@ def restore_maintenance(state: ClusterState) -> ClusterState:
 
 
 def refuse_during_maintenance(state: ClusterState, request: OperatorRequest) -> ClusterState:
-    """Fail a newly queued request that would start, stop or move services during maintenance."""
-    if state.maintenance is None or not isinstance(request, ServiceRequest | DrainRequest | LeaveRequest):
+    """Fail a newly queued request that would start, stop or move services during maintenance, or defer its effect."""
+    if state.maintenance is None:
+        return defer_standby_change(state, request) if isinstance(request, DrainRequest) else state
+    if not isinstance(request, ServiceRequest | DrainRequest | LeaveRequest | NodeMaintenanceRequest):
         return state
     return finish_request(state, request.id, Code.FAIL, text=ReasonCode.IN_MAINTENANCE())
 
@@ -89,11 +99,20 @@ def find_due_survey(state: ClusterState) -> tuple[str, tuple[ServiceName, ...]]:
     if state.maintenance is not None:
         request = find_maintenance_request(state)
         return "" if request is None else f"{request.id} {place}", ()
-    for scope in iter_current_scopes(state):
-        if scope.probed:  # a frozen instance still stops when its node leaves or loses quorum
-            generations = sum(record.generation for record in scope.probed)
-            return f"{scope.request.id} {place} {generations}", tuple(record.name for record in scope.probed)
-    return find_cancellation_survey(state)
+    request_id, probed = _find_surveying_request(state)
+    if not probed:
+        return find_cancellation_survey(state)
+    # A frozen instance still stops when its node leaves or loses quorum.
+    generations = sum(record.generation for record in probed)
+    return f"{request_id} {place} {generations}", tuple(record.name for record in probed)
+
+
+def _find_surveying_request(state: ClusterState) -> tuple[str, tuple[ServiceRecord, ...]]:
+    """Return the ID of the request whose frozen instances are probed next, and those instances."""
+    for request in iter_current_node_requests(state):
+        if probed := list_probed_instances(state, request):
+            return request.id, probed
+    return next(((one.request.id, one.probed) for one in iter_current_scopes(state) if one.probed), ("", ()))
 
 
 def apply_survey(state: ClusterState, survey: Survey, sender: NodeId) -> ClusterState:
@@ -114,21 +133,37 @@ def find_due_request(state: ClusterState) -> OperatorRequest | None:
         return request if request is not None and _are_surveys_complete(state) else None
     if request is not None:
         return request
-    is_surveyed = _are_surveys_complete(state)
+    surveyed = _find_surveying_request(state)[0] if _are_surveys_complete(state) else ""
+    for one in iter_current_node_requests(state):
+        if is_node_request_due(state, one, is_surveyed=one.id == surveyed):
+            return one
     for scope in iter_current_scopes(state):
         if find_refusal(state, scope) or (
-            is_surveyed if scope.probed else not awaits_operation(state, scope)
+            scope.request.id == surveyed if scope.probed else not awaits_operation(state, scope)
         ):
             return scope.request
     return None
 
 
+def describe_wait(state: ClusterState) -> str:
+    """Return what a pending request to suspend or resume management is waiting for."""
+    if find_due_survey(state)[0] and (nodes := _list_unsurveyed_nodes(state)):
+        return f"waiting for the probes on {', '.join(map(state.name_of, nodes))}"
+    busy = [record.name for record in state.services if record.intent is not None]
+    return f"waiting for the operation on {', '.join(busy)}" if busy else "waiting for all members to respond"
+
+
 def _are_surveys_complete(state: ClusterState) -> bool:
-    key, scope = find_due_survey(state)
-    return all(
-        m.status is MemberStatus.ONLINE and m.survey and (m.survey.key, m.survey.scope) == (key, scope)
+    return not _list_unsurveyed_nodes(state)
+
+
+def _list_unsurveyed_nodes(state: ClusterState) -> list[NodeId]:
+    due = find_due_survey(state)
+    return [
+        m.nodeid
         for m in state.members
-    )
+        if m.status is not MemberStatus.ONLINE or m.survey is None or (m.survey.key, m.survey.scope) != due
+    ]
 
 
 def forbids_starts(state: ClusterState) -> bool:
@@ -146,6 +181,8 @@ def advance_maintenance(state: ClusterState, request_id: str) -> ClusterState:
         return state
     if request is find_orphaned_request(state):
         return withdraw_request(state, request.id)
+    if isinstance(request, NodeMaintenanceRequest):
+        return finish_node_request(state, request)
     if not isinstance(request, MaintenanceRequest):
         scope = find_scope(state, request)
         assert scope is not None

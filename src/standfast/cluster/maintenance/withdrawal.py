@@ -9,6 +9,7 @@ from standfast.cluster.state import (
     ClusterState,
     MaintenanceRequest,
     MemberStatus,
+    NodeMaintenanceRequest,
     OperatorRequest,
     finish_request,
 )
@@ -35,7 +36,7 @@ def ends_with_command(request: OperatorRequest) -> bool:
         return False
     if isinstance(request, ServiceRequest):
         return request.operation in FREEZE_OPERATIONS and not request.parent and not request.results
-    return isinstance(request, MaintenanceRequest)
+    return isinstance(request, MaintenanceRequest | NodeMaintenanceRequest)
 
 
 def iter_withdrawals(

@@ -15,6 +15,7 @@ from standfast.cluster.state import (
     ConfigRequest,
     HaltRequest,
     MaintenanceRequest,
+    NodeMaintenanceRequest,
 )
 from standfast.cluster.store.durable_store import (
     ATTRIBUTE,
@@ -49,6 +50,7 @@ from standfast.wire.protocol_versions import (
     LOCKS_SINCE,
     MAINTENANCE_SINCE,
     MANAGER_SINCE,
+    NODE_MAINTENANCE_SINCE,
     POWER_PROBE_SINCE,
     STORAGE_SINCE,
     STORE_SINCE,
@@ -118,6 +120,8 @@ def _list_running_features(state: ClusterState) -> Iterator[Requirement]:
             yield Requirement(STORE_SINCE, f"a permanent decision about {request.service} is in progress")
         elif isinstance(request, ServiceRequest) and request.operation is Operation.CONFIRM_STOPPED:
             yield Requirement(CONFIRMED_STOP_SINCE, f"the stop of {request.service} is being confirmed")
+        elif isinstance(request, NodeMaintenanceRequest):
+            yield Requirement(NODE_MAINTENANCE_SINCE, "a node maintenance request is in progress")
         elif isinstance(request, MaintenanceRequest):
             yield Requirement(MAINTENANCE_SINCE, "a maintenance request is in progress")
         elif isinstance(request, (ConfigRequest, HaltRequest)) and state.protocol >= STORAGE_SINCE:

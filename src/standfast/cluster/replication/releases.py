@@ -235,6 +235,7 @@ KINDS_SINCE: dict[str, int] = {
     "StoredRecord": 3,
     "ReplicaAction.declare": 4,
     "RequestWithdrawn": 4,
+    "NodeMaintenanceRequest": 5,
     "ConfirmStop": 4,
     "PendingChange": 4,
     "WarningFields": 4,

@@ -22,6 +22,7 @@ from standfast.cluster.state import (
     DrainRequest,
     LockRequest,
     MaintenanceRequest,
+    NodeMaintenanceRequest,
     OperatorRequest,
     Outcome,
 )
@@ -101,7 +102,10 @@ def should_store_request(request: OperatorRequest, outcome: Outcome) -> bool:
         return is_done and request.operation in stored_services.STORED_OPERATIONS
     if isinstance(request, ReplicaRequest):
         return request.change.action is not ReplicaAction.RESEED and outcome.code is Code.SUCCESS
-    return isinstance(request, DrainRequest | LockRequest) and outcome.code is Code.SUCCESS
+    return (
+        isinstance(request, DrainRequest | LockRequest | NodeMaintenanceRequest)
+        and outcome.code is Code.SUCCESS
+    )
 
 
 def restore_at_cluster_formation(state: ClusterState, stores: Iterable[Store]) -> ClusterState:

@@ -207,7 +207,8 @@ class ClusterStory:
                 self.world.settle()
                 self._request("ask", ["-U", rest[0]], options)
                 self.world.settle()
-            self.world.lines = [x for x in self.world.lines if "frozen" not in x and "SUCCESS" not in x]
+            routine = ("frozen", "unfreeze", "SUCCESS")
+            self.world.lines = [x for x in self.world.lines if not any(word in x for word in routine)]
             return True
         return self._request(verb, rest, options)
 

@@ -55,7 +55,7 @@ from standfast.wire.control.config import (
 from standfast.wire.control.daemon import GetDaemon, RestartDaemon, SetDebug
 from standfast.wire.control.fencing import CheckFencing, ConfirmFenced, FenceNode, GetFencing
 from standfast.wire.control.forecast import GetForecast
-from standfast.wire.control.maintenance import ChangeMaintenance
+from standfast.wire.control.maintenance import ChangeMaintenance, ChangeNodeMaintenance
 from standfast.wire.control.monitoring import GetMonitoring
 from standfast.wire.control.objections import GetObjections
 from standfast.wire.control.replicas import ChangeReplica
@@ -150,6 +150,8 @@ class CallHandler:
                 self.membership.detach(call, reply)
             case ChangeReplica():
                 self._services.change_replica(call, reply)
+            case ChangeNodeMaintenance():
+                self._services.change_node_maintenance(call, reply)
             case ChangeMaintenance():
                 self._services.change_maintenance(call, reply)
             case control.LeaveCluster():

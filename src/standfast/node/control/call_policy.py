@@ -7,6 +7,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.cluster.attributes.values import get_attribute_key, list_attributes
+from standfast.cluster.maintenance.node_marks import read_mark
 from standfast.cluster.replication.replica import Session
 from standfast.cluster.state import (
     CancelHaltRequest,
@@ -27,7 +28,7 @@ from standfast.wire.control import config, daemon, fencing, locks, rollout
 from standfast.wire.control import protocol as control
 from standfast.wire.control.forecast import GetForecast
 from standfast.wire.control.full_stop import CancelFullStop
-from standfast.wire.control.maintenance import ChangeMaintenance, MaintenanceAction
+from standfast.wire.control.maintenance import ChangeMaintenance, ChangeNodeMaintenance, MaintenanceAction
 from standfast.wire.control.monitoring import GetMonitoring
 from standfast.wire.control.objections import GetObjections
 from standfast.wire.control.replicas import ACTION_VERBS, ChangeReplica
@@ -145,6 +146,15 @@ def _list_maintenance_changes(call: ChangeMaintenance, context: CallContext) -> 
     if call.action is not MaintenanceAction.PROBE:
         previous = "" if state is None else "off" if state.maintenance is None else "on"
         yield Change(context.session.config.name, f"turn maintenance mode {call.action}", previous)
+
+
+def _list_node_maintenance_changes(call: ChangeNodeMaintenance, context: CallContext) -> Iterator[Change]:
+    (name, nodeid), state = _find_node(call.nodename, context), context.session.state
+    previous = ""
+    if state is not None and nodeid is not None:
+        previous = "in maintenance" if read_mark(state, nodeid) else "not in maintenance"
+    if not call.plan:
+        yield Change(name, f"{'begin' if call.is_on else 'end'} the maintenance of {name}", previous)
 
 
 def _list_replica_changes(call: ChangeReplica, context: CallContext) -> Iterator[Change]:
@@ -325,5 +335,6 @@ CALL_POLICIES: Mapping[type, CallPolicy] = {
     rollout.BeginRollout: CallPolicy(_ALL, _list_rollout_changes),
     rollout.ChangeRollout: CallPolicy(_ALL, _list_rollout_changes),
     ChangeMaintenance: CallPolicy(_ALL, _list_maintenance_changes),
+    ChangeNodeMaintenance: CallPolicy(_ALL, _list_node_maintenance_changes),
     ChangeReplica: CallPolicy(_ALL, _list_replica_changes),
 }

@@ -9,11 +9,16 @@ from msgspec.structs import replace
 
 from standfast.cluster.forecast.failure_forecast import forecast_failures, forecast_node_failure
 from standfast.cluster.forecast.maintenance_plan import plan_maintenance_end
-from standfast.cluster.forecast.move_plan import MoveCause, forecast_moves
+from standfast.cluster.forecast.move_plan import (
+    MoveCause,
+    forecast_moves,
+    forecast_node_maintenance,
+    forecast_pending_moves,
+)
 from standfast.cluster.forecast.operations_plan import plan_operations
 from standfast.cluster.forecast.redundancy import simulate_quorum_device_loss
 from standfast.cluster.participant import Participant, compute_permission
-from standfast.cluster.state import ClusterState, MemberStatus
+from standfast.cluster.state import ClusterState, MemberStatus, NodeMaintenanceRequest
 from standfast.conf.corosync.timers import compute_detection_delay
 from standfast.engine.votequorum_info import VoteCount
 from standfast.node.agreed_timers import get_effective_config
@@ -76,6 +81,16 @@ class Forecaster:
     ) -> None:
         """Call `then` with the predicted moves, or reply with a failure if this node is inquorate or not synchronized."""
         self._tasks.create_task(self._plan(lambda state: forecast_moves(state, request), reply, then))
+
+    def predict_node_maintenance(self, request: NodeMaintenanceRequest, reply: ReplyCallback) -> None:
+        """Reply with the moves that a node maintenance request would cause."""
+        self._tasks.create_task(
+            self._plan(lambda state: forecast_node_maintenance(state, request), reply, reply)
+        )
+
+    def predict_pending_moves(self, reply: ReplyCallback) -> None:
+        """Reply with the moves that are due, or with none if this node cannot tell."""
+        self._tasks.create_task(self._plan(forecast_pending_moves, lambda _: reply(Moves(())), reply))
 
     def predict_operations(self, requests: Sequence[ServiceRequest], reply: ReplyCallback) -> None:
         """Reply with the plan for performing several requests one after another."""

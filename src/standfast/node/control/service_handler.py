@@ -1,9 +1,12 @@
 """Handles the calls that decide where and whether services run."""
 
+import asyncio
 import time
 
 from standfast.cluster.explanation.service_reason import explain_failed_request
 from standfast.cluster.explanation.why_not_elsewhere import explain_other_nodes
+from standfast.cluster.maintenance.requests import describe_wait
+from standfast.cluster.maintenance.withdrawal import ends_with_command
 from standfast.cluster.participant import compute_permission
 from standfast.cluster.replicas.replica_set import ReplicaRequest
 from standfast.cluster.replication.feature_level import Requirement, describe_unmet_requirement
@@ -12,6 +15,8 @@ from standfast.cluster.state import (
     ClusterState,
     DrainRequest,
     MaintenanceRequest,
+    NodeMaintenanceRequest,
+    OperatorRequest,
     Outcome,
 )
 from standfast.cluster.store.stored_services import STORED_OPERATIONS
@@ -25,14 +30,21 @@ from standfast.node.control.call_answers import (
 from standfast.node.control.control_socket import ReplyCallback
 from standfast.node.control.forecaster import Forecaster
 from standfast.node.control.handler_context import HandlerContext
+from standfast.node.control.operator_requests import OutcomeCallback
 from standfast.services.state.proposal import ServiceRequest
 from standfast.wire.control import protocol as control
-from standfast.wire.control.maintenance import ChangeMaintenance, MaintenanceAction
+from standfast.wire.control.maintenance import ChangeMaintenance, ChangeNodeMaintenance, MaintenanceAction
 from standfast.wire.control.replicas import ChangeReplica, ReplicaAction
 from standfast.wire.control.why_not_elsewhere import AlternativeNodes
 from standfast.wire.operations import Code
-from standfast.wire.protocol_versions import DECLARATION_SINCE, MAINTENANCE_SINCE, STORE_SINCE
+from standfast.wire.protocol_versions import (
+    DECLARATION_SINCE,
+    MAINTENANCE_SINCE,
+    NODE_MAINTENANCE_SINCE,
+    STORE_SINCE,
+)
 
+WAIT_NOTICE_S = 3.0  # after this long, a request to suspend or resume management says what it waits for
 SERVICE_CHARS_MAX = 255  # limit on a requested service name, which the cluster's answer repeats
 
 
@@ -59,7 +71,7 @@ class ServiceHandler:
             self._context.send_stop_warnings(reply, began_at, call.service)
             reply(self._build_operation_answer(outcome, request, began_at))
 
-        self._context.requests.submit(request, settle)
+        self._submit_request(request, reply, settle)
 
     def plan_operations(self, call: control.PlanOperations, reply: ReplyCallback) -> None:
         """Answer with the forecast of several operations in sequence."""
@@ -160,6 +172,50 @@ class ServiceHandler:
             plan=call.plan[:SERVICE_CHARS_MAX],
             force=call.force,
         )
+        self._submit_request(request, reply, settle)
+
+    def change_node_maintenance(self, call: ChangeNodeMaintenance, reply: ReplyCallback) -> None:
+        """Begin or end the maintenance of a node, or answer with its forecast."""
+        if (nodeid := self._context.resolve_node(call.nodename, reply)) is None:
+            return
+        state = self._context.get_participant().session.state
+        if state and (
+            unmet := describe_unmet_requirement(Requirement(NODE_MAINTENANCE_SINCE, "this request"), state)
+        ):
+            reply(control.Failure(code="upgrade-needed", text=unmet))
+            return
+
+        def settle(outcome: Outcome) -> None:
+            if outcome.code is not Code.SUCCESS:
+                reply(build_request_failure(outcome))
+                return
+            if outcome.text:
+                reply(control.Progress(f"warning: {outcome.text}"))
+            self._forecaster.predict_pending_moves(reply)
+
+        request = NodeMaintenanceRequest(
+            id=self._context.requests.allocate_id(),
+            asked_by=self._context.nodeid,
+            nodeid=nodeid,
+            is_on=call.is_on,
+        )
+        if call.plan:
+            self._forecaster.predict_node_maintenance(request, reply)
+        else:
+            self._submit_request(request, reply, settle)
+
+    def _submit_request(
+        self, request: OperatorRequest, reply: ReplyCallback, settle: OutcomeCallback
+    ) -> None:
+        """Submit a request. If it suspends or resumes management and takes long, report what it waits for."""
+
+        def report_wait() -> None:
+            node = self._context.get_participant()
+            if node.session.state is not None and request in node.own_work.asked:
+                reply(control.Progress(describe_wait(node.session.state)))
+
+        if ends_with_command(request):
+            asyncio.get_running_loop().call_later(WAIT_NOTICE_S, report_wait)
         self._context.requests.submit(request, settle)
 
     def _build_service_request(

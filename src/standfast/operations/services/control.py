@@ -74,6 +74,8 @@ class Step(Struct, frozen=True, kw_only=True):
         if self.answer is not None:
             return answer.text
         operation = self.request.operation
+        if operation is Operation.UNFREEZE and answer.text and not answer.not_durable:
+            return f"{self.service} is unfrozen, but {answer.text}"
         result = "stopped, and is no longer configured" if self.is_deleted else _PARTICIPLES[operation]
         may_start = operation is Operation.ENABLE or operation not in _PERMANENT_OPERATIONS
         return f"{self.service} is {result}{f' and runs on {answer.owner}' if answer.owner and may_start else ''}"

@@ -1,7 +1,7 @@
 """Maintenance of one node: its services keep running but are frozen, and its standby keeps others from starting there.
 
-A node attribute marks the period. It is written first and removed last, so that a caller without the permission changes
-nothing, and a request that was interrupted can be repeated or reversed.
+The cluster makes each change in one step. With a member of an earlier release, the command sends the parts one by one. The
+node's mark is then written first and removed last, so that an interrupted command can be repeated or reversed.
 """
 
 from collections.abc import Iterator
@@ -11,22 +11,33 @@ from msgspec import Struct
 from standfast.conf.instances import get_configured_name, is_primary
 from standfast.errors import StandfastError
 from standfast.ids import ServiceName
-from standfast.operations.daemon_client import extract_status
+from standfast.operations.daemon_client import describe_unexpected_response, extract_status
 from standfast.operations.operation import Context
 from standfast.operations.services.attributes import forecast_writes, write_attribute
 from standfast.operations.services.control import ControlServices
 from standfast.operations.services.selection import resolve_node_name
-from standfast.operations.services.service_operation import STATUS_S_MAX, describe_failure, is_success
-from standfast.operations.services.standby import SetStandby
+from standfast.operations.services.service_operation import (
+    PLAN_S_MAX,
+    STATUS_S_MAX,
+    describe_failure,
+    is_success,
+)
+from standfast.operations.services.standby import SetStandby, wait_for_moves
 from standfast.wire.attributes import NodeAttribute
-from standfast.wire.control.maintenance import MAINTENANCE_NOTE
-from standfast.wire.control.protocol import PERMANENT, GetStatus, Move, ServiceStatus, Status
-from standfast.wire.node_maintenance import MaintenanceMark, build_maintenance_write, list_maintenance_marks
+from standfast.wire.control.maintenance import MAINTENANCE_NOTE, ChangeNodeMaintenance
+from standfast.wire.control.protocol import PERMANENT, GetStatus, Move, Moves, ServiceStatus, Status
+from standfast.wire.node_maintenance import (
+    MaintenanceMark,
+    build_maintenance_write,
+    is_frozen_for_node,
+    list_maintenance_marks,
+)
 from standfast.wire.operations import Operation
+from standfast.wire.protocol_versions import NODE_MAINTENANCE_SINCE
 
 
 class NodeMaintenancePlan(Struct, frozen=True, kw_only=True):
-    """The `services` to freeze or unfreeze, and the `moves` that the end of the standby causes."""
+    """The `services` to freeze or unfreeze, and the `moves` that the end of the maintenance causes."""
 
     node: str
     services: tuple[ServiceName, ...]
@@ -34,6 +45,7 @@ class NodeMaintenancePlan(Struct, frozen=True, kw_only=True):
     mark: NodeAttribute | None = None  # the write, unless the mark is as requested already
     warnings: tuple[str, ...] = ()
     moves: tuple[Move, ...] = ()
+    is_atomic: bool = False  # all members can make the change in one step
 
     @property
     def changed(self) -> bool:
@@ -87,10 +99,16 @@ class BeginNodeMaintenance(Struct, frozen=True):
             changes_standby=not is_drained,
             mark=None if is_marked and write == build_maintenance_write(node, old) else write,
             warnings=tuple(warnings),
+            is_atomic=status.protocol >= NODE_MAINTENANCE_SINCE,
         )
 
     def execute(self, context: Context, plan: NodeMaintenancePlan) -> None:
         """Freeze first, because the standby moves whatever is not frozen. Raises StandfastError."""
+        if plan.is_atomic:
+            _send_change(context, ChangeNodeMaintenance(nodename=plan.node, is_on=True))
+            for name in plan.services:
+                context.reporter.report(f"{name} is frozen permanently")
+            return
         if plan.mark is not None:
             write_attribute(context.ask, plan.mark)
         for name in plan.services:
@@ -105,7 +123,7 @@ class BeginNodeMaintenance(Struct, frozen=True):
 
 
 class EndNodeMaintenance(Struct, frozen=True):
-    """Take a node out of standby, and then unfreeze its services."""
+    """Probe the services of a node, adopt them where they run, unfreeze them, and end the standby."""
 
     node: str
 
@@ -116,15 +134,18 @@ class EndNodeMaintenance(Struct, frozen=True):
         if node not in marks:
             return NodeMaintenancePlan(node=node, services=(), changes_standby=False)
         ends_standby = node in drained and not marks[node].keeps_standby
+        is_atomic = status.protocol >= NODE_MAINTENANCE_SINCE
         services, warnings = [], []
+        if not any(one.name == node and one.online for one in status.nodes):
+            warnings.append(f"{node} is offline and cannot be probed; stop what you have started there")
         if node in drained and not ends_standby:
             warnings.append(
-                f"{node} was in standby before, and stays so; end that with: standfast node unstandby {node}"
+                f"{node} was put in standby separately, and stays so; end that with: standfast node unstandby {node}"
             )
         for name in dict.fromkeys(_iter_frozen_subjects(rows, node, marks[node])):
-            others = {row.owner for row in rows if row.service == name and row.frozen} & (
-                marks.keys() - {node}
-            )
+            frozen = (row for row in rows if row.service == name and row.frozen)
+            owners = {row.owner for row in frozen if is_primary(row.name) or not is_atomic}
+            others = owners & (marks.keys() - {node})
             if others:  # their copies would be stopped
                 names = ", ".join(sorted(filter(None, others)))
                 warnings.append(f"{name} stays frozen until the maintenance of {names} ends")
@@ -133,24 +154,54 @@ class EndNodeMaintenance(Struct, frozen=True):
         forecast_writes(
             context.ask, (build_maintenance_write(node, None),)
         )  # refuses a caller without the permission
-        request = SetStandby(nodes=(node,), standby=False)
+        moves: tuple[Move, ...] = ()
+        if is_atomic:
+            moves = _send_change(context, ChangeNodeMaintenance(nodename=node, is_on=False, plan=True))
+        elif ends_standby:
+            moves = SetStandby(nodes=(node,), standby=False).plan(context).forecast.moves
         return NodeMaintenancePlan(
             node=node,
             services=tuple(services),
             changes_standby=ends_standby,
             mark=build_maintenance_write(node, None),
             warnings=tuple(warnings),
-            moves=request.plan(context).forecast.moves if ends_standby else (),
+            moves=moves,
+            is_atomic=is_atomic,
         )
 
     def execute(self, context: Context, plan: NodeMaintenancePlan) -> None:
         """End the standby first, because it would move the unfrozen services. Raises StandfastError."""
+        if plan.is_atomic:
+            _end_atomically(context, plan)
+            return
         if plan.changes_standby:
             _set_standby(context, plan.node, standby=False)
         for name in plan.services:
             _control_service(context, Operation.UNFREEZE, name)
         if plan.mark is not None:
             write_attribute(context.ask, plan.mark)
+
+
+def _end_atomically(context: Context, plan: NodeMaintenancePlan) -> None:
+    """End the maintenance, and wait for the planned moves that the probes have left necessary. Raises StandfastError."""
+    pending = _send_change(context, ChangeNodeMaintenance(nodename=plan.node, is_on=False))
+    planned = {move.service for move in plan.moves}
+    moves = [move for move in pending if move.service in planned]
+    for name in plan.services:
+        context.reporter.report(f"{name} is unfrozen")
+    if not wait_for_moves(moves, (plan.node,), context, must_run=False):
+        raise StandfastError(
+            f"the maintenance of {plan.node} has ended, but a service did not start; see: standfast status",
+            code="request-failed",
+        )
+
+
+def _send_change(context: Context, call: ChangeNodeMaintenance) -> tuple[Move, ...]:
+    """Return the moves that follow the change. Raises StandfastError."""
+    answer = context.ask(call, timeout_s=PLAN_S_MAX if call.plan else None, progress=context.reporter.warn)
+    if not isinstance(answer, Moves):
+        raise StandfastError(describe_unexpected_response(answer), code="request-failed")
+    return answer.moves
 
 
 def _fetch_status(context: Context, node: str) -> tuple[Status, tuple[ServiceStatus, ...], str]:
@@ -173,8 +224,7 @@ def _iter_frozen_subjects(
     """Yield what is frozen on a node, or was before a cold start. A copy stands for its clone if the primary is frozen."""
     clones = {row.service for row in rows if row.frozen and is_primary(row.name)}
     for row in rows:
-        place = row.owner or row.last_owner
-        if row.frozen and (place == node if place else mark.covers(row.name) or mark.covers(row.service)):
+        if is_frozen_for_node(row, node, mark) or (row.frozen and (row.owner or row.last_owner) == node):
             yield ServiceName(row.service) if row.service in clones else row.name
 
 

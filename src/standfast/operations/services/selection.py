@@ -8,7 +8,7 @@ from standfast.errors import StandfastError
 from standfast.ids import ServiceName
 from standfast.text import describe_unknown_node, match_node_name
 from standfast.wire.control.protocol import ServiceStatus, Status
-from standfast.wire.node_maintenance import list_nodes_in_maintenance
+from standfast.wire.node_maintenance import index_maintained_services
 
 SETTLED = ("started", "stopped", "disabled", "failed")
 """The states in which no agent works on a service."""
@@ -58,7 +58,6 @@ def resolve_node_name(status: Status, text: str) -> str:
 def find_unfreeze_command(status: Status, service: ServiceName) -> str:
     """Return the command that ends a freeze: the end of a node's maintenance, if that has frozen the service."""
     name = get_configured_name(service) if is_primary(service) else service
-    owners = {row.owner for row in status.services or () if row.frozen and name in (row.name, row.service)}
-    if nodes := sorted(list_nodes_in_maintenance(status).intersection(owners)):
-        return f"standfast node maintenance off {nodes[0]}"
+    if node := index_maintained_services(status).get(name):
+        return f"standfast node maintenance off {node}"
     return f"standfast service unfreeze {name.removeprefix('service:')}"

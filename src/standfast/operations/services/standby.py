@@ -74,7 +74,7 @@ class SetStandby(Struct, frozen=True, kw_only=True):
             started = self._send(context, is_plan=False)
         except StandfastError as error:
             return StandbyResult(is_complete=False, error=str(error))
-        return StandbyResult(_wait_for_moves(started.moves, plan.nodes, context, must_run=self.must_run))
+        return StandbyResult(wait_for_moves(started.moves, plan.nodes, context, must_run=self.must_run))
 
     def _send(self, context: Context, *, is_plan: bool) -> Moves:
         first, *others = self.nodes
@@ -95,7 +95,7 @@ def fetch_shutdown_blockers(ask: DaemonRequestSender, node: str | None = None) -
     return answer.objections if isinstance(answer, Objections) else ()
 
 
-def _wait_for_moves(moves: Sequence[Move], nodes: Sequence[str], context: Context, *, must_run: bool) -> bool:
+def wait_for_moves(moves: Sequence[Move], nodes: Sequence[str], context: Context, *, must_run: bool) -> bool:
     """Wait for the planned moves and restarts, report the result of each, and return True if all succeeded.
 
     A dependent service is stopped while the one that it needs is moving, so a stop is final only when nothing is moving.

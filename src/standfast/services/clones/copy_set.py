@@ -14,6 +14,7 @@ from standfast.services.state.handover import Handovers
 from standfast.services.state.proposal import ServiceProposal, ServiceRequest, Start
 from standfast.services.state.record import Goal, ServiceRecord, ServiceState
 from standfast.services.state.sorted_records import select_by_prefix
+from standfast.wire.node_maintenance import MAINTENANCE_ATTRIBUTE
 
 Decide = Callable[[ServiceRecord, Service, ServiceRequest | None, SchedulerContext], ServiceProposal | None]
 """Returns the next proposal for an instance, given the first request that is queued for it."""
@@ -136,6 +137,9 @@ class CopySet:
         """Return why a started copy of a replicated clone will not catch up unaided, with a remedy, or ""."""
         values = {} if copy.owner is None else self.context.placement.attributes.get(copy.owner, {})
         if copy.frozen and make_condition_name(self.name) in values:  # its agent gets no orders
+            if MAINTENANCE_ATTRIBUTE in values and copy.owner is not None:
+                node = self.context.placement.names[copy.owner]
+                return f"its node is in maintenance; run: standfast node maintenance off {node}"
             return f"it is frozen; run: standfast service unfreeze {self.name}"
         return values.get(make_stall_name(self.name), "")
 

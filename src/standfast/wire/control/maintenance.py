@@ -38,6 +38,14 @@ class ChangeMaintenance(Struct, frozen=True, tag="maintenance", kw_only=True):
     force: bool = False
 
 
+class ChangeNodeMaintenance(Struct, frozen=True, tag="node-maintenance", kw_only=True):
+    """Begin or end the maintenance of one node. The answer has the Moves that follow; with `plan`, nothing changes."""
+
+    nodename: str
+    is_on: bool
+    plan: bool = False
+
+
 class DifferenceKind(StrEnum):
     """How the probes differ from the cluster's records."""
 

@@ -18,7 +18,12 @@ from standfast.wire.control.fencing import FenceAnswer, FenceCall
 from standfast.wire.control.forecast import Forecasts, GetForecast
 from standfast.wire.control.full_stop import CancelFullStop, FullStop
 from standfast.wire.control.locks import ApplicationAnswer, ApplicationCall, LockSummary
-from standfast.wire.control.maintenance import ChangeMaintenance, Maintenance, MaintenancePlan
+from standfast.wire.control.maintenance import (
+    ChangeMaintenance,
+    ChangeNodeMaintenance,
+    Maintenance,
+    MaintenancePlan,
+)
 from standfast.wire.control.monitoring import GetMonitoring, Monitoring
 from standfast.wire.control.objections import GetObjections, Objection, Objections
 from standfast.wire.control.replicas import ChangeReplica, ReplicaStatus
@@ -173,6 +178,7 @@ OperatorCall = (
     | PlanAttributes
     | RequestCall
     | ChangeMaintenance
+    | ChangeNodeMaintenance
     | ChangeReplica
     | DrainNode
     | DrainNodes

@@ -18,7 +18,7 @@ from standfast.wire.bans import Ban, build_ban_write
 from standfast.wire.control import config, daemon, fencing, locks, rollout
 from standfast.wire.control import protocol as control
 from standfast.wire.control.full_stop import CancelFullStop
-from standfast.wire.control.maintenance import ChangeMaintenance, MaintenanceAction
+from standfast.wire.control.maintenance import ChangeMaintenance, ChangeNodeMaintenance, MaintenanceAction
 from standfast.wire.control.replicas import ChangeReplica, ReplicaAction
 from standfast.wire.ledger import LedgerLine
 from standfast.wire.operations import Operation
@@ -60,6 +60,7 @@ CHANGES = [
         rollout.ChangeRollout(rollout.RolloutChange(id="r", step=1, verb=rollout.RolloutVerb.CANCEL)),
         "cancel the rollout",
     ),
+    (ChangeNodeMaintenance(nodename="b", is_on=True), "begin the maintenance of b"),
     (ChangeMaintenance(action=MaintenanceAction.ON), "turn maintenance mode on"),
     (
         ChangeReplica(action=ReplicaAction.RESEED, service="service:db", node="b", data_id=""),
