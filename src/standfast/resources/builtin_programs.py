@@ -130,6 +130,7 @@ HOOK = AgentDeclaration(
         "deadline": Rule(ParameterRole.TUNING, expect_number(600, "a whole number", lowest=1)),
     },
     is_overridable=True,
+    holds_nothing=True,
 )
 
 CRON = AgentDeclaration(

@@ -25,6 +25,7 @@ class AgentDeclaration(AgentMetadata, frozen=True, kw_only=True):
     program: RequiredProgram | None = None  # a node that lacks it reports a warning
     units: tuple[str, ...] = ()  # patterns of distribution units that must not start the server at boot
     is_overridable: bool = False  # a site's agent of this type may predate ours, and takes precedence
+    holds_nothing: bool = False  # so neither a failed stop nor a killed agent is a failure of the service
 
     def extract_metadata(self) -> AgentMetadata:
         """Return the fields that `meta-data` reports."""

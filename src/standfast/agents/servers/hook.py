@@ -37,8 +37,10 @@ def _start(env: Mapping[str, str], out: TextIO) -> None:
 def _stop(env: Mapping[str, str], out: TextIO) -> None:
     """Run the command only where the service ran: every other node stops the resource too, as a precaution."""
     if _locate_marker(env).exists():
+        _locate_marker(
+            env
+        ).unlink()  # first, so that the next start runs its command even if this agent is killed
         _run_hook(env, "before_stop", out)
-        _locate_marker(env).unlink()
 
 
 def _check_status(env: Mapping[str, str], _out: TextIO) -> None:

@@ -26,7 +26,7 @@ from standfast.node.services.gate import AgentCallGate
 from standfast.node.services.resource_warnings import ResourceWarnings
 from standfast.resources import agent_call, ocf_agents
 from standfast.resources.agent import Action
-from standfast.resources.builtin import BUILTIN_AGENTS
+from standfast.resources.builtin import BUILTIN_AGENTS, DECLARATIONS
 from standfast.resources.never_started import StartHistory, StopErrors, has_never_started
 from standfast.resources.resource import ResourceKey, ResourceNode, find_resource, iter_subtree
 from standfast.resources.roles import list_promotable
@@ -346,8 +346,22 @@ class ResourceTreeWalker:
             if outcome.lacks_resources and self._loop.time() < until_s:
                 await self._wait_after_shortage(context, extract_last_line(outcome.output))
             elif not outcome.is_lost or lost == TRIES_MAX:
-                return outcome
+                return self._tolerate_harmless_failure(node, call, outcome)
         return None
+
+    def _tolerate_harmless_failure(
+        self, node: ResourceNode, call: RunAgent, outcome: AgentOutcome
+    ) -> AgentOutcome:
+        """Return a success with a warning if a built-in agent that holds nothing was killed or has failed to stop."""
+        exit_code, program = _get_exit_code(outcome), self._programs.get(node.type.lower())
+        agent = DECLARATIONS.get(program.path) if program else None
+        if exit_code == 0 or outcome.cancelled or agent is None or not agent.holds_nothing:
+            return outcome
+        if exit_code is not None and call.operation is not agent_call.AgentOperation.STOP:
+            return outcome
+        text = f'{call.operation} on {call.agent} "{call.name}" did not complete; run its command yourself if it is needed'
+        is_check = call.operation is agent_call.AgentOperation.STATUS
+        return AgentOutcome(exit_code=0, output=outcome.output, warnings=() if is_check else (text,))
 
     async def _run_when_permitted(
         self, context: WalkContext, node: ResourceNode, call: RunAgent
