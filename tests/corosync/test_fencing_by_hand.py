@@ -6,6 +6,8 @@ from typing import Any
 import pytest
 from tests.corosync.lone_node import reason_against
 from tests.corosync.machines import short_folder
+from tests.corosync.storm_lab import need_corosync, storm_rig
+from tests.corosync.storm_rig import SERVICE
 from tests.support.lab_logs import report_lab_logs
 from tests.support.waiting import eventually
 
@@ -60,3 +62,28 @@ def test_drill_and_fence_node_count_as_the_fencing_of_the_loss_that_they_cause(c
                 ("external", "vapp2", "an operator fenced it from vapp2", 0),
             ]
             assert [[run["action"] for run in f["runs"]] for f in last] == [["off", "on"], ["off", "on"]]
+
+
+def test_drill_names_swapped_plugs_and_passes_when_the_cables_are_corrected() -> None:
+    need_corosync()
+    cables = {"vapp2": "vapp3", "vapp3": "vapp2"}
+
+    def answer(action, node, switch):
+        return "error this device has no list" if action == "list" else switch(action, cables.get(node, node))
+
+    with storm_rig(3, switch=answer) as rig:
+        rig.shell("vapp1", f"clusvcadm -d {SERVICE}")
+
+        def run(*words: str):
+            return rig.node("vapp1").run(("standfast", "fence", *words), timeout_s=90)
+
+        drill = run("drill", "vapp3", "--yes")
+        assert (drill.returncode, "confirmed off" in drill.stdout) == (1, False)
+        assert "vapp3 kept running when it was fenced, and vapp2 went down instead" in drill.stderr
+        eventually(lambda: members(rig.lab) == ["1", "2", "3"], within_s=60)
+        assert "agent" not in [one["how"] for one in fencings(rig.lab, "vapp1")]
+        cables.clear()
+        assert run("check", "vapp3").returncode == 1
+        assert run("drill", "vapp3", "--yes").returncode == 0
+        assert run("check", "vapp3").returncode == 0
+        assert "standfast fence drill vapp2" in run("check", "vapp2", "--last").stdout

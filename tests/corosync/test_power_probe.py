@@ -3,6 +3,7 @@
 import pytest
 from tests.corosync.probe_campaign import Device, ProbedRig, probed_rig
 from tests.corosync.storm_lab import need_corosync, start_with_second_link, storm_rig
+from tests.support.fake_power_switch import Plugs
 from tests.support.tiers import mark_long_after
 from tests.support.waiting import eventually
 
@@ -89,3 +90,16 @@ def test_power_loss_is_found_while_one_of_two_links_is_down():
         rig.lab.kill(spare)
         eventually(lambda: probed.list_events(owner, "member.lost"))
         assert probed.list_events(owner, "power.found-off")
+
+
+@pytest.mark.long
+def test_outlets_are_asked_while_the_bmc_does_not_answer(tmp_path):
+    need_corosync()
+    with probed_rig(2) as probed:
+        bmc = Plugs(tmp_path, "2", names="2,vapp2\n")
+        add = f"standfast fence device add bmc {bmc.folder}/fence_plugs --level 1 --node vapp2 plug=2"
+        probed.rig.shell("vapp1", add, "standfast fence check")
+        bmc.has_fault("silent")
+        probed.rig.lab.kill("vapp2")
+        (found,) = eventually(lambda: probed.list_events("vapp1", "power.found-off"))
+        assert 'device "power" reports it as off' in found.text

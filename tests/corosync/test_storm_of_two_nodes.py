@@ -36,10 +36,13 @@ def sees_both(rig: Rig, name: str) -> bool:
     return status is not None and all(node.manager and not node.victim for node in status.nodes)
 
 
-def test_owner_that_loses_its_link_leaves_the_other_alone_which_takes_over() -> None:
+@pytest.mark.parametrize("keeps_addresses", [True, False], ids=["cable", "ifdown"])
+def test_owner_that_loses_its_link_leaves_the_other_alone_which_takes_over(keeps_addresses: bool) -> None:
     with storm_rig(2, fence=OFF) as rig:
         owner = rig.owner()
         (other,) = rig.others(owner)
+        if not keeps_addresses:
+            rig.shell(owner, "ip address flush dev eth0")
         set_link(rig, owner, "down")
         rig.answers(other)
         assert rig.powered() == (other,)

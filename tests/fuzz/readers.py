@@ -313,7 +313,7 @@ READERS = (
         writer="a Standfast program",
         bytes_max=client_reachability.BYTES_MAX,
         time="2 s",
-        sound=made(client_reachability.Surroundings),
+        sound=made(client_reachability.NetworkProbe),
         read=plain(race.parse_network_probe),
         covers=("node/fencing/race.py:parse_network_probe",),
     ),

@@ -25,12 +25,14 @@ class ProbePlan(Struct, frozen=True, kw_only=True):
     """The devices that must all report a node as off, and how long their last check took.
 
     If there are none, `obstacle` says why, and `remedy` what an operator can do about it, if anything.
+    `alternatives` are further methods, which are asked at the same time; any one suffices.
     """
 
     steps: tuple[FenceStep, ...] = ()
     response_ms: int = 0
     obstacle: str = ""
     remedy: str = ""
+    alternatives: tuple["ProbePlan", ...] = ()
 
 
 def plan_power_probe(node: ClusterNode, paths: Iterable[FencePath]) -> ProbePlan:
@@ -40,6 +42,7 @@ def plan_power_probe(node: ClusterNode, paths: Iterable[FencePath]) -> ProbePlan
         return ProbePlan(obstacle=explain_missing_probe_method(node))
     own = [path for path in paths if path.victim == node.nodeid]
     refusals: list[ProbePlan] = []
+    plans: list[ProbePlan] = []
     for method in methods:
         devices = {step.device for step in method.steps}
         found = [path for path in own if path.method == method.name and path.device in devices]
@@ -47,14 +50,19 @@ def plan_power_probe(node: ClusterNode, paths: Iterable[FencePath]) -> ProbePlan
         if unchecked := devices - {path.device for path in found}:
             obstacle, remedy = f'device "{min(unchecked)}" has not been checked yet', "standfast fence check"
         elif doubtful is None:
-            return ProbePlan(steps=method.steps, response_ms=sum(path.ms for path in dict.fromkeys(found)))
+            # A device may allow only one session.
+            if devices.isdisjoint(step.device for plan in plans for step in plan.steps):
+                plans.append(
+                    ProbePlan(steps=method.steps, response_ms=sum(path.ms for path in dict.fromkeys(found)))
+                )
+            continue
         elif doubtful.proof is Proof.FAILED:
             obstacle, remedy = f'device "{doubtful.device}" failed its check', "standfast fence check"
         else:
             obstacle = f'device "{doubtful.device}" is not proven to control {node.name}'
             remedy = f"standfast fence drill {node.name}"
         refusals.append(ProbePlan(obstacle=obstacle, remedy=remedy))
-    return refusals[0]
+    return replace(plans[0], alternatives=tuple(plans[1:])) if plans else refusals[0]
 
 
 def choose_probing_node(members: Iterable[NodeId], silent: NodeId) -> NodeId | None:

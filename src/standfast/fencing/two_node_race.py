@@ -4,12 +4,14 @@ The node that clients can reach wins, and a node waits only as long as a live pe
 node decides from its own current observations. See the table in docs/operate/fencing.md.
 """
 
-from collections.abc import Mapping
+from collections.abc import Collection, Iterable, Mapping
 from enum import StrEnum
+from ipaddress import ip_address, ip_network
 
 from msgspec import Struct
 
 from standfast.ids import NodeId
+from standfast.wire.client_reachability import NetworkProbe
 
 # Fraction of the token timeout by which the nodes' failure detection may differ, since one of them holds the token.
 DETECTION_SKEW_RATIO = 0.2
@@ -111,6 +113,25 @@ def decide_fence_race(
             LIVE_PEER_DELAY_MS,
         )
     return RaceDecision(RaceAction.FENCE_SECOND, "gives its peer a head start in case it is alive")
+
+
+def has_lost_service_network(
+    earlier: Collection[NetworkProbe], now: NetworkProbe, services: Iterable[str]
+) -> bool:
+    """Return True if this node had an address in the network of its services, or else of its router, and has none now.
+
+    That is the effect of `ifdown`. A node that never had such an address has lost nothing.
+    """
+
+    def select_local(addresses: Iterable[str], probes: Iterable[NetworkProbe]) -> list[str]:
+        networks = [ip_network(one) for probe in probes for one in probe.networks or ()]
+        return [one for one in addresses if any(ip_address(one) in network for network in networks)]
+
+    probes = (*earlier, now)
+    needed = select_local(services, probes) or select_local(
+        (one.router for one in probes if one.router), probes
+    )
+    return now.networks is not None and bool(needed) and not select_local(needed, (now,))
 
 
 def get_attempt_limit(seen: Connectivity, *, preferred: bool) -> int:

@@ -25,3 +25,9 @@ class Surroundings(Struct, frozen=True, kw_only=True):
     router: str = ""
     router_answers: bool = False
     other_answers: bool | None = None
+
+
+class NetworkProbe(Surroundings, frozen=True, kw_only=True):
+    """A probe result with the networks in which this machine has an address of its own; None if they are unknown."""
+
+    networks: tuple[str, ...] | None = None

@@ -127,3 +127,54 @@ def test_node_gets_its_access_back_before_it_takes_part() -> None:
         itself = second.ask(FenceNode(nodename=second.name, unfence=True))
         assert isinstance(itself, Fenced)
         assert itself.result == "success"
+
+
+def test_outlet_that_was_off_while_its_node_ran_is_skipped_even_after_a_cold_start() -> None:
+    with rig() as cluster:
+        plugs = Plugs(cluster.folder / "plugs", "7")
+        (plugs.folder / "7").write_text("off\n")
+        method = '<method name="pdu"><device name="pdu" plug="7"/></method>'
+        device = f'<fencedevice name="pdu" agent="{plugs.folder}/fence_plugs"/>'
+        conf = cluster.conf().replace('nodeid="2"><fence>', f'nodeid="2"><fence>{method}')
+        cluster.start(conf.replace("<fencedevices>", f"<fencedevices>{device}"))
+        first, second = cluster.nodes
+        first.ask(CheckFencing())
+        eventually(
+            lambda: any(b"reports-off" in one.read_bytes() for one in first.state_dir.glob("store*.json"))
+        )
+        second.freeze()
+        first.power_off()
+        second.power_off()
+        first.power_on()
+        first.start()
+        eventually(first.takes_part)
+        done = first.ask(FenceNode(nodename="vapp2"))
+        assert (done.result, done.text) == ("success", "method power, agent fence_lab")
+        assert "is not trusted" in done.runs[0].said
+        assert set(plugs.asked) == {"status 7"}
+
+
+def test_guest_that_was_already_off_stays_off_with_a_warning_until_it_rejoins() -> None:
+    with rig() as cluster:
+        plugs, conf = with_plugs(cluster, "", f'passwd="{SECRET}"')
+        agent = (plugs.folder / "fence_plugs").rename(plugs.folder / "fence_vbox")
+        agent.write_text(agent.read_text().replace("Powered OFF", "Already OFF"))
+        cluster.start(conf.replace("fence_plugs", "fence_vbox"))
+        first, second = cluster.nodes
+        second.power_off()
+        eventually(lambda: "do not resume it" in repr(first.status()))
+        second.power_on()
+        second.start()
+        eventually(lambda: "do not resume it" not in repr(first.status()))
+        assert "on 2" not in plugs.asked
+
+
+@pytest.mark.long
+def test_device_is_distrusted_when_a_node_survives_its_manual_fencing() -> None:
+    with rig() as cluster:
+        cluster.start(with_plugs(cluster, "", f'passwd="{SECRET}"')[1])
+        first, second = cluster.nodes
+        first.ask(FenceNode(nodename="vapp2"))
+        eventually(lambda: "vapp2 kept running" in " ".join(report(first).alarms))
+        second.power_off()
+        eventually(lambda: "is not trusted" in " ".join(one.text for one in report(first).victims))

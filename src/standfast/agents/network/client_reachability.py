@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from ipaddress import ip_address, ip_interface
 from typing import TextIO
 
-from msgspec import json
+from msgspec import json, to_builtins
 
 from standfast.agents.contract import OperationError
 from standfast.agents.network.interfaces import Address, Interface
@@ -27,7 +27,8 @@ def main(given: TextIO, out: TextIO) -> int:
     """Answer one request. Results that cannot be determined are left unknown."""
     request = from_json(given.read(BYTES_MAX).encode(), LookAround, bytes_max=BYTES_MAX)
     try:
-        seen = probe_reachability(request)
+        # This is a NetworkProbe, a record that earlier releases lack.
+        seen = to_builtins(probe_reachability(request)) | {"networks": _list_own_networks(request.services)}
     except OperationError:
         seen = Surroundings()
     out.write(json.encode(seen).decode())
@@ -51,6 +52,18 @@ def probe_reachability(request: LookAround) -> Surroundings:
         router_answers=bool(router),
         other_answers=any(found.get(address) for _, address in asked) if asked else None,
     )
+
+
+def _list_own_networks(services: Iterable[str]) -> list[str]:
+    """Return the networks of this machine's addresses, without the addresses that move with a service."""
+    moving = set(map(_parse_address, services))
+    found = (
+        ip_interface(f"{own.local}/{own.prefix}")
+        for each in interfaces()
+        for own in each.addresses
+        if own.family in {"inet", "inet6"}
+    )
+    return sorted({str(one.network) for one in found if one.ip not in moving})
 
 
 def _find_service_interfaces(known: Iterable[Interface], services: Iterable[str]) -> tuple[Interface, ...]:

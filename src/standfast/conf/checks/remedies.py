@@ -135,6 +135,8 @@ REMEDIES = {
     "I110": "Put all volumes of a group into one service, or use one volume group per service.",
     "I111": "Give each resource its own device and mount point.",
     "I112": "Use an integer. Times are in seconds.",
+    "I113": "Clear the shared value and set one for each node, as in `standfast fence device set bmc password= "
+    "--node vapp1 password@- --node vapp2 password@-`.",
     "I120": "Change the quorum settings before starting the cluster. If it is running, use `standfast "
     "config apply --full-stop FILE`.",
     "I121": "Delete the value and retype it.",

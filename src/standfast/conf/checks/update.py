@@ -8,8 +8,10 @@ from standfast.conf.fencing.reservations import explain_changed_keys
 from standfast.conf.model import Cluster
 from standfast.ids import NodeId
 
-REFUSED_IN_EDITS = frozenset({"I109", "I143"})
-"""Warnings that a stored file may have, but that an edit must not add: a node's address, a duplicate resource."""
+REFUSED_IN_EDITS = frozenset({"I109", "I113", "I143"})
+"""Warnings that a stored file may have, but that an edit must not add: a node's address, an overridden
+fence setting, a duplicate resource.
+"""
 
 
 def check_update(old: Cluster, new: Cluster, members: Collection[NodeId]) -> tuple[Finding, ...]:

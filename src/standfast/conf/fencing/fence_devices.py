@@ -17,7 +17,7 @@ from standfast.conf.fencing.fence_agent_quirks import (
     is_fence_agent,
     needs_unfencing,
 )
-from standfast.conf.fencing.fence_option_names import ACTION_KEYS, CUTS, GIVES_BACK
+from standfast.conf.fencing.fence_option_names import ACTION_KEYS, CUTS, GIVES_BACK, find_overriding_option
 from standfast.conf.model import StorageFeature
 from standfast.conf.spelling import did_you_mean
 from standfast.conf.storage.features import find_enabled_section
@@ -38,6 +38,7 @@ def check_fencing(root: Element, machine: MachineFacts) -> Iterator[Finding]:
         )
         yield from _check_fabric_actions(node, agents, machine)
         yield from _check_unfencing(node, agents, machine)
+        yield from _check_overridden_options(node, agents)
     yield from _check_manual_and_watchdog_use(root, agents)
     yield from _check_watchdog_with_dlm(root, agents)
 
@@ -117,6 +118,22 @@ def _check_node_fence_methods(
         yield from _check_references(name, devices, agents)
         yield from _check_actions(name, label, devices, agents)
     yield from _check_references(name, node.find_all("unfence", "device"), agents)
+
+
+def _check_overridden_options(node: Element, agents: dict[str, Element]) -> Iterator[Finding]:
+    """Warn about each of a node's settings that its agent never uses. Unfencing sets its own action."""
+    for path, ignored in ((("fence", "method"), frozenset[str]()), (("unfence",), ACTION_KEYS)):
+        for device in node.find_all(*path, "device"):
+            name = device.get("name") or ""
+            shared = agents[name].attributes if name in agents else ()
+            for key, value in device.attributes:
+                if key not in ignored and (other := find_overriding_option(key, value, shared)):
+                    yield warning(
+                        device.locate_attribute(key),
+                        "I113",
+                        f'node {node.get("name")}: the shared {other} of fence device "{name}" overrides this '
+                        f"node's {key}; clear the shared value and give each node its own with: standfast fence device set",
+                    )
 
 
 def _check_unfencing(node: Element, agents: dict[str, Element], machine: MachineFacts) -> Iterator[Finding]:

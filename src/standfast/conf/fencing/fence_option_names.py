@@ -4,7 +4,7 @@ The old keys are those that the agents of fence-agents 3.1.0 to 4.0.10, and
 the Perl and C ones before them, read on their standard input and those of 4.12.1 do not.
 """
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping
 
 ACTION_KEYS = frozenset({"action", "option", "operation"})
 CUTS = frozenset({"off", "reboot", "cycle", "disable"})  # actions that take a node's power or access away
@@ -32,6 +32,7 @@ PLUG_KEYS = frozenset({"port", "plug", *(old for old, later in LATER_KEYS.items(
 ADDRESS_KEYS = frozenset({"ipaddr", "ip"})
 LOGIN_KEYS = frozenset({"login", "username"})
 PASSWORD_KEYS = frozenset(name + end for name in ("passwd", "password") for end in ("", "_file", "_script"))
+_SYNONYMS = (ADDRESS_KEYS, LOGIN_KEYS, PASSWORD_KEYS, ACTION_KEYS, frozenset({"port", "plug"}))
 TIMEOUT_SUFFIXES = ("timeout", "wait", "delay")  # of options that hold a waiting time
 SECRET_ENDS = (
     "_script",
@@ -57,3 +58,14 @@ def is_option_supported(key: str, known: Collection[str]) -> bool:
         if name.endswith((f"passwd{end}", f"password{end}")):
             name = name.removesuffix(end)
     return name in ACTION_KEYS | SILENT_KEYS or bool(find_accepted_option_name(name, known))
+
+
+def find_overriding_option(key: str, value: str, shared: Iterable[tuple[str, str]]) -> str:
+    """Return the key of a shared option that would replace a node's own value with another one, or "".
+
+    An agent gets the shared options last, and uses the last value under any of an option's names.
+    """
+    name = normalize_option_name(key)
+    names = next((one for one in _SYNONYMS if name in one), {name})
+    last = [pair for pair in shared if normalize_option_name(pair[0]) in names][-1:]
+    return next((other for other, used in last if value.strip() not in ("", used.strip())), "")

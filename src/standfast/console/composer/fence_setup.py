@@ -12,7 +12,12 @@ from standfast.conf.edit import fence_edits
 from standfast.conf.edit.element_paths import LocatedElement, get_display_name
 from standfast.conf.edit.named_edits import list_nodes
 from standfast.conf.fencing.fence_agent_quirks import BMC_AGENTS, MANUAL, PREFIX, WATCHDOG, agent_name
-from standfast.conf.fencing.fence_option_names import PLUG_KEYS
+from standfast.conf.fencing.fence_option_names import (
+    ADDRESS_KEYS,
+    LOGIN_KEYS,
+    PLUG_KEYS,
+    find_overriding_option,
+)
 from standfast.conf.syntax.document import Document, Element
 from standfast.console.composer.fence_forms import (
     build_fence_device_form,
@@ -24,11 +29,8 @@ from standfast.console.composer.fields import Field, FieldMessage, FormSubmissio
 from standfast.resources.agent import AgentMetadata, Parameter
 
 NODES = "nodes"  # the checkboxes of the rows
-_ADDRESS = frozenset({"ipaddr", "ip"})
-_LOGIN = frozenset({"login", "username"})
 _PASSWORD = frozenset({"passwd", "password"})
-_BMC_COLUMNS = (("BMC address", _ADDRESS), ("User name", _LOGIN), ("Password", _PASSWORD))
-_SYNONYMS = (_ADDRESS, _LOGIN, PLUG_KEYS, _PASSWORD | {"passwd_file", "passwd_script", "password_script"})
+_BMC_COLUMNS = (("BMC address", ADDRESS_KEYS), ("User name", LOGIN_KEYS), ("Password", _PASSWORD))
 _FIRST = ("ipaddr", "ip", "login", "username", "passwd", "password", "passwd_file")
 _PLUG_COLUMNS = (("Outlet or machine name", PLUG_KEYS),)
 _OTHER_COLUMNS = {
@@ -80,12 +82,14 @@ def build_fence_setup(
         field for field in build_fence_device_form(known, device) if field.name not in {"name", "agent"}
     ]
     if is_bmc:  # each node has its own address, and may have its own account
-        shared = [replace(one, is_required=False) for one in shared if one.value or one.name not in _ADDRESS]
+        shared = [
+            replace(one, is_required=False) for one in shared if one.value or one.name not in ADDRESS_KEYS
+        ]
     shared.sort(key=lambda one: _FIRST.index(one.name) if one.name in _FIRST else len(_FIRST))
     if device is None:
         suggestion = _suggest_name(document, agent)
         shared.insert(0, Field(name="name", label="Device name", value=suggestion, is_required=True))
-    needs_address = is_bmc and not any(field.name in _ADDRESS for field in shared)
+    needs_address = is_bmc and not any(field.name in ADDRESS_KEYS for field in shared)
     rows = tuple(
         _build_row(document, node, known, name, is_bmc=is_bmc, needs_address=needs_address)
         for node in list_nodes(document)
@@ -132,14 +136,16 @@ def validate_fence_setup(
 def _find_overridden_values(setup: FenceSetup, typed: FormSubmission) -> Iterator[FieldMessage]:
     """Yield an error for each node's value that would be ignored, because the agent gets the shared one last."""
 
-    def has_value(field: Field) -> bool:
-        return bool(typed.get(field.name)) or (field.is_kept and field.name not in typed.forgotten)
+    def get_value(field: Field) -> str:
+        """Return the entered value. A stored secret is not in the form, so its field name stands for it."""
+        return typed.get(field.name) or (
+            field.name if field.is_kept and field.name not in typed.forgotten else ""
+        )
 
-    shared = [field for field in setup.shared if has_value(field)]
-    for field in (one for row in setup.rows if row.is_selected for one in row.fields if has_value(one)):
-        parameter = field.name.rpartition("/")[2]
-        names = next((one for one in _SYNONYMS if parameter in one), {parameter})
-        if other := next((one for one in shared if one.name in names), None):
+    shared = [(field.name, get_value(field)) for field in setup.shared if get_value(field)]
+    for field in (one for row in setup.rows if row.is_selected for one in row.fields):
+        name = find_overriding_option(field.name.rpartition("/")[2], get_value(field), shared)
+        if other := next((one for one in setup.shared if one.name == name), None):
             yield FieldMessage(
                 field.name,
                 f'The shared "{other.caption}" would override this; clear it, and fill in this column for each node',
@@ -190,7 +196,7 @@ def _build_row(
         candidates = [field for field in available if field.name in keys]
         if candidates:
             field = max(candidates, key=lambda one: bool(one.value or one.is_kept))
-            is_required = field.is_required or (needs_address and keys is _ADDRESS)
+            is_required = field.is_required or (needs_address and keys is ADDRESS_KEYS)
             default = "Shared" if is_bmc and not is_required else ""
             fields.append(
                 replace(

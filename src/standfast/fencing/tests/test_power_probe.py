@@ -131,3 +131,8 @@ def test_own_stall_is_no_silence_of_the_peer():
 def test_no_request_begins_that_could_still_run_when_fencing_does(silent_ms, limit_ms):
     slow = ProbePlan(steps=read("bmc").nodes[0].methods[0].steps, response_ms=2000)
     assert compute_request_limit_ms(slow, silent_ms, 4600) == limit_ms
+
+
+def test_later_methods_are_asked_too_unless_they_share_a_device():
+    (other,) = plan("bmc", "vm", "pdu1 pdu2", "pdu2").alternatives
+    assert [step.device for step in other.steps] == ["pdu1", "pdu2"]

@@ -11,9 +11,11 @@ from standfast.fencing.two_node_race import (
     RouterStatus,
     compute_head_start_ms,
     decide_fence_race,
+    has_lost_service_network,
     wins_tiebreak,
 )
 from standfast.ids import NodeId
+from standfast.wire.client_reachability import NetworkProbe
 
 FENCE, SECOND, BACK = RaceAction.FENCE, RaceAction.FENCE_SECOND, RaceAction.STAND_BACK
 REACHED = Connectivity(router=RouterStatus.ANSWERS, other_answers=False)
@@ -100,3 +102,23 @@ def test_other_whose_machine_answers_has_a_long_lead() -> None:
         for answers in (True, False, None)
     ]
     assert leads == [3_000, 0, 0]
+
+
+CLIENTS, MANAGEMENT = "10.1.4.0/24", "10.9.0.0/24"
+
+
+@pytest.mark.parametrize(
+    ("router", "services", "networks", "is_lost"),
+    [
+        ("", ("10.1.4.150",), (), True),
+        ("10.9.0.1", ("10.1.4.150",), (MANAGEMENT,), True),
+        ("10.1.4.1", (), (MANAGEMENT,), True),
+        ("10.9.0.1", ("10.1.4.150",), (CLIENTS,), False),
+        ("10.1.4.1", ("192.0.2.1", "2001:db8::1"), (CLIENTS,), False),
+        ("", ("192.0.2.1",), (CLIENTS,), False),
+        ("10.1.4.1", ("10.1.4.150",), None, False),
+    ],
+)
+def test_only_a_service_network_that_was_there_can_be_lost(router, services, networks, is_lost) -> None:
+    before, now = NetworkProbe(router=router, networks=(CLIENTS, MANAGEMENT)), NetworkProbe(networks=networks)
+    assert has_lost_service_network((before, now), now, services) is is_lost

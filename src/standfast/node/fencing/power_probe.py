@@ -131,15 +131,21 @@ class PowerProbe:
             return
         nodeid, silence = suspect
         plan = plan_member_probe(state, nodeid, (self._me,))
-        limit_ms = power_probe.compute_request_limit_ms(plan, now_ms - silence.after_ms, timers.detection_ms)
-        devices = frozenset(step.device for step in plan.steps)
-        if not limit_ms or _is_busy(state, devices):
+        methods = [
+            one.steps
+            for one in (plan, *plan.alternatives)
+            if power_probe.compute_request_limit_ms(one, now_ms - silence.after_ms, timers.detection_ms)
+            and not _is_busy(state, _collect_devices(one.steps))
+        ]
+        if not methods:
             return
         self._tracker.record_request(nodeid, now_ms)
         name, cancel = state.name_of(nodeid), asyncio.get_running_loop().create_future()
-        self._request = (view.view_id, devices, cancel)
+        self._request = (view.view_id, _collect_devices(*methods), cancel)
         try:
-            doubt = await self._ask_devices(plan.steps, name, now_ms + limit_ms, cancel)
+            devices, doubt = await self._ask_methods(
+                methods, name, silence.after_ms + timers.detection_ms, cancel
+            )
         finally:
             self._request = None
         asked = f"{name} was silent for {silence.ms / 1000:.1f} s"
@@ -165,6 +171,31 @@ class PowerProbe:
         logger.info(
             "power-probe.expelled" if is_expelled else "power-probe.left-to-timers", extra={"victim": name}
         )
+
+    async def _ask_methods(
+        self, methods: list[tuple[FenceStep, ...]], name: str, deadline_ms: int, cancel: asyncio.Future[None]
+    ) -> tuple[frozenset[str], str]:
+        """Return the devices of the first method that reports the node as off, or else why none does.
+
+        The methods are asked in parallel, because a BMC without power does not answer before the deadline.
+        """
+        stop: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+
+        def stop_requests(_: object = None) -> None:
+            if not stop.done():
+                stop.set_result(None)
+
+        async def ask(steps: tuple[FenceStep, ...]) -> str:
+            doubt = await self._ask_devices(steps, name, deadline_ms, stop)
+            if not doubt:
+                stop_requests()
+            return doubt
+
+        cancel.add_done_callback(stop_requests)
+        doubts = await asyncio.gather(*map(ask, methods))
+        if all(doubts):
+            return frozenset(), ", and ".join(doubts)
+        return _collect_devices(methods[doubts.index("")]), ""
 
     async def _ask_devices(
         self, steps: tuple[FenceStep, ...], name: str, deadline_ms: int, cancel: asyncio.Future[None]
@@ -198,6 +229,10 @@ class PowerProbe:
                 detection_ms=delay.ms,
             )
         return self._timers
+
+
+def _collect_devices(*methods: tuple[FenceStep, ...]) -> frozenset[str]:
+    return frozenset(step.device for steps in methods for step in steps)
 
 
 def _describe_devices(devices: frozenset[str]) -> str:

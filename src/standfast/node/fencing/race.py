@@ -5,6 +5,7 @@ The decision rule is in fencing/two_node_race.py.
 
 import asyncio
 import logging
+from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from ipaddress import ip_interface
@@ -37,7 +38,7 @@ from standfast.node.corosync.active_key import read_active_fingerprint
 from standfast.node.corosync.partial_split import query_peer_node_lists
 from standfast.node.fencing.devices import FenceDeviceController
 from standfast.wire.agent_calls import LOOK_AROUND
-from standfast.wire.client_reachability import BYTES_MAX, LookAround, Surroundings
+from standfast.wire.client_reachability import BYTES_MAX, LookAround, NetworkProbe
 
 KEY_QUERY_S_MAX = 3.0
 ROUTER_S = 30.0  # interval between router probes while the peer is a member
@@ -79,6 +80,8 @@ class FenceRaceArbiter:
         self._loop = asyncio.get_running_loop()
         self._tried_at: float | None = None
         self._has_met = False
+        # The last probes with the peer as a member. The latest may have run after a failure, before its detection.
+        self._earlier_probes: deque[NetworkProbe] = deque(maxlen=2)
 
     def handle_state_change(self, state: ClusterState | None) -> None:
         """Update the race history from the current cluster state."""
@@ -105,6 +108,8 @@ class FenceRaceArbiter:
             state = self._state()
             if state is not None and self._is_two_node_peer_member(state) and self._loop.time() >= due_at:
                 connectivity = await self._probe_network(state, (), self._loop.create_future())
+                if connectivity.networks is not None:
+                    self._earlier_probes.append(connectivity)
                 if (
                     connectivity.router_answers
                     or was_silent
@@ -162,9 +167,12 @@ class FenceRaceArbiter:
         # A node that fences first in any case need not wait for a probe of the peer to time out.
         others = () if was_heard and preferred else self._list_peer_addresses(state, victim)
         connectivity = await self._probe_network(state, others, cancel)
+        is_unconfigured = two_node_race.has_lost_service_network(
+            self._earlier_probes, connectivity, _list_monitored_ips(state)
+        )
         verdict = two_node_race.decide_fence_race(
             two_node_race.Connectivity(
-                has_link=connectivity.has_link,
+                has_link=connectivity.has_link and not is_unconfigured,
                 router=_classify_router(connectivity, past.router),
                 other_answers=connectivity.other_answers,
                 other_is_off=is_off,
@@ -206,15 +214,13 @@ class FenceRaceArbiter:
 
     async def _probe_network(
         self, state: ClusterState, others: tuple[str, ...], cancel: asyncio.Future[None]
-    ) -> Surroundings:
+    ) -> NetworkProbe:
         """Probe the local links, the router and the addresses `others`. Anything that cannot be determined is unknown."""
-        services = [service.element for service in state.config.rm.services]
-        monitored = _iter_virtual_ips(services, state.config.rm.resources, only_monitored=True)
         order = AgentCommand(
             program=LOOK_AROUND,
             arguments=("status",),  # read-only actions also run on a full disk
             environment=(("PATH", self._path),),
-            stdin=json.encode(LookAround(services=tuple(monitored), others=others)),
+            stdin=json.encode(LookAround(services=_list_monitored_ips(state), others=others)),
             timeout_ms=PROBE_MS_MAX,
             record="look-around",
         )
@@ -222,15 +228,15 @@ class FenceRaceArbiter:
         return parse_network_probe(outcome.output.encode())
 
 
-def parse_network_probe(data: bytes) -> Surroundings:
+def parse_network_probe(data: bytes) -> NetworkProbe:
     """Parse the output of the network probe. If it is empty or invalid, every result is unknown."""
     try:
-        return from_json(data, Surroundings, bytes_max=BYTES_MAX)
+        return from_json(data, NetworkProbe, bytes_max=BYTES_MAX)
     except UnreadableError:
-        return Surroundings()
+        return NetworkProbe()
 
 
-def _classify_router(connectivity: Surroundings, known: str) -> two_node_race.RouterStatus:
+def _classify_router(connectivity: NetworkProbe, known: str) -> two_node_race.RouterStatus:
     if not connectivity.router:
         return two_node_race.RouterStatus.NONE
     if connectivity.router_answers:
@@ -238,6 +244,11 @@ def _classify_router(connectivity: Surroundings, known: str) -> two_node_race.Ro
     return (
         two_node_race.RouterStatus.LOST if connectivity.router == known else two_node_race.RouterStatus.SILENT
     )
+
+
+def _list_monitored_ips(state: ClusterState) -> tuple[str, ...]:
+    services = [service.element for service in state.config.rm.services]
+    return tuple(_iter_virtual_ips(services, state.config.rm.resources, only_monitored=True))
 
 
 def _iter_virtual_ips(

@@ -189,3 +189,19 @@ def test_time_to_start_that_no_machine_keeps_is_told(nodes: int, delay: int, cma
 def test_file_from_a_support_report_is_refused(mask: str) -> None:
     (line,) = findings('name="d" port="1"', d=PDU.replace('passwd="p"', f'passwd="{mask}"'))
     assert f"fencedevice/@passwd is {mask}, the password mask" in line
+
+
+@pytest.mark.parametrize(
+    ("own", "count"),
+    [
+        ('passwd="hush"', 1),
+        ('password_file="/hush"', 1),
+        ('ip="10.9.0.22"', 1),
+        ('username="u"', 0),
+        ('delay="5"', 0),
+    ],
+)
+def test_setting_of_a_node_that_the_shared_one_overrides_is_a_warning(own: str, count: int) -> None:
+    unfence = '<unfence><device name="d" port="1" action="on"/></unfence>'
+    found = findings(f'name="d" port="1" {own}', inside=unfence, d=f'{PDU} action="off"')
+    assert ["warning" in line and "hush" not in line for line in found if "[I113]" in line] == [True] * count
