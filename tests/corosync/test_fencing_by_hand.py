@@ -64,6 +64,7 @@ def test_drill_and_fence_node_count_as_the_fencing_of_the_loss_that_they_cause(c
             assert [[run["action"] for run in f["runs"]] for f in last] == [["off", "on"], ["off", "on"]]
 
 
+@pytest.mark.timing
 def test_drill_names_swapped_plugs_and_passes_when_the_cables_are_corrected() -> None:
     need_corosync()
     cables = {"vapp2": "vapp3", "vapp3": "vapp2"}
