@@ -5,6 +5,7 @@ test_everyday_tasks.py covers their ordinary use with the package.
 
 import os
 import pty
+import re
 import signal
 import subprocess
 from pathlib import Path
@@ -28,7 +29,9 @@ SCRIPT = """#!/bin/sh
 name=$(basename "$0")
 case $1 in
 start) touch /run/$name.up ;;
-stop) [ -e /run/$name.up ] || exit 0; [ $name = db ] || sleep 1; rm /run/$name.up ;;
+stop) [ -e /run/$name.up ] || exit 0; [ ! -e /run/$name.stuck ] || exit 1
+    while [ -e /run/$name.slow ]; do sleep 0.2; done
+    [ $name = db ] || sleep 1; rm /run/$name.up ;;
 status) exec test -e /run/$name.up ;;
 *) exit 0 ;;
 esac
@@ -45,6 +48,7 @@ def test_cluster_life_cycle(tmp_path: Path) -> None:
         check_preflight(*machines)
         check_rollback(*machines)
         check_setup(*machines)
+        check_incomplete_stop(*machines)
         check_full_stop(*machines)
         check_restore(*machines)
         check_fourth_node(machines[0], vapp4)
@@ -171,6 +175,32 @@ def check_setup(vapp1: BootedMachine, vapp2: BootedMachine, vapp3: BootedMachine
     run_json(
         vapp1, "service create app depend=service:db --wait --resource script name=app file=/etc/cluster/app"
     )
+
+
+def check_incomplete_stop(vapp1: BootedMachine, *others: BootedMachine) -> None:
+    """Cancel a stop that has failed, and then a slow one whose command was interrupted."""
+
+    def run_everywhere(*command: str) -> None:
+        for machine in (vapp1, *others):
+            machine.must(*command)
+
+    run_everywhere("touch", "/run/db.stuck")
+    assert "service:db could not be stopped on" in run_refused(vapp1, "cluster stop --yes")
+    assert "nothing was deleted" in run_refused(vapp1, "cluster destroy --yes")
+    run_everywhere("rm", "/run/db.stuck")
+    remedies = re.findall("Run: (.*)", vapp1.run("standfast", "status", "--summary").stdout)
+    for remedy in ("standfast service cleanup db", "standfast cluster start"):
+        assert remedy in remedies
+        run_json(vapp1, remedy.removeprefix("standfast "))
+    assert len(run_json(vapp1, "wait")["running"]) == 2
+
+    run_everywhere("touch", "/run/db.slow")
+    assert "keeps stopping" in interrupt(
+        vapp1, "cluster stop --yes", "Waiting: still stopping db", signal.SIGINT
+    )
+    assert run_json(vapp1, "cluster start")["changes"] == ["cancel the stop of the cluster"]
+    run_everywhere("rm", "/run/db.slow")
+    assert len(run_json(vapp1, "wait")["running"]) == 2
 
 
 def check_full_stop(vapp1: BootedMachine, *others: BootedMachine) -> None:

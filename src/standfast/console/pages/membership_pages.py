@@ -152,6 +152,8 @@ def _is_start_request(visit: RequestContext) -> bool:
 
 def _list_nodes_to_start_or_stop(cluster: ClusterPicture, *, starts: bool) -> list[str]:
     """Return the nodes that can be asked: only their own agents start and stop them."""
+    if starts and cluster.status and cluster.status.full_stop:  # the start cancels the stop
+        return [node.name for node in cluster.nodes if node.daemon is not None]
     wanted = Daemon.DOWN if starts else Daemon.RUNNING
     return [node.name for node in cluster.nodes if node.daemon is wanted]
 
