@@ -10,6 +10,8 @@ from msgspec.structs import replace
 from tests.console.browser import Browser, running_console, signed_in
 from tests.console.stand_ins import StandIn, StandIns, stand_ins, status_of
 
+from standfast.wire.control.full_stop import FullStop
+
 pytestmark = pytest.mark.lab
 
 
@@ -45,6 +47,17 @@ def picture(admin: Browser, cluster: str, **wanted: Any) -> Any:
             if all(found[name] == value for name, value in wanted.items()):
                 return found
     raise AssertionError
+
+
+def test_failed_full_stop_can_be_cancelled_while_all_daemons_run(admin: Browser, nodes: StandIns) -> None:
+    stop = FullStop(phase="failed", detail="service:db could not be stopped on halt1", can_cancel=True)
+    cluster = add(
+        admin, nodes.add("halt1", replace(status_of("halted", ("halt1",), "halt1"), full_stop=stop))
+    )
+    assert "the cluster stop has failed" in str(picture(admin, cluster, spokesman="halt1")["problems"])
+    assert "Start all nodes" in admin.get(f"/clusters/{cluster}/nodes").text
+    assert admin.get(f"/clusters/{cluster}/start-all").status == 200
+    admin.call(f"/api/clusters/{cluster}/forget")
 
 
 def test_cluster_is_added_by_one_node_and_followed(admin: Browser, nodes: StandIns) -> None:

@@ -37,7 +37,7 @@ ORDERS = mark_long_after(2, permutations((1, 2, 3)))
 RELEASED_FAMILIES = [
     family
     for family in ScenarioFamily
-    if family not in ("watchdog", "qdisk", "locks", "clones", "maintenance", "replication", "probe")
+    if family not in ("watchdog", "qdisk", "locks", "clones", "maintenance", "replication", "probe", "stop")
 ]
 SEEDS = int(os.environ.get("STANDFAST_MIXED_SEEDS", "4"))  # for each kind and set of releases
 SETTING = ("nodes 1 2 3", "service web", "service db", "service mail depend=db")
@@ -255,3 +255,10 @@ def test_rgmanager_stops_and_starts_amid_faults(cores: Cores, is_mixed: bool, se
     world.time.call_at(scenario.faults_end_ms, lambda: switch(0))
     # W1 bounds outages, and stopping rgmanager on every node causes one.
     assert [line for line in run_world(world).violations if not line.startswith("W1")] == []
+
+
+@pytest.mark.parametrize("releases", [(4, CURRENT, CURRENT), (CURRENT, 4, CURRENT)], ids=str)
+def test_mixed_cluster_completes_a_full_stop(cores: Cores, releases: tuple[int, ...]) -> None:
+    cluster = Cluster(cores, releases)
+    cluster.tell("stop by=3")
+    assert (cluster.owners(), cluster.protocols()) == ({}, set())

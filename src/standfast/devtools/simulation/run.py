@@ -92,10 +92,10 @@ class ScenarioFamily(StrEnum):
     STRUCTURE = "structure"  # services of several resources, structural edits and operators' decisions
     FAILOVERS = "failovers"  # the same clusters, which lose one node after the other
     MAINTENANCE = "maintenance"  # faults and manual moves in and around maintenance mode
-    STOP = "stop"  # faults and other commands during a full stop
     REPLICATION = "replication"  # a replicated database, with cold starts and erased disks
     CLONES = "clones"  # clones, primaries, constraints, attributes and capacity
     OPERATIONS = "operations"  # the same clusters, with one operation or defect at a time
+    STOP = "stop"  # faults and other commands during a full stop
 
 
 class Result(Struct, frozen=True, kw_only=True):
