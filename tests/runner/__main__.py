@@ -2,7 +2,6 @@
 
 import argparse
 import os
-import re
 import shutil
 import sys
 import tempfile
@@ -11,7 +10,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 import pytest
-from tests.runner.failures import Failure, format_repeat_command, read_failures
+from tests.runner.failures import Failure, count_skipped, format_repeat_command, read_failures
 from tests.runner.session import run_pytest
 from tests.runner.slow_results import RECORD, needs_whole_host, read_results
 from tests.support.tiers import EXTENDED_TIERS, SLOW_TIERS, TIERS
@@ -38,12 +37,12 @@ class Run:
         self.explanations: list[str] = []
         self.verdicts: list[str] = []
         self.is_stopped = False
-        self._stops_at_failure = any(re.match(r"-[qvsl]*x|--exitfirst|--maxfail", one) for one in arguments)
 
     def run_phase(self, name: str, tiers: Sequence[str], workers: int, files: Sequence[str] = ()) -> None:
         """Run the tests of these tiers. In a whole tier of CI, repeat those that only timed out."""
         began = time.monotonic()
         options = [*(f"--tier={tier}" for tier in tiers), f"-n{workers}", "--dist=loadgroup"]
+        options.append("--max-worker-restart=0")  # a new worker would repeat the test that crashed
         status, failures = self._run_pytest(name, [*options, *self.arguments, *files])
         tests = {one.test: [other for other in failures if other.test == one.test] for one in failures}
         timeouts = [test for test, found in tests.items() if all(one.is_timeout for one in found)]
@@ -52,22 +51,19 @@ class Run:
         for number, (test, found) in enumerate(tests.items(), 1):
             verdict = "FAILED"
             if may_repeat and test in timeouts and not self.is_stopped:
-                repeated, again = self._run_pytest(f"{name}/repeat-{number}", [test])
+                repetition = f"{name}/repeat-{number}"
+                repeated, again = self._run_pytest(repetition, [*self.arguments, "-n0", test])
                 found.extend(again)
-                verdict = (
-                    "FAILED (also when repeated alone)"
-                    if repeated
-                    else "FLAKY (timed out, then passed alone)"
-                )
-                flaky += not repeated
+                if again:
+                    verdict = "FAILED (also when repeated alone)"
+                elif not repeated and not count_skipped(self.directory / repetition):
+                    verdict, flaky = "FLAKY (timed out, then passed alone)", flaky + 1
             self.explanations += (f"\n=== {verdict}: {test}\n{one.explanation}" for one in found)
             self.verdicts.append(f"{verdict}: {format_repeat_command(test)}")
         if flaky and flaky == len(tests):
             status = 0
         self.statuses.append(status)
-        outcome = {0: "passed", 1: "failed", 5: "no tests"}.get(
-            status, f"incomplete (pytest status {status})"
-        )
+        outcome = "stopped early" if self.is_stopped else {0: "passed", 1: "failed", 5: "no tests"}[status]
         minutes, seconds = divmod(round(time.monotonic() - began), 60)
         self.verdicts.append(f"{' '.join(files) or name}: {outcome} in {minutes}:{seconds:02}")
 
@@ -82,13 +78,14 @@ class Run:
             files = fitting[:1]
             if not needs_whole_host(root, files[0]):
                 files = [file for file in fitting if not needs_whole_host(root, file)][: WORKERS["long"]]
-            print(f"\nrun: {(ends_at - time.monotonic()) / 60:.0f} minutes left; next:", *files, flush=True)
+            print(f"\nrun: {(ends_at - time.monotonic()) / 60:.1f} min left; next:", *files, flush=True)
             self.run_phase(Path(files[0]).stem, SLOW_TIERS, len(files), files)
-            waiting = {file: last for file, last in waiting.items() if file not in files}
+            if not self.is_stopped:
+                waiting = {file: last for file, last in waiting.items() if file not in files}
         self.verdicts += (
-            f"{file}: not run; it needs {last.seconds // 60 + 1} minutes"
+            f"{file}: not run; it needs {last.seconds // 60 + 1} min, and last {last.outcome}"
             for file, last in waiting.items()
-            if last.seconds > 60 * minutes
+            if last.seconds >= 60 * minutes or last.outcome == "failed"
         )
         self.verdicts.append(f"slow test files left for another run: {len(waiting)}; commit {RECORD}")
 
@@ -98,15 +95,23 @@ class Run:
         directory.mkdir(parents=True)
         reports = (f"--report-directory={directory}", f"--junit-xml={directory}/junit.xml")
         status = run_pytest(("--tb=short", "-rs", *reports, *arguments))
-        has_failed = status == pytest.ExitCode.TESTS_FAILED
-        self.is_stopped = self._stops_at_failure if has_failed else status not in {0, 5}
-        return status, read_failures(directory)
+        self.is_stopped = status not in {0, 1, 5} or count_skipped(directory) is None
+        return status or int(self.is_stopped), read_failures(directory)
 
 
 def parse_options(argv: Sequence[str]) -> tuple[argparse.Namespace, list[str]]:
     """Return the runner's options, and the arguments for pytest."""
     parser = argparse.ArgumentParser("./run test", "see ./run --help", add_help=False, allow_abbrev=False)
     parser.add_argument("--build-directory", type=Path, default=Path("build"))
+    for flag in (
+        "--ignore",
+        "--ignore-glob",
+        "--deselect",
+        "--basetemp",
+        "-k",
+    ):  # their values can look like paths
+        prefix = flag if flag == "-k" else f"{flag}="
+        parser.add_argument(flag, dest="forwarded", action="append", default=[], type=prefix.__add__)
     choice = parser.add_mutually_exclusive_group()
     choice.add_argument("--tier", dest="tiers", action="append", choices=TIERS)
     groups = {"--extended": EXTENDED_TIERS, "--long": ("long",), "--all": TIERS[:-1], "--machines": TIERS}
@@ -120,7 +125,7 @@ def parse_options(argv: Sequence[str]) -> tuple[argparse.Namespace, list[str]]:
     )
     if options.stalest is not None and (options.has_paths or not options.stalest > 0):
         parser.error("--stalest takes a positive number of minutes, and no paths")
-    return options, arguments
+    return options, [*options.forwarded, *arguments]
 
 
 def main(argv: Sequence[str]) -> int:

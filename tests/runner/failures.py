@@ -19,6 +19,7 @@ LOG_LINES = 40  # printed of each log
 TRACEBACK_LINES = 120
 LINE_CHARS = 500
 _FILE = "failures.jsonl"
+_COMPLETE = "complete"  # exists if every test has ended, and has the number of skipped ones
 
 
 class Failure(Struct, frozen=True):
@@ -35,6 +36,12 @@ def read_failures(directory: Path) -> list[Failure]:
     return json.Decoder(Failure).decode_lines(file.read_bytes()) if file.exists() else []
 
 
+def count_skipped(directory: Path) -> int | None:
+    """Return how many tests a run has skipped, or None if it ended before its last test."""
+    file = directory / _COMPLETE
+    return int(file.read_text()) if file.exists() else None
+
+
 def format_repeat_command(test: str) -> str:
     """Return the command that runs only this test."""
     return f"{'CI=true ' * _is_ci()}./run test {shlex.quote(test)}"
@@ -43,6 +50,7 @@ def format_repeat_command(test: str) -> str:
 def is_timeout(error: BaseException) -> bool:
     """Return whether a test only ran out of time. A timeout while cleaning up must not hide an earlier error."""
     is_limit = isinstance(error, pytest.fail.Exception) and "from pytest-timeout" in str(error)
+    is_limit |= getattr(error, "code", "") == "lab-no-answer"  # a wait of the lab's client
     if not is_limit and not isinstance(error, WaitTimeoutError | TimeoutError | subprocess.TimeoutExpired):
         return False
     earlier = error.__context__
@@ -55,10 +63,12 @@ class FailureRecorder:
     def __init__(self, config: pytest.Config) -> None:
         self._config = config
         self._directory: Path = config.option.report_directory
-        self._count = 0
+        self._count = self._ended = self._skipped = 0
 
     @pytest.hookimpl(trylast=True)
     def pytest_runtest_logreport(self, report: pytest.TestReport | pytest.CollectReport) -> None:
+        self._ended += report.when == "teardown"
+        self._skipped += report.skipped
         if not report.failed:
             return
         self._count += 1
@@ -81,9 +91,10 @@ class FailureRecorder:
 
     pytest_collectreport = pytest_runtest_logreport
 
-    def pytest_sessionfinish(self) -> None:
-        """Keep pytest from printing the tracebacks and the full logs too."""
-        self._config.option.tbstyle = "no"
+    def pytest_sessionfinish(self, session: pytest.Session) -> None:
+        if self._ended == session.testscollected or self._config.option.collectonly:
+            (self._directory / _COMPLETE).write_text(str(self._skipped))
+        self._config.option.tbstyle = "no"  # or pytest would print the tracebacks and the full logs too
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:

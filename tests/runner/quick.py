@@ -86,17 +86,19 @@ def chosen_tests(changed: Collection[str], sources: Mapping[str, str]) -> list[s
         if "/" in place
     }
     readers = (module for module, path in names.items() if any(place in sources[path] for place in places))
+    below = tuple(path.removesuffix("conftest.py") for path in changed if Path(path).name == "conftest.py")
+    readers = [*readers, *(module for module, path in names.items() if path.startswith(below))]
     away = distances([*(module_of(path) for path in changed if path in sources), *readers], imports)
     tests = [names[module] for module in away if Path(names[module]).name.startswith("test_")]
     return sorted(tests, key=lambda path: (away[module_of(path)], path))
 
 
 def changed_files() -> list[str]:
-    """Return the files of the change, as far as they are still there."""
+    """Return the files of the change, including deleted ones."""
     base = "".join(_git("merge-base", "HEAD", "main")).strip() or "HEAD"
     new = _git("ls-files", "--others", "--exclude-standard", "-z")
     files = {*new, *_git("diff", "--name-only", "-z", base)} or {*_git("diff", "--name-only", "-z", "HEAD~1")}
-    return sorted(file for file in files if (ROOT / file).is_file())
+    return sorted(files)
 
 
 def _git(*words: str) -> list[str]:
@@ -149,7 +151,7 @@ def main() -> int:
         print("quick: nothing has changed")
         return 0
     print("quick:", *changed[:SHOWN], *([f"and {len(changed) - SHOWN} more"] if len(changed) > SHOWN else []))
-    python = [path for path in changed if path.endswith(".py")]
+    python = [path for path in changed if path.endswith(".py") and (ROOT / path).is_file()]
     checks = (
         ("ruff", "check", *python),
         ("ruff", "format", "--check", *python),
@@ -159,6 +161,9 @@ def main() -> int:
     failed = [" ".join(words[:2]) for words in checks if python and not _passes(words)]
     listed = _git("ls-files", "-z", "--cached", "--others", "--exclude-standard", "*.py")
     sources = {path: (ROOT / path).read_text(encoding="utf-8") for path in listed if (ROOT / path).is_file()}
+    deleted = (path for path in changed if path.endswith(".py") and path not in sources)
+    sources |= {path: "" for path in deleted if not Path(path).name.startswith("test_")}
+    ends_at = max(ends_at, time.monotonic() + WITHIN_S / 2)  # slow checks must not replace the tests
     if not run_tests_until(ends_at, chosen_tests(changed, sources), ROOT, Path(sys.argv[1])):
         failed.append("tests")
     print(f"quick: failed: {', '.join(failed)}" if failed else "quick: passed")

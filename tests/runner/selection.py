@@ -35,11 +35,15 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     """
     tiers = {item: get_tier(item) for item in items}
     for path, tier in {(item.path, tier) for item, tier in tiers.items()}:
-        is_machines = get_directory_tier(path, config.rootpath) == "machines"
-        if tier not in ({"machines"} if is_machines else find_file_tiers(path, config.rootpath)):
+        if (tier == "machines") != (get_directory_tier(path, config.rootpath) == "machines"):
             raise pytest.UsageError(
-                f"{path}: the {tier} tier would not find this file; write pytest.mark.{tier} in the file itself, "
-                "and not in a directory of emulated machines"
+                f"{path}: a marker cannot move a test to or from the machines tier; move the test"
+            )
+        if tier == "machines" and tier not in (config.option.tier or TIERS):
+            raise pytest.UsageError(f"{path} is in the machines tier; run it with --machines")
+        if tier not in find_file_tiers(path, config.rootpath):
+            raise pytest.UsageError(
+                f"{path}: the {tier} tier would not find this file; write pytest.mark.{tier} in the file itself"
             )
     if chosen := config.option.tier:
         config.hook.pytest_deselected(items=[item for item in items if tiers[item] not in chosen])

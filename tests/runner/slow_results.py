@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
-from msgspec import Struct
+from msgspec import Struct, structs
 from tests.support.tiers import SLOW_TIERS, find_file_tiers, get_directory_tier
 
 RECORD = "tests/slow-results.txt"
@@ -35,7 +35,8 @@ def read_results(root: Path) -> dict[str, Result]:
             case []:
                 pass
             case [file, outcome, commit, time, seconds] if outcome in OUTCOMES and seconds.isdecimal():
-                recorded[file] = Result(outcome, commit, time, int(seconds[:9]))
+                if time >= recorded.get(file, Result()).time:  # a merge can leave two rows
+                    recorded[file] = Result(outcome, commit, time, int(seconds[:9]))
             case _:
                 raise pytest.UsageError(f"{RECORD}:{number}: not a valid result; delete the line")
     paths = (path for top in ("src", "tests") for path in (root / top).rglob("test_*.py"))
@@ -59,6 +60,8 @@ def write_result(root: Path, file: str, result: Result) -> None:
         fcntl.flock(lock, fcntl.LOCK_EX)
         results = read_results(root)
         if file in results and (result.outcome != "skipped" or results[file].outcome == "never"):
+            if result.outcome == "failed":  # an early failure does not tell how long the file takes
+                result = structs.replace(result, seconds=max(result.seconds, results[file].seconds))
             results[file] = result
             rows = (
                 f"{name:64} {one.outcome:7} {one.commit:9} {one.time:19} {one.seconds:5}\n"

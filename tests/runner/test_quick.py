@@ -22,6 +22,10 @@ def test_whoever_depends_on_a_change_is_tested_and_the_nearest_first() -> None:
     assert chosen_tests(["src/house/tests/test_door.py"], SOURCES) == ["src/house/tests/test_door.py"]
 
 
+def test_conftest_affects_the_tests_below_it():
+    assert chosen_tests(["tests/conftest.py"], SOURCES) == ["tests/test_page.py"]
+
+
 def test_a_page_is_tested_by_who_names_it() -> None:
     assert chosen_tests(["docs/house.md"], SOURCES) == ["tests/test_page.py"]
     assert chosen_tests(["README.md"], SOURCES) == []

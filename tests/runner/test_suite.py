@@ -150,6 +150,13 @@ def test_timeout_is_repeated_once_and_printed_as_flaky(project):
     assert project.run("-n0", "-qx")[::2] == (1, ["a"])  # the other test has not run
 
 
+@pytest.mark.parametrize(("workers", "status"), [(0, 0), (0, 1), (1, 1)])
+def test_run_that_ends_early_fails_and_repeats_nothing(project, workers, status):
+    project.add("test_a.py", "def test_it(): eventually(lambda: note('a') > 1, within_s=0)")
+    project.add("test_b.py", f"def test_it(): note('b'); os._exit({status})")
+    assert project.run(f"-n{workers}", "--ignore", "tests/absent")[::2] == (1, ["a", "b"])
+
+
 WRONG_RESULTS = """
 @pytest.fixture
 def judge():
@@ -183,7 +190,13 @@ def test_wrong_result_is_never_repeated(project):
 def test_stalest_continues_with_the_failed_and_the_oldest_files(project):
     for name in "abcde":
         project.add(f"machines/test_{name}.py", f"def test_it(): note('{name}'); assert '{name}' != 'b'")
-    rows = ("a.py passed 1 2002 1", "b.py passed 1 2001 1", "c.py failed 1 2003 1", "e.py passed 1 2000 900")
+    rows = (
+        "a.py passed 1 2002 1",
+        "b.py passed 1 2001 1",
+        "c.py failed 1 2003 1",
+        "e.py passed 1 2000 900",
+        "c.py passed 1 2002 1",
+    )
     (project.root / RECORD).write_text("".join(f"tests/machines/test_{row}\r\n" for row in rows))
     commit = project.commit()
     status, output, ran = project.run("--stalest", "10", "-n0")
