@@ -95,6 +95,7 @@ from standfast.wire.protocol_versions import (
     STORE_SINCE,
     SUSPENSION_SINCE,
     UNIT_PLACEMENT_SINCE,
+    UNPROVEN_SINCE,
 )
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 
@@ -396,6 +397,13 @@ def _apply_service_report(state: ClusterState, fact: ServiceFact, sender: NodeId
     if record is None:
         return state
     changed = transitions.apply_service_report(record, fact, sender, state.wall_s)
+    if (
+        isinstance(fact, service_proposal.DefinitionApplied)
+        and record.running_definition
+        and state.protocol >= UNPROVEN_SINCE
+    ):
+        # The activation has reset the counts, unless only timeouts have changed.
+        changed = replace(changed, restarts=record.restarts, failures_ms=record.failures_ms)
     if state.protocol >= EXCLUSION_SINCE:
         if (
             isinstance(fact, service_proposal.StatusCheckFailed)

@@ -43,6 +43,9 @@ DEVICE_TRUST_SINCE = 5  # a fence device that has reported a running node as off
 CANCELLABLE_STOP_SINCE = 5  # the nodes stay members until a full stop has stopped all services
 REMOVAL_LEAVE_SINCE = 5  # the removal of a node excludes other changes of the membership
 NODE_MAINTENANCE_SINCE = 5  # the cluster enforces the maintenance of a node, and every unfreeze probes first
+UNPROVEN_SINCE = (
+    5  # a changed follower moves no leader until it has started, and a timeout resets no failures
+)
 
 # What commands and consoles may ask of a node.
 PERMANENT_SINCE = 3  # decisions can be permanent

@@ -42,16 +42,23 @@ from standfast.services.legacy import (
 )
 from standfast.services.state.definition_changes import (
     DefinitionChanges,
+    carry_over_failures,
     carry_over_pause,
     compare_definitions,
+    is_follower,
 )
 from standfast.services.state.failed_nodes import clear_failures
 from standfast.services.state.handover import mark_config_handovers
 from standfast.services.state.interruption import mark_interrupting_changes
-from standfast.services.state.record import ServiceRecord
+from standfast.services.state.record import ServiceRecord, ServiceState
 from standfast.services.state.restart_needed import resolve_definitions
 from standfast.wire.operations import Code
-from standfast.wire.protocol_versions import DEFINITION_SINCE, DEVICE_CHANGES_SINCE, EXCLUSION_SINCE
+from standfast.wire.protocol_versions import (
+    DEFINITION_SINCE,
+    DEVICE_CHANGES_SINCE,
+    EXCLUSION_SINCE,
+    UNPROVEN_SINCE,
+)
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 
 
@@ -180,11 +187,7 @@ def _update_service_records(
             continue
         records.append(
             replace(
-                carry_over_pause(
-                    clear_failures(record) if record.name in changes.redefined else record,
-                    changes,
-                    new.config_version,
-                ),
+                carry_over_pause(record, changes, new.config_version),
                 removed=False,
                 last_demand=(),
                 definition=new.config_version if record.name in changes.redefined else record.definition,
@@ -202,10 +205,25 @@ def _update_service_records(
     }:  # a node ID may be new
         records = [replace(r, pinned_to=pins[r.name]) if r.name in pins else r for r in records]
     records.extend(record for record in added if record.name not in known)
+    records = [r if r.removed else _update_failures(r, state, new, changes) for r in records]
     records.sort(key=lambda record: record.name)
     if state.protocol < EXCLUSION_SINCE:
         return mark_moved_resources(state.services, records, before, after)
     return mark_config_handovers(state.services, records, before, after, new.config_version)
+
+
+def _update_failures(
+    record: ServiceRecord, state: ClusterState, new: Cluster, changes: DefinitionChanges
+) -> ServiceRecord:
+    """Return the record of a configured instance with what its failures mean under the new configuration."""
+    if state.protocol < UNPROVEN_SINCE:
+        return clear_failures(record) if record.name in changes.redefined else record
+    service = index_instances(new)[record.name]
+    if record.name in changes.redefined:
+        return carry_over_failures(record, changes, service)
+    is_new_follower = is_follower(service) and not is_follower(index_instances(state.config)[record.name])
+    is_running = record.state is ServiceState.STARTED
+    return replace(record, is_unproven=True) if is_new_follower and not is_running else record
 
 
 def apply_config_written(state: ClusterState, fact: ConfigWritten, sender: NodeId) -> ClusterState:

@@ -104,6 +104,7 @@ FIELDS_SINCE: dict[str, int] = {
     "ServiceRecord.joins_primary": 4,
     "ServiceRecord.confirmed_stopped": 4,
     "ServiceRecord.failed_on": 4,
+    "ServiceRecord.is_unproven": 5,
     "ServiceRecord.attempted_on": 4,
     "ServiceRecord.failed_at_ms": 4,
     "ServiceRecord.awaited_nodes": 4,

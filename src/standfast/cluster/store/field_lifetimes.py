@@ -33,6 +33,7 @@ class Stored(Struct, frozen=True, kw_only=True):
     """
 
     unit: Unit = Unit.PLAIN
+    is_permanent: bool = False  # it also survives a cold start
     select: Callable[[ServiceRecord, Cluster], object] | None = None
 
 
@@ -89,6 +90,7 @@ _SERVICE_RECORD: Mapping[str, Lifetime] = {
     "passed_over": STORED,
     "failed_on": STORED,
     "attempted_on": STORED,
+    "is_unproven": Stored(is_permanent=True),
     "failed_at_ms": Stored(unit=Unit.CLUSTER_TIME),
     "awaited_nodes": STORED,
     "last_demand": STORED,

@@ -1,6 +1,6 @@
 """Stores the fields of service records that must survive a restart of all daemons, and restores them.
 
-field_lifetimes.py says which they are. Their values are temporary, so a cold start begins without them.
+field_lifetimes.py says which they are. Most values are temporary, so a cold start begins without them.
 Part of `apply`.
 """
 
@@ -31,6 +31,7 @@ from standfast.services.state import transitions
 from standfast.services.state.record import Goal, Intent, ServiceRecord, ServiceState
 from standfast.services.state.sorted_records import find_changed_records, upsert_record
 from standfast.wire.health import AgentFailure
+from standfast.wire.protocol_versions import UNPROVEN_SINCE
 from standfast.wire.reason_encoding import decode_reason_hook, encode_reason
 from standfast.wire.reasons import ReasonCode
 
@@ -125,7 +126,10 @@ def _encode_values(state: ClusterState, service: ServiceRecord, values: dict[str
             encoded[name] = _shift_times(value, state.wall_s * 1000 - state.now_ms)
         elif _STORED[name].unit is Unit.DEFINITION:
             encoded[name] = _digest_definition(state.config, service.name) if value > 0 else ""
-    return StoredRecord(FIELDS, service.name, temporary=_encode_json(encoded))
+    permanent = {name: value for name, value in encoded.items() if _STORED[name].is_permanent}
+    return StoredRecord(
+        FIELDS, service.name, permanent=_encode_json(permanent), temporary=_encode_json(encoded)
+    )
 
 
 def _encode_json(values: dict[str, Any]) -> str:
@@ -143,7 +147,8 @@ def _decode_record(state: ClusterState, service: ServiceRecord, record: StoredRe
             elif _STORED[name].unit is Unit.DEFINITION:
                 is_current = value == _digest_definition(state.config, service.name)
                 values[name] = service.definition if is_current else _EARLIER_DEFINITION
-        return convert({**values, "name": service.name}, ServiceRecord, dec_hook=decode_reason_hook)
+        stored = convert({**values, "name": service.name}, ServiceRecord, dec_hook=decode_reason_hook)
+        return stored if state.protocol >= UNPROVEN_SINCE else replace(stored, is_unproven=False)
     except (ValidationError, TypeError):
         return None
 

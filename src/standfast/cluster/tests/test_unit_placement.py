@@ -17,6 +17,7 @@ from standfast.cluster.tests.test_constraints import (
 )
 from standfast.cluster.tests.test_move_plan import drained
 from standfast.services.state.proposal import ServiceRequest
+from standfast.services.work.tasks import StopService
 from standfast.wire.bans import Ban, build_ban_write
 from standfast.wire.control.protocol import PlanAttributes
 from standfast.wire.operations import Operation
@@ -85,6 +86,77 @@ def test_follower_that_starts_nowhere_moves_its_leader_to_each_node_once(leader)
     )
     cluster.tell("works service:web", *MINUTES)
     assert list(cluster.placed.values()) == [3, 3]
+
+
+def define_unit(leader, file="/a", timeout=10, options=""):
+    script = f'<script name="web" file="{file}"><action name="start" timeout="{timeout}"/></script>'
+    if leader == "primary:db":
+        return PROMOTABLE, define("web", ON_PRIMARY, script, options=options)
+    return (
+        define_domain(1, 2, 3),
+        define("db", options='domain="d"'),
+        define("web", WITH_DB, script, options=options),
+    )
+
+
+def count_stops(cluster, name):
+    return sum(
+        isinstance(task, StopService) and task.service == name for _, task in cluster.world.agents.tasks
+    )
+
+
+@pytest.mark.parametrize("is_new", [False, True], ids=["changed", "added"])
+def test_follower_that_has_never_started_with_its_definition_moves_its_leader_only_on_request(leader, is_new):
+    cluster = start_unit(leader)
+    if is_new:
+        cluster.update(*define_unit(leader)[:-1])
+    cluster.tell("start_fails service:web 1,2")
+    cluster.update(*define_unit(leader, "/typo"))
+    assert "let the leader move with: standfast service cleanup web" in cluster.explain("service:web")
+    cluster.update(*define_unit(leader, "/typo", timeout=20))
+    cluster.tell(*MINUTES, "time 3700000", *RESTART_DAEMONS, *REBOOT_3, "ask -e service:web by=1", *MINUTES)
+    assert (list(cluster.placed.values()), count_stops(cluster, leader)) == ([1], 0)
+    cluster.write(3, "master-db", "7")
+    clean_up(cluster, "service:web")
+    assert list(cluster.placed.values()) == [3, 3]
+
+
+def test_follower_stays_unproven_after_a_cold_start():
+    cluster = start_unit("service:db")
+    cluster.tell("start_fails service:web 1,2,3")
+    cluster.update(*define_unit("service:db", "/typo"))
+    cluster.tell("slowly", *(f"{event} {n}" for event in ("dies", "boots") for n in "123"))
+    cluster.world.slowly = False
+    assert "stops service:db" not in cluster.tell("settle", *MINUTES)
+    assert cluster.placed == {"db": 1}
+
+
+def test_failing_service_that_becomes_a_follower_moves_no_leader():
+    cluster = ConstrainedCluster(
+        define("db"), define("web", options='autostart="0"'), setup=["start_fails service:web 1"]
+    )
+    cluster.update(define("db"), define("web", WITH_DB, options='autostart="0"'))
+    cluster.tell("ask -e service:web by=1", *MINUTES)
+    assert cluster.placed == {"db": 1}
+
+
+def test_changed_follower_that_has_run_moves_its_leader_and_a_timeout_does_not_repeat_that(leader):
+    cluster = start_unit(leader)
+    cluster.update(*define_unit(leader))
+    cluster.tell("start_fails service:web 1,2,3", "check service:web failed", *MINUTES)
+    assert count_stops(cluster, leader) == 2
+    cluster.update(*define_unit(leader, timeout=20))
+    cluster.tell(*MINUTES)
+    assert (count_stops(cluster, leader), cluster.state.service("service:web").failed_on) == (2, (1, 2, 3))
+
+
+@pytest.mark.parametrize(("change", "count"), [({"timeout": 20}, 1), ({"file": "/b"}, 0)])
+def test_restart_counts_survive_only_a_change_of_timeouts(change, count):
+    cluster = ConstrainedCluster(*define_unit("service:db", options='max_restarts="2"'))
+    cluster.tell("check service:web failed")
+    cluster.update(*define_unit("service:db", options='max_restarts="2"', **change))
+    web = cluster.state.service("service:web")
+    assert (web.running_definition, web.restarts, len(web.failures_ms)) == (2, count, count)
 
 
 def test_follower_that_crashes_everywhere_ends_up_restarting_in_place(leader):

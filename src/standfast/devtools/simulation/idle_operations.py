@@ -115,9 +115,11 @@ class IdleOperations:
         world = self._world
         if isinstance(operation, faults.Fault):
             inject_fault(world, operation)
+            world.idleness.postpone(0)
             if isinstance(operation, faults.EditService) and operation.edit is faults.Edit.RENAME:
                 self._check_rename(state)
             return
+        world.idleness.postpone(0)
         world.counts[f"faults: {type(operation).__name__}"] += 1
         world.time.log_line(f"OPERATION {operation}")
         match operation:

@@ -23,6 +23,7 @@ _BACKGROUND = (
     steps.LockReleased,
     steps.DiskClaimWritten,
     steps.BecameIdle,
+    steps.OperationBegan,  # otherwise the cluster would never be idle when an operation shows its plan
 )
 
 

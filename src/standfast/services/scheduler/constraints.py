@@ -284,8 +284,9 @@ class Constraints:
         return not self._has_failed_on(follower, nodeid) and self._check_node(follower, nodeid) is None
 
     def _has_failed_on(self, name: ServiceName, nodeid: NodeId) -> bool:
+        """Return True if a follower has failed on the node with a definition that is known to work."""
         record = self._counts.get_record(name)
-        return record is not None and nodeid in record.failed_on
+        return record is not None and nodeid in record.failed_on and not record.is_unproven
 
     def _list_fixed_followers(self, name: ServiceName) -> list[ServiceRecord]:
         """Return the direct and indirect followers that claim a node and cannot be taken off it."""

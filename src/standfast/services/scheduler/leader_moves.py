@@ -1,7 +1,8 @@
 """Moves a leader to a node on which the services that must run with it can run too.
 
 Each move lets more followers run and loses none. A node on which a follower has failed does not count as such a node, so
-a follower that fails everywhere moves its leader to each node at most once.
+a follower that fails everywhere moves its leader to each node at most once. The failures of an unproven follower do not
+count, because its definition is the likelier cause.
 """
 
 from collections.abc import Iterator

@@ -10,18 +10,20 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.conf.instances import is_copy
-from standfast.conf.model import Cluster, ResourceElement
-from standfast.conf.policy_model import Clone
+from standfast.conf.model import Cluster, ResourceElement, Service
+from standfast.conf.policy_model import Clone, Constraint, Relation
 from standfast.ids import ServiceName
 from standfast.resources.builtin import BUILTIN_AGENTS
 from standfast.resources.delta import is_restart_needed_for_clone
 from standfast.services.instance_index import index_instances, resolve_instance_definitions
+from standfast.services.state.failed_nodes import clear_failures
 from standfast.services.state.record import ServiceRecord
 from standfast.services.state.restart_needed import find_redefined_services
 
 _RECONFIGURABLE = {
     kind: {p.name for p in agent.parameters if p.reconfig} for kind, agent in BUILTIN_AGENTS.items()
 }
+_TIMEOUT_SUFFIXES = ("timeout", "timeouts", "_wait", "deadline")  # of attribute names
 
 
 class DefinitionChanges(Struct, frozen=True, kw_only=True):
@@ -39,6 +41,12 @@ class DefinitionChanges(Struct, frozen=True, kw_only=True):
         if name in self.clones and is_restart_needed_for_clone(*self.clones[name]):
             return True
         return not _keeps_running(self.before[name], self.after[name])
+
+    def changes_only_timeouts(self, name: ServiceName) -> bool:
+        """Return True if an instance's definitions differ in nothing but timeouts and the schedule of its checks."""
+        if name not in self.before or name not in self.after or name in self.clones:
+            return False
+        return _omit_timeouts(self.before[name]) == _omit_timeouts(self.after[name])
 
 
 def compare_definitions(old: Cluster, new: Cluster, *, with_clone_settings: bool) -> DefinitionChanges:
@@ -61,6 +69,30 @@ def carry_over_pause(record: ServiceRecord, changes: DefinitionChanges, version:
         return record
     is_same = changes.before[name] == changes.after[name] and not changes.may_interrupt(name)
     return replace(record, failed_change=version) if is_same else record
+
+
+def carry_over_failures(record: ServiceRecord, changes: DefinitionChanges, service: Service) -> ServiceRecord:
+    """Return the record of an added or redefined instance, without the failures that the change may have repaired.
+
+    A follower becomes unproven, unless it keeps failures from a definition with which it has run.
+    """
+    if not changes.changes_only_timeouts(record.name):
+        record = replace(clear_failures(record), restarts=0, failures_ms=())
+    return record if record.failed_on else replace(record, is_unproven=is_follower(service))
+
+
+def is_follower(service: Service) -> bool:
+    """Return True if a constraint ties the instance to the node of another service."""
+    return any(
+        isinstance(r, Constraint) and (r.relation is Relation.COLOCATE or r.local) for r in service.rules
+    )
+
+
+def _omit_timeouts(element: ResourceElement) -> ResourceElement:
+    attributes = tuple(pair for pair in element.attributes if not pair[0].endswith(_TIMEOUT_SUFFIXES))
+    return replace(
+        element, attributes=attributes, actions=(), children=tuple(map(_omit_timeouts, element.children))
+    )
 
 
 def _keeps_running(old: ResourceElement, new: ResourceElement) -> bool:

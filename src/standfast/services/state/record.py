@@ -120,6 +120,9 @@ class ServiceRecord(Struct, frozen=True, kw_only=True):
     failed_on: tuple[NodeId, ...] = ()  # oldest failure first; see `failed_nodes`
     attempted_on: tuple[NodeId, ...] = ()  # nodes for which it has interrupted a healthy instance
     failed_at_ms: int = 0  # when a node was last added to `failed_on`
+    is_unproven: bool = (
+        False  # a follower that has not run with its definition, so its failures blame no node
+    )
     awaited_nodes: tuple[NodeId, ...] = ()  # better nodes to which it fails back once they are eligible
     failures_ms: tuple[int, ...] = ()  # recent recoveries, for max_restarts
     definition: int = 0

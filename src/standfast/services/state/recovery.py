@@ -1,9 +1,11 @@
 """Decides what follows a stop: a restart, a relocation or no further attempt, according to the recovery policy."""
 
 from functools import partial
+from shlex import quote
 
 from msgspec.structs import replace
 
+from standfast.conf.instances import get_configured_name
 from standfast.conf.model import Recovery, Service
 from standfast.ids import NodeId
 from standfast.services.scheduler.leader_moves import would_move_leader
@@ -176,12 +178,24 @@ def _explain_no_candidate(
         return ReasonCode.TEXT(
             text=f"{record.because}; it starts again once its leader has moved to another node"
         )
+    if intent.tried and record.is_unproven and _would_move_if_proven(record, intent.tried[-1], context):
+        command = (
+            f"standfast service cleanup {quote(get_configured_name(record.name).removeprefix('service:'))}"
+        )
+        return ReasonCode.TEXT(
+            text=f"{record.because}; it has never started with this definition, so its leader stays; "
+            f"correct the definition, or let the leader move with: {command}"
+        )
     if intent.tried:
         names = ", ".join(placement.names.get(n, str(n)) for n in intent.tried)
         if record.because.code is ReasonCode.START_FAILED:
             return ReasonCode.ALL_STARTS_FAILED_WITH(nodes=names, text=record.because.arguments["text"])
         return ReasonCode.ALL_STARTS_FAILED(nodes=names)
     return explain_no_eligible_node(service, record, placement)
+
+
+def _would_move_if_proven(record: ServiceRecord, nodeid: NodeId, context: SchedulerContext) -> bool:
+    return would_move_leader(replace(record, is_unproven=False), nodeid, context)
 
 
 def abandon_start(record: ServiceRecord, now_ms: int | None, code: Code, text: Reason) -> FinishOperation:

@@ -99,7 +99,7 @@ def apply_service_proposal(
             flags = record.flags | Flag.FROZEN if proposal.frozen else record.flags & ~Flag.FROZEN
             return replace(record, flags=int(flags), because=proposal.because)
         case service_proposal.ResetFailures():
-            return replace(record, restarts=0, failures_ms=(), retry_at_ms=None)
+            return replace(record, restarts=0, failures_ms=(), retry_at_ms=None, is_unproven=False)
         case service_proposal.ConfirmStop():
             return replace(
                 record, confirmed_stopped=tuple(n for n in record.may_run_on if n in proposal.nodes)
@@ -245,6 +245,12 @@ def update_state_dependent_fields(before: ServiceRecord, after: ServiceRecord) -
     after = clear_finished_interruption(clear_finished_handover(remember_stop_goal(before, after)))
     if after.may_change or after.failed_change or is_restarting_for_change(before):
         after = _track_rolling_change(before, after)
+    if (
+        after.is_unproven
+        and after.state is ServiceState.STARTED
+        and after.running_definition == after.definition
+    ):
+        after = replace(after, is_unproven=False)
     if after.confirmed_stopped:
         after = replace(
             after, confirmed_stopped=tuple(n for n in after.confirmed_stopped if n in after.may_run_on)

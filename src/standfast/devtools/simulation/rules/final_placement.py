@@ -90,6 +90,8 @@ class FinalPlacement:
         if service.clone is not None or self._state.protocol < UNIT_PLACEMENT_SINCE:
             return False
         unit = self._find_unit(service.name)
+        if any(r.is_unproven and r.failed_on and (r.name, False) in unit for r in self._state.services):
+            return False  # it has never started with its present definition
         moved = [one for one in self._running if one[:2] in unit]
         if not moved or any((name, nodeid) in self._failed for name, _ in unit):
             return False

@@ -18,7 +18,7 @@ from standfast.conf.policy_model import AttributeRule, Constraint, OnFail, Relat
 from standfast.devtools.simulation import chronicle as steps
 from standfast.devtools.simulation.chronicle import ActualState, Step
 from standfast.devtools.simulation.rules.instances import Instance, InstanceRule, Instances, Key, make_key
-from standfast.devtools.simulation.rules.relations import find_dependents, find_related
+from standfast.devtools.simulation.rules.relations import find_dependents, find_leaders, find_related
 from standfast.ids import NodeId, ServiceName
 
 AGAIN_MS = 30_000  # an interruption this long after another one is not part of the same reaction
@@ -74,6 +74,7 @@ class NeedlessInterruption(InstanceRule):
         self._repaired: set[ServiceName] = set()  # of these, what has not been retried since a fault ended
         self._waiting: set[ServiceName] = set()  # whose recovery or change was unfinished in the idle cluster
         self._spared: set[Key] = set()  # what runs on according to a plan, while nothing else has happened
+        self._redefined: set[ServiceName] = set()  # by the planned update, and not started since
         self._promoted_by_hand: set[Key] = set()  # and nothing has failed since
         self._known: set[tuple[Key, bool]] = set()  # failed starts and stops since the last event
         self._interrupted: defaultdict[Key, list[int]] = defaultdict(list)  # since the last event
@@ -122,10 +123,12 @@ class NeedlessInterruption(InstanceRule):
             case steps.StartedByHand() if is_primary(step.service):
                 self._promoted_by_hand.add((step.service, step.nodeid))
             case steps.PlanShown():
+                self._redefined = set()
                 self._spared = self.instances.present.keys() - {make_key(*key) for key in step.interrupted}
             case steps.PolicyActivated() if self._configs[-1:] != [step.config]:
                 changed = _list_changed(self._configs[-1], step.config) if self._configs else set()
                 self._services |= changed
+                self._redefined = _list_redefined(self._configs[-1], step.config) if self._configs else set()
                 removed = changed - {service.name for service in step.config.rm.services}
                 # A renamed service keeps its pending retry.
                 self._failed |= {
@@ -157,6 +160,7 @@ class NeedlessInterruption(InstanceRule):
                 | steps.RoleChanged(truth=ActualState.WHOLE)
             ):
                 self._failed = {key for key in self._failed if key[0] != step.service}
+                self._redefined.discard(step.service)
                 self._apply_repair(step.service)
             case _:
                 pass
@@ -192,7 +196,10 @@ class NeedlessInterruption(InstanceRule):
         self._repaired.discard(key[0])
         self._promoted_by_hand.clear()
         self._services.add(get_configured_name(key[0]))
-        self._spared.clear()  # a plan assumes that all agents succeed
+        # A plan assumes that all agents succeed, but a definition that cannot start must still spare its leaders.
+        is_mistake = key[0] in self._redefined and isinstance(step, steps.ServiceActionEnded)
+        leaders = find_leaders(key[0], self._configs[-1]) if is_mistake else ()
+        self._spared = {one for one in self._spared if get_configured_name(one[0]) in leaders}
         if not isinstance(step, steps.ServiceActionEnded):
             self._forget_interruptions()
         elif (key, step.start) not in self._known:
@@ -369,6 +376,14 @@ def _list_changed(old: Cluster, new: Cluster) -> set[ServiceName]:
         if s.domain in domains or (has_other_nodes and (s.clone or s.demand or _reads_attributes(s)))
     )
     return {service.name for service in changed}
+
+
+def _list_redefined(old: Cluster, new: Cluster) -> set[ServiceName]:
+    """Return the services that an update adds, or whose resources it changes."""
+    before = {service.name: service.element.children for service in old.rm.services}
+    return {
+        service.name for service in new.rm.services if before.get(service.name) != service.element.children
+    }
 
 
 def _reads_attributes(service: Service) -> bool:

@@ -28,6 +28,20 @@ def find_dependents(name: ServiceName, config: Cluster) -> set[ServiceName]:
     return found
 
 
+def find_leaders(name: ServiceName, config: Cluster) -> set[ServiceName]:
+    """Return the services on whose nodes this one must run, directly or through others."""
+    pairs = {
+        (service.name, rule.service)
+        for service in config.rm.services
+        for rule in list_requirements(service, for_primary=False, with_soft=False)
+        if isinstance(rule, Constraint) and rule.relation is Relation.COLOCATE
+    }
+    found = {name}
+    while more := {leader for follower, leader in pairs if follower in found} - found:
+        found |= more
+    return found - {name}
+
+
 def _iter_dependencies(service: Service) -> Iterator[ServiceName]:
     for for_primary in (False, True):
         for rule in list_requirements(service, for_primary=for_primary, with_soft=False):
