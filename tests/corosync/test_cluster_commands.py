@@ -196,7 +196,7 @@ def check_incomplete_stop(vapp1: BootedMachine, *others: BootedMachine) -> None:
 
     run_everywhere("touch", "/run/db.slow")
     assert "keeps stopping" in interrupt(
-        vapp1, "cluster stop --yes", "Waiting: still stopping db", signal.SIGINT
+        vapp1, "cluster stop --yes --ssh-user admin", "Waiting: still stopping db", signal.SIGINT
     )
     assert run_json(vapp1, "cluster start")["changes"] == ["cancel the stop of the cluster"]
     run_everywhere("rm", "/run/db.slow")
