@@ -195,9 +195,11 @@ def check_incomplete_stop(vapp1: BootedMachine, *others: BootedMachine) -> None:
     assert len(run_json(vapp1, "wait")["running"]) == 2
 
     run_everywhere("touch", "/run/db.slow")
+    others[0].must("cp", "/home/admin/.ssh/authorized_keys", "/root/.ssh")  # interrupt() runs as root
     assert "keeps stopping" in interrupt(
-        vapp1, "cluster stop --yes --ssh-user admin", "Waiting: still stopping db", signal.SIGINT
+        vapp1, "cluster stop --yes", "Waiting: still stopping db", signal.SIGINT
     )
+    others[0].must("rm", "/root/.ssh/authorized_keys")
     assert run_json(vapp1, "cluster start")["changes"] == ["cancel the stop of the cluster"]
     run_everywhere("rm", "/run/db.slow")
     assert len(run_json(vapp1, "wait")["running"]) == 2
