@@ -19,6 +19,8 @@ from threading import Event
 from tests.corosync import booted, lone_node
 from tests.simulation.breakages import SOURCE, Breakage, breakages, broken_tree
 from tests.torture.breakages import TORTURE_BREAKAGES
+from tests.torture.commands.strikes import STRIKES
+from tests.torture.commands.trial import PARTS
 from tests.torture.judge import Violation
 from tests.torture.postgresql.workload import find_bindir
 from tests.torture.seeds import open_trial, run_rounds
@@ -30,7 +32,7 @@ from standfast.linux import kernel_calls
 PROGRESS_S = 15
 KINDS = {
     "clones": "use clones, primaries, constraints and node attributes",
-    "commands": "run the administration commands, and compare their plans with what happens",
+    "commands": "run the administration commands, compare their plans with what happens, and disturb them",
     "disks": "use fence disks and a quorum disk, and make them fail or hang",
     "postgresql": "use replicated PostgreSQL and a client that writes numbered rows",
     "probe": "turn the power probe on, and cut the power more often",
@@ -59,6 +61,7 @@ class Campaign:
                 self.violations.append(f"seed {seed}: {violation}")
                 again = f"./run torture --seed {seed} --seeds 1 --rounds {self._options.rounds}"
                 again += f" --{self._options.kind}" if self._options.kind else ""
+                again += f" --only {self._options.only}" if self._options.only else ""
                 again += f' --plant "{self._options.plant.name}"' if self._options.plant else ""
                 _print_lines(f"seed {seed}: FAILED", *violation.__notes__, f"To repeat: {again}")
             except Interrupted:
@@ -82,6 +85,8 @@ class Campaign:
         with open_trial(
             seed, self._counts, self.interrupt, echo, kind, parent=parent, console=console
         ) as trial:
+            if self._options.only:
+                trial.parts = (self._options.only,)
             run_rounds(trial, seed, self._options.rounds, self._counts, self._deadline)
         _print_lines(f"seed {seed}: passed")
 
@@ -99,6 +104,12 @@ class Campaign:
             results = (
                 f"{counts['acknowledged']} acknowledged commands ({counts['update']} updates),"
                 f" {counts['launch'] + counts['begin-start']} server starts"
+            )
+        if self._options.kind == "commands":
+            strikes = ", ".join(f"{one}: {counts[one]}" for one in STRIKES)
+            results += (
+                f", {sum(counts[one] for one in STRIKES)} strikes ({strikes}), {counts['wrong port']} wrong ports,"
+                f" {counts['bad definition']} bad definitions, {counts['remedy']} remedies"
             )
         return (
             f"{(time.monotonic() - self._began) / 60:.1f} min: {counts['round']} rounds, {counts['operation']} operations,"
@@ -183,9 +194,12 @@ def _parse_options() -> argparse.Namespace:
     add_kind = parser.add_mutually_exclusive_group().add_argument
     for kind, text in KINDS.items():
         add_kind(f"--{kind}", action="store_const", dest="kind", const=kind, default="", help=text)
+    add("--only", choices=PARTS, help="with --commands: run only this part of each round")
     add("--plant", type=_find_breakage, metavar="NAME", help="run with this bug of breakages.toml")
     add("--verbose", action="store_true", help="print the sequence as it happens")
     options = parser.parse_args()
+    if options.only and options.kind != "commands":
+        parser.error("--only needs --commands")
     options.minutes = options.minutes or (math.inf if options.seeds else 10)
     return options
 

@@ -16,7 +16,7 @@ HERE = Path(__file__).parent
 EXCUSES = {
     "it only reads, but needs more than the view permission, or cannot be run remotely": (
         "history, plan, replay, support, service list, service show, constraint list, domain list, agent *, adopt, "
-        "fence device list, fence disk list, fence why, fence check, fence test, config get, names, "
+        "fence device list, fence disk list, fence why, fence test, config get, names, "
         "import *, storage check, storage quorum-disk list, "
         "alert list, alert test, /ccs_config_*, /ccs_test, /ccs_tool help, /ccs_tool ls*, "
         "/ccs_tool query, /ccs_tool upgrade, /clufindhostname, /cman_tool wait, /cman_tool status, "
@@ -33,15 +33,15 @@ EXCUSES = {
     ),
     "it sends the same request as a command that is among the operations": (
         "lock run, leave, constraint set, config declare, config edit, fence device add, fence device remove, /ccs, "
-        "/fence_node, node maintenance on, node maintenance off, "
+        "/fence_node, "
         "/cman_tool join, /cman_tool leave, /cman_tool version, service rename, resource move, node set, "
         "node healthcheck add, node healthcheck set, node healthcheck remove"
     ),
     "it overrides a safety rule, so that the guarantees do not apply": (
         "service debug-*, fence confirm, quorum expect, /fence_tool, /rg_test, /cman_tool expected, /cman_tool votes"
     ),
-    "it creates or destroys the cluster, which the test does itself; tests/corosync and tests/machines run it": (
-        "cluster setup, cluster destroy, replica adopt, replica mirror, lab *"
+    "it creates the cluster, which the test does itself; tests/corosync and tests/machines run it": (
+        "cluster setup, replica adopt, replica mirror, lab *"
     ),
     "it discards acknowledged writes, or needs a second version of PostgreSQL; tests/machines runs it": (
         "replica restore, replica upgrade, replica declare, replica revert, replica confirm"
@@ -53,7 +53,7 @@ EXCUSES = {
     "it needs locked services, a non-critical resource or a manual unfencing, which the test does not use": (
         "service unlock, service repair, fence unfence"
     ),
-    "it is a fixed sequence of moves and fencing, with its own verdict": "cluster test, fence drill",
+    "it is a fixed sequence of moves and fencing, with its own verdict": "cluster test",
 }
 
 

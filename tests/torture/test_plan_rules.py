@@ -156,3 +156,12 @@ def test_leader_must_move_to_a_node_where_its_follower_works() -> None:
 )
 def test_plans_are_read_from_each_kind_of_output(document: object, plan: str) -> None:
     assert read_plan(f"progress\n{json.dumps(document)}\n") == parse_plan(plan)
+
+
+def test_failed_follower_may_move_its_leader_unless_its_definition_is_bad() -> None:
+    calls = "rejected-start vip a, stop vip a, demote db a"
+    run_step(create_judge(), calls)
+    judge = create_judge()
+    judge.pinned = {PRIMARY}
+    with pytest.raises(Violation, match="leader moved: primary"):
+        run_step(judge, calls)

@@ -51,7 +51,7 @@ def test_commands_do_what_their_plans_say() -> None:
     # The test agent is mounted in a private namespace, which needs a process of its own.
     command = (sys.executable, "-m", "tests.torture", "--commands", "--seed=2510", "--seeds=1", "--rounds=1")
     result = subprocess.run(
-        command, cwd=Path(__file__).parents[2], capture_output=True, text=True, check=False
+        (*command, "--only=plans"), cwd=Path(__file__).parents[2], capture_output=True, text=True, check=False
     )
     assert result.returncode == 0, result.stdout + result.stderr
     assert "1 rounds, 6 operations" in result.stdout

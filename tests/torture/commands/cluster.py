@@ -94,12 +94,8 @@ def stop_and_start_node(trial: CommandTrial, rng: Random) -> None:
 
 def change_members(trial: CommandTrial, rng: Random) -> None:
     """Remove the last of three nodes, or add it again."""
-    old, node = trial.configuration, trial.names[-1]
+    node = trial.names[-1]
     is_member = node in trial.members
-    new = old._replace(members=trial.names[:-1] if is_member else trial.names)
-    new = new._replace(
-        required={name: [one for one in its if one != node] for name, its in old.required.items()}
-    )
     text = (
         f"standfast node remove {node}"
         if is_member
@@ -109,10 +105,7 @@ def change_members(trial: CommandTrial, rng: Random) -> None:
         trial.judge.note_lost_node(node)
         if not trial.run_command(f"{text} --json --yes"):
             return
-        trial.configuration = new
-        trial.revoke_decisions(lambda one: one.node == node)
-        if not is_member:  # the new node has no capacity and no promotion score yet
-            trial.unequipped.add(node)
+        trial.adopt_members(trial.names[:-1] if is_member else trial.names)
     if is_member:
         back_up_cluster(trial, rng)
     else:

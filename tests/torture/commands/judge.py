@@ -46,6 +46,7 @@ class PlanJudge(CloneJudge):
         self.persistent: set[str] = set()  # services with a fault that persists
         self.monitored: set[Instance] = set()  # since the last action
         self.preferring: Collection[str] = ()  # services that may fail back
+        self.pinned: set[str] = set()  # leaders whose follower has a bad definition
         self._fence_reasons: dict[str, str] = {}  # by node: the service whose failure there calls for fencing
         self.has_fenced: set[str] = set()  # persistent faults that have caused a fencing
 
@@ -79,6 +80,10 @@ class PlanJudge(CloneJudge):
         self.step.lost.add(node)
         self.step.failed |= here | waiting
         self.step.disturbed |= {*self.preferring, *waiting}
+
+    def forget_repeats(self) -> None:
+        """Count the interruptions of each instance from one again, because the step has a further command."""
+        self.step.seen = Counter(self.step.seen.keys())
 
     def list_missing(self) -> list[str]:
         """Return the planned actions that have not happened, unless a failure has overtaken the plan.
@@ -130,6 +135,8 @@ class PlanJudge(CloneJudge):
 
     def _note_stop(self, service: str, node: str) -> None:
         if (service, node) in self._list_healthy():
+            if service in self.pinned:
+                raise Violation(f"leader moved: {service} was stopped on {node} after {self.step.text}")
             stop = Planned(STOP, service, node)
             self.step.seen[stop] += 1
             if self.step.seen[stop] > REPEATS_MAX:

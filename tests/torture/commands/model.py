@@ -12,6 +12,7 @@ ADDRESS = "192.0.2.10"  # of `vip`, whose agent only records its calls
 RENAMED = "-renamed"  # the suffix of a service that no longer has the name of its server
 DISABLED, FROZEN, DRAINED, BANNED = "disabled", "frozen", "drained", "banned"
 UNLICENSED = "unlicensed"  # a node lacks the attribute that `app` requires
+UNSTARTABLE = 1000  # the edition with which every start fails
 EXTRA = "extra"  # the optional second resource of `report`, whose actions are not recorded
 
 

@@ -4,28 +4,62 @@ from collections.abc import Callable
 from itertools import count, takewhile
 from random import Random
 
-from tests.torture.commands import cluster, faults, services
+from tests.torture.clones.policy import PRIMARY
+from tests.torture.commands import cluster, faults, incidents, services
 from tests.torture.commands.model import FROZEN
-from tests.torture.commands.trial import CommandTrial
+from tests.torture.commands.trial import INCIDENTS, PLANS, CommandTrial
+
+INCIDENTS_PER_ROUND = 5
 
 Weights = dict[Callable[[CommandTrial, Random], None], int]
 
 
 def run_round(trial: CommandTrial, seed: int, number: int) -> None:
+    if PLANS in trial.parts:
+        _run_planned_operations(trial, seed, number)
+    if INCIDENTS in trial.parts:
+        incidents.clear_problems(trial)
+        for step in range(INCIDENTS_PER_ROUND):
+            _run_operation(trial, Random(f"{seed}/{number}/incident/{step}"), _list_incidents(trial))
+
+
+def _run_operation(trial: CommandTrial, rng: Random, weights: Weights) -> None:
+    (operation,) = rng.choices(list(weights), list(weights.values()))
+    trial.log(f"operation: {operation.__name__}")
+    operation(trial, rng)
+    trial.counts["operation"] += 1
+
+
+def _run_planned_operations(trial: CommandTrial, seed: int, number: int) -> None:
     """Run random operations until the cluster is running and outside maintenance mode, then end all faults."""
     rng = Random(f"{seed}/{number}")
     steps = rng.randint(6, 12)
     for step in takewhile(lambda step: step < steps or not trial.is_managed, count()):
-        choice = Random(f"{seed}/{number}/{step}")
-        weights = _list_possible(trial)
-        (operation,) = choice.choices(list(weights), list(weights.values()))
-        trial.log(f"operation: {operation.__name__}")
-        operation(trial, choice)
-        trial.counts["operation"] += 1
-    trial.log("end of the round")
+        _run_operation(trial, Random(f"{seed}/{number}/{step}"), _list_possible(trial))
+    trial.log("end of the planned operations")
     services.unfreeze_services(trial, rng)
     faults.repair_services(trial, rng)
     trial.check_recovered()
+
+
+def _list_incidents(trial: CommandTrial) -> Weights:
+    return {
+        incidents.strike_full_stop: 6,
+        incidents.strike_full_start: 2,
+        incidents.strike_destruction: 3,
+        incidents.strike_standby: 2,
+        incidents.strike_node_stop: 2,
+        incidents.strike_switchover: 1 * (PRIMARY in trial.configuration.policy.services),
+        incidents.strike_key_rotation: 2,
+        incidents.strike_maintenance_mode: 2,
+        incidents.strike_node_maintenance: 4,
+        incidents.strike_membership_change: (4 if trial.members == trial.names else 20)
+        * (len(trial.names) > 2),
+        incidents.strike_drill: 1,
+        incidents.drill_wrong_port: 1,
+        incidents.isolate_with_wrong_port: 2,
+        incidents.misconfigure_follower: 2 * bool(incidents.list_running_followers(trial)),
+    }
 
 
 def _list_possible(trial: CommandTrial) -> Weights:

@@ -2,7 +2,7 @@
 
 import subprocess
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import NamedTuple
@@ -16,6 +16,7 @@ from tests.torture.commands.model import (
     DRAINED,
     FROZEN,
     UNLICENSED,
+    UNSTARTABLE,
     Configuration,
     Decision,
 )
@@ -31,6 +32,7 @@ COMMAND_TIMEOUT_S = 600  # some commands restart the whole cluster
 QUIET_OBSERVATIONS = 3
 OBSERVATION_S = 0.5
 REPORT_S = 20
+PARTS = PLANS, INCIDENTS = "plans", "incidents"
 
 
 class Backup(NamedTuple):
@@ -52,6 +54,7 @@ class CommandTrial(Trial):
         self.restored: set[Decision] | None = None  # those of a backup that was restored since the last start
         self.omitted: set[str] = set()  # nodes that a restore has dropped without reaching them
         self.in_maintenance = False
+        self.parts: Collection[str] = PARTS  # of each round
         self.status: Status | None = None  # of the settled cluster
         self.answer = ""  # the output of the last command
 
@@ -72,11 +75,16 @@ class CommandTrial(Trial):
     def list_decided(self, kind: str) -> list[Decision]:
         return sorted(one for one in self.decisions if one.kind == kind)
 
+    def list_configured_nodes(self) -> list[str]:
+        """Return the members that have a cluster.conf."""
+        return [node for node in self.members if self.nodes.lab.place.cluster_conf(node).exists()]
+
     def list_failed(self) -> list[str]:
         return sorted({get_service(one.name) for one in self.status.services if one.state == "failed"})
 
     def list_mistyped(self) -> list[str]:
-        return [name for name, one in self.configuration.policy.services.items() if one.edition < 0]
+        services = self.configuration.policy.services
+        return [name for name, one in services.items() if one.edition < 0 or one.edition == UNSTARTABLE]
 
     def revoke_decisions(self, is_revoked: Callable[[Decision], object]) -> None:
         for decisions in (self.decisions, *(backup.decisions for backup in self.backups)):
@@ -102,6 +110,14 @@ class CommandTrial(Trial):
             found |= {Decision(DISABLED, get_service(one.name))} if one.state == "disabled" else set()
         self.decisions = {one for one in self.decisions if not is_uncertain(one)}
         self.decisions |= set(filter(is_uncertain, found))
+
+    def adopt_members(self, members: Collection[str]) -> None:
+        """Record that nodes were added or removed."""
+        old, changed = self.configuration, set(members) ^ set(self.members)
+        required = {name: [one for one in its if one not in changed] for name, its in old.required.items()}
+        self.configuration = old._replace(members=tuple(sorted(members)), required=required)
+        self.revoke_decisions(lambda one: one.node in changed)
+        self.unequipped = (self.unequipped | changed) & set(members)
 
     def await_start(self) -> None:
         self._end_step()
@@ -195,7 +211,7 @@ class CommandTrial(Trial):
         quiet = 0
         while quiet < QUIET_OBSERVATIONS:
             self.watch(OBSERVATION_S)
-            missing, problems = judge.list_missing(), self._list_problems()
+            missing, problems = judge.list_missing(), self.list_unsettled()
             quiet = 0 if missing or problems else quiet + 1
             if not quiet and time.monotonic() > report_at:
                 report_at += REPORT_S
@@ -214,8 +230,8 @@ class CommandTrial(Trial):
     def _read_status(self) -> Status | None:
         return self.nodes.read_status(next(node for node in self.members if node not in self.away))
 
-    def _list_problems(self) -> list[str]:
-        """Return what is still in progress. The status tells when to wait, but never makes a step pass."""
+    def list_absences(self) -> list[str]:
+        """Return why the nodes that should run do not form one cluster. If they do, update `status`."""
         for node, boot in self.boot_ids.items():
             self.workload.record_event("alive", node, "-", f"{boot.strip()}/0")
         present = set(self.members) - self.away
@@ -230,6 +246,13 @@ class CommandTrial(Trial):
             if present != {one.name for one in status.nodes if one.manager}:
                 return [f"{node} does not see exactly {sorted(present)} as members"]
         self.status = status
+        return []
+
+    def list_unsettled(self) -> list[str]:
+        """Return what is still in progress. The status tells when to wait, but never makes a step pass."""
+        if (absences := self.list_absences()) or self.away >= set(self.members):
+            return absences
+        status = self.status
         if self.in_maintenance != (status.maintenance is not None):
             raise Violation(f"decision lost: maintenance mode has changed after {self.judge.step.text}")
         if self.in_maintenance:
