@@ -157,7 +157,7 @@ def _attribute_to_full_stop(stop: FullStop, found: list[Problem]) -> list[Proble
 
 def _find_cluster_problems(status: Status) -> Iterator[Problem]:
     if status.maintenance is not None:
-        yield Problem(
+        problem = Problem(
             severity=Severity.HINT,
             text=MAINTENANCE_NOTE,
             place=Place("services"),
@@ -170,6 +170,12 @@ def _find_cluster_problems(status: Status) -> Iterator[Problem]:
             risk="services are not monitored or recovered, and no node is fenced",
             remedy=Remedy(RemedyOperation.END_MAINTENANCE.value),
         )
+        if status.maintenance.purpose:  # `cluster maintenance off` would be refused
+            cause = f"a change has not finished ({status.maintenance.purpose})"
+            advice = "wait for it, or repeat its command there if it has failed or was interrupted"
+            text = f"{problem.state}: {problem.risk}; {cause}; {advice}"
+            problem = replace(problem, text=text, cause=cause, advice=advice, remedy=None)
+        yield problem
     if status.locked:
         yield Problem(
             severity=Severity.DANGER,

@@ -40,6 +40,9 @@ def test_only_its_own_unfinished_rotation_is_resumed(tmp_path, monkeypatch):
         assert "repeat this command" in run(node, "cluster rotate-key", 1)
         assert keys[0].read_bytes() != keys[1].read_bytes()
         assert "has not finished" in run(other, "maintenance off --yes", 1)
+        summary = " ".join(run(other, "status --summary").split())
+        assert f"(rotating the key from {node.name})" in summary
+        assert ("repeat its command" in summary, "maintenance off" in summary) == (True, False)
         broken.unlink()
         marker = (node.state_dir / "live-change").read_bytes()
         assert "Finishing an interrupted change" in run(node, "cluster rotate-key")

@@ -12,6 +12,7 @@ from standfast.wire.health import Problem, ProblemKind, Remedy, RemedyOperation
 
 STABLE_S = 2  # the operator acts on a status that has not changed for this long
 RETRY_S = 10
+REPEAT = Remedy("(the unfinished commands)")
 # The constraints leave no room for some instances. The model decides whether one of those could run.
 PLACEMENT_KINDS = (ProblemKind.SERVICE_STOPPED, ProblemKind.SERVICE_WAITING, ProblemKind.SERVICE_DEGRADED)
 WITHOUT_CONFIRMATION = (RemedyOperation.START_NODE, RemedyOperation.CHECK_FENCING)
@@ -28,14 +29,14 @@ def list_unresolved(problems: Iterable[Problem]) -> list[Problem]:
 
 def list_remedies(problems: Iterable[Problem]) -> list[Remedy]:
     """Return the remedies to run. No fencing is confirmed by hand, because a repaired device must suffice."""
-    remedies = dict.fromkeys(one.remedy for one in problems if one.remedy)
-    return [one for one in remedies if one.operation != RemedyOperation.CONFIRM_FENCING]
+    remedies = dict.fromkeys(REPEAT if "repeat its command" in one.advice else one.remedy for one in problems)
+    return [one for one in remedies if one and one.operation != RemedyOperation.CONFIRM_FENCING]
 
 
 def restore_health(trial: CommandTrial, unfinished: Sequence[Terminal] = ()) -> None:
     """End all faults and run the printed remedies; raises Violation unless the cluster becomes healthy.
 
-    The manual says to repeat the `unfinished` commands, so the operator does that when a remedy is refused.
+    The operator repeats the `unfinished` commands if the status says so, or if a remedy fails.
     """
     trial.log("end all faults")
     trial.workload.clear_faults()
@@ -58,7 +59,7 @@ def restore_health(trial: CommandTrial, unfinished: Sequence[Terminal] = ()) -> 
         remedy = min(lasting, key=lambda one: tried.get(one, 0), default=None)
         earlier = problems, remedies
         if remedy and time.monotonic() > tried.get(remedy, 0) + RETRY_S:
-            if not _run_remedy(trial, remedy, remedies[remedy]):
+            if remedy is REPEAT or not _run_remedy(trial, remedy, remedies[remedy]):
                 unfinished = [
                     one for one in unfinished if not Terminal(trial, one.text, one.node).await_exit()
                 ]
