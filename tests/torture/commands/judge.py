@@ -46,6 +46,7 @@ class PlanJudge(CloneJudge):
         self.persistent: set[str] = set()  # services with a fault that persists
         self.monitored: set[Instance] = set()  # since the last action
         self.preferring: Collection[str] = ()  # services that may fail back
+        self.unproven: set[str] = set()  # services that have not started since their definition changed
         self.pinned: set[str] = set()  # leaders whose follower has a bad definition
         self._fence_reasons: dict[str, str] = {}  # by node: the service whose failure there calls for fencing
         self.has_fenced: set[str] = set()  # persistent faults that have caused a fencing
@@ -68,6 +69,7 @@ class PlanJudge(CloneJudge):
             self.monitored.clear()
             if phase == "end" and operation in ("start", "promote"):
                 self.step.seen[Planned(START, service, event.node)] += 1
+                self.unproven.discard(service)
             elif phase == "begin" and operation in ("stop", "demote"):
                 self._note_stop(service, event.node)
         super().check_event(event)
@@ -176,13 +178,15 @@ class PlanJudge(CloneJudge):
 
 
 def list_stranded_followers(
-    judge: CloneJudge, policy: Policy, nodes: Collection[str], barred: Collection[Instance]
+    judge: PlanJudge, policy: Policy, nodes: Collection[str], barred: Collection[Instance]
 ) -> list[str]:
     """Return the services that are down beside their leader, although both could run on another node."""
     found = []
     for name, rules in policy.services.items():
         leader = policy.services.get(rules.colocate)
         if not leader or list_nodes(name, judge.up) or not list_nodes(rules.colocate, judge.up):
+            continue
+        if name in judge.unproven & judge.persistent:  # its failures must not move the leader
             continue
         for node in sorted(set(nodes) - list_nodes(rules.colocate, judge.up)):
             group = {(name, node), (rules.colocate, node)}

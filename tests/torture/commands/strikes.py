@@ -6,6 +6,7 @@ from random import Random
 from typing import NamedTuple
 
 from tests.torture.clones.policy import PRIMARY
+from tests.torture.commands.plans import get_service
 from tests.torture.commands.remedies import restore_health
 from tests.torture.commands.terminal import Terminal
 from tests.torture.commands.trial import CommandTrial
@@ -101,6 +102,8 @@ def _impair_agent(trial: CommandTrial, rng: Random, target: Target, fault: str) 
     """Inject a fault into one action of a service, preferably one that the command concerns."""
     action = rng.choice(target.actions)
     concerned = {name for name, node in trial.judge.up if node in target.vacates} - {PRIMARY}
+    if action == "monitor" and not trial.list_absences():  # only a probe checks a frozen service
+        concerned |= {get_service(one.name) for one in trial.status.services if one.frozen} - {PRIMARY}
     service = "db" if action in ("promote", "demote") else rng.choice(sorted(concerned) or trial.services)
     if fault == "broken":
         allow_any_action(trial)

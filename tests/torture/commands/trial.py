@@ -181,6 +181,13 @@ class CommandTrial(Trial):
         with self.run_step(text):
             self.judge.policies.append(new.policy)
             self.judge.has_fenced.clear()  # a new definition may fail in a new way
+            old = self.configuration
+            self.judge.unproven |= {
+                name
+                for name, rules in old.policy.services.items()
+                if rules.edition != new.policy.services.get(name, rules).edition
+                or name in old.renamed ^ new.renamed
+            }
             is_done = self.run_planned(text)
             if is_done:
                 self.configuration = new

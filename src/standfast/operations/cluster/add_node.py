@@ -16,6 +16,7 @@ from standfast.operations.cluster.context import (
     describe_action,
     undo_on_failure,
 )
+from standfast.operations.cluster.maintenance import fetch_status
 from standfast.operations.cluster.node_list import NodeListChange, Restart, RunningCluster
 from standfast.operations.config.change import Edit
 from standfast.operations.config.documents import CONF_NAME
@@ -206,6 +207,8 @@ def _install_and_start(context: ClusterContext, plan: JoinPlan, files: NodeFiles
         if plan.lacks_alerts:
             provisioning.start_alerts(context, facts, files)
         return
+    local = next(node.name for node in fetch_status(context).nodes if node.local)
+    files = replace(files, key=provisioning.export_files(context, local).key)  # it may have been rotated
     with (
         provisioning.install_files(context, facts, files, overwrite=plan.facts.has_conf),
         undo_on_failure(context, f"stopping {plan.node}", lambda: provisioning.stop_nodes(context, facts)),

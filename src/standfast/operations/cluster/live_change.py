@@ -18,6 +18,7 @@ from standfast.errors import RefusedError, StandfastError, UnreachableError
 from standfast.linux.waiting import wait_for_no_obstacle
 from standfast.operations.cluster.context import ClusterContext
 from standfast.operations.cluster.maintenance import LeaveMaintenance, enter_maintenance, fetch_status
+from standfast.operations.cluster.provisioning import export_files, make_daemon_check
 from standfast.operations.cluster.transport import NodeAccess
 from standfast.operations.config.submission import describe_refusal
 from standfast.wire.control.config import ReconfigureInMaintenance, UpdateRejected
@@ -134,10 +135,17 @@ def await_status(
     describe_problem: Callable[[Status], str],
     timeout_s: float,
     code: str = "live-change",
+    started: Sequence[str] = (),
 ) -> None:
-    """Wait until the local status has no problem. Raises StandfastError with the last problem after the timeout."""
+    """Wait until the local status has no problem.
+
+    Raises StandfastError with the last problem after the timeout, or earlier if a `started` node has stopped again.
+    """
+
+    require_daemons = make_daemon_check(context, started)
 
     def check() -> str:
+        require_daemons()
         try:
             return describe_problem(fetch_status(context))
         except UnreachableError as error:
@@ -187,10 +195,14 @@ def _restart_outdated_nodes(context: ClusterContext) -> None:
     )
     # A new node does not know of the maintenance, so it must find the others running.
     former = [node for node in outdated if facts[node].in_maintenance]
+    if former:  # the key may have been rotated since a new node received its files
+        stale = [node for node in outdated if facts[node].key_digest != facts[former[0]].key_digest]
+        if stale and (key := export_files(context, former[0]).key):
+            access.map(stale, lambda node: access.run_step(node, node_steps.WriteKey(key)))
     for group in (former, [node for node in outdated if node not in former]):
         access.map(group, lambda node: access.run(node, "up", "--no-wait", timeout_s=JOIN_S_MAX))
     context.reporter.report("Waiting for all nodes to join")
-    await_status(context, _describe_missing_nodes, JOIN_S_MAX)
+    await_status(context, _describe_missing_nodes, JOIN_S_MAX, started=nodes)
 
 
 def _describe_missing_nodes(status: Status) -> str:

@@ -20,6 +20,7 @@ from standfast.wire.steps.node_steps import (
     compute_key_digest,
 )
 
+DAEMON_CHECK_S = 15.0  # longer than the restart of a daemon
 POLL_S = 0.5
 STATUS_S_MAX = 5.0
 SETTLE_S = 2.0  # covers the gap between two steps of the scheduler
@@ -157,6 +158,7 @@ def wait_for_members(
     """
     observer = min(nodes, key=lambda node: not context.access.is_local(node))
     deadline, shown = time.monotonic() + context.timeout_s, ""
+    require_daemons = make_daemon_check(context, nodes)
     while True:
         status = inspect_nodes(context, [observer])[observer].status
         if status is None:
@@ -165,6 +167,7 @@ def wait_for_members(
             pending = _list_missing_members(status, nodes) or list_pending(status)
         if pending is None:
             return
+        require_daemons()
         text = ", ".join(pending)
         if text and time.monotonic() >= deadline:
             raise StandfastError(
@@ -176,6 +179,33 @@ def wait_for_members(
             context.reporter.report(f"Waiting: {text}")
         shown = text
         pause(POLL_S if text else SETTLE_S)
+
+
+def make_daemon_check(context: ClusterContext, nodes: Collection[str]) -> Callable[[], None]:
+    """Return a function to call while waiting for started nodes. It raises StandfastError if a daemon stays stopped.
+
+    An unreachable node may be rebooting, and is awaited.
+    """
+    due, stopped = time.monotonic() + DAEMON_CHECK_S, set[str]()
+
+    def is_stopped(node: str) -> bool:
+        with suppress(StandfastError):
+            return not inspect_nodes(context, [node])[node].is_running
+        return False
+
+    def check() -> None:
+        nonlocal due, stopped
+        if time.monotonic() >= due:
+            earlier, stopped = stopped, set(filter(is_stopped, nodes))
+            due = time.monotonic() + DAEMON_CHECK_S
+            if names := ", ".join(sorted(earlier & stopped)):
+                raise StandfastError(
+                    f"the daemon has exited or was stopped meanwhile on {names}; repeat the command, or see the "
+                    "cause there with: standfast node start",
+                    code="step-failed",
+                )
+
+    return check
 
 
 def _find_alert_settings(files: NodeFiles) -> str:

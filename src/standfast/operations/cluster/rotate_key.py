@@ -31,10 +31,7 @@ class RotateKey(Struct, frozen=True):
 
     def plan(self, context: ClusterContext) -> ClusterPlan:
         """Check that the key can be replaced on all nodes, which are the plan's `members`."""
-        access, nodes = (
-            context.access,
-            tuple(node.name for node in fetch_status(context).nodes if not node.estranged),
-        )
+        access, nodes = context.access, _list_nodes(fetch_status(context))
         access.connect(nodes)
         access.map(nodes, lambda node: access.run_step(node, node_steps.CheckKey()))
         return ClusterPlan(
@@ -46,13 +43,19 @@ class RotateKey(Struct, frozen=True):
     def execute(self, context: ClusterContext, plan: ClusterPlan) -> ClusterResult:
         """Replace the key. After a failure, maintenance mode stays on until the change is finished."""
         with hold_maintenance(context, "rotating the key"):
-            context.reporter.report(f"Replacing the key on {', '.join(plan.members)}")
-            members = [node.name for node in fetch_status(context).nodes if node.manager]
+            status = fetch_status(context)  # a node may have been added or removed since the plan
+            nodes, members = _list_nodes(status), [node.name for node in status.nodes if node.manager]
+            context.reporter.report(f"Replacing the key on {', '.join(nodes)}")
+            context.access.connect(nodes)
             # The first node requests the reload, and cannot miss it.
-            ordered = sorted(plan.members, key=context.access.is_local, reverse=True)
+            ordered = sorted(nodes, key=context.access.is_local, reverse=True)
             distribute_key(context.access, ordered, os.urandom(node_steps.KEY_BYTES))
             _recover_lost_members(context, members)
         return ClusterResult(plan.summary)
+
+
+def _list_nodes(status: Status) -> tuple[str, ...]:
+    return tuple(node.name for node in status.nodes if not node.estranged)
 
 
 def _recover_lost_members(context: ClusterContext, members: list[str]) -> None:
@@ -82,4 +85,4 @@ def _recover_lost_members(context: ClusterContext, members: list[str]) -> None:
         context.reporter.report(f"Restarting corosync and the daemon on {', '.join(lost)}")
         access.map(lost, lambda node: access.run(node, "down", "--keep-services"))
         access.map(lost, lambda node: access.run(node, "up", "--no-wait", timeout_s=JOIN_S_MAX))
-        await_status(context, describe_lost, JOIN_S_MAX)
+        await_status(context, describe_lost, JOIN_S_MAX, started=members)

@@ -1,0 +1,66 @@
+"""Commands that another administrator's command overtakes between their plan and their end."""
+
+import tempfile
+from collections.abc import Iterator
+from pathlib import Path
+from subprocess import CompletedProcess
+
+import pytest
+from tests.corosync.storm_lab import need_corosync
+from tests.support.waiting import eventually
+from tests.torture.nodes import LabNodes, boot_nodes
+from tests.torture.workload import Variant, Workload
+
+pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(900)]
+
+NAMES = ("vapp1", "vapp2", "vapp3")
+# Runs the second command once, after the first remote command that matches the pattern.
+SSH = """#!/bin/sh
+{shared}/ssh "$@" || exit
+case "$*" in {pattern}) ;; *) exit 0 ;; esac
+rm "$0.armed" 2>/dev/null || exit 0
+{shared}/ssh -- vapp2 'PATH={shared}:$PATH standfast {second}' </dev/null >"$0.log" 2>&1 && rm "$0.log"
+"""
+
+
+@pytest.fixture
+def nodes() -> Iterator[LabNodes]:
+    need_corosync()
+    with tempfile.TemporaryDirectory(prefix="sf-", dir="/tmp") as directory:
+        workload = Workload(Path(directory, "shared"), Variant(NAMES, False, False))
+        workload.POST_JOIN_DELAY_S = 120
+        with boot_nodes(workload, (), print, console=False) as booted:
+            eventually(lambda: (s := booted.read_status("vapp1")) and all(one.manager for one in s.nodes))
+            yield booted
+
+
+def run_overtaken(nodes: LabNodes, first: str, pattern: str, second: str) -> CompletedProcess[str]:
+    shared = nodes.lab.place.directory.with_name("shared")
+    ssh = shared / "overtaking/ssh"
+    ssh.parent.mkdir(exist_ok=True)
+    ssh.write_text(SSH.format(shared=shared, pattern=pattern, second=second))
+    ssh.chmod(0o755)
+    ssh.with_suffix(".armed").touch()
+    result = nodes.lab.node("vapp1").run(("sh", "-c", f"PATH={ssh.parent}:$PATH standfast {first} --yes"))
+    assert not ssh.with_suffix(".armed").exists(), result
+    assert not ssh.with_suffix(".log").exists(), ssh.with_suffix(".log").read_text()
+    return result
+
+
+def test_key_rotation_and_node_changes_use_each_others_results(nodes: LabNodes) -> None:
+    keys = [nodes.lab.place.cluster_conf(node).with_name("authkey") for node in NAMES]
+    result = run_overtaken(nodes, "cluster rotate-key", "*vapp3*step", "node remove vapp3 --yes")
+    assert (result.returncode, keys[2].exists()) == (0, False), result
+
+    old = keys[0].read_bytes()
+    result = run_overtaken(
+        nodes, "node add vapp3 --fence fence port=vapp3", "*vapp3*step", "cluster rotate-key"
+    )
+    assert result.returncode == 0, result
+    assert keys[2].read_bytes() == keys[0].read_bytes() != old
+
+
+def test_start_does_not_wait_for_a_node_that_was_stopped_again(nodes: LabNodes) -> None:
+    assert nodes.run_command("vapp2", "standfast", "node", "stop").returncode == 0
+    result = run_overtaken(nodes, "cluster start", "*--no-wait*", "node stop")
+    assert (result.returncode, "was stopped meanwhile on vapp2" in result.stderr) == (1, True), result
