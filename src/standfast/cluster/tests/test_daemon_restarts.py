@@ -134,7 +134,7 @@ def test_block_is_not_restored_after_an_earlier_release_has_cleared_it():
     cluster.tell("ask -d service:web by=1", "ask -e service:web by=1")
     assert cluster.state.protocol == 3
     cluster.world.machines[3].speaks = None
-    assert (cluster.restart(), cluster.record().state, cluster.state.protocol) == ([], "started", 4)
+    assert (cluster.restart(), cluster.record().state, cluster.state.protocol) == ([], "started", 5)
 
 
 def test_block_from_before_an_upgrade_is_stored():
