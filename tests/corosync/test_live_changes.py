@@ -33,6 +33,7 @@ def read_status(machine: BootedMachine) -> dict:
     return json.loads(machine.must("standfast", "status", "--json"))
 
 
+@pytest.mark.lab
 @pytest.mark.timeout(1800)
 def test_live_changes_interrupt_no_service(tmp_path):
     with some_machines(3) as (first, second, third):
