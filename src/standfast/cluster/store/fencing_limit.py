@@ -1,7 +1,8 @@
 """Limits each service to one fencing, so that a fault which moves with the service does not take down node after node.
 
 The durable store records the fencing by configured service, so all instances of a clone share the limit. The record ends
-when the service has run for RECOVERED_AFTER_S, its definition changes, or an operator has cleaned it up. Part of `apply`.
+when the service has run for RECOVERED_AFTER_S, more than its timeouts change, or an operator has cleaned it up.
+Part of `apply`.
 """
 
 from collections.abc import Iterator
@@ -24,14 +25,14 @@ from standfast.conf.model import ResourceElement
 from standfast.conf.syntax.values import read_flag
 from standfast.ids import NodeId, ServiceName
 from standfast.services.instance_index import resolve_instance_definitions
-from standfast.services.state.definition_changes import compare_definitions
+from standfast.services.state.definition_changes import compare_definitions, omit_timeouts
 from standfast.services.state.on_fail import is_left_untouched
 from standfast.services.state.proposal import ServiceRequest
 from standfast.services.state.record import ServiceRecord, ServiceState
 from standfast.services.state.restart_needed import resolve_definitions
 from standfast.services.state.sorted_records import select_by_prefix, upsert_record
 from standfast.wire.operations import Code, Operation
-from standfast.wire.protocol_versions import CONFIRMED_STOP_SINCE
+from standfast.wire.protocol_versions import CONFIRMED_STOP_SINCE, UNPROVEN_SINCE
 from standfast.wire.reasons import ReasonCode
 
 RECOVERED_AFTER_S = 3_600
@@ -85,6 +86,8 @@ def _carry_over_renamed_limits(before: ClusterState, state: ClusterState) -> Clu
     if before.config is state.config or not _list_limited(before):
         return state
     old, new = resolve_definitions(before.config.rm), resolve_definitions(state.config.rm)
+    if state.protocol >= UNPROVEN_SINCE:
+        old, new = ({name: omit_timeouts(tree) for name, tree in trees.items()} for trees in (old, new))
     for name, target in sorted(find_renames(before.config, state.config).items()):
         fencing = find_caused_fencing(before, name)
         if fencing and old[name].children == new[target].children:
@@ -149,7 +152,11 @@ def _is_redefined(before: ClusterState, state: ClusterState, name: ServiceName) 
     if before.config is state.config:
         return False
     changes = compare_definitions(before.config, state.config, with_clone_settings=True)
-    return any(get_configured_name(instance) == name for instance in changes.redefined)
+    return any(
+        state.protocol < UNPROVEN_SINCE or not changes.changes_only_timeouts(instance)
+        for instance in changes.redefined
+        if get_configured_name(instance) == name
+    )
 
 
 def _is_cleaned_up(before: ClusterState, state: ClusterState, name: ServiceName) -> bool:

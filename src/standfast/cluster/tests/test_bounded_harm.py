@@ -86,6 +86,26 @@ def test_rename_allows_another_fencing_only_with_changed_resources(file, fenced)
     assert fail(cluster, "service:shop") == fenced
 
 
+@pytest.mark.parametrize("name", ["web", "shop"])
+def test_changed_timeout_allows_no_other_fencing(name):
+    cluster = ConstrainedCluster(write_service())
+    assert fail(cluster) == [2]
+    resource = '<script name="a" file="/a"><action name="stop" timeout="90"/></script>'
+    cluster.update(write_service(resource=resource).replace('"web"', f'"{name}"'))
+    assert fail(cluster, f"service:{name}") == []
+
+
+def test_changed_timeout_of_a_clone_allows_no_other_fencing():
+    clone = (
+        '<clone primaries="1"><service name="db" domain="d">'
+        '<script name="a" file="/a"><action name="stop" timeout="{}"/></script></service></clone>'
+    )
+    cluster = ConstrainedCluster(DOMAIN, clone.format(30))
+    assert fail(cluster, "copy:db@node2") == [2]
+    cluster.update(DOMAIN, clone.format(90))
+    assert fail(cluster, "copy:db@node3") == []
+
+
 def test_withheld_fencing_does_not_follow_later():
     cluster = ConstrainedCluster(write_service())
     assert [fail(cluster), fail(cluster)] == [[2], []]

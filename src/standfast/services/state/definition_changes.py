@@ -46,7 +46,7 @@ class DefinitionChanges(Struct, frozen=True, kw_only=True):
         """Return True if an instance's definitions differ in nothing but timeouts and the schedule of its checks."""
         if name not in self.before or name not in self.after or name in self.clones:
             return False
-        return _omit_timeouts(self.before[name]) == _omit_timeouts(self.after[name])
+        return omit_timeouts(self.before[name]) == omit_timeouts(self.after[name])
 
 
 def compare_definitions(old: Cluster, new: Cluster, *, with_clone_settings: bool) -> DefinitionChanges:
@@ -88,10 +88,11 @@ def is_follower(service: Service) -> bool:
     )
 
 
-def _omit_timeouts(element: ResourceElement) -> ResourceElement:
+def omit_timeouts(element: ResourceElement) -> ResourceElement:
+    """Return a resource tree without its timeouts and the schedule of its checks."""
     attributes = tuple(pair for pair in element.attributes if not pair[0].endswith(_TIMEOUT_SUFFIXES))
     return replace(
-        element, attributes=attributes, actions=(), children=tuple(map(_omit_timeouts, element.children))
+        element, attributes=attributes, actions=(), children=tuple(map(omit_timeouts, element.children))
     )
 
 
