@@ -88,3 +88,20 @@ def test_drill_names_swapped_plugs_and_passes_when_the_cables_are_corrected() ->
         assert run("drill", "vapp3", "--yes").returncode == 0
         assert run("check", "vapp3").returncode == 0
         assert "standfast fence drill vapp2" in run("check", "vapp2", "--last").stdout
+
+
+@pytest.mark.long
+@pytest.mark.timing
+def test_cluster_test_names_swapped_plugs() -> None:
+    need_corosync()
+    cables = {"vapp2": "vapp3", "vapp3": "vapp2"}
+
+    def answer(action, node, switch):
+        return "error this device has no list" if action == "list" else switch(action, cables.get(node, node))
+
+    with storm_rig(3, switch=answer) as rig:
+        rig.shell("vapp1", f"clusvcadm -d {SERVICE}")
+        words = ("standfast", "cluster", "test", "--yes", "--without", "vapp1")
+        done = rig.node("vapp1").run(words, timeout_s=120)
+        assert done.returncode == 1
+        assert "vapp2 kept running when it was fenced, and vapp3 went down" in done.stdout + done.stderr

@@ -222,14 +222,14 @@ class StepRunner:
     def _fence_node(self, node: str) -> str:
         """Fence a node while its services run, wait until it has rejoined, and return the durations as text."""
         self._earlier_fencing[node], began = fetch_node_fencing(self._ask, node).last, time.monotonic()
-        answer = self._ask(FenceNode(nodename=node), timeout_s=self._args.timeout)
+        answer = self._ask(FenceNode(nodename=node, verify=True), timeout_s=self._args.timeout)
         if not isinstance(answer, Fenced):
             raise _make_failure(describe_unexpected_response(answer))
         if answer.result != "success":
             raise _make_failure(
                 f"{answer.text or 'it has no working fence method'}; see: standfast fence check"
             )
-        fenced = time.monotonic()
+        fenced = min(began + sum(run.ms for run in answer.runs) / 1000, time.monotonic())
         self._wait_for_rejoin(node)
         return f"fenced in {fenced - began:.1f} s, rejoined {time.monotonic() - fenced:.0f} s later"
 

@@ -150,7 +150,7 @@ class FenceHandler:
         submit: SubmitRequest,
         cause: Reason | None,
     ) -> None:
-        """Fence a node, and verify that it goes down. Only a drill delays its answer, and the failover, until then."""
+        """Fence a node, and verify that it goes down. Only a drill delays the failover until then."""
         never: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         state = self._get_participant().session.state
         member = None if state is None else state.member(node.nodeid)
@@ -167,13 +167,16 @@ class FenceHandler:
         answer = self._log_result("fence", node, done)
         reporting = self._tasks.create_task(self._report_result(node, incarnation, done, because, submit))
         await asyncio.wait((reporting,), timeout=REPORT_S_MAX)
-        reply(answer)
+        if not call.verify:
+            reply(answer)
         if done.ok and not call.drill:
             done = await self._compare_with_membership(node, state, done, never)
             if not done.ok:
-                self._log_result("fence", node, done)
+                answer = self._log_result("fence", node, done)
                 await reporting
                 await self._report_result(node, incarnation, done, because, submit)
+        if call.verify:
+            reply(answer)
 
     def _log_result(self, action: str, node: ClusterNode, done: FenceOperationResult) -> fencing.Fenced:
         """Add the result of a manual fencing or unfencing to the history, and return the answer to its call."""

@@ -67,12 +67,14 @@ class FenceNode(Struct, frozen=True, tag="fence-node", kw_only=True):
     """Fence or unfence a node immediately (fence_node). None selects the local node, for `unfence` only.
 
     `drill` requires an idle member. `ask_only` only reports whether the request would be refused.
+    `verify` delays the answer, but not the failover, until the node is seen to go down or to keep running.
     """
 
     nodename: str | None
     unfence: bool = False
     drill: bool = False
     ask_only: bool = False
+    verify: bool = False
 
 
 class ConfirmFenced(Struct, frozen=True, tag="confirm-fenced"):
