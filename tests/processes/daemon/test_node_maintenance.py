@@ -14,15 +14,17 @@ pytestmark = pytest.mark.timeout(300)
 
 def test_only_the_services_of_that_node_are_left_alone():
     with rig() as cluster:
-        cluster.start(cluster.conf(cluster.service("web") + cluster.service("mail"), join_s=120))
+        clone = f"<clone>{cluster.service('app')}</clone>"
+        cluster.start(cluster.conf(cluster.service("web") + cluster.service("mail") + clone, join_s=120))
         node = cluster.owner("web")
         other = cluster.other(node)
         cluster.owner("mail")
         run(node, f"service move mail {other.name}")
+        run(node, "wait")
         calls = node.calls("web")
 
         plan = run(other, f"node maintenance on {node.name} -n --json")
-        assert plan["changes"] == ["freeze service:web", f"put {node.name} in standby"]
+        assert plan["changes"] == [f"freeze copy:app@{node.name}", "freeze service:web", f"put {node.name} in standby"]
         assert not node.service("web").frozen
         assert run(other, f"node maintenance on {node.name} --json") == plan
         assert not run(other, f"node maintenance on {node.name} --json")["changed"]
@@ -33,6 +35,8 @@ def test_only_the_services_of_that_node_are_left_alone():
         assert f"standfast node maintenance off {node.name}" in run(other, "service move web", 245)
         assert f"standfast node maintenance off {node.name}" in run(other, "service rename web www --yes", 1)
         assert f"standfast node maintenance off {node.name}" in run(other, "service unfreeze web", 1)
+        run(other, "service freeze app")
+        assert run(other, "service unfreeze app").count("a copy stays frozen") == 1
         assert 'did you mean "web"' in run(other, "service move wbe", 252)
         assert f"site a --node {node.name}" in run(other, f"node attribute set {node.name} site=a", 2)
 

@@ -97,6 +97,8 @@ def _show_result(args: Invocation, plan: ControlPlan, result: ControlResult) -> 
     (step,), (answer,) = plan.steps, result.answers
     if is_success(answer) and not args.json:
         args.print_line(replace_unprintable(step.describe(answer)))
+        if step.answer is None and answer.text in step.describe(answer):
+            return 0  # the line includes the warning, if there is one
     return _show_answer(
         args, answer, changed=step.changed and (is_success(answer) or answer.code is Code.WARNING)
     )
