@@ -48,6 +48,10 @@ _CLUSVCADM_OPTIONS = {
     RemedyOperation.UNFREEZE: "-U",
 }
 _NO_FAILOVER = "no failover is possible"
+_CLEANUP_MOVES_LEADER = (
+    "a cleanup may move the service that it follows; "
+    "first check its definition, with which it has never started"
+)
 _SEEDING = frozenset({ReplicaState.EMPTY, ReplicaState.SEEDING})
 
 
@@ -184,6 +188,7 @@ def _assess_row(row: ServiceStatus, service: ServiceStatus) -> Problem | None:
             found = _build_problem(row, ProblemKind.SERVICE_STOPPED, "is not running", state)
             if has_failed:
                 found = _add_remedy(found, RemedyOperation.CLEANUP, service.name)
+                found = replace(found, risk=_CLEANUP_MOVES_LEADER if cause.is_unproven else "")
         case _:
             return None
     if service.condition != ServiceCondition.RUNNING:

@@ -112,6 +112,7 @@ class Cause(Struct, frozen=True, kw_only=True, omit_defaults=True):
     action: str = ""  # the agent's action that failed, such as "stop"
     resource_type: str = ""
     resource: str = ""
+    is_unproven: bool = False  # a follower has failed that has never started with its definition
 
 
 class AgentFailure(Struct, frozen=True, kw_only=True):

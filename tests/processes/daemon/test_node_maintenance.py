@@ -24,7 +24,11 @@ def test_only_the_services_of_that_node_are_left_alone():
         calls = node.calls("web")
 
         plan = run(other, f"node maintenance on {node.name} -n --json")
-        assert plan["changes"] == [f"freeze copy:app@{node.name}", "freeze service:web", f"put {node.name} in standby"]
+        assert plan["changes"] == [
+            f"freeze copy:app@{node.name}",
+            "freeze service:web",
+            f"put {node.name} in standby",
+        ]
         assert not node.service("web").frozen
         assert run(other, f"node maintenance on {node.name} --json") == plan
         assert not run(other, f"node maintenance on {node.name} --json")["changed"]

@@ -1,5 +1,7 @@
 """The fields of a service's status that say why it is not running, and whether an operator intends that."""
 
+from msgspec.structs import replace
+
 from standfast.alerting.legacy_failures import find_failure_cause
 from standfast.cluster.state import ClusterState, is_vacating
 from standfast.conf.instances import is_copy, is_primary, make_primary_name
@@ -67,7 +69,7 @@ def find_service_cause(
         record.because, "" if nodeid is None else state.name_of(nodeid), record.agent_failure, state.protocol
     )
     if cause.kind == CauseKind.FAILURE or record.is_partial:
-        return cause
+        return replace(cause, is_unproven=record.is_unproven and not is_copy(record.name))
     # The explanation begins with how the service came to stop, and ends with the present obstacle.
     return Cause(kind=CauseKind.OTHER.value, text=because.removeprefix(f"{record.because}; "))
 

@@ -118,3 +118,19 @@ def test_protocol_3_neither_sends_nor_records_the_fields() -> None:
     recorded = record_agent_failure(before, after, report, 4)
     assert recorded.agent_failure == REWORDED
     assert encode_for_protocol(recorded, 3) == encode_for_protocol(after, 3)
+
+
+def test_status_warns_that_the_cleanup_of_an_unproven_follower_may_move_its_leader() -> None:
+    def get_risk() -> str:
+        daemon, state = cluster.world.machines[NodeId(1)].daemon, cluster.state
+        failure = replace(REWORDED, text="exit 1", action="start")  # a story's agents report only the text
+        services = tuple(replace(one, agent_failure=failure) for one in state.services)
+        session = replace(daemon.session, state=replace(state, services=services))
+        status = build_cluster_status(replace(daemon, session=session), 0, addresses={}, clients=0)
+        return next(one.risk for one in status.problems if one.state == "cannot start")
+
+    cluster = ConstrainedCluster('<service name="db"/>', setup=["start_fails service:web 1,2,3"])
+    cluster.update('<service name="db"/>', '<service name="web"><colocate service="db"/></service>')
+    assert "a cleanup may move the service that it follows" in get_risk()
+    cluster.tell("ask cleanup service:web by=1")
+    assert not get_risk()
