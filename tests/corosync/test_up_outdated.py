@@ -120,6 +120,8 @@ def test_removed_node_does_not_fence_the_single_node_that_remains(engine: str) -
             lambda: f"standfastd: {refusal}" in removed.must("cat", "/var/log/cluster/standfastd.log"),
             what="the exit of the daemon that started first",
         )
+        eventually(lambda: len(removed.runs()) == 1, what="a corosync without a daemon")
+        assert refusal in removed.refuses(*UP, "--no-wait")
         removed.must(*DOWN)
 
         assert refusal in removed.refuses(*UP)

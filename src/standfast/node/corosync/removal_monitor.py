@@ -9,7 +9,10 @@ from collections.abc import Callable
 from functools import partial
 
 from standfast.cluster.replication.replica import Session
+from standfast.conf.model import Cluster, ClusterNode
 from standfast.engine.corosync.blocking import call_in_thread_with_timeout
+from standfast.engine.corosync.corosync_library import CorosyncError
+from standfast.engine.corosync.corosync_settings import list_joined_nodes
 from standfast.errors import RefusedError, StandfastError
 from standfast.ids import NodeId
 from standfast.node.corosync.node_list_sharing import check_node_is_listed
@@ -59,6 +62,22 @@ class RemovalMonitor:
             return
         if newest is not None and newest.version > self._get_session().config.config_version:
             check_node_is_listed(newest, session.me.nodeid, session.me.name)
+
+
+def refuse_removed_node(cluster: Cluster, config_path: str, me: ClusterNode) -> None:
+    """Raise RefusedError if the running corosync is alone, and a peer runs a newer configuration without this node.
+
+    With a peer in the ring, nothing is asked: that peer fences this node if its daemon is late.
+    """
+    others = {node.nodeid for node in cluster.nodes} - {me.nodeid}
+    try:
+        if not others or list_joined_nodes(others):
+            return
+        newest = query_peer_node_lists(cluster, config_path, others).newest
+    except (CorosyncError, StandfastError, OSError):  # the daemon's RemovalMonitor asks again
+        return
+    if newest is not None and newest.version > cluster.config_version:
+        check_node_is_listed(newest, me.nodeid, me.name)
 
 
 def _list_unseen_victims(session: Session) -> set[NodeId]:

@@ -17,6 +17,7 @@ from standfast.linux.systemd import COROSYNC_UNIT, DAEMON_UNIT, DEVICE_UNIT, Sys
 from standfast.node.corosync import corosync_conf, running_corosync
 from standfast.node.corosync.corosync_process import CONF, get_key_path
 from standfast.node.corosync.node_list_sharing import parse_header_config_version
+from standfast.node.corosync.removal_monitor import refuse_removed_node
 from standfast.node.files.boot_and_epoch import read_boot_id
 from standfast.node.files.node_paths import NodePaths, create_node_directories
 from standfast.node.files.store_files import read_store, write_persistent_store
@@ -182,6 +183,7 @@ class NodeStartSequence:
                 step.result = "corosync is now available for this cluster"
                 return False
             running_corosync.check_corosync_identity(found, cluster, me)
+            refuse_removed_node(cluster, str(self._paths.cluster_conf), me)
             step.result = f"it belongs to this cluster, process {running.pid}"
             version = (
                 parse_header_config_version(read_file(CONF).decode(errors="replace"))
