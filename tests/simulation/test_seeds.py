@@ -111,3 +111,8 @@ def test_disable_outlasts_a_removal_that_is_lost_in_a_crash() -> None:
 @pytest.mark.parametrize("seed", [51, 53, 92])
 def test_maintenance_seed_that_once_failed_breaks_no_rule(seed: int) -> None:
     assert run_seed(seed, ScenarioFamily.MAINTENANCE).violations == ()
+
+
+def test_service_with_a_shared_file_system_is_adopted_after_a_move_by_hand() -> None:
+    result = run_seed(7111, ScenarioFamily.FAILOVERS)
+    assert (result.violations, result.counts["moves: by hand"]) == ((), 1)

@@ -9,8 +9,8 @@ from standfast.devtools.simulation.chronicle import (
     StartedByHand,
     StoppedByHand,
 )
-from standfast.devtools.simulation.machine import Machine
-from standfast.devtools.simulation.trees import is_shared, list_exclusive_resources
+from standfast.devtools.simulation.machine import Machine, Resource
+from standfast.devtools.simulation.trees import is_shared, list_elements, list_exclusive_resources
 from standfast.devtools.simulation.world import World
 from standfast.ids import ServiceName
 from standfast.wire.control.maintenance import MaintenanceAction
@@ -66,6 +66,9 @@ def move_by_hand(world: World, service: ServiceName, target: Machine) -> None:
         world.chronicle.append(StoppedByHand(world.time.now_ms, source.nodeid, name, service))
         world.agents.resources.remove(source, name)
     world.chronicle.append(StartedByHand(world.time.now_ms, target.nodeid, service, target.disk))
+    if any(one.type == "clusterfs" for one in list_elements(target.disk, service)):
+        unmounted = filter(is_shared, sorted(source.resources.keys() - target.resources.keys()))
+        moved |= dict.fromkeys(unmounted, Resource(service, ActualState.WHOLE))
     for name, resource in moved.items():
         world.agents.resources.set_resource_state(target, name, resource)
 
