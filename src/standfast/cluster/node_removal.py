@@ -62,6 +62,6 @@ def _describe_removal_obstacle(state: ClusterState, nodeid: NodeId) -> Reason:
     if not would_be_quorate(state.config, state.ballot, frozenset(staying), has_device=True):
         return ReasonCode.TEXT(
             text=f"the cluster would lose quorum without {state.name_of(nodeid)}; "
-            "start the other nodes first with: standfast cluster start"
+            "unless another node is being removed, start the absent ones with: standfast cluster start"
         )
     return describe_leave_obstacle(state, nodeid) or describe_frozen_service(state, nodeid)

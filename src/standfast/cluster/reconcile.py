@@ -259,9 +259,8 @@ def _has_ordered_stops_pending(state: ClusterState) -> bool:
     """Return True while a full stop needs quorum, without which services stop regardless of remote dependents."""
     if state.protocol < FULL_STOP_SINCE or state.maintenance is not None:
         return False
-    if (
-        state.protocol >= CANCELLABLE_STOP_SINCE
-    ):  # the exports of shared storage stop last, and may need a repair
+    if state.protocol >= CANCELLABLE_STOP_SINCE:
+        # The exports of shared storage stop last, and may need a repair.
         online = [m for m in state.members if m.status is MemberStatus.ONLINE]
         return any(not m.leaving or may_still_run_services(state, m.nodeid) for m in online)
     needed = get_dependency_graph(state).dependents

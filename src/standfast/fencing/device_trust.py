@@ -78,9 +78,8 @@ def is_power_device(step: FenceStep, metadata: AgentMetadata | None = None) -> b
 def update_distrust(known: DeviceEvidence | None, new: DeviceEvidence) -> DeviceEvidence | None:
     """Return the evidence against a device after a new observation, or None if the device is trusted."""
     if known is not None and known.kind is EvidenceKind.WRONG_MACHINE:
-        return (
-            None if new.kind is EvidenceKind.RIGHT_MACHINE else known
-        )  # its status is that of another machine
+        # Its status is that of another machine.
+        return None if new.kind is EvidenceKind.RIGHT_MACHINE else known
     if new.kind is EvidenceKind.RIGHT_MACHINE:
         return known  # a method also works if one of its supplies is dead
     return None if new.kind is EvidenceKind.REPORTS_ON else new

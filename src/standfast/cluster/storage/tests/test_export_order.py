@@ -3,11 +3,13 @@
 import pytest
 from msgspec.structs import replace
 
+from standfast.cluster.full_stop import advance_halt
 from standfast.cluster.participant import Participant
 from standfast.cluster.participant_events import DlmPhase
 from standfast.cluster.reconcile import reconcile
 from standfast.cluster.reconciliation import Permission
 from standfast.cluster.services.start_permission import may_start_resources
+from standfast.cluster.state import Halt
 from standfast.cluster.storage.export_order import may_stop_shared_storage
 from standfast.cluster.tests.test_participant import MAY, WEB, synced
 from standfast.conf.model import ResourceElement
@@ -58,6 +60,16 @@ def is_stop_due(node: Participant, owner: dict, other: dict, allowed: Permission
 )
 def test_export_stops_after_all_leaving_nodes_have_unmounted(owner: dict, other: dict, stops: bool) -> None:
     assert is_stop_due(build_owner(), owner, other) == stops
+
+
+def test_full_stop_keeps_the_export_and_lets_the_members_leave_to_unmount() -> None:
+    node = build_owner()
+    state = node.session.state
+    halt = Halt(version=1, document=state.document, asked_by=1, begun=True, keeps_members=True)
+    state = replace(state, halt=halt, members=(replace(state.members[0], **STAYING),))
+    assert not is_stop_due(replace(node, session=replace(node.session, state=state)), STAYING, STAYING)
+    assert state.services[0].may_run_on
+    assert advance_halt(state).members[0].leaving
 
 
 def test_loss_of_quorum_stops_the_export_at_once() -> None:
