@@ -141,6 +141,7 @@ def test_what_makes_no_sense_is_told_and_the_rest_is_used(what: str, tmp_path: P
     assert calls(file, services) == list(case.tree or ())
 
 
+@pytest.mark.system
 @pytest.mark.parametrize(
     ("agent", "said"),
     [

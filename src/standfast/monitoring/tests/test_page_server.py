@@ -64,6 +64,7 @@ def test_many_clients_share_a_few_looks_at_the_daemon() -> None:
     assert len(looks) < 25
 
 
+@pytest.mark.system
 def test_client_that_says_nothing_is_sent_away() -> None:
     assert with_server(str, lambda port: asked(port, b"GET /met")) == b""
 

@@ -25,6 +25,8 @@ from standfast.node.agents.running_agents import (
     terminate_orphaned_agents,
 )
 
+pytestmark = pytest.mark.system
+
 T = TypeVar("T")
 WAIT_S_MAX = 20.0
 

@@ -72,6 +72,7 @@ def test_file_with_secrets_is_closed_to_others(prefix: Path) -> None:
     assert (done.stdout, "had mode 0644" in done.stderr, path.stat().st_mode & 0o777) == (DONE, True, 0o640)
 
 
+@pytest.mark.system
 def test_daemon_that_goes_away_leaves_the_outcome_unknown(prefix: Path) -> None:
     done = update(prefix, written(prefix), Daemon())
     assert done.returncode == 1

@@ -85,6 +85,7 @@ def test_agent_that_says_nothing_for_ever_is_given_up(tmp_path: Path) -> None:
     assert agents.metadata == BUILTIN_AGENTS
 
 
+@pytest.mark.system
 def test_daemon_that_begins_anew_waits_for_all_agents_together_and_knows_what_they_said(
     tmp_path: Path,
 ) -> None:

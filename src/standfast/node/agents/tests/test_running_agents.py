@@ -114,6 +114,7 @@ def test_nothing_is_killed_where_nothing_runs(start: Start, tmp_path: Path) -> N
     assert bystander.poll() is None
 
 
+@pytest.mark.system
 def test_process_that_hangs_in_the_kernel_is_given_up_and_named(start: Start, tmp_path: Path) -> None:
     mine = [start({**MARK, "STANDFAST_PREFIX": str(tmp_path)}) for _ in range(2)]
     with (
@@ -133,6 +134,7 @@ def test_processes_are_killed_though_the_search_for_them_took_all_the_time(
     assert mine.wait(WAIT_S_MAX) == -9
 
 
+@pytest.mark.system
 def test_node_is_not_down_while_a_process_of_its_services_hangs(start: Start, tmp_path: Path) -> None:
     place = build_node_paths(str(tmp_path))
     create_node_directories(place)

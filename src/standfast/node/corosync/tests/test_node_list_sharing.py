@@ -28,6 +28,8 @@ from standfast.node.corosync.node_list_sharing import (
 from standfast.node.daemon.program import THREADS, PrestartedExecutorLoop
 from standfast.node.files.event_history import NodeHistory
 
+pytestmark = pytest.mark.system
+
 ADDRESS = "127.0.0.1"
 KEY = bytes(range(256))
 

@@ -144,6 +144,7 @@ def test_what_a_node_alone_saw_reaches_the_others_also_when_its_daemon_ended_bef
     assert written(tmp_path, ONE) == 5  # what it hears of itself is no news
 
 
+@pytest.mark.system
 def test_node_that_was_away_gets_page_by_page_what_happened_since_a_minute_before_it_went(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -207,6 +208,7 @@ def test_node_that_comes_up_alone_lacks_what_it_missed_until_another_has_told_it
     assert ring.has(ONE) == ["1.0.1.0", "1.1.1.0"]
 
 
+@pytest.mark.system
 def test_another_node_is_asked_where_one_does_not_answer(tmp_path: Path) -> None:
     ring = Ring(tmp_path)
     ring.ledgers[THREE].add([line("1.1.1.0", MINUTE_MS)])
@@ -237,6 +239,7 @@ def test_node_whose_daemon_is_away_is_not_asked(tmp_path: Path) -> None:
     assert ring.asked() == [THREE]
 
 
+@pytest.mark.system
 def test_only_the_answer_of_the_node_that_is_asked_counts(tmp_path: Path) -> None:
     ring = Ring(tmp_path)
     ring.deaf = {TWO, THREE}

@@ -2,12 +2,14 @@
 
 from pathlib import Path
 
+import pytest
 from tests.support.waiting import eventually
 
 from standfast.node.daemon.health.shared_root_watch import SILENT_MS, SharedRootWatch
 from standfast.node.stall_detection import read_boottime_ms
 
 
+@pytest.mark.system
 def test_server_is_named_until_it_serves_the_root(tmp_path: Path) -> None:
     folder = tmp_path / "shared"
     mounts = f"root / overlay rw 0 0\n10.1.4.1:/data/bootimage/1 {folder} nfs4 ro,hard 0 0\n"
