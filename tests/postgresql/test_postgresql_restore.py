@@ -68,6 +68,15 @@ class Site:
 
         self.cluster.wait_for(is_safe, "a safe failover")
 
+    def wait_until_eligible(self, node: str) -> None:
+        """Wait until a switchover can promote a node's copy. A failover can be safe before that."""
+
+        def is_eligible() -> bool:
+            status = status_at(self.cluster.lab.place.control_socket("node1"))
+            return bool(status) and any(c.node == node and c.is_eligible for c in status.replicas[0].copies)
+
+        self.cluster.wait_for(is_eligible, f"an eligible copy on {node}")
+
     def assert_rows(self, rows: str) -> None:
         select = "select string_agg(n::text, ' ' order by n) from t"
         assert self.query(select, "select pg_is_in_recovery()").split("\n") == [rows, "f"]
@@ -145,6 +154,7 @@ def test_plain_backup_is_restored_reverted_and_confirmed() -> None:
         # The first backup and the archive still lead to the latest row.
         site.query("insert into t values (5)", "select pg_create_restore_point('five')")
         for node in ("node2", "node1"):  # the target is not on the latest timeline
+            site.wait_until_eligible(node)
             site.run(f"standfast service move db {node}")
             site.wait_until_safe()
         site.query("insert into t values (6)")

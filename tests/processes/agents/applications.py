@@ -99,7 +99,9 @@ def fetch(place: str) -> str:
 
 SERVERS = {
     "mariadb": Server(
-        setup='mariadb-install-db --no-defaults --datadir="$PWD/data" --user=nobody --skip-test-db '
+        # The server of another test deletes the temporary tables in /tmp when it starts.
+        setup='install -d -o nobody tmp; TMPDIR="$PWD/tmp" '
+        'mariadb-install-db --no-defaults --datadir="$PWD/data" --user=nobody --skip-test-db '
         "--auth-root-authentication-method=normal --innodb-log-file-size=8M >/dev/null\n"
         + file("my.cnf", MY_CNF),
         element='<ip address="10.1.4.151"/>'
