@@ -1,0 +1,111 @@
+"""The request and the answers of the readiness checker, which tells whether services would start on one node.
+
+The daemon runs `python -m CHECKER_MODULE` and writes one `CheckRequest` as JSON to its standard input. The checker
+prints one `ServiceResult` a line for every service, in any order, and exits within `CheckRequest.batch_timeout_s`.
+"""
+
+from enum import StrEnum
+
+from msgspec import Struct
+
+CHECKER_MODULE = "standfast.agents.readiness"
+FINDINGS_MAX = 5  # for one service
+FINDING_LENGTH_MAX = 300  # of a cause or a remedy, in characters
+FACTS_MAX = 200  # for one service
+
+
+class Readiness(StrEnum):
+    """Whether a service would start on a node."""
+
+    READY = "ready"
+    NOT_READY = "not-ready"
+    UNKNOWN = "unknown"
+
+
+class ResourceToCheck(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """A resource with its effective parameters. `agent` is the path of its agent, or "" for a built-in one."""
+
+    type: str
+    name: str
+    parameters: tuple[tuple[str, str], ...] = ()
+    instance: str = ""  # as in ResourceNode
+    agent: str = ""
+    agent_directory: str = ""  # OCF_ROOT
+
+    def get(self, parameter: str) -> str:
+        """Return a parameter without surrounding whitespace, or "" if it is not set."""
+        return next((value.strip() for name, value in self.parameters if name == parameter), "")
+
+
+class Listener(Struct, frozen=True, order=True, array_like=True):
+    """A listening TCP socket. An empty `address` means all addresses."""
+
+    address: str
+    port: int
+
+
+class ServiceToCheck(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """A service that may run on this node."""
+
+    name: str
+    resources: tuple[ResourceToCheck, ...]  # in start order
+    is_active_here: bool = False  # it runs, starts or stops on this node, or has failed to stop there
+    providers: tuple[ResourceToCheck, ...] = ()  # of the services that start before it, also indirectly
+    listeners: tuple[Listener, ...] = ()  # `ServiceResult.listeners` of the node that runs it
+
+
+class CheckRequest(Struct, frozen=True, kw_only=True):
+    """A batch of services to check."""
+
+    services: tuple[ServiceToCheck, ...]
+    path: str  # the agents' search path for programs
+    prefix: str = ""  # the node's STANDFAST_PREFIX
+    mount_points: tuple[str, ...] = ()  # the `mountpoint` of every resource in cluster.conf
+    runs_validate_all: bool = False  # of agents that are not built in; only on an operator's request
+    service_timeout_s: float = 20.0  # a service whose check takes longer is unknown
+    batch_timeout_s: float = 90.0  # services that are not checked by then are unknown
+
+
+class ReadinessFinding(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """A reason why a service is not ready, or why that is unknown.
+
+    `cause` completes "web cannot fail over to vapp2: ". It contains no secret, and stays the same while the fault does.
+    """
+
+    readiness: Readiness
+    resource: str  # TYPE:NAME, or "" for the whole service
+    cause: str
+    remedy: str = ""  # what to do on that node
+
+
+class FactKind(StrEnum):
+    """What a fact describes, which determines the meaning of a difference between nodes."""
+
+    USER = "user"  # the ID of a user of a service with shared storage; a difference denies it its files
+    GROUP = "group"  # likewise for a group
+    FILE = "file"  # the digest of a server's configuration file; a difference is a notice
+
+
+class NodeFact(Struct, frozen=True, order=True, array_like=True):
+    """A value that should be equal on all nodes. Compare it only between nodes that report the same kind and name.
+
+    A file that only some nodes include changes the digest of the pattern that includes it, which is a fact of its own.
+    """
+
+    kind: FactKind
+    name: str
+    value: str
+
+
+class ServiceResult(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The result for one service. Findings that make it not ready come first."""
+
+    name: str
+    findings: tuple[ReadinessFinding, ...] = ()
+    facts: tuple[NodeFact, ...] = ()
+    listeners: tuple[Listener, ...] = ()  # where its processes listen, if it is active here
+
+    @property
+    def readiness(self) -> Readiness:
+        """The verdict of the most serious finding."""
+        return self.findings[0].readiness if self.findings else Readiness.READY
