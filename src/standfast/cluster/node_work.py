@@ -199,7 +199,7 @@ def allow_resource_change_retry(own_work: NodeWork, service: ServiceName) -> Nod
 def record_partial_stop(own_work: NodeWork, service: ServiceName, text: str) -> NodeWork:
     """Record that a failed part of a running service was stopped. An empty `text` means that all parts run again."""
     work = own_work.get_service(service)
-    if work.phase is not Phase.RUNNING:
+    if work.phase not in (Phase.RUNNING, Phase.CHANGING):
         return own_work
     is_whole_again = not text and bool(work.reduced or work.whole_again)
     reduced = collapse_to_line(text, REASON_CHARS_MAX)

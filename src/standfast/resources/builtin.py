@@ -85,9 +85,9 @@ _IP = AgentDeclaration(
     shortdesc="A virtual IP address (IPv4 or IPv6) that moves with the service",
     parameters=(
         Parameter("address", "The address, with or without /PREFIX", primary=True, unique=True),
-        Parameter("family", "inet, inet6 or auto"),
+        Parameter("family", "inet, inet6 or auto", reconfig=True),
         declare_boolean_parameter("monitor_link", "Fail when the interface loses its link", default="1"),
-        Parameter("nfslock", NO_EFFECT, inherit="service%nfslock", content="boolean"),
+        Parameter("nfslock", NO_EFFECT, inherit="service%nfslock", reconfig=True, content="boolean"),
         Parameter("sleeptime", "Seconds to wait after the address was removed", reconfig=True),
         declare_boolean_parameter("disable_rdisc", NO_EFFECT),
         Parameter("prefer_interface", "The only interface that may carry the address"),
@@ -156,6 +156,9 @@ BUILTIN_AGENTS = {kind: agent.extract_metadata() for kind, agent in DECLARATIONS
 
 OVERRIDABLE_TYPES = frozenset(kind for kind, agent in DECLARATIONS.items() if agent.is_overridable)
 """The types for which only the local node knows whether the built-in or a custom agent runs."""
+
+AUXILIARY_TYPES = frozenset(kind for kind, agent in DECLARATIONS.items() if agent.is_auxiliary)
+"""The types that serve no client. All nodes must agree, so this also holds for a custom agent of such a type."""
 
 NON_OVERRIDABLE_AGENTS = {
     kind: agent for kind, agent in BUILTIN_AGENTS.items() if kind not in OVERRIDABLE_TYPES

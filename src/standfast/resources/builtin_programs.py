@@ -131,6 +131,7 @@ HOOK = AgentDeclaration(
     },
     is_overridable=True,
     holds_nothing=True,
+    is_auxiliary=True,
 )
 
 CRON = AgentDeclaration(
@@ -165,6 +166,7 @@ CRON = AgentDeclaration(
         "shutdown_wait": WAIT,
     },
     is_overridable=True,
+    is_auxiliary=True,
 )
 
 SYSTEMD = AgentDeclaration(
@@ -312,7 +314,10 @@ VM = AgentDeclaration(
         Parameter("tunnelled", "Migrate through libvirt's own connection", reconfig=True, default=""),
         Parameter("path", "Colon-separated directories to search for NAME or NAME.xml"),
         Parameter(
-            "snapshot", "Shared directory in which to save the guest instead of shutting it down", default=""
+            "snapshot",
+            "Shared directory in which to save the guest instead of shutting it down",
+            reconfig=True,
+            default="",
         ),
         *(
             SERVICE_PARAMETERS[one.name]

@@ -155,7 +155,9 @@ POSTGRESQL_REPLICA = AgentDeclaration(
             "listen_addresses", "Listen addresses; they must cover the node and the virtual IP", default="*"
         ),
         Parameter("user", "User to run as", default="postgres"),
-        Parameter("health_port", "TCP port for HTTP health checks, such as 8008", content="integer"),
+        Parameter(
+            "health_port", "TCP port for HTTP health checks, such as 8008", reconfig=True, content="integer"
+        ),
         Parameter("bindir", "Directory of the PostgreSQL programs (default: the distribution's)"),
         Parameter(
             "wal_directory",
@@ -169,7 +171,9 @@ POSTGRESQL_REPLICA = AgentDeclaration(
         ),
         Parameter("seed_rate", "Rate limit of pg_basebackup per second, from 32k to 1024M", reconfig=True),
     ),
-    actions=declare_actions(120, 120, (0, 10, 20), (10, 30, 30), promote=3600, demote=120, replicate=20),
+    actions=declare_actions(
+        120, 120, (0, 10, 20), (10, 30, 30), promote=3600, demote=120, replicate=20, reconfig=60
+    ),
     maxinstances=1,
     rules={
         "directory": make_identity_parameter_rule(PATH),

@@ -101,7 +101,7 @@ FS = AgentDeclaration(
             "quick_status", "Check only that the file system is mounted, at every depth"
         ),
         _SELF_FENCE,
-        Parameter("nfslock", "The same as nfsrestart", inherit="nfslock", content="boolean"),
+        Parameter("nfslock", "The same as nfsrestart", inherit="nfslock", reconfig=True, content="boolean"),
         _NFSRESTART,
         _FSID,
         declare_boolean_parameter("force_fsck", "Run fsck before each mount"),
@@ -138,7 +138,9 @@ CLUSTERFS = AgentDeclaration(
         KILL,
         _SELF_FENCE,
         _FSID,
-        Parameter("nfslock", "The same as nfsrestart", inherit="service%nfslock", content="boolean"),
+        Parameter(
+            "nfslock", "The same as nfsrestart", inherit="service%nfslock", reconfig=True, content="boolean"
+        ),
         _NFSRESTART,
         _OPTIONS,
         _USE_FINDMNT,
@@ -210,7 +212,7 @@ LVM = AgentDeclaration(
             "activation", "In a shared group: exclusive (default), or shared to keep it active on all nodes"
         ),
         _SELF_FENCE,
-        Parameter("nfslock", NO_EFFECT, inherit="service%nfslock", content="boolean"),
+        Parameter("nfslock", NO_EFFECT, inherit="service%nfslock", reconfig=True, content="boolean"),
     ),
     actions=declare_actions(5, 5, (0, 3600, 5)),
     maxinstances=1,
@@ -261,7 +263,7 @@ NFSSERVER = AgentDeclaration(
         Parameter("path", "File system that stores the client state", inherit="mountpoint"),
         Parameter("nfspath", "State directory, relative to path", default=".clumanager/nfs"),
         Parameter("statdport", "The port of rpc.statd", default="", content="integer"),
-        Parameter("krbhost", NO_EFFECT),
+        Parameter("krbhost", NO_EFFECT, reconfig=True),
     ),
     actions=declare_actions(5, 5, (0, 30, 5), recover=5),
     children=(
@@ -320,7 +322,9 @@ NFSCLIENT = AgentDeclaration(
         _SERVER,
         declare_boolean_parameter("allow_recover", "0: fail instead of restoring a missing export"),
         SERVICE_NAME,
-        Parameter("use_cache", NO_EFFECT, inherit="service%nfs_client_cache", content="integer"),
+        Parameter(
+            "use_cache", NO_EFFECT, inherit="service%nfs_client_cache", reconfig=True, content="integer"
+        ),
     ),
     actions=declare_actions(90, 5, (0, 60, 5), recover=90),
     rules={

@@ -26,6 +26,9 @@ class AgentDeclaration(AgentMetadata, frozen=True, kw_only=True):
     units: tuple[str, ...] = ()  # patterns of distribution units that must not start the server at boot
     is_overridable: bool = False  # a site's agent of this type may predate ours, and takes precedence
     holds_nothing: bool = False  # so neither a failed stop nor a killed agent is a failure of the service
+    is_auxiliary: bool = (
+        False  # it serves no client, so changing or removing it does not interrupt the service
+    )
 
     def extract_metadata(self) -> AgentMetadata:
         """Return the fields that `meta-data` reports."""

@@ -8,6 +8,7 @@ from msgspec import Struct, structs
 from standfast.conf.policy_model import Clone
 from standfast.conf.resource_identity import Identifier
 from standfast.resources.agent_call import AgentOperation
+from standfast.resources.builtin import AUXILIARY_TYPES
 from standfast.resources.identity import identify_resolved_resource
 from standfast.resources.order import start_order, stop_order
 from standfast.resources.resource import ResourceKey, ResourceNode, iter_subtree
@@ -46,6 +47,26 @@ def compare_trees(old: ResourceNode | None, new: ResourceNode | None) -> Delta:
         start=_select_keys_by_operation(_RequiredOperation.START, new, needs),
         reconfig=_select_keys_by_operation(_RequiredOperation.RECONFIG, new, needs),
     )
+
+
+def interrupts_service(old: ResourceNode, delta: Delta) -> bool:
+    """Return True if the delta stops a resource that serves clients."""
+    return not list_auxiliary_keys(old).issuperset(delta.stop)
+
+
+def list_auxiliary_keys(root: ResourceNode) -> frozenset[ResourceKey]:
+    """Return the resources that serve no client, and have none nested in them that does."""
+    return frozenset(
+        node.key
+        for node in iter_subtree(root)
+        if all(below.type.lower() in AUXILIARY_TYPES for below in iter_subtree(node))
+    )
+
+
+def omit_stop_hooks(node: ResourceNode) -> ResourceNode:
+    """Return the tree without the commands that announce a stop of the service, such as one that pauses a pooler."""
+    parameters = tuple(pair for pair in node.parameters if (node.type, pair[0]) != ("hook", "before_stop"))
+    return structs.replace(node, parameters=parameters, children=tuple(map(omit_stop_hooks, node.children)))
 
 
 def is_restart_needed_for_clone(old: Clone | None, new: Clone | None) -> bool:

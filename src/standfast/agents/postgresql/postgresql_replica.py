@@ -28,6 +28,7 @@ from standfast.agents.postgresql.conditions import DROPPED_MARK, add_service_con
 from standfast.agents.postgresql.instance import Instance, switch_user, update_file
 from standfast.agents.postgresql.liveness import check_liveness
 from standfast.agents.servers import server_process
+from standfast.linux.process_table import read_proc_file
 from standfast.linux.waiting import wait_until
 from standfast.wire.control.replicas import get_base_identity
 from standfast.wire.replica_agent import REPORT_PREFIX, ReplicaReport, ReplicaState
@@ -108,6 +109,18 @@ def _start_health_server(instance: Instance, out: TextIO) -> bool:
         return False
     processes.start_worker(instance, "health", out)
     return True
+
+
+def _reconfigure(instance: Instance, out: TextIO) -> None:
+    """Move the health server to a changed port. The next seed reads the other parameters that may have changed."""
+    with processes.switch_to_root(), suppress(OSError):
+        pid = server_process.find_main_pid(contract.build_helper_environment(instance.env, "health"))
+        setting = f"OCF_RESKEY_health_port={contract.parameter(instance.env, 'health_port')}"
+        if pid is not None and setting.encode() in read_proc_file(pid, "environ").split(b"\0"):
+            return
+    processes.stop_worker(instance, "health", out)
+    with suppress(OperationError):  # `replicate` tries again and reports the problem
+        _start_health_server(instance, out)
 
 
 def _restart_as_standby(instance: Instance, out: TextIO, *, may_defer: bool = False) -> None:
@@ -237,7 +250,7 @@ main = contract.build_agent_entry_point(
     promote=_build_operation(_promote),
     demote=_build_operation(_demote),
     replicate=_build_operation(_replicate),
-    reconfig=contract.validate_noop,  # the next seed reads the new values
+    reconfig=_build_operation(_reconfigure),
 )
 
 

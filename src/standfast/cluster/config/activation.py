@@ -54,7 +54,6 @@ from standfast.services.state.record import ServiceRecord, ServiceState
 from standfast.services.state.restart_needed import resolve_definitions
 from standfast.wire.operations import Code
 from standfast.wire.protocol_versions import (
-    DEFINITION_SINCE,
     DEVICE_CHANGES_SINCE,
     EXCLUSION_SINCE,
     UNPROVEN_SINCE,
@@ -92,7 +91,7 @@ def activate_config(state: ClusterState, proposal: ActivateConfig) -> ClusterSta
         )
     )
     table = replace(build_vote_table(new), leaving=state.ballot.leaving)
-    changes = compare_definitions(old, new, with_clone_settings=state.protocol >= DEFINITION_SINCE)
+    changes = compare_definitions(old, new, state.protocol)
     active = replace(
         state,
         config=new,

@@ -19,6 +19,7 @@ from standfast.cluster.services.scheduler_input import build_scheduler_context
 from standfast.cluster.state import ClusterState
 from standfast.conf.instances import get_configured_name, get_copy_node, is_copy
 from standfast.ids import ServiceName
+from standfast.resources.builtin import AUXILIARY_TYPES
 from standfast.services.clones.copy_set import CopySet
 from standfast.services.clones.rolling_change import is_change_pending, list_awaited_copies
 from standfast.services.dependencies import build_dependency_graph, iter_dependencies
@@ -29,6 +30,7 @@ from standfast.services.state.handover import Handovers
 from standfast.services.state.record import ServiceRecord, ServiceState, is_guest
 from standfast.services.state.sorted_records import find_by_name
 from standfast.wire.control.config_plan import ROLLING_ORDER, Dependent, Plan, ServicePlan
+from standfast.wire.protocol_versions import IN_PLACE_SINCE
 from standfast.wire.reasons import ReasonCode
 
 NAMES_SHOWN = 5  # the most service names listed in one sentence
@@ -160,6 +162,8 @@ def _plan_resource_change(
         return None
     where = state.name_of(action.nodeid)
     is_whole = action.service in action.stops  # stopping the root stops all its resources
+    auxiliary = AUXILIARY_TYPES if state.protocol >= IN_PLACE_SINCE else ()
+    interrupts = any(name.partition(":")[0] not in auxiliary for name in action.stops)
     if is_whole:
         what = "restart"
     else:
@@ -173,8 +177,8 @@ def _plan_resource_change(
         stops=() if is_whole else action.stops,
         starts=() if is_whole else action.starts,
         tells=action.reconfigures,
-        outage_ms=_estimate_outage_ms(record) if action.stops else 0,
-        is_bound=bool(action.stops) and not is_whole,
+        outage_ms=_estimate_outage_ms(record) if interrupts else 0,
+        is_bound=interrupts and not is_whole,
     )
 
 

@@ -32,7 +32,7 @@ from standfast.services.state.record import ServiceRecord, ServiceState
 from standfast.services.state.restart_needed import resolve_definitions
 from standfast.services.state.sorted_records import select_by_prefix, upsert_record
 from standfast.wire.operations import Code, Operation
-from standfast.wire.protocol_versions import CONFIRMED_STOP_SINCE, UNPROVEN_SINCE
+from standfast.wire.protocol_versions import CONFIRMED_STOP_SINCE, DEFINITION_SINCE, UNPROVEN_SINCE
 from standfast.wire.reasons import ReasonCode
 
 RECOVERED_AFTER_S = 3_600
@@ -151,7 +151,7 @@ def _find_recovery_s(state: ClusterState, name: ServiceName) -> int | None:
 def _is_redefined(before: ClusterState, state: ClusterState, name: ServiceName) -> bool:
     if before.config is state.config:
         return False
-    changes = compare_definitions(before.config, state.config, with_clone_settings=True)
+    changes = compare_definitions(before.config, state.config, max(state.protocol, DEFINITION_SINCE))
     return any(
         state.protocol < UNPROVEN_SINCE or not changes.changes_only_timeouts(instance)
         for instance in changes.redefined

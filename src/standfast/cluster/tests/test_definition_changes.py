@@ -11,7 +11,7 @@ from standfast.conf.service_attributes import SERVICE_ATTRIBUTES
 from standfast.conf.syntax.grammar import SHAPES
 from standfast.resources.agent import Action
 from standfast.resources.builtin import BUILTIN_AGENTS
-from standfast.resources.delta import compare_trees
+from standfast.resources.delta import compare_trees, interrupts_service
 from standfast.resources.tree import build_trees
 from standfast.services.state.definition_changes import compare_definitions
 from standfast.services.state.restart_needed import POLICY_ATTRIBUTES
@@ -68,12 +68,12 @@ def build_root(config):
 def test_clone_setting_reaches_every_copy_and_only_the_first_primary_restarts_them(name, is_added):
     base, value = CLONE_VALUES[name]
     old, new = (load_clone(base), load_clone(f'{base} {name}="{value}"'))[:: 1 if is_added else -1]
-    changes = compare_definitions(old, new, with_clone_settings=True)
+    changes = compare_definitions(old, new, protocol=5)
     restarts = (name, is_added) == ("primaries", True)
     assert changes.redefined.issuperset(COPIES)
     assert changes.may_interrupt(COPY) == restarts
     assert bool(compare_trees(build_root(old), build_root(new)).stop) == restarts
-    assert COPY not in compare_definitions(old, new, with_clone_settings=False).redefined
+    assert COPY not in compare_definitions(old, new, protocol=3).redefined
 
 
 @pytest.mark.parametrize("is_added", [True, False])
@@ -81,7 +81,7 @@ def test_clone_setting_reaches_every_copy_and_only_the_first_primary_restarts_th
 def test_service_attribute_restarts_a_copy_only_as_declared(attribute, is_added):
     setting = f'{attribute.name}="{SERVICE_VALUES.get(attribute.name, "1")}"'
     old, new = (load_clone(), load_clone(service=setting))[:: 1 if is_added else -1]
-    changes = compare_definitions(old, new, with_clone_settings=True)
+    changes = compare_definitions(old, new, protocol=5)
     assert (COPY in changes.redefined) == (attribute.name not in POLICY_ATTRIBUTES)
     assert changes.may_interrupt(COPY) == (not attribute.reconfig)
     assert bool(compare_trees(build_root(old), build_root(new)).stop) == (not attribute.reconfig)
@@ -146,3 +146,32 @@ def test_replicated_clone_with_a_primary_is_renamed_only_while_all_copies_run(ev
     request = ConfigRequest(id="r", asked_by=1, document="", cluster=renamed)
     (step,) = propose_config_step(replace(cluster.state, config=load_clone(REPLICATED)), request, 0)
     assert ("no copy is running on node3" in str(step.because)) == is_refused
+
+
+JOB = '<cron name="j" schedule="@daily" command="/j" path="/p">{}</cron>'
+SERVER = '<mysql name="m" {}/>'
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "interrupts"),
+    [
+        (JOB.format(""), JOB.format("").replace("daily", "hourly"), False),
+        (JOB.format(""), "", False),
+        ('<hook ref="shared"/>', "", False),
+        (SERVER.format(""), SERVER.format('config_file="/etc/my.cnf"'), False),
+        (SERVER.format('mistyped="1"'), SERVER.format(""), False),
+        ('<ip address="10.0.0.1"/>', '<ip address="10.0.0.1" family="inet"/>', False),
+        (SERVER.format(""), SERVER.format('config_file="/other"'), True),
+        (JOB.format(SERVER.format("")), JOB.format(SERVER.format("")).replace("daily", "hourly"), True),
+    ],
+)
+def test_dependents_restart_only_if_a_resource_that_serves_clients_stops(before, after, interrupts):
+    rm = """<resources><hook name="shared"/></resources>
+    <service name="web"><after service="db"/></service><service name="db">{}</service>"""
+    cluster = ConstrainedCluster(rm.format(before))
+    old = cluster.state.config
+    cluster.update(rm.format(after))
+    new = cluster.state.config
+    assert ("stop service:web" in list_tasks(cluster)) == interrupts
+    assert interrupts_service(build_root(old), compare_trees(build_root(old), build_root(new))) == interrupts
+    assert compare_definitions(old, new, protocol=4).may_interrupt("service:db")

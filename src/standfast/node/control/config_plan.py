@@ -25,7 +25,7 @@ from standfast.services.state.on_fail import is_fenced_on_failed_stop
 from standfast.wire.control.config_plan import Plan, ServicePlan
 from standfast.wire.gfs2_journals import list_journal_warnings
 from standfast.wire.health import Check
-from standfast.wire.protocol_versions import POLICY_SINCE
+from standfast.wire.protocol_versions import IN_PLACE_SINCE
 
 
 def plan_config_update(
@@ -88,10 +88,10 @@ def list_missing_journals(state: ClusterState | None, new: Cluster) -> list[str]
 
 def _build_trees_for_owner_release(state: ClusterState, forest: ServiceTrees) -> Trees:
     """Return each service's tree as its owner will see it: an older release restarts for more attributes."""
-    older = {member.nodeid for member in state.members if member.protocol < POLICY_SINCE}
-    on_older = {record.name for record in state.services if record.owner in older}
+    older = {member.nodeid: member.protocol for member in state.members if member.protocol < IN_PLACE_SINCE}
+    on_older = {r.name: older[r.owner] for r in state.services if r.owner is not None and r.owner in older}
     return {
-        name: restrict_reconfig(root, forest.overridden_types) if name in on_older else root
+        name: restrict_reconfig(root, forest.overridden_types, on_older[name]) if name in on_older else root
         for name, root in _index_trees(forest).items()
     }
 

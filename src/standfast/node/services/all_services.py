@@ -27,7 +27,7 @@ from standfast.node.services.survey import ProbeResult
 from standfast.node.services.trees import CopyRole, ServiceDefinitions, StoredTree, TreePhase, TreeStore
 from standfast.node.services.unitwatch import SystemdUnitMonitor
 from standfast.node.services.walker import ResourceTreeWalker
-from standfast.resources.delta import compare_trees
+from standfast.resources.delta import compare_trees, interrupts_service
 from standfast.resources.resource import ResourceKey, ResourceNode, Tree, get_startable_root
 from standfast.services.dependencies import DependencyGraph, build_dependency_graph, list_removed_edges
 from standfast.services.instance_index import index_instances
@@ -383,14 +383,14 @@ class LocalServiceManager:
             await unfence()
 
     def _is_outdated(self, service: ServiceName) -> bool:
-        """Return True for an adopted copy or dependency that must stop a resource to match its definition."""
+        """Return True for an adopted copy or dependency that must be interrupted to match its definition."""
         if not (is_copy(service) or service in self._order.dependents):
             return False
         old, (new, _) = (
             self.get_runner(service).tree.root,
             get_startable_root(self.definitions.get_tree(service)),
         )
-        return old is not None and new is not None and bool(compare_trees(old, new).stop)
+        return old is not None and new is not None and interrupts_service(old, compare_trees(old, new))
 
     def _report_probe_results(self, probes: Mapping[ServiceName, Probe], *, is_passive: bool) -> None:
         """Report the results. A probe that is still running reports by itself, and holds up only its own service."""

@@ -1,14 +1,13 @@
 """Restarts or stops failed independent subtrees in place, while the rest of the service keeps running."""
 
 import asyncio
-from collections.abc import Awaitable, Callable, Collection
+from collections.abc import Awaitable, Callable, Collection, Iterable
 
 from standfast.ids import ServiceName
 from standfast.node.services.walker import WalkResult
 from standfast.resources.failure_scope import (
     SubtreeFailureAction,
     choose_subtree_recovery,
-    find_independent_subtrees,
     find_outermost_roots,
 )
 from standfast.resources.resource import Independence, ResourceKey, ResourceNode, find_resource, iter_subtree
@@ -51,8 +50,8 @@ class SubtreeRecovery:
         """Return the keys of all resources in stopped subtrees."""
         if not self._stopped:
             return frozenset()
-        parts = (subtree.keys for subtree in find_independent_subtrees(root) if subtree.root in self._stopped)
-        return frozenset().union(*parts)
+        tops = (node for node in iter_subtree(root) if node.key in self._stopped)
+        return frozenset(node.key for top in tops for node in iter_subtree(top))
 
     async def recover_subtrees(
         self, root: ResourceNode, walk: Walk, cancel: asyncio.Future[None], now_ms: int
@@ -88,6 +87,29 @@ class SubtreeRecovery:
                 await self._execute_walk(root, begin_stop_walk(node, started), cancel)
                 return start_result.text
             del self._stopped[key]
+        return ""
+
+    async def start_optional_subtrees(
+        self,
+        root: ResourceNode,
+        keys: Iterable[ResourceKey],
+        started: tuple[ResourceKey, ...],
+        cancel: asyncio.Future[None],
+    ) -> str:
+        """Start the subtrees at `keys`; those that fail stay stopped. Return why the whole service has failed, or ""."""
+        for key in keys:
+            if key in started or key in self.get_stopped_keys(root):
+                continue
+            node = find_resource(root, key)
+            assert node is not None, f"{key} is not in the tree"
+            result = await self._execute_walk(root, begin_start_walk(node, started), cancel)
+            started = result.walk.maybe_started
+            if not result.ok:
+                started, text = await self._restart_or_stop(
+                    root, node, started, cancel, result.text, restart=False
+                )
+                if text:
+                    return text
         return ""
 
     async def _restart_or_stop(

@@ -29,6 +29,9 @@ from standfast.resources.delta import (
     begin_start_phase,
     begin_stop_phase,
     compare_trees,
+    interrupts_service,
+    list_auxiliary_keys,
+    omit_stop_hooks,
     preserve_instance_names,
     remove_resources,
     update_parameters_in_tree,
@@ -380,9 +383,9 @@ class ServiceRunner:
         for names, done in ((delta.stop, "stop"), (delta.start, "start"), (delta.reconfig, "reconfig")):
             if names:
                 logger.info("service.changes", extra={"service": self.service, done: ", ".join(names)})
-        if delta.stop:
+        if interrupts := interrupts_service(old, delta):
             self._context.record_event(PARTS_STOP, self.service, ", ".join(delta.stop))
-        walked = await self._leave_old_tree(old, root, delta)
+        walked = await self._leave_old_tree(old if interrupts else omit_stop_hooks(old), root, delta)
         if not walked.ok:
             self._mark_failed_change()
             return False, walked.text
@@ -390,15 +393,28 @@ class ServiceRunner:
             return False, why
         self._recovery.update_tree(root, delta.start)
         self._space_wait.update_tree(root, delta.start)
-        ok, text = await self._start_resources(root, begin_start_phase(root, delta, self.tree.started))
+        ok, text = await self._enter_new_tree(root, delta)
         if not ok:
             self._mark_failed_change()
         was_trimmed, self._is_trimmed = (
             self._is_trimmed,
-            bool(stop_only) and (self._is_trimmed or bool(delta.stop)),
+            bool(stop_only) and (self._is_trimmed or interrupts),
         )
-        if (delta.stop or was_trimmed) and ok and not stop_only and not self._space_wait.keys:
+        if (interrupts or was_trimmed) and ok and not stop_only and not self._space_wait.keys:
             self._context.record_event(PARTS_RUN, self.service, "all resources are running again")
+        return ok, text
+
+    async def _enter_new_tree(self, root: ResourceNode, delta: Delta) -> tuple[bool, str]:
+        """Start and reconfigure resources. If all that start are auxiliary, one that fails stays stopped by itself."""
+        if list_auxiliary_keys(root).issuperset(delta.start):
+            if why := await self._recovery.start_optional_subtrees(
+                root, delta.start, self.tree.started, self._cancel
+            ):
+                return False, why
+            delta = replace(delta, start=())
+        ok, text = await self._start_resources(root, begin_start_phase(root, delta, self.tree.started))
+        if ok:
+            self._monitor.report_stopped_parts()
         return ok, text
 
     def _mark_failed_change(self) -> None:

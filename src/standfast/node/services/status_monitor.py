@@ -239,14 +239,18 @@ class StatusMonitor:
             self._log_subtree_down(self._space_wait.text)
         elif self._waiting is None:
             self._log_fully_running()
+        self.report_stopped_parts()
+        self._exit_watch.forget_exits(self._immediate_checks)
+        self._exit_watch.watch_new_processes(root)  # a service manager may have replaced a process that ended
+        self.check_now(set())
+
+    def report_stopped_parts(self) -> None:
+        """Tell the cluster which resources are stopped while the rest runs, or that none is any longer."""
         reduced = "; ".join(filter(None, (self._recovery.stopped_description, self._space_wait.text)))
         if reduced or self._is_partial:
             quoted = self._context.walker.failed_calls.find_quoted(self._service, reduced)
             self._context.dispatch(PartStopped(self._service, reduced, quoted))
         self._is_partial = bool(reduced)
-        self._exit_watch.forget_exits(self._immediate_checks)
-        self._exit_watch.watch_new_processes(root)  # a service manager may have replaced a process that ended
-        self.check_now(set())
 
     def _log_subtree_down(self, why: str, unsure_ms: int = 0) -> None:
         if self._is_news or not self._is_down:

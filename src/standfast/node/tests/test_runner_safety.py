@@ -46,6 +46,7 @@ class Host:
         (directory / "part.sh").chmod(0o755)
         agents = add_ocf_agents(find_agents((directory,)), ocf_elements, root=directory)
         self.events, self.gate = asyncio.Queue(), AgentCallGate(lambda: None)
+        self.logged = []
         agency = AgentExecutor(self.place.agents, server)
         self.services = LocalServiceManager(
             tasks=tasks,
@@ -64,7 +65,7 @@ class Host:
             boot_id=BOOT,
             prefix=self.place.prefix,
             dispatch=self.events.put_nowait,
-            note=lambda *_: None,
+            note=lambda event, *_: self.logged.append(event),
             is_frozen=lambda _: False,
         )
 
@@ -209,5 +210,21 @@ def test_survey_reports_what_resuming_would_do(tmp_path, missing, tolerated, fai
         assert [(one.service, one.stops, one.starts) for one in survey.changes] == [
             (B, ("part:web",), ("part:web",))
         ]
+
+    run_on_host(tmp_path, scenario)
+
+
+def test_removed_hook_and_mistyped_job_leave_the_service_running(tmp_path):
+    async def scenario(host):
+        host.configure(f'<part name="db"/><hook name="h" before_stop="/bin/touch {tmp_path}/paused"/>')
+        await host.run_task(A, "start")
+        host.configure(
+            f'<part name="db"/><cron name="j" schedule="@daily" command="/typo" path="{tmp_path}"/>'
+        )
+        assert "/typo is not an executable" in (await host.run_task(A, "apply_definition")).text
+        assert (await host.events.get()).ok
+        assert host.read_calls() == ["db.start"]
+        assert "parts.stopping" not in host.logged
+        assert not (tmp_path / "paused").exists()
 
     run_on_host(tmp_path, scenario)

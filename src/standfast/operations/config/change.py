@@ -77,11 +77,11 @@ class ConfigChange(Struct, frozen=True, kw_only=True):
         return self.new != self.old
 
     def list_interruptions(self) -> list[tuple[str, str]]:
-        """Return the services that the plan stops wholly or partly, each with its action."""
+        """Return the services that the plan interrupts wholly or partly, each with its action."""
         return [
             (step.service, step.what)
             for step in (self.plan.services if self.plan else ())
-            if step.stops or step.what in {"stop", "restart", "relocate"}
+            if (step.stops and step.outage_ms != 0) or step.what in {"stop", "restart", "relocate"}
         ]
 
     def has_same_effects(self, other: "ConfigChange") -> bool:

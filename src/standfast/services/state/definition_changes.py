@@ -13,12 +13,14 @@ from standfast.conf.instances import is_copy
 from standfast.conf.model import Cluster, ResourceElement, Service
 from standfast.conf.policy_model import Clone, Constraint, Relation
 from standfast.ids import ServiceName
-from standfast.resources.builtin import BUILTIN_AGENTS
+from standfast.resources.builtin import AUXILIARY_TYPES, BUILTIN_AGENTS, NON_OVERRIDABLE_AGENTS
 from standfast.resources.delta import is_restart_needed_for_clone
+from standfast.resources.legacy.reconfig import kept_running_in_protocol_4
 from standfast.services.instance_index import index_instances, resolve_instance_definitions
 from standfast.services.state.failed_nodes import clear_failures
 from standfast.services.state.record import ServiceRecord
 from standfast.services.state.restart_needed import find_redefined_services
+from standfast.wire.protocol_versions import DEFINITION_SINCE, IN_PLACE_SINCE
 
 _RECONFIGURABLE = {
     kind: {p.name for p in agent.parameters if p.reconfig} for kind, agent in BUILTIN_AGENTS.items()
@@ -33,14 +35,17 @@ class DefinitionChanges(Struct, frozen=True, kw_only=True):
     before: Mapping[ServiceName, ResourceElement]
     after: Mapping[ServiceName, ResourceElement]
     clones: Mapping[ServiceName, tuple[Clone | None, Clone | None]]  # old and new, by copy, where they differ
+    protocol: int
 
     def may_interrupt(self, name: ServiceName) -> bool:
-        """Return True if an instance exists in both configurations, and the change may stop one of its resources."""
+        """Return True if an instance exists in both configurations, and the change may interrupt its clients."""
         if name not in self.before or name not in self.after:
             return False
         if name in self.clones and is_restart_needed_for_clone(*self.clones[name]):
             return True
-        return not _keeps_running(self.before[name], self.after[name])
+        if self.protocol < IN_PLACE_SINCE:
+            return not kept_running_in_protocol_4(self.before[name], self.after[name])
+        return not _keeps_serving(_inline_references(self.before[name]), _inline_references(self.after[name]))
 
     def changes_only_timeouts(self, name: ServiceName) -> bool:
         """Return True if an instance's definitions differ in nothing but timeouts and the schedule of its checks."""
@@ -49,17 +54,19 @@ class DefinitionChanges(Struct, frozen=True, kw_only=True):
         return omit_timeouts(self.before[name]) == omit_timeouts(self.after[name])
 
 
-def compare_definitions(old: Cluster, new: Cluster, *, with_clone_settings: bool) -> DefinitionChanges:
+def compare_definitions(old: Cluster, new: Cluster, protocol: int) -> DefinitionChanges:
     """Compare the definitions of all instances. Earlier protocol versions ignore the settings of a copy's <clone>."""
     before, after = resolve_instance_definitions(old), resolve_instance_definitions(new)
-    previous = index_instances(old)
+    previous, with_clone_settings = index_instances(old), protocol >= DEFINITION_SINCE
     clones = {
         name: (previous[name].clone, one.clone)
         for name, one in index_instances(new).items()
         if with_clone_settings and is_copy(name) and name in previous and previous[name].clone != one.clone
     }
     redefined = find_redefined_services(before, after).union(clones)
-    return DefinitionChanges(redefined=redefined, before=before, after=after, clones=clones)
+    return DefinitionChanges(
+        redefined=redefined, before=before, after=after, clones=clones, protocol=protocol
+    )
 
 
 def carry_over_pause(record: ServiceRecord, changes: DefinitionChanges, version: int) -> ServiceRecord:
@@ -96,12 +103,36 @@ def omit_timeouts(element: ResourceElement) -> ResourceElement:
     )
 
 
-def _keeps_running(old: ResourceElement, new: ResourceElement) -> bool:
-    """Return True if no resource stops. Only the built-in agents are known to every node, so others are assumed to."""
-    if old.type != new.type:
+def _keeps_serving(old: ResourceElement, new: ResourceElement) -> bool:
+    """Return True if only auxiliary resources stop. The trees have their references inlined."""
+    if old.type != new.type or _list_restarting_values(old) != _list_restarting_values(new):
         return False
-    harmless = _RECONFIGURABLE.get(old.type.lower(), ())
-    changed = set(old.attributes).symmetric_difference(new.attributes)
-    return all(name in harmless or name.startswith("__") for name, _ in changed) and all(
-        any(_keeps_running(child, other) for other in new.children) for child in old.children
+    return all(
+        _is_auxiliary(child) or any(_keeps_serving(child, other) for other in new.children)
+        for child in old.children
     )
+
+
+def _is_auxiliary(element: ResourceElement) -> bool:
+    return element.type.lower() in AUXILIARY_TYPES and all(map(_is_auxiliary, element.children))
+
+
+def _list_restarting_values(element: ResourceElement) -> dict[str, str | None]:
+    """Return the values whose change restarts a resource: for an agent that not every node knows, all of them."""
+    kind, values = element.type.lower(), dict(element.attributes)
+    if (agent := NON_OVERRIDABLE_AGENTS.get(kind)) is not None and "ref" not in values:
+        return {
+            p.name: values.get(p.name, None if p.inherit else p.default)
+            for p in agent.parameters
+            if not p.reconfig
+        }
+    harmless = _RECONFIGURABLE.get(kind, ())
+    return {name: text for name, text in values.items() if name not in harmless and not name.startswith("__")}
+
+
+def _inline_references(element: ResourceElement) -> ResourceElement:
+    """Return a tree of `resolve_definitions` in which each unambiguous reference has its resource's attributes."""
+    attributes, children = element.attributes, element.children
+    if element.get("ref") is not None and children and len(children[-1].children) == 1:
+        attributes, children = children[-1].children[0].attributes, children[:-1]
+    return replace(element, attributes=attributes, children=tuple(map(_inline_references, children)))

@@ -243,7 +243,7 @@ def _describe_service_plan(each: ServicePlan) -> ServiceEffect:
         "relocate": ("warn", "moves"),
         "migrate": ("good", "migrates"),
         "release": ("off", "keeps running, unmanaged"),
-        "change": ("warn", "restarts" if each.stops and each.starts else "changes"),
+        "change": ("warn", "restarts" if each.stops and each.starts and each.outage_ms != 0 else "changes"),
         "tell": ("good", "is reconfigured while running"),
     }
     tone, word = words.get(each.what, ("warn", each.what))

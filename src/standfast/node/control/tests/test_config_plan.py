@@ -136,3 +136,10 @@ def test_plan_names_no_node_for_a_service_that_cannot_start_or_its_dependents():
     (step,) = plan_change(one, one + added)
     assert (step.service, step.what, step.after) == ("service:db", "start", "")
     assert 'no agent for "ocf.site.absent"' in step.because
+
+
+@pytest.mark.parametrize(("protocol", "is_outage"), [(4, True), (5, False)])
+def test_removal_of_a_scheduled_job_is_no_outage_unless_a_member_has_an_older_release(protocol, is_outage):
+    before = '<service name="one"><cron name="j" schedule="@daily" command="/j" path="/p"/></service>'
+    (step,) = plan_change(before, '<service name="one"/>', owner_protocol=protocol)
+    assert (step.stops, step.outage_ms != 0) == (("cron:j",), is_outage)
