@@ -13,6 +13,7 @@ import pytest
 from tests.contract.agents.fork_server import ForkServer, fork_server
 from tests.processes.agents.disks import MAKERS, disk
 
+from standfast.linux.block_device import is_in_use
 from standfast.wire.agent_calls import DEADLINE_VARIABLE, FULL_DISK, RunAgent
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root can mount")
@@ -109,11 +110,13 @@ def test_file_system_is_mounted_checked_and_unmounted(tmp_path: Path, view: View
         assert site.fs("stop") == (0, "")
 
 
-@pytest.mark.parametrize("place", [0, 1])
-def test_btrfs_on_two_disks_is_known_by_either(tmp_path: Path, view: View, place: int) -> None:
+@pytest.mark.parametrize("place", [0, 1, 2])
+def test_btrfs_on_two_disks_is_known_by_either_and_by_its_uuid(
+    tmp_path: Path, view: View, place: int
+) -> None:
     with disk(tmp_path, "one", "btrfs") as one, disk(tmp_path, "two", "btrfs") as two:
         subprocess.run([*MAKERS["btrfs"], one, two], check=True, capture_output=True, timeout=60)
-        site = Site(view, (one, two)[place], tmp_path / "data")
+        site = Site(view, (one, two, f"UUID={read_uuid(one)}")[place], tmp_path / "data")
         assert site.fs("start")[0] == 0
         assert site.fs("status") == (0, "")
         assert site.fs("stop")[0] == 0
@@ -208,12 +211,50 @@ def test_device_that_is_mounted_twice_is_let_go_when_it_is_mounted_nowhere(
     subprocess.run(site.view.command("mount", *words, str(other)), check=True)
     told = f"{site.device} is still mounted on {other} of {NODE}; unmount it there with: umount {other}\n"
     for _ in range(2):
-        status, text = site.fs("stop", force_unmount="1")
+        status, text = site.fs("stop")
         assert (status, text.endswith(told)) == (150, True)
     assert site.fs("start")[0] == 1
     assert site.fs("stop")[0] == 150
-    subprocess.run(site.view.command("umount", str(other)), check=True)
-    assert site.fs("stop") == (0, "")
+    assert site.fs("stop", force_unmount="1") == (0, f"{other} unmounted\n")
+
+
+@pytest.mark.parametrize(("directory", "survives"), [("/", True), (".", False)])
+def test_forced_stop_unmounts_in_a_container_and_terminates_only_users(
+    site: Site, directory: str, survives: bool
+) -> None:
+    site.fs("start")
+    script = f"mount -m -t tmpfs none nested; cd {directory}; echo there; exec sleep 1000"
+    with site.user(f"exec unshare --mount sh -ec '{script}'") as pid:
+        status, text = site.fs("stop", force_unmount="1")
+        assert (status, is_in_use(site.device), Path(f"/proc/{pid}/exe").exists()) == (0, False, survives), (
+            text
+        )
+
+
+def read_uuid(device: str) -> str:
+    return subprocess.check_output(["blkid", "-p", "-o", "value", "-s", "UUID", device], text=True).strip()
+
+
+@pytest.mark.parametrize("form", ["UUID={}", "LABEL={:.8}", "/dev/disk/by-uuid/{}"])
+def test_snapshot_prevents_a_start_but_does_not_disturb_a_running_resource(
+    tmp_path: Path, site: Site, form: str
+) -> None:
+    uuid = read_uuid(site.device)
+    name = form.format(uuid)
+    with disk(tmp_path, "snapshot", "ext4") as snapshot:
+        for device in (site.device, snapshot):
+            subprocess.run([*MAKERS["ext4"], "-U", uuid, "-L", uuid[:8], device], check=True)
+        status, text = site.fs("start", device=name)
+        assert (status, site.device in text, snapshot in text) == (1, True, True), text
+        for device in (site.device, snapshot):
+            site.fs("start", device=device)
+            assert [site.fs(action, device=name)[0] for action in ("status", "start", "stop")] == [0, 0, 0]
+            for mode, expected in (("ro", 0), ("rw", 150)):
+                subprocess.run(site.view.command("mount", "-o", mode, device, "/mnt"), check=True)
+                assert site.fs("stop", device=name)[0] == expected
+                subprocess.run(site.view.command("umount", "/mnt"), check=True)
+        subprocess.run(["wipefs", "-qa", snapshot], check=True)
+        assert site.fs("start", device=name) == (0, f"{site.device} mounted on {site.point}\n")
 
 
 def test_what_is_mounted_below_is_named_and_goes_first_by_force(site: Site) -> None:

@@ -16,6 +16,7 @@ from standfast.agents.dlm import lock_daemons
 from standfast.agents.programs import run_program, run_systemctl
 from standfast.agents.storage import gfs2, mounts, shared_volumes
 from standfast.agents.storage.disks import find_disk
+from standfast.agents.storage.mounts import find_mount_at
 from standfast.agents.storage.unmounting import unmount
 from standfast.agents.systemd_ordering import UNITS
 from standfast.conf.storage.dlm_model import Dlm
@@ -112,7 +113,7 @@ class _Worker:
         for mount in gfs2.list_declared_mounts(settings):
             with self.record_error(GFS2):
                 try:
-                    disk = find_disk(mount.device)
+                    disk = find_disk(mount.device, find_mount_at(mount.mountpoint))
                     if (
                         mount not in settings.mounts
                         and gfs2.read_locking(disk, mount.options)[0] == gfs2.LOCK_NOLOCK

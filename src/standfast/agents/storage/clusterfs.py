@@ -6,10 +6,11 @@ from typing import TextIO
 from standfast.agents import contract
 from standfast.agents.nfs_common import drop_nfs_locks_and_caches
 from standfast.agents.storage import gfs2, mounts
-from standfast.agents.storage.disks import find_disk, find_disk_if_present, is_mount_of_disk
+from standfast.agents.storage.disks import find_disk, is_mount_of_disk, list_matching_disks
 from standfast.agents.storage.selffence import self_fence_or_fail
 from standfast.agents.storage.unmounting import should_keep_shared_boot_mount, unmount
 from standfast.conf.storage.dlm_model import SharedMount
+from standfast.linux.mount_table import Mount
 from standfast.this_machine.dlm_state import GFS2, DlmFiles
 from standfast.wire.paths import PREFIX_VARIABLE
 
@@ -24,15 +25,14 @@ def _start(env: Mapping[str, str], out: TextIO) -> None:
             contract.Exit.GENERIC, "GFS2 is stopped on this node; start it: service gfs2 start"
         )
     mount = SharedMount(device, point, contract.parameter(env, "options"))
-    gfs2.mount_shared(env, find_disk(device), mount, out, kind=kind)
+    gfs2.mount_shared(env, find_disk(device, mounts.find_mount_at(point)), mount, out, kind=kind)
 
 
 def _stop(env: Mapping[str, str], out: TextIO) -> None:
     point = contract.require_absolute_path(env, "mountpoint", _POINT)
-    there, disk = mounts.find_mount_at(point), find_disk_if_present(contract.parameter(env, "device"))
-    if there is None:
+    if (there := mounts.find_mount_at(point)) is None:
         return
-    if disk is not None and not is_mount_of_disk(there, disk):
+    if _is_foreign_mount(env, there):
         contract.log_line(
             out, f"{there.source} on {point} is left alone: it does not belong to this resource"
         )
@@ -56,11 +56,19 @@ def _stop(env: Mapping[str, str], out: TextIO) -> None:
         raise self_fence_or_fail(env, out, failure) from None
 
 
+def _is_foreign_mount(env: Mapping[str, str], there: Mount) -> bool:
+    try:
+        found = list_matching_disks(contract.parameter(env, "device"), there)
+    except contract.OperationError:  # the disk has failed
+        return False
+    return not any(is_mount_of_disk(there, disk) for disk in found)
+
+
 def _status(env: Mapping[str, str], out: TextIO) -> None:
     point = contract.require_absolute_path(env, "mountpoint", _POINT)
     there = mounts.find_mount_at(point)
     if there is None or not is_mount_of_disk(
-        there, find_disk(contract.require_parameter(env, "device", _DEVICE))
+        there, find_disk(contract.require_parameter(env, "device", _DEVICE), there)
     ):
         raise contract.OperationError(contract.Exit.NOT_RUNNING, f"the device is not mounted on {point}")
     if gfs2.is_withdrawn(there):

@@ -18,13 +18,13 @@ from msgspec import Struct
 from standfast.agents.contract import Exit, OperationError
 from standfast.agents.program_stop import ProcessStopper
 from standfast.agents.programs import run_program
+from standfast.agents.storage.disk_tags import TAGS, has_tag, list_tagged_disks, parse_tag
 from standfast.agents.storage.occupants import find_processes_using_device
 from standfast.linux.block_device import format_device_number, is_in_use
 from standfast.linux.mount_table import Mount, list_mounts, parse_mounts
 from standfast.linux.process_table import ProcessToStop, describe_processes, read_process_name
 
 RELEASE_S = 5.0  # how long others, such as a container that is ending, may still have a disk in use
-TAGS = ("LABEL=", "UUID=", "PARTUUID=", "PARTLABEL=")
 _FIRST_PIDS = 0xEFFF_FFFC  # inode of the initial PID namespace: include/linux/proc_ns.h
 
 
@@ -46,8 +46,42 @@ class DiskHolder(Struct, frozen=True):
     may_end: bool = True
 
 
-def find_disk(text: str) -> Disk:
-    """Return the disk that is named by path, `LABEL=` or `UUID=`; raises OperationError if there is none."""
+def find_disk(text: str, mounted: Mount | None = None) -> Disk:
+    """Return the disk that is named by path, `LABEL=` or `UUID=`. Raises OperationError if none or several match.
+
+    `mounted` is the mount on the resource's mount point. Its disk is returned if it matches, so that a snapshot
+    which appears later does not affect a running resource.
+    """
+    first, *others = list_matching_disks(text, mounted)
+    if others:
+        raise OperationError(
+            Exit.GENERIC,
+            f"{text} matches several devices on {os.uname().nodename}: "
+            f"{', '.join(disk.path for disk in (first, *others))}; disconnect the copy, or set device to the "
+            "disk's path in /dev/disk/by-id with: standfast resource set",
+        )
+    return first
+
+
+def list_matching_disks(text: str, mounted: Mount | None) -> list[Disk]:
+    """Return the disks among which `find_disk` must choose. Raises OperationError if there is none."""
+    if not (tag := parse_tag(text)):
+        return [_find_first_disk(text)]
+    if mounted is not None:
+        if (disk := find_disk_if_present(text)) and is_mount_of_disk(mounted, disk):
+            return [disk]
+        if (disk := find_mounted_disk(mounted)) and has_tag(disk.path, tag):
+            return [disk]
+    return [_find_first_disk(path) for path in list_tagged_disks(tag) or (text,)]
+
+
+def is_mounted_read_only(disk: Disk) -> bool:
+    """Return whether a disk is mounted, and its file system cannot be written through any mount."""
+    return any(is_mount_of_disk(mount, disk) and "rw" not in mount.options for mount in list_mounts())
+
+
+def _find_first_disk(text: str) -> Disk:
+    """Return the disk that mount(8) would use. Raises OperationError if there is none."""
     if text.startswith(TAGS):
         found = run_program(("findfs", text), package="util-linux")
         if found.returncode != 0:
@@ -69,9 +103,9 @@ def find_disk(text: str) -> Disk:
 
 
 def find_disk_if_present(text: str) -> Disk | None:
-    """Return the disk with this path, label or UUID, or None if this node does not have it."""
+    """Return any disk with this path, label or UUID, or None if this node has none."""
     try:
-        return find_disk(text)
+        return _find_first_disk(text)
     except OperationError:
         return None
 
@@ -141,7 +175,7 @@ def _find_unmounted_disk_users(disk: Disk) -> tuple[ProcessToStop, ...]:
 
 def find_disk_holder(disk: Disk) -> DiskHolder | None:
     """Return how a disk is in use on this node, or None if it is free."""
-    for pid, table in _iter_mount_namespaces():
+    for pid, table in iter_mount_namespaces():
         for found in table:
             if is_mount_of_disk(found, disk):
                 return DiskHolder(_describe_remaining_mount(disk, found.point, pid), may_end=pid != 0)
@@ -154,7 +188,7 @@ def find_disk_holder(disk: Disk) -> DiskHolder | None:
     return DiskHolder(f"{where} by an unknown holder; see there: lsblk {disk.path}, and: dmesg")
 
 
-def _iter_mount_namespaces() -> Iterator[tuple[int, tuple[Mount, ...]]]:
+def iter_mount_namespaces() -> Iterator[tuple[int, tuple[Mount, ...]]]:
     """Yield the mounts of each mount namespace with one of its PIDs, starting with this process's own as PID 0."""
     yield 0, list_mounts()
     known = {os.stat("/proc/self/ns/mnt").st_ino}  # noqa: PTH116

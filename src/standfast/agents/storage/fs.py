@@ -23,8 +23,10 @@ from standfast.agents.contract import (
 from standfast.agents.nfs_common import drop_nfs_locks_and_caches
 from standfast.agents.programs import run_program, summarize_failure
 from standfast.agents.storage import disks, mounts
+from standfast.agents.storage.other_mounts import unmount_everywhere
 from standfast.agents.storage.selffence import self_fence_or_fail
 from standfast.agents.storage.unmounting import mark_boot_mount_managed, refuse_unmounting_boot_mount, unmount
+from standfast.linux.mount_table import Mount
 from standfast.linux.waiting import pause
 
 CHECKED_KINDS = frozenset(("ext2", "vfat"))  # without a journal: checked before each mount
@@ -41,7 +43,7 @@ def _start(env: Mapping[str, str], out: TextIO) -> None:
         if mounts.find_mount_at(point) is not None:
             return
     else:
-        disk = disks.find_disk(require_parameter(env, "device", "/dev/sdb1"))
+        disk = disks.find_disk(require_parameter(env, "device", "/dev/sdb1"), mounts.find_mount_at(point))
         device = disk.path
         mounts.create_mount_point(point)
         if _is_mounted_already(point, disk):
@@ -105,7 +107,7 @@ def _stop(env: Mapping[str, str], out: TextIO) -> None:
             _release_nfs_and_unmount(env, point, out)
         return
     noted = disks.read_recorded_disk(_locate_disk_record(env))
-    disk = noted or disks.find_disk_if_present(parameter(env, "device"))
+    disk = noted or _find_unrecorded_disk(env, there)
     if disk is None and there is not None:
         disk = disks.find_mounted_disk(there)
         if disk is not None and is_precautionary_stop(env):
@@ -123,6 +125,8 @@ def _stop(env: Mapping[str, str], out: TextIO) -> None:
         if is_there:
             _release_nfs_and_unmount(env, point, out)
         was_here = is_there or noted is not None
+        if force and was_here:
+            unmount_everywhere(env, disk, out)
         wait_s = math.inf if was_here else disks.RELEASE_S
         disks.wait_until_disk_unused(env, disk, out, force=force and was_here, wait_s=wait_s)
     except OperationError as failure:
@@ -133,6 +137,21 @@ def _stop(env: Mapping[str, str], out: TextIO) -> None:
     disks.clear_recorded_disk(_locate_disk_record(env))
     if there is None or is_there:
         mark_boot_mount_managed(env, point)
+
+
+def _find_unrecorded_disk(env: Mapping[str, str], there: Mount | None) -> disks.Disk | None:
+    """Return the disk that a stop must find unused, although the agent has not mounted it.
+
+    Any of several matching disks may be the shared one. Only a read-only mount, as for a backup, cannot damage it.
+    """
+    try:
+        found = disks.list_matching_disks(parameter(env, "device"), there)
+    except OperationError:
+        return disks.find_disk_if_present(parameter(env, "device"))
+    if len(found) == 1:
+        return found[0]
+    writable = (disk for disk in found if not disks.is_mounted_read_only(disk))
+    return max(writable, key=lambda disk: disks.find_disk_holder(disk) is not None, default=None)
 
 
 def _release_nfs_and_unmount(env: Mapping[str, str], point: str, out: TextIO) -> None:
@@ -151,7 +170,7 @@ def _status(env: Mapping[str, str], out: TextIO) -> None:
     if there is None:
         raise OperationError(Exit.NOT_RUNNING, f"nothing is mounted on {point}")
     if parameter(env, "fstype") != "tmpfs" and not disks.is_mount_of_disk(
-        there, disks.find_disk(require_parameter(env, "device", "/dev/sdb1"))
+        there, disks.find_disk(require_parameter(env, "device", "/dev/sdb1"), there)
     ):
         raise OperationError(Exit.NOT_RUNNING, f"{there.source} is mounted on {point}, not this device")
     if is_parameter_true(env, "quick_status"):
