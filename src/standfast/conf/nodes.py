@@ -12,6 +12,7 @@ from standfast.conf.syntax.values import read_flag, read_integer
 
 NAME_BYTES_MAX = 15  # of a cluster; the wire field of RHCS holds 16 with its end
 NODE_NAME_BYTES_MAX = 255
+NODES_MAX = 128
 NODEID_MAX = 65535  # knet's limit
 NODEID_USUAL_MAX = 4096  # cman_tool's limit
 VOTES_MAX = 255
@@ -72,6 +73,8 @@ def check_nodes(root: Element) -> Iterator[Finding]:
     nodes = section.elements("clusternode")
     if not nodes:
         yield error(section.spot, "I14", "no clusternode defined")
+    if len(nodes) > NODES_MAX:
+        yield warning(section.spot, "I14", f"{len(nodes)} nodes exceed the limit of {NODES_MAX}")
     for node in nodes:
         yield from _check_node(node)
     yield from _check_duplicate_nodes(nodes)

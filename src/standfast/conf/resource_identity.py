@@ -6,7 +6,7 @@
 import re
 from collections.abc import Iterable, Mapping
 
-from standfast.conf.resource_manager import normalize_address
+from standfast.conf.resource_manager import normalize_address, normalize_scoped_address
 from standfast.conf.syntax.document import BLANKS
 from standfast.conf.syntax.values import read_flag
 
@@ -129,6 +129,8 @@ def list_exclusive_identifiers(resource_type: str, attributes: Iterable[tuple[st
     values = {name: value.strip(BLANKS) for name, value in attributes}
     if not is_single_node_resource(kind, values):
         return ()
+    if kind == "ip" and "%" in values.get("address", ""):
+        return ((*ADDRESS, normalize_scoped_address(values["address"])),)
     if kind in _FURTHER_EXCLUSIVE_ATTRIBUTES:
         name, meaning = _FURTHER_EXCLUSIVE_ATTRIBUTES[kind]
         return ((*meaning, _normalize_value(meaning, values[name])),) if values.get(name) else ()

@@ -15,7 +15,7 @@ from standfast.conf.spelling import did_you_mean, suggest_resource_type
 from standfast.conf.syntax.document import BLANKS, Element, walk
 from standfast.conf.syntax.grammar import TEXT, ElementSchema
 from standfast.conf.syntax.service_elements import CLONE, GROUPS, RULE_ELEMENTS, service_name
-from standfast.conf.syntax.values import parse_duration_s, read_exclusive_rank, read_integer
+from standfast.conf.syntax.values import parse_duration_s, parse_zone, read_exclusive_rank, read_integer
 
 Agents = Collection[str] | None
 """Resource types, in lower case, for which a node has an agent; None where that is not known, and not judged."""
@@ -333,12 +333,14 @@ def _check_duplicate_resources(tops: tuple[Element, ...]) -> Iterator[Finding]:
         if not value or element.get("ref") is not None:
             continue
         kind = element.name.lower()
-        first = firsts.setdefault((kind, normalize_address(value) if kind == "ip" else value), element)
+        first = firsts.setdefault((kind, normalize_scoped_address(value) if kind == "ip" else value), element)
         if first is not element:
+            is_link_local = kind == "ip" and value.lower().startswith("fe80:") and not parse_zone(value)
+            hint = "; for another link, name its interface, as in fe80::1%eth1/64" if is_link_local else ""
             yield error(
                 element.spot,
                 "I57",
-                f'{element.name} "{value}" defined twice (first at {cite_line(first.line)})',
+                f'{element.name} "{value}" defined twice (first at {cite_line(first.line)}){hint}',
             )
 
 
@@ -380,3 +382,9 @@ def parse_bare_address(text: str) -> str | None:
 def normalize_address(text: str) -> str:
     """Return an address without its prefix and in one spelling, for it is the same one; other text as it is."""
     return parse_bare_address(text.strip(BLANKS)) or text
+
+
+def normalize_scoped_address(text: str) -> str:
+    """Return an address like `normalize_address`, but keep the interface of a link-local one."""
+    zone = parse_zone(text)
+    return normalize_address(text) + (zone and f"%{zone}")

@@ -9,6 +9,7 @@ from ipaddress import ip_address, ip_interface
 from msgspec import structs
 
 from standfast.conf.service_attributes import NO_EFFECT
+from standfast.conf.syntax.values import parse_zone
 from standfast.resources.agent import Action, AgentMetadata, ChildTypeOrdering, Parameter
 from standfast.resources.builtin_iscsi import ISCSI
 from standfast.resources.builtin_programs import PROGRAMS
@@ -33,12 +34,15 @@ from standfast.resources.value_rules import (
 )
 
 
-def _check_virtual_ip(name: str, text: str, _values: Mapping[str, str]) -> str:
+def _check_virtual_ip(name: str, text: str, values: Mapping[str, str]) -> str:
     try:
         address = ip_interface(text).ip if "/" in text else ip_address(text)  # the latter is much faster
     except ValueError:
         return f'{name} "{text}" is not an IPv4 or IPv6 address; write it as 10.1.4.150 or 10.1.4.150/24'
-    is_local = address.version == 6 and (address.is_loopback or "%" in text)
+    zone = parse_zone(text)
+    if zone and (values.get("prefer_interface") or zone) != zone:
+        return f'{name} "{text}" names another interface than prefer_interface; remove prefer_interface'
+    is_local = address.version == 6 and (address.is_loopback or (zone and not address.is_link_local))
     if address.is_unspecified or address.is_multicast or is_local:
         return f'{name} "{text}" cannot be moved between nodes; choose another'
     return ""

@@ -4,12 +4,13 @@ import _thread
 import socket
 import time
 from collections.abc import Callable, Collection, Iterable, Mapping
+from contextlib import suppress
 from pathlib import Path
 
 from standfast.conf.host_names import is_host_name
 
 LOOKUP_S_MAX = 2.0  # for all names together; most stand in /etc/hosts
-NAMES_MAX = 64  # that are looked up at once
+THREADS_MAX = 4  # each reserves up to 72 MiB of address space, for its stack and its heap
 HOSTS_FILE = Path("/etc/hosts")
 HOSTS_BYTES_MAX = 16 * 1024 * 1024
 
@@ -30,21 +31,30 @@ def resolve_with_timeout(
 ) -> Mapping[str, tuple[str, ...]]:
     """Return the addresses of those names for which `look` is done in time."""
     found: dict[str, tuple[str, ...]] = {}
+    unlisted = set(find_names_not_in_hosts_file(names))
+    pending = sorted(names, key=lambda name: name not in unlisted)  # from the end: the fast ones first
 
-    def take(name: str, busy: _thread.LockType) -> None:
+    def resolve_pending(busy: _thread.LockType) -> None:
         try:
-            found[name] = look(name)
+            with suppress(IndexError):
+                while True:
+                    name = pending.pop()
+                    found[name] = look(name)
         finally:
             busy.release()
 
     # The program's end does not wait for such threads, nor does their start hang where memory is short.
-    locks = {name: _thread.allocate_lock() for name in list(names)[:NAMES_MAX]}
-    for name, busy in locks.items():
-        busy.acquire()
-        _thread.start_new_thread(take, (name, busy))
+    locks = []
+    with suppress(RuntimeError):  # no further thread can be started
+        for _ in range(min(len(names), THREADS_MAX)):
+            busy = _thread.allocate_lock()
+            busy.acquire()
+            _thread.start_new_thread(resolve_pending, (busy,))
+            locks.append(busy)
     give_up = time.monotonic() + limit_s
-    for busy in locks.values():
+    for busy in locks:
         busy.acquire(timeout=max(0.0, give_up - time.monotonic()))
+    pending.clear()
     return dict(found)
 
 

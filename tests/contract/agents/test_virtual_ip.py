@@ -187,3 +187,41 @@ def test_check_accepts_direct_routing_and_addresses_outside_the_nodes_subnets(
         line for line in (ended.stdout + ended.stderr).splitlines() if "[I74]" in line or "[I140]" in line
     ]
     assert ["ip 10.10.0.1 " in line for line in lines] == [True], lines
+
+
+@pytest.mark.parametrize("forwarding", [0, 1])
+def test_announcement_says_whether_the_node_is_a_router(link: Cable, forwarding: int) -> None:
+    link.node.run("sh", "-c", f"echo {forwarding} >/proc/sys/net/ipv6/conf/eth0/forwarding")
+    link.peer.ip("neighbour", "add", VIP6, "lladdr", STALE, "nud", "stale", "router", "dev", "eth0")
+    succeed(link.node, "start", address=VIP6)
+    assert eventually(lambda: STALE not in link.peer.ip("neighbour", "show", VIP6))
+    assert link.peer.ip("neighbour", "show", VIP6).count("router") == forwarding
+
+
+def test_link_local_address_belongs_to_one_interface(link: Cable, tmp_path: Path) -> None:
+    link.node.ip("link", "add", "eth1", "up", "type", "veth", "peer", "eth1", "netns", str(link.peer.pid))
+    link.peer.ip("link", "set", "eth1", "up")
+    assert eventually(lambda: "fe80" in link.node.ip("address", "show", "eth1"))
+    given = {"STANDFAST_PREFIX": str(tmp_path), "OCF_CHECK_LEVEL": "10"}
+    assert "several interfaces: eth0, eth1" in link.node.agent("ip", "start", address="fe80::1").stdout
+    assert link.node.agent("ip", "start", address="fe80::1%eth1", prefer_interface="eth0").returncode == 2
+    succeed(link.node, "start", "status", address="fe80::1%eth1/64", **given)
+    succeed(link.node, "start", "status", "stop", address="fe80::1", prefer_interface="eth0", **given)
+    assert locate(link.node, "fe80::1") == ["eth1"]
+
+
+@pytest.mark.parametrize("metric", ["", "1024"])
+def test_ipv6_source_route_leaves_the_default_route_of_the_node(
+    link: Cable, tmp_path: Path, metric: str
+) -> None:
+    link.node.ip("route", "add", "default", "via", "fd00:4::202")
+    own = link.node.ip("-6", "route", "show", "default")
+    given = {"destination": "default", "gateway": "fd00:4::202", "source": VIP6, "metric": metric}
+    given["STANDFAST_PREFIX"] = str(tmp_path)
+    for action in ("start", "recover"):
+        link.node.ip("address", "add", VIP6, "dev", "eth0", "nodad", "preferred_lft", "0")
+        assert [link.node.agent("route", one, **given).returncode for one in (action, "status")] == [0, 0]
+        assert f"src {VIP6} " in link.node.ip("route", "get", "2001:db8::1")
+        link.node.ip("address", "del", f"{VIP6}/128", "dev", "eth0")
+    assert [link.node.agent("route", "stop", **given).returncode for _ in range(2)] == [0, 0]
+    assert link.node.ip("-6", "route", "show", "default") == own

@@ -18,6 +18,7 @@ _REQUEST, _REPLY = 1, 2
 _NO_IPV4 = bytes(4)
 _ICMPV6 = 58
 _SOLICITATION, _ADVERTISEMENT = 135, 136
+_ROUTER = 0x80000000  # without it, hosts delete their default route through the address (RFC 4861, 7.2.5)
 _OVERRIDE = 0x20000000  # of an advertisement: replace the address that a neighbour has cached
 _TARGET_LINK_ADDRESS = b"\x02\x01"  # option type 2, one unit of 8 bytes
 _ALL_NODES = IPv6Address("ff02::1").packed
@@ -71,9 +72,10 @@ def build_ndp_probe(mac: bytes, address: IPv6Address) -> bytes:
     return _build_icmpv6_frame(group_mac, mac, bytes(16), group, body)
 
 
-def build_ndp_announcement(mac: bytes, address: IPv6Address) -> bytes:
+def build_ndp_announcement(mac: bytes, address: IPv6Address, *, is_router: bool = False) -> bytes:
     """Return the unsolicited neighbour advertisement that replaces what neighbours have cached (RFC 4861, 7.2.6)."""
-    body = struct.pack("!BBHI", _ADVERTISEMENT, 0, 0, _OVERRIDE) + address.packed + _TARGET_LINK_ADDRESS + mac
+    flags = _OVERRIDE | (_ROUTER if is_router else 0)
+    body = struct.pack("!BBHI", _ADVERTISEMENT, 0, 0, flags) + address.packed + _TARGET_LINK_ADDRESS + mac
     return _build_icmpv6_frame(b"\x33\x33\x00\x00\x00\x01", mac, address.packed, _ALL_NODES, body)
 
 

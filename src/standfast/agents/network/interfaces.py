@@ -85,6 +85,11 @@ class VirtualIpConfig(Struct, frozen=True, kw_only=True):
     interface: str | None
     monitors_link: bool
 
+    @property
+    def is_link_local(self) -> bool:
+        """Whether the same address on another interface is a different one (RFC 4007)."""
+        return self.address.version == 6 and self.address.is_link_local
+
 
 _NESTING_MAX = 8  # the kernel's limit for stacked interfaces
 _ROUTES = json.Decoder(tuple[Route, ...])
@@ -128,7 +133,10 @@ def find_vip_assignments(
         (interface, found)
         for interface, found in find_address_assignments(interfaces, wanted.address)
         if interface.name == wanted.interface
-        or not is_real_server_vip(found, interface.addresses, interface.flags)
+        or not (
+            (wanted.is_link_local and wanted.interface)
+            or is_real_server_vip(found, interface.addresses, interface.flags)
+        )
     )
 
 
@@ -167,15 +175,22 @@ def choose_interface(interfaces: tuple[Interface, ...], wanted: VirtualIpConfig)
     """Return the interface that takes the address, and its prefix: as written, or that of the subnet.
 
     The interface needs an address in the same subnet, unless both the interface and the prefix are configured.
-    Raises OperationError with the reason forevery candidate that is unusable.
+    Raises OperationError with the reason for every candidate that is unusable.
     """
     allowed = [one for one in interfaces if "SLAVE" not in one.flags and wanted.interface in {None, one.name}]
-    candidates = (
+    candidates = tuple(
         (interface, static.prefix)
         for interface in allowed
         for static in interface.addresses
         if static.shares_subnet_with(wanted.address)
     )
+    links = sorted({interface.name for interface, _ in candidates if not interface.master})
+    if wanted.is_link_local and len(links) > 1:
+        raise OperationError(
+            Exit.GENERIC,
+            f"the link-local address {wanted.address} matches several interfaces: {', '.join(links)}; "
+            "set prefer_interface with: standfast resource set",
+        )
     reasons: list[str] = []
     for interface, prefix in candidates:
         if not (reason := _explain_unusable_interface(interface, prefix, wanted)):

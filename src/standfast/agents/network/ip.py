@@ -29,6 +29,7 @@ from standfast.agents.network.interfaces import (
 from standfast.agents.network.iproute import add_address, remove_address
 from standfast.agents.network.kernel_interfaces import interfaces
 from standfast.agents.network.neighbours import REPEAT_GAPS_MS, link_of
+from standfast.conf.syntax.values import parse_zone
 from standfast.linux.icmp_echo import answers_echo
 from standfast.linux.waiting import pause, wait_until
 from standfast.this_machine.own_configuration import (
@@ -248,7 +249,9 @@ def _read_virtual_ip_config(env: Mapping[str, str]) -> VirtualIpConfig:
     return VirtualIpConfig(
         address=address,
         prefix=prefix,
-        interface=contract.parameter(env, "prefer_interface") or None,
+        interface=parse_zone(contract.parameter(env, "address"))
+        or contract.parameter(env, "prefer_interface")
+        or None,
         monitors_link=not contract.is_false_value(contract.parameter(env, "monitor_link")),
     )
 

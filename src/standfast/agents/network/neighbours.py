@@ -70,7 +70,7 @@ class Link:
         else:
             self._probe, self._announcements = (
                 arp_packets.build_ndp_probe(mac, address),
-                (arp_packets.build_ndp_announcement(mac, address),),
+                (arp_packets.build_ndp_announcement(mac, address, is_router=_forwards_ipv6(interface)),),
             )
             self._recognise = partial(arp_packets.find_ndp_conflict, mac=mac, address=address)
 
@@ -149,6 +149,14 @@ def link_of(interface: Interface, address: Address) -> Iterator[Link]:
             Exit.GENERIC,
             f'cannot probe or announce {address} on "{interface.name}": {error.strerror}',
         ) from None
+
+
+def _forwards_ipv6(interface: Interface) -> bool:
+    """Return whether the kernel calls itself a router in its own advertisements on an interface."""
+    try:
+        return Path("/proc/sys/net/ipv6/conf", interface.name, "forwarding").read_text().strip() != "0"
+    except OSError:
+        return False
 
 
 def _receive_frames(link: socket.socket, deadline_s: float) -> Iterator[bytes]:

@@ -1,15 +1,18 @@
 """The route resource: one route that exists only where its service runs, such as the source address of what it sends.
 
+The node's own route to the same destination stays in the table, behind this one.
+
 Source: ip-route(8).
 """
 
+import re
 from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import TextIO
 
 from standfast.agents import contract
-from standfast.agents.programs import run_checked
+from standfast.agents.programs import run_checked, run_program
 from standfast.this_machine.own_configuration import build_route_arguments, locate_route_marker, set_marker
 from standfast.wire.paths import PREFIX_VARIABLE
 
@@ -51,13 +54,54 @@ def _has_route(env: Mapping[str, str]) -> bool:
         raise
 
 
+def _apply_recorded_metric(env: Mapping[str, str]) -> Mapping[str, str]:
+    """Return the environment with the metric that the start has chosen, or `env` itself if none is recorded."""
+    with suppress(OSError, ValueError):
+        return {**env, "OCF_RESKEY_metric": str(int(_locate_marker(env).read_text()))}
+    return env
+
+
+def _choose_ipv6_metric(env: Mapping[str, str]) -> int:
+    """Return the configured metric, or the next lower unused one. IPv6 would use routes of one metric in turn."""
+    destination_and_table = build_route_arguments(contract.parameters(env))[1][:3]
+    listing = run_program(("ip", "-6", "route", "show", "exact", *destination_and_table), package=PACKAGE)
+    used = set(map(int, re.findall(r" metric (\d+)", listing.stdout)))
+    for metric in range(contract.read_integer_parameter(env, "metric") or 1, 0, -1):
+        if metric not in used:
+            return metric
+    raise contract.OperationError(
+        contract.Exit.GENERIC,
+        f"another route to {destination_and_table[0]} has the metric 1; give that route a higher metric",
+    )
+
+
+def _remove_recorded_ipv6_route(env: Mapping[str, str]) -> bool:
+    """Remove the route that the start has added, and return whether it existed.
+
+    The source is ignored, because an IPv6 route outlives its source address.
+    """
+    recorded = _apply_recorded_metric(env)
+    without_source = {**recorded, "OCF_RESKEY_source": ""}
+    without_source["OCF_RESKEY_destination"] = build_route_arguments(contract.parameters(env))[1][0]
+    if recorded is env or not _has_route(without_source):
+        return False
+    _run_ip_route(without_source, "del")
+    return True
+
+
 def _start(env: Mapping[str, str], out: TextIO) -> None:
-    if not _has_route(env):
-        # IPv4 keeps the node's own route behind this one; IPv6 would use both in turn.
-        how = "prepend" if build_route_arguments(contract.parameters(env))[0] == "-4" else "replace"
-        _run_ip_route(env, how)
+    if _has_route(_apply_recorded_metric(env)):
+        return
+    if build_route_arguments(contract.parameters(env))[0] == "-4":
+        _run_ip_route(env, "prepend")
         set_marker(_locate_marker(env))
-        contract.log_line(out, f"{_describe_route(env)} added")
+    else:
+        _remove_recorded_ipv6_route(env)
+        metric = str(_choose_ipv6_metric(env))
+        with suppress(OSError):
+            contract.write_file_atomically(_locate_marker(env), metric.encode())
+        _run_ip_route({**env, "OCF_RESKEY_metric": metric}, "add")
+    contract.log_line(out, f"{_describe_route(env)} added")
 
 
 def _recover(env: Mapping[str, str], out: TextIO) -> None:
@@ -69,7 +113,9 @@ def _recover(env: Mapping[str, str], out: TextIO) -> None:
 
 def _stop(env: Mapping[str, str], out: TextIO) -> None:
     marker = _locate_marker(env)
-    if _has_route(env):
+    if _remove_recorded_ipv6_route(env):
+        contract.report_removed_by_stop(env, out, f"{_describe_route(env)} removed")
+    elif _has_route(_apply_recorded_metric(env)):
         if contract.is_precautionary_stop(env) and not marker.exists():
             contract.fail_precautionary_stop(f"the {_describe_route(env)} was not added by the cluster")
         _run_ip_route(env, "del")
@@ -79,7 +125,7 @@ def _stop(env: Mapping[str, str], out: TextIO) -> None:
 
 
 def _status(env: Mapping[str, str], _out: TextIO) -> None:
-    if not _has_route(env):
+    if not _has_route(_apply_recorded_metric(env)):
         raise contract.OperationError(contract.Exit.NOT_RUNNING, f"there is no {_describe_route(env)}")
 
 

@@ -14,7 +14,7 @@ REMEDIES = {
     "I11": "Use 1 for a new cluster, or the last version plus 1.",
     "I12": "Remove the nested `cluster` element.",
     "I13": "Add `clusternodes`, with one `clusternode` for each node.",
-    "I14": "Add the nodes: `standfast node add --file FILE`.",
+    "I14": "Define 1 to 128 nodes. To add one: `standfast node add --file FILE`.",
     "I16": "Set `name` to the node's host name.",
     "I17": "Add a unique `nodeid` to the `<clusternode>`.",
     "I18": "Use an integer of 1 or more.",

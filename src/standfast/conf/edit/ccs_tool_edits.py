@@ -8,7 +8,6 @@ from standfast.conf.edit import splice
 from standfast.conf.edit.element_paths import find_named_child
 from standfast.conf.edit.fence_edits import define_fence_device
 from standfast.conf.edit.node_edits import (
-    NODES_MAX,
     append_node,
     check_new_cluster_name,
     check_node_is_new,
@@ -22,6 +21,7 @@ from standfast.conf.edit.versions import check_editable
 from standfast.conf.model import Arguments
 from standfast.conf.nodes import (
     NODEID_MAX,
+    NODES_MAX,
     is_multicast,
 )
 from standfast.conf.syntax.document import BLANKS, Comment, Document, Element

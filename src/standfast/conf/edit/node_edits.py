@@ -21,8 +21,6 @@ from standfast.conf.syntax.parse import parse
 from standfast.conf.syntax.values import read_flag, read_integer
 from standfast.conf.syntax.write import render_canonical_xml
 
-NODES_MAX = 128  # of a new cluster
-
 PAIR: Arguments = (("expected_votes", "1"), ("two_node", "1"))
 """The <cman> attributes of two-node mode."""
 

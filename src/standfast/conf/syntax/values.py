@@ -47,3 +47,8 @@ def parse_duration_s(text: str) -> int | None:
     if not _TIME.fullmatch(word):
         return None
     return int(word) if word.isdigit() else int(word[:-1]) * _UNITS_S[word[-1].lower()]
+
+
+def parse_zone(address: str) -> str:
+    """Return the interface of a link-local address such as `fe80::1%eth0/64`, or "" if it names none."""
+    return address.partition("%")[2].partition("/")[0].strip(BLANKS)

@@ -338,3 +338,10 @@ def test_findings_never_quote_a_password() -> None:
     text = service("", 'name="s" recovery="b0gus"') + ""
     text = text.replace('agent="fence_lab"', 'agent="fence_lab" passwd="b0gus"')
     assert lines(text) == ['f:9:19: warning: service/@recovery: unknown value "****" ignored; ' + POLICIES]
+
+
+@pytest.mark.parametrize("count", [128, 129])
+def test_more_nodes_than_the_limit_cause_a_warning(count: int) -> None:
+    nodes = "".join(f'<clusternode name="n{n}" nodeid="{n + 1}"/>' for n in range(count))
+    found = lines(cluster(nodes=f"<clusternodes>{nodes}</clusternodes>"))
+    assert any("nodes exceed the limit of 128" in line for line in found) is (count > 128)

@@ -182,3 +182,9 @@ def test_every_attribute_of_the_vm_agent_is_known_outside_a_service() -> None:
     text = f'<cluster name="c" config_version="1"><clusternodes/><rm><vm {given}/></rm></cluster>'
     findings = load("f", text.encode()).findings
     assert [finding.text for finding in findings if "unknown attribute" in finding.text] == []
+
+
+@pytest.mark.parametrize(("second", "count"), [("fe80::1%eth2/64", 0), ("FE80::01%eth1", 1)])
+def test_link_local_address_is_a_duplicate_only_on_the_same_interface(second: str, count: int) -> None:
+    text = '<service name="a"><ip address="fe80::1%eth1/64"/></service>'
+    assert len(lines(rm(f'{text}<service name="b"><ip address="{second}"/></service>'))) == count

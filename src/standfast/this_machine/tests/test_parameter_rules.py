@@ -68,7 +68,7 @@ def test_check_refuses_a_value_that_a_stored_configuration_may_keep(resource: st
 
 @pytest.mark.parametrize(
     "address",
-    ["", "10.1.4", "10.1.4.150/33", "vapp1", "0.0.0.0", "224.0.0.1", "::1", "fe80::1%eth0/64", "0:0::1/128"],
+    ["", "10.1.4", "10.1.4.150/33", "vapp1", "0.0.0.0", "224.0.0.1", "::1", "fd00::1%eth0/64", "0:0::1/128"],
 )
 def test_unusable_virtual_ip_is_reported_once(address: str) -> None:
     assert [one.name for one in find_invalid_values("ip", {"address": address})] == ["address"]

@@ -9,7 +9,8 @@ from starlette.responses import Response
 from standfast.conf.checks.findings import Finding, Level, render_finding
 from standfast.conf.checks.validate import ROOT_NAME, validate
 from standfast.conf.edit.masks import mask_secrets
-from standfast.conf.edit.node_edits import NODES_MAX, render_initial_conf
+from standfast.conf.edit.node_edits import render_initial_conf
+from standfast.conf.nodes import NODES_MAX
 from standfast.conf.syntax.document import Document
 from standfast.conf.syntax.parse import parse_or_report
 from standfast.console.config.configurations import renumber_text
