@@ -1,8 +1,18 @@
-"""The common interface of the built-in resource agents: exit codes, parameters, errors and the entry point."""
+"""The common interface of the built-in resource agents: exit codes, parameters, errors and the entry point.
+
+Every agent keeps this contract, which tests/contract/agents/conformance checks:
+- Started means that the deepest monitor has passed once. `perform_operation` runs a deep monitor after the start, and
+  repeats it while it raises NotReadyError.
+- A probe gets the monitor's configured timeout: see `get_probe_timeout_s`.
+- Stopped means that no process or mount remains: see `program_stop`. A stop needs neither a failed disk nor a stopped
+  daemon, so whatever it can do without goes through `try_briefly`.
+"""
 
 import contextlib
+import io
 import os
 import sys
+import threading
 import time
 from collections.abc import Callable, Mapping
 from enum import IntEnum
@@ -20,6 +30,7 @@ from standfast.wire.agent_calls import (
     PRECAUTION_VARIABLE,
     SHORT,
     SHORTAGES,
+    START_DEPTH_VARIABLE,
     TARGET_VARIABLE,
     WARNING,
 )
@@ -28,7 +39,10 @@ from standfast.wire.paths import PREFIX_VARIABLE, paths_under, quote_file_name
 PROGRAM_PATH = "/sbin:/usr/sbin:/bin:/usr/bin"  # used if the environment has no PATH
 MANUAL_RUN_S_MAX = 600.0  # longest run of an agent that the daemon did not start
 SPARE_S_MAX = 10.0  # reserved from the timeout to stop the program and report the cause
+PROBE_S_MIN = 5.0  # the least time that a probe waits for an answer
 
+_READY_PAUSE_S = 0.25  # between the monitors of a resource that is still starting
+_KILL_DELAY_S = 2.0  # how long after its deadline the daemon may kill an agent
 _KEY = "OCF_RESKEY_"
 _Result = TypeVar("_Result")
 
@@ -57,6 +71,13 @@ class OperationError(Exception):
     def __init__(self, status: Exit, text: str) -> None:
         super().__init__(text)
         self.status = status
+
+
+class NotReadyError(OperationError):
+    """A monitor has found the resource running, but not serving. A start waits for that to end."""
+
+    def __init__(self, text: str) -> None:
+        super().__init__(Exit.GENERIC, text)
 
 
 Operation = Callable[[Mapping[str, str], TextIO], None]
@@ -111,10 +132,39 @@ def perform_operation(
     try:
         if (checked := _drop_invalid_parameters(agent, operation, env, out)) is not None:
             chosen(checked, out)
+            if operation == "start":
+                _await_deep_monitor(agent, operations["status"], checked)
     except OperationError as error:
         log_line(out, f"{get_instance_name(env)}: {error}")
         return Exit.SHORT if _is_resource_shortage(error) else error.status
     return Exit.SUCCESS
+
+
+def _await_deep_monitor(agent: str, monitor: Operation, env: Mapping[str, str]) -> None:
+    """Run the deepest enabled monitor of a resource that has just started. Raises OperationError unless it passes.
+
+    Only NotReadyError is waited out, because any other failure should lead to a failover at once. A monitor of depth 0
+    is not run: it checks what the start itself has established. Neither is that of a promotable resource, whose result
+    depends on a role that is assigned later.
+    """
+    metadata = BUILTIN_AGENTS[agent]
+    declared = max((action.depth for action in metadata.actions if action.name == "status"), default=0)
+    depth = min(declared, int(env.get(START_DEPTH_VARIABLE) or declared))
+    if depth == 0 or metadata.is_promotable:
+        return
+    limit_s = time_left_s(env)
+    # The earlier deadline leaves time to report a probe that hangs.
+    deadline = time.monotonic() + limit_s - _KILL_DELAY_S
+    deep = {**env, "OCF_CHECK_LEVEL": str(depth), DEADLINE_VARIABLE: str(deadline)}
+    try:
+        retry(
+            lambda: monitor(deep, io.StringIO()),  # the periodic monitors report their own warnings
+            lambda error: isinstance(error, NotReadyError),
+            limit_s,
+            _READY_PAUSE_S,
+        )
+    except NotReadyError as error:
+        raise OperationError(Exit.GENERIC, f"not ready within its start.timeout: {error}") from error
 
 
 def _drop_invalid_parameters(
@@ -254,6 +304,26 @@ def time_left_s(env: Mapping[str, str]) -> float:
     text = env.get(DEADLINE_VARIABLE, "")
     left_s = max(0.0, float(text) - time.monotonic()) if text else MANUAL_RUN_S_MAX
     return left_s - min(SPARE_S_MAX, left_s / 10)
+
+
+def get_probe_timeout_s(env: Mapping[str, str]) -> float:
+    """Return how long a monitor waits for an answer: until the daemon times the monitor out, and so repeats it once."""
+    text = env.get(DEADLINE_VARIABLE, "")
+    return max(PROBE_S_MIN, float(text) + _KILL_DELAY_S - time.monotonic()) if text else MANUAL_RUN_S_MAX
+
+
+def try_briefly(call: Callable[[], _Result], limit_s: float) -> _Result | None:
+    """Return the result of a call that may hang on a failed disk, or None if it fails or exceeds `limit_s`."""
+    results: list[_Result] = []
+
+    def store_result() -> None:
+        with contextlib.suppress(OSError, OperationError):
+            results.append(call())
+
+    thread = threading.Thread(target=store_result, daemon=True)
+    thread.start()
+    thread.join(limit_s)
+    return results[0] if results else None
 
 
 def retry_generic_errors(call: Callable[[], _Result], limit_s: float, pause_s: float) -> _Result:

@@ -9,6 +9,7 @@ from standfast.resources.agent import Action
 from standfast.resources.builtin import BUILTIN_AGENTS
 from standfast.resources.ocf_agents import PREFIX, strip_provider
 from standfast.resources.resource import ResourceKey, ResourceNode, iter_subtree
+from standfast.wire.agent_calls import START_DEPTH_VARIABLE
 
 AGENT_DIRECTORY = "/usr/share/cluster"
 # The target of the package's symlinks in AGENT_DIRECTORY, which distinguishes them from third-party agents.
@@ -124,7 +125,15 @@ def build_agent_environment(
         *((f"OCF_RESKEY_{name}", value) for name, value in node.parameters),
         ("OCF_RESKEY_RGMANAGER_meta_refcnt", str(refcount)),
         ("OCF_RESKEY_RGMANAGER_meta_timeout", str(advised_s)),
+        *(_limit_start_depth(node) if is_builtin and operation is AgentOperation.START else ()),
     )
+
+
+def _limit_start_depth(node: ResourceNode) -> Arguments:
+    """Return the variable that keeps a start from waiting for a disabled monitor, if the resource has one."""
+    checks = [action for action in node.actions if action.name == AgentOperation.STATUS]
+    enabled = [action.depth for action in checks if action.interval_s]
+    return () if len(enabled) == len(checks) else ((START_DEPTH_VARIABLE, str(max(enabled, default=0))),)
 
 
 def count_other_instances(

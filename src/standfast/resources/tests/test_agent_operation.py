@@ -187,3 +187,12 @@ def test_inline_resource_has_no_other_instances() -> None:
 
 def test_place_of_the_sample_enforces_timeouts() -> None:
     assert _resource("fs").place == SpecialAttributes(enforce_timeouts=True)
+
+
+@pytest.mark.parametrize(("disabled", "expected"), [("20", "10"), ("*", "0")])
+def test_start_does_not_wait_for_a_disabled_monitor(disabled: str, expected: str) -> None:
+    (fs,) = tree_of(
+        '<service name="S"><fs name="data" device="/dev/d" mountpoint="/d">'
+        f'<action name="status" depth="{disabled}" interval="0"/></fs></service>'
+    ).children
+    assert ("STANDFAST_START_DEPTH", expected) in build_agent_environment(fs, START, is_builtin=True)
