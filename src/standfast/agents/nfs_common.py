@@ -14,6 +14,7 @@ from standfast.agents.programs import run_program
 from standfast.linux.process_table import list_other_pids, read_proc_file
 
 PACKAGE = "nfs-kernel-server"
+STATE = "/var/lib/nfs"  # of the kernel's server
 PORT = 2049
 ANSWER_S_MAX = 3.0
 
@@ -61,16 +62,16 @@ def is_mountd_running() -> bool:
     return False
 
 
-def is_nfs_responding(host: str = "127.0.0.1") -> bool:
+def is_nfs_responding(host: str = "127.0.0.1", *, limit_s: float = ANSWER_S_MAX) -> bool:
     """Return whether an NFS server answers a NULL call of version 4 or 3."""
-    return any(_answers_null_call(host, version) for version in (4, 3))
+    return any(_answers_null_call(host, version, limit_s) for version in (4, 3))
 
 
-def _answers_null_call(host: str, version: int) -> bool:
+def _answers_null_call(host: str, version: int, limit_s: float) -> bool:
     # procedure 0, and no credentials
     body = struct.pack("!10I", _CALL_ID, _CALL, _RPC_VERSION, _NFS_PROGRAM, version, 0, 0, 0, 0, 0)
     try:
-        with socket.create_connection((host, PORT), ANSWER_S_MAX) as connection:
+        with socket.create_connection((host, PORT), limit_s) as connection:
             connection.sendall(struct.pack("!I", _LAST_FRAGMENT | len(body)) + body)
             answer = connection.recv(64)
     except OSError:

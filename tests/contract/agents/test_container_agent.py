@@ -136,3 +136,10 @@ def test_image_that_is_missing_is_named(bench: Bench) -> None:
     assert status == 1
     assert text.startswith('podman:web: image "other:1" is not on this node and cannot be pulled: ')
     assert text.endswith("; run on every node: podman pull other:1\n")
+
+
+def test_name_that_only_the_storage_has_is_freed(bench: Bench) -> None:
+    script = f"""cd "$(podman info --format '{{{{.Store.GraphRoot}}}}')"; podman create --name web {IMAGE} true
+        rm -f libpod/bolt_state.db db.sql; ! podman container exists web"""
+    subprocess.run(bench.command("sh", "-ec", script), check=True, timeout=60)
+    assert bench.agent("podman", "start", **web(bench)) == (0, "container web is running\n")

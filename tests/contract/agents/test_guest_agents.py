@@ -11,9 +11,13 @@ from tests.contract.agents.fork_server import ForkServer
 from tests.contract.agents.standing import Bench
 from tests.support.waiting import eventually
 
+from standfast.linux.process_table import read_start_time
 from standfast.wire.agent_calls import TARGET_VARIABLE, RunAgent
 from standfast.wire.paths import paths_under
 
+NO_DAEMON = (
+    "Cannot connect to the Docker daemon at unix:///var/run/docker.sock. Is the docker daemon running?"
+)
 LVS = {"address": "10.1.4.150", "port": "80"}
 VIRTUAL = "-t10.1.4.150:80"
 
@@ -57,10 +61,24 @@ def test_container_that_does_not_start_keeps_its_passwords(bench: Bench) -> None
     assert text == 'docker:web: "docker run ... nap" failed: no such network\n'
 
 
-def test_container_has_not_stopped_because_its_daemon_is_away(bench: Bench) -> None:
-    bench.given_s = 4
-    text = "dial unix /var/run/docker.sock: connect: no such file or directory"
+def break_docker(bench: Bench, text: str = NO_DAEMON) -> None:
+    bench.given_s = 3
     (bench.programs / "docker").write_text(f"#!/bin/sh\necho '{text}' >&2; exit 1\n")
+
+
+@pytest.mark.parametrize(("number", "status"), [(signal.SIGKILL, 7), (0, 0)], ids=["ended", "live-restore"])
+def test_container_is_stopped_without_its_daemon(bench: Bench, number: int, status: int) -> None:
+    bench.agent("docker", "start", name="web", image="nap", run_opts="--publish 80:80")
+    pid = int(str(bench.state["web"]))
+    break_docker(bench)
+    os.kill(pid, number)
+    assert eventually(lambda: bench.agent("docker", "status", name="web")[0] == status)
+    assert [bench.agent("docker", "stop", name="web")[0] for _ in range(2)] == [0, 0]
+    assert read_start_time(pid) is None
+
+
+def test_unrecorded_container_has_not_stopped_if_its_daemon_only_fails(bench: Bench) -> None:
+    break_docker(bench, "Error response from daemon: context deadline exceeded")
     assert bench.agent("docker", "stop", name="web")[0] == 1
 
 

@@ -251,3 +251,16 @@ def test_lock_type_query_survives_a_broken_group(tmp_path: Path, monkeypatch: py
     monkeypatch.setenv("PATH", str(tmp_path))
     monkeypatch.setattr(shared_volumes, "FULL_PATH", str(tmp_path))
     assert list(filter(shared_volumes.is_shared_group, ("san", "plain", "broken"))) == ["san"]
+
+
+@pytest.mark.parametrize("is_snapshot", [True, False])
+def test_name_that_two_volume_groups_have_is_refused(tmp_path: Path, site: Site, is_snapshot: bool) -> None:
+    with disk(tmp_path, "copy", "ext4") as copy:
+        if is_snapshot:
+            run("dd", f"if={tmp_path}/volume.img", f"of={copy}", "bs=1M", "count=1", "conv=fsync")
+        else:
+            run("vgcreate", "--yes", "--devices", copy, site.group, copy)
+        status, text = site.lvm("start")
+        assert (status != 0, site.lvm("stop")[0] in {0, 5}) == (True, True), text
+        run("wipefs", "--all", "--force", copy)
+    assert site.tags == ""

@@ -248,3 +248,16 @@ def test_folder_is_exported_to_a_client_and_again_when_that_is_lost(bench: Bench
     assert bench.agent("nfsclient", "stop", **given) == (0, "")
     assert bench.agent("nfsclient", "stop", **given) == (0, "")
     assert bench.agent("nfsclient", "status", **given)[0] == 7
+
+
+def test_export_stops_with_its_server_if_the_disk_of_the_export_table_has_failed(bench: Bench) -> None:
+    given = {"target": "*", "path": str(bench.folder)}
+    try:
+        assert bench.agent("nfsserver", "start", **given)[0] == 0
+        (bench.programs / "exportfs").write_text("#!/bin/sh\nexit 1\n")
+        assert bench.agent("nfsclient", "stop", **given)[0] == 1
+        subprocess.run(bench.command("mount", "-o", "remount,bind,ro", "/var/lib/nfs"), check=True)
+        assert bench.agent("nfsclient", "stop", **given)[0] == 0
+        assert bench.agent("nfsexport", "status", **given)[0] == 1
+    finally:
+        assert bench.agent("nfsserver", "stop", **given)[0] == 0

@@ -8,6 +8,7 @@ import re
 import shlex
 import signal
 from collections.abc import Mapping
+from contextlib import suppress
 from typing import TextIO
 
 from msgspec import Struct
@@ -15,24 +16,37 @@ from msgspec import Struct
 from standfast.agents.contract import (
     Exit,
     Main,
+    NotReadyError,
     OperationError,
     build_agent_entry_point,
     get_check_depth,
+    get_probe_timeout_s,
+    locate_process_record,
     log_line,
     parameter,
-    retry_generic_errors,
     time_left_s,
+    warn,
 )
 from standfast.agents.program_stop import ProcessStopper
 from standfast.agents.programs import REPORT_BYTES_MAX, run_checked, run_program, summarize_failure
-from standfast.agents.servers.server_process import find_main_pid, record_main_process, stop_server
+from standfast.agents.servers.server_process import (
+    find_main_pid,
+    has_main_process_ended,
+    record_main_process,
+    stop_server,
+)
 from standfast.decoding import UnreadableError, from_json
-from standfast.linux.process_table import ProcessToStop, read_start_time
+from standfast.linux.process_table import ProcessToStop, list_other_pids, read_proc_file, read_start_time
+from standfast.linux.waiting import retry
 from standfast.this_machine.process_settings import parse_signal
 
 ANSWER_S_MAX = 20.0  # how long a stop retries a failing inspect command
 COMMAND_DEPTH = 10  # from this depth on, a status check also runs monitor_cmd inside
 _PAUSE_S = 0.5
+_NO_DAEMON = re.compile(
+    "Cannot connect to the Docker daemon at unix:|dial unix .*(no such file|connection refused)"
+)
+_NAME_IN_USE = "is already in use"
 # Passed last, to take precedence: only the cluster restarts a container, and its logs survive an exit.
 _OURS = ("--detach", "--restart=no", "--rm=false", "--name")
 
@@ -86,6 +100,32 @@ def _stop_init_process(
         ending.signal_and_wait(find_init)
 
 
+def _is_known_to_be_gone(env: Mapping[str, str], failure: Exception) -> bool:
+    """Return whether the container is not running, although a query of its engine has ended with `failure`."""
+    if locate_process_record(env).exists():
+        return has_main_process_ended(env)
+    return bool(_NO_DAEMON.search(str(failure))) and not _is_any_docker_container_running()
+
+
+def _is_any_docker_container_running() -> bool:
+    """Return whether a container has outlived the Docker daemon, as with live-restore. Each has a containerd shim."""
+    for pid in list_other_pids():
+        with suppress(OSError):
+            if b"\0-namespace\0moby" in read_proc_file(pid, "cmdline"):
+                return True
+    return False
+
+
+def _run_monitor_command(env: Mapping[str, str], program: str, package: str) -> None:
+    if check := shlex.split(parameter(env, "monitor_cmd")):
+        prefix = (program, "exec", parameter(env, "name"))
+        shown = " ".join((*prefix, check[0], "..."))
+        try:
+            run_checked((*prefix, *check), package=package, limit_s=get_probe_timeout_s(env), shown=shown)
+        except OperationError as failure:
+            raise NotReadyError(str(failure)) from failure
+
+
 def build_container_agent(program: str, package: str) -> Main:
     """Return the agent whose containers `program` runs."""
 
@@ -115,6 +155,10 @@ def build_container_agent(program: str, package: str) -> Main:
         shown = f"{program} run ... {image}"  # run_opts may set a password
         # The image may have to be fetched.
         ended = run_program(made, package=package, limit_s=time_left_s(env), shown=shown)
+        if ended.returncode != 0 and program == "podman" and _NAME_IN_USE in ended.stderr:
+            # After a crash, Podman's storage may have a container that its database lacks.
+            run_program((program, "rm", "--force", "--storage", name), package=package, limit_s=60)
+            ended = run_program(made, package=package, limit_s=time_left_s(env), shown=shown)
         if ended.returncode == 0:
             return
         reason = summarize_failure(ended).rpartition("Error: ")[2]
@@ -128,14 +172,34 @@ def build_container_agent(program: str, package: str) -> Main:
 
     def remove(env: Mapping[str, str], out: TextIO, name: str) -> None:
         wait_s = int(text) if (text := parameter(env, "shutdown_wait")) else math.inf
-        found = retry_generic_errors(lambda: inspect(name), min(ANSWER_S_MAX, time_left_s(env) / 2), _PAUSE_S)
+        found = None
+        try:
+            found = retry(
+                lambda: inspect(name),
+                lambda error: (
+                    isinstance(error, OperationError)
+                    and error.status is Exit.GENERIC
+                    and not _is_known_to_be_gone(env, error)
+                ),
+                min(ANSWER_S_MAX, time_left_s(env) / 2),
+                _PAUSE_S,
+            )
+        except OperationError as failure:
+            if find_main_pid(env) is None and not _is_known_to_be_gone(env, failure):
+                raise
+            log_line(out, f"stopping container {name} without its engine: {failure}")
         if found is not None:
             if found.state.status == "paused":  # a paused container cannot handle signals
                 run_program((program, "unpause", name), package=package)
             _stop_init_process(env, out, found, name, wait_s)
-            if found.state.running:  # Podman 4.3 cannot remove it otherwise; see is_running
-                run_program((program, "stop", "-t", "0", name), package=package, limit_s=60)
-            run_checked((program, "rm", "--force", name), package=package, limit_s=60)
+            try:
+                if found.state.running:  # Podman 4.3 cannot remove it otherwise; see is_running
+                    run_program((program, "stop", "-t", "0", name), package=package, limit_s=60)
+                run_checked((program, "rm", "--force", name), package=package, limit_s=60)
+            except OperationError as failure:
+                if not has_main_process_ended(env):  # one that was started manually may have a restart policy
+                    raise
+                warn(out, f"container {name} has stopped, but was not removed: {failure}")
         # The engine can lose track of a running container, for example after a storage change.
         stop_server(env, out, wait_s=wait_s)
 
@@ -163,6 +227,10 @@ def build_container_agent(program: str, package: str) -> Main:
         try:
             state = read_state(name)
         except OperationError as failure:  # such as while Docker is upgraded: its containers may run on
+            if _is_known_to_be_gone(env, failure):
+                raise OperationError(
+                    Exit.NOT_RUNNING, f"container {name} is not running; {failure}"
+                ) from None
             if find_main_pid(env) is None:
                 raise
             log_line(out, f"{failure}; the main process of {name} is still running")
@@ -171,12 +239,7 @@ def build_container_agent(program: str, package: str) -> Main:
             ending = "" if state is None else state.exit_description
             raise OperationError(Exit.NOT_RUNNING, f"container {name} is not running{ending}")
         record_main_process(env, state.pid)
-        check = shlex.split(parameter(env, "monitor_cmd"))
-        if check and get_check_depth(env) >= COMMAND_DEPTH:
-            run_checked(
-                (program, "exec", name, *check),
-                package=package,
-                shown=f"{program} exec {name} {check[0]} ...",
-            )
+        if get_check_depth(env) >= COMMAND_DEPTH:
+            _run_monitor_command(env, program, package)
 
     return build_agent_entry_point(program, start, stop, status)

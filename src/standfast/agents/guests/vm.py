@@ -11,10 +11,12 @@ from typing import TextIO
 
 from standfast.agents.contract import (
     Exit,
+    NotReadyError,
     OperationError,
     build_operations,
     get_check_depth,
     get_operation_timeout_s,
+    get_probe_timeout_s,
     is_parameter_true,
     log_line,
     parameter,
@@ -68,12 +70,6 @@ def _start(env: Mapping[str, str], out: TextIO) -> None:
     if _await_stable_state(env, time_left_s(env)).state not in RUNNING:
         _boot_guest(env)
     record_main_process(env, find_qemu_pid(name) or 0)
-    program = parameter(env, "status_program")
-    limit_s = min(_get_timeout_s(env), time_left_s(env))
-    if program and not wait_until(lambda: _run_status_program(program), limit_s, _POLL_S):
-        raise OperationError(
-            Exit.GENERIC, f"the guest is running, but {program} did not succeed within {limit_s:.0f} s"
-        )
     log_line(out, f"guest {name} is running")
 
 
@@ -110,9 +106,9 @@ def _boot_guest(env: Mapping[str, str]) -> None:
         run_checked(build_virsh_command(env, "start", "--force-boot", name), package=PACKAGE, limit_s=limit_s)
 
 
-def _run_status_program(program: str) -> bool:
+def _run_status_program(env: Mapping[str, str], program: str) -> bool:
     words = shlex.split(program)
-    return run_program(words, package="").returncode == 0
+    return run_program(words, package="", limit_s=get_probe_timeout_s(env)).returncode == 0
 
 
 def _get_timeout_s(env: Mapping[str, str]) -> float:
@@ -189,8 +185,8 @@ def _status(env: Mapping[str, str], out: TextIO) -> None:
         log_line(out, f"{seen.libvirt_error}; the guest is running")
     record_main_process(env, find_qemu_pid(name) or 0)
     program = parameter(env, "status_program")
-    if program and get_check_depth(env) >= PROGRAM_DEPTH and not _run_status_program(program):
-        raise OperationError(Exit.GENERIC, f"the guest is running, but {program} failed")
+    if program and get_check_depth(env) >= PROGRAM_DEPTH and not _run_status_program(env, program):
+        raise NotReadyError(f"the guest is running, but {program} failed")
 
 
 def _migrate(env: Mapping[str, str], out: TextIO) -> int:

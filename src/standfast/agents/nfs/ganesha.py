@@ -14,7 +14,14 @@ from typing import TextIO
 
 from msgspec import Struct, json, structs
 
-from standfast.agents.contract import Exit, OperationError, get_instance_name, log_line
+from standfast.agents.contract import (
+    Exit,
+    OperationError,
+    get_instance_name,
+    get_probe_timeout_s,
+    log_line,
+    try_briefly,
+)
 from standfast.agents.nfs import ganesha_bus
 from standfast.agents.nfs.ganesha_conf import ExportGrant, render_config
 from standfast.agents.nfs.ganesha_signal import reload_exports
@@ -32,6 +39,7 @@ from standfast.wire.paths import PREFIX_VARIABLE
 PROGRAM = "ganesha.nfsd"
 PACKAGES = "nfs-ganesha nfs-ganesha-vfs"
 START_S = 60.0
+DISK_S_MAX = 5.0  # how long a stop waits for the server's state directory
 
 _MODULES = ("lib*/ganesha/libfsalvfs.so", "lib/*/ganesha/libfsalvfs.so")  # which is in a package of its own
 
@@ -71,7 +79,7 @@ def stop(env: Mapping[str, str], out: TextIO) -> None:
 def status(env: Mapping[str, str], out: TextIO) -> None:
     """Raise OperationError if the server does not run, or does not answer."""
     server_process.check_main_process_running(env, PROGRAM)
-    if not is_nfs_responding():
+    if not is_nfs_responding(limit_s=get_probe_timeout_s(env)):
         raise OperationError(
             Exit.GENERIC, f"{PROGRAM} is running but not responding; its output is in {output_path(env)}"
         )
@@ -134,7 +142,9 @@ def revoke_export(env: Mapping[str, str], out: TextIO, path: str) -> None:
         left = tuple(grant for grant in there.grants if not _is_own_export_grant(env, path, grant))
         number = next((grant.number for grant in there.grants if grant.path == path), None)
         if number is None:
-            number = assign_export_id(Path(there.folder), path)
+            number = try_briefly(lambda: assign_export_id(Path(there.folder), path), DISK_S_MAX)
+        if number is None:  # the disk has failed, and no grant is left for this path
+            return
         refusal = _apply_export(env, out, structs.replace(there, grants=left), number)
         if refusal and server_process.find_main_pid(_build_server_environment(env, there)) is not None:
             log_line(out, f"killing {PROGRAM}, which still exports {path}: {refusal}")

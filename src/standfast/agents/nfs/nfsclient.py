@@ -5,6 +5,7 @@ The kernel server is configured with exportfs(8), and nfs-ganesha through its co
 Source: exports(5).
 """
 
+import os
 import re
 import socket
 from collections.abc import Mapping
@@ -13,8 +14,9 @@ from typing import TextIO
 
 from standfast.agents import contract
 from standfast.agents.nfs.ganesha import grant_export, has_export_grant, revoke_export
-from standfast.agents.nfs_common import PACKAGE, build_nfs_agent
+from standfast.agents.nfs_common import PACKAGE, STATE, build_nfs_agent
 from standfast.agents.programs import run_checked
+from standfast.agents.storage.mounts import find_mount_at
 from standfast.resources.ganesha_exports import translate_client, translate_export_options
 
 _WORLD = {"*": "<world>"}
@@ -79,10 +81,28 @@ def _start(env: Mapping[str, str], _out: TextIO) -> None:
     )
 
 
-def _stop(env: Mapping[str, str], _out: TextIO) -> None:
+def _stop(env: Mapping[str, str], out: TextIO) -> None:
     target, path = _get_target_and_path(env)
-    if _is_exported(env):
-        run_checked(("exportfs", "-u", _format_export(target, path)), package=PACKAGE)
+    try:
+        if _is_exported(env):
+            run_checked(("exportfs", "-u", _format_export(target, path)), package=PACKAGE)
+    except contract.OperationError as failure:
+        if not _has_state_disk_failed():
+            raise
+        contract.log_line(out, f"stopping the NFS server, whose export table is on a failed disk: {failure}")
+        run_checked(("rpc.nfsd", "0"), package=PACKAGE)
+
+
+def _has_state_disk_failed() -> bool:
+    """Return whether the state directory that an nfsserver has mounted has become read-only or inaccessible."""
+    state = find_mount_at(STATE)
+    if state is None or state.root == "/":
+        return False
+    try:
+        os.utime(STATE)
+    except OSError:
+        return True
+    return False
 
 
 def _format_export(target: str, path: str) -> str:

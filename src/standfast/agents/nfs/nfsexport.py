@@ -31,8 +31,8 @@ def _stop(_env: Mapping[str, str], _out: TextIO) -> None:
     """Leave the server running, since other exports may use it."""
 
 
-def _status(_env: Mapping[str, str], _out: TextIO) -> None:
-    if not is_nfs_responding():
+def _status(env: Mapping[str, str], _out: TextIO) -> None:
+    if not is_nfs_responding(limit_s=contract.get_probe_timeout_s(env)):
         raise contract.OperationError(contract.Exit.GENERIC, "the NFS server is not responding; see: dmesg")
 
 

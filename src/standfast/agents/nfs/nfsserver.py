@@ -19,6 +19,8 @@ from standfast.agents.contract import (
     build_helper_environment,
     build_operations,
     get_instance_name,
+    get_probe_timeout_s,
+    locate_process_record,
     log_line,
     read_integer_parameter,
     run,
@@ -28,6 +30,7 @@ from standfast.agents.nfs import ganesha, lock_notification
 from standfast.agents.nfs.nfs_memory import load_server_identity
 from standfast.agents.nfs_common import (
     PACKAGE,
+    STATE,
     build_nfs_agent,
     get_state_directory,
     is_mountd_running,
@@ -42,13 +45,13 @@ from standfast.agents.storage.unmounting import unmount
 from standfast.linux.mount_table import list_mounts
 
 THREADS = 8
-STATE = "/var/lib/nfs"
 # rpc.statd exits if nfs.conf names a missing state directory, even with -P; "statd" is the usual one.
 DIRECTORIES = ("sm", "sm.bak", "statd", "v4recovery", "nfsdcld", "nfsdcltrack")
 FILES = ("etab", "rmtab", "state")
 OWNER = "standfast-owner"  # file that names the resource which owns the state directory
 
 _UNDER_NAME = "import os, socket, sys; socket.sethostname(sys.argv[1]); os.execv(sys.argv[2], sys.argv[2:])"
+_CONTROL = "/proc/fs/nfsd"
 _NOTIFIER = "sm-notify"
 _LOCKS_LOST = "NFSv3 clients are not notified to reclaim their locks"
 _HELPERS = ("rpc.mountd", "nfsdcld", "rpc.statd")  # in start order
@@ -83,6 +86,7 @@ def _start(env: Mapping[str, str], out: TextIO) -> None:
         raise OperationError(
             Exit.GENERIC, f"{STATE} is in use by another NFS server; a node can have only one nfsserver"
         )
+    _mount_control_file_system(env)
     run_checked(("exportfs", "-r"), package=PACKAGE)
     queues: list[Path] = []
     if there is None or not is_nfs_responding():  # a server that is already running has kept its locks
@@ -96,6 +100,15 @@ def _start(env: Mapping[str, str], out: TextIO) -> None:
         _warn_if_helper_exited(env, program, out)
     if queues:
         _start_lock_notifier(env, queues, out)
+
+
+def _mount_control_file_system(env: Mapping[str, str]) -> None:
+    """Load the kernel's server. An rpc.mountd that starts before it never answers the kernel, and clients hang."""
+    with suppress(OperationError):  # rpc.nfsd reports a kernel without the server
+        if not Path(_CONTROL).exists():
+            run_checked(("modprobe", "nfsd"), package="kmod")
+        if find_mount_at(_CONTROL) is None:
+            mount(env, ("-t", "nfsd", "--", "nfsd", _CONTROL))
 
 
 def _start_helpers(env: Mapping[str, str], out: TextIO) -> list[str]:
@@ -169,7 +182,7 @@ def _start_nfsd_threads(name: str) -> None:
 
 def _owns_nfs_server(env: Mapping[str, str]) -> bool:
     """Return whether this resource started the node's NFS server, and not another one or the machine."""
-    if find_main_pid(build_helper_environment(env, "rpc.mountd")) is not None:
+    if locate_process_record(build_helper_environment(env, "rpc.mountd")).exists():
         return True
     try:
         return find_mount_at(STATE) is not None and Path(STATE, OWNER).read_text() == get_instance_name(env)
@@ -192,7 +205,7 @@ def _stop(env: Mapping[str, str], out: TextIO) -> None:
 def _status(env: Mapping[str, str], out: TextIO) -> None:
     if find_mount_at(STATE) is None or not _owns_nfs_server(env):
         raise OperationError(Exit.NOT_RUNNING, "the NFS server was not started here")
-    if not is_nfs_responding():
+    if not is_nfs_responding(limit_s=get_probe_timeout_s(env)):
         raise OperationError(
             Exit.NOT_RUNNING, "the NFS server is not responding; see: dmesg, and exportfs -v"
         )

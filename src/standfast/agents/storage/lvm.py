@@ -24,6 +24,7 @@ from standfast.agents.contract import (
     OperationError,
     build_agent_entry_point,
     fail_precautionary_stop,
+    is_parameter_true,
     is_precautionary_stop,
     log_line,
     parameter,
@@ -35,6 +36,7 @@ from standfast.agents.programs import REPORT_BYTES_MAX, run_checked, run_program
 from standfast.agents.storage import shared_volumes
 from standfast.agents.storage.selffence import self_fence_or_fail
 from standfast.decoding import UnreadableError, from_json
+from standfast.linux.block_device import read_attribute
 from standfast.linux.waiting import poll
 from standfast.this_machine.own_configuration import list_volumes_used_by_host
 from standfast.this_machine.volume_groups import (
@@ -306,6 +308,27 @@ def _deactivate(env: Mapping[str, str], group: str, volume: str, out: TextIO) ->
             )
 
 
+def _remove_mappings(env: Mapping[str, str], group: str, volume: str) -> bool:
+    """Deactivate unused volumes through the device mapper, which needs no disk. Return whether all were removed.
+
+    self_fence takes precedence, because only a fenced node's tag is taken over automatically.
+    """
+    if is_precautionary_stop(env) or is_parameter_true(env, "self_fence"):
+        return False
+    pattern = "-".join(re.escape(name.replace("-", "--")) or "[^-].*" for name in (group, volume))
+
+    def list_mappings() -> list[str]:
+        names = map(read_attribute, Path("/sys/block").glob("dm-*/dm/name"))
+        return sorted(name for name in names if re.fullmatch(f"{pattern}(-[^-]+)?", name))
+
+    previous: list[str] = []
+    while (names := list_mappings()) and names != previous:  # each pass frees the next layer
+        for name in names:
+            run_program(("dmsetup", "remove", name), package="dmsetup")
+        previous = names
+    return bool(previous) and not names
+
+
 def _stop(env: Mapping[str, str], out: TextIO) -> None:
     group, volume = _get_group_and_volume(env)
     names = _list_own_node_names(env)
@@ -314,6 +337,9 @@ def _stop(env: Mapping[str, str], out: TextIO) -> None:
         own = [claim for claim in _list_owner_tags(env, group, names[-1]) if claim.owner in names]
     except OperationError as failure:
         if Path("/dev", group).exists():  # it is active, and its disks were lost meanwhile
+            if _remove_mappings(env, group, volume):
+                warn(out, f"{group} was deactivated without its metadata, and keeps this node's tag")
+                return
             raise self_fence_or_fail(env, out, OperationError(Exit.STILL_HERE, str(failure))) from None
         raise
     # A tagged group is the cluster's, whatever this machine has done with it at boot.
