@@ -1,46 +1,113 @@
 """Checks the resources of one service in their start order."""
 
-import shutil
-from collections.abc import Iterator
-from pathlib import Path
+from collections.abc import Callable, Mapping
 
-from standfast.linux.distribution import suggest_install
-from standfast.resources.builtin import DECLARATIONS
+from standfast.agents.contract import Exit, OperationError
+from standfast.agents.readiness import databases, guests, network, programs, servers, storage, units
+from standfast.agents.readiness.inspection import Batch, Inspection
+from standfast.resources.value_rules import ParameterRole
+from standfast.this_machine.parameter_rules import find_invalid_values
 from standfast.wire.readiness import (
+    FACTS_MAX,
     FINDINGS_MAX,
-    CheckRequest,
+    FactKind,
     Readiness,
-    ReadinessFinding,
     ResourceToCheck,
     ServiceResult,
     ServiceToCheck,
 )
 
+Check = Callable[[Inspection], None]
 
-class ServiceChecker:
-    """Checks the services of one batch."""
+SOFTWARE_CHECKS: Mapping[str, Check] = {
+    "apache": servers.check_apache,
+    "cron": programs.check_command,
+    "mariadb": databases.check_mysql,
+    "mysql": databases.check_mysql,
+    "named": servers.check_named,
+    "nfsclient": storage.check_nfs,
+    "nfsexport": storage.check_nfs,
+    "nfsserver": storage.check_nfs,
+    "nginx": servers.check_nginx,
+    "openldap": servers.check_openldap,
+    "postgres-8": databases.check_postgres,
+    "postgresql-replica": databases.check_postgresql_replica,
+    "process": programs.check_command,
+    "redis": databases.check_redis,
+    "samba": servers.check_samba,
+    "script": programs.check_script,
+    "tomcat": servers.check_tomcat,
+    "tomcat-5": servers.check_tomcat,
+    "tomcat-6": servers.check_tomcat,
+}
+"""The checks that also run on the owner, where a running server hides that it would not start again."""
 
-    def __init__(self, request: CheckRequest) -> None:
-        self._request = request
+IDLE_NODE_CHECKS: Mapping[str, Check] = {
+    "bind-mount": storage.check_bind_mount,
+    "clusterfs": storage.check_file_system,
+    "docker": guests.check_container,
+    "drbd": storage.check_drbd,
+    "drbd-replica": storage.check_drbd,
+    "fs": storage.check_file_system,
+    "ip": network.check_virtual_ip,
+    "iscsi-export": storage.check_iscsi_export,
+    "iscsi-import": storage.check_iscsi_import,
+    "lvm": storage.check_volume_group,
+    "lvs": network.check_load_balancer,
+    "netfs": storage.check_network_file_system,
+    "podman": guests.check_container,
+    "route": network.check_route,
+    "vm": guests.check_virtual_machine,
+}
+"""The checks that the owner leaves to the agents' monitors."""
 
-    def check(self, service: ServiceToCheck) -> ServiceResult:
-        """Return whether the service would start on this node."""
-        findings = [
-            ReadinessFinding(readiness=verdict, resource=f"{one.type}:{one.name}", cause=cause, remedy=remedy)
-            for one in service.resources
-            for verdict, cause, remedy in self._check_resource(one)
-        ]
-        findings.sort(key=lambda finding: finding.readiness)
-        return ServiceResult(name=service.name, findings=tuple(findings[:FINDINGS_MAX]))
+TYPES_WITHOUT_CHECK = frozenset(("endpoint", "hook", "service", "systemd"))
+"""The types that need nothing besides their `unit`, or whose failure does not prevent a start."""
 
-    def _check_resource(self, resource: ResourceToCheck) -> Iterator[tuple[Readiness, str, str]]:
-        if file := resource.agent or (resource.get("file") if resource.type == "script" else ""):
-            if any(Path(file).is_relative_to(point) for point in self._request.mount_points):
-                yield Readiness.UNKNOWN, f"{file} is on a file system that the cluster mounts", ""
-            elif not Path(file).exists():
-                yield Readiness.NOT_READY, f"{file} is missing", "install it"
-        elif (agent := DECLARATIONS.get(resource.type)) and (program := agent.program):
-            is_replaced = resource.get(program.unless) or resource.get("server") == "ganesha"
-            if not is_replaced and not any(map(shutil.which, program.names)):
-                remedy = suggest_install(program.package, "install it: ")
-                yield Readiness.NOT_READY, f"{program.names[0]} is not installed", remedy
+
+def check_service(batch: Batch, service: ServiceToCheck) -> ServiceResult:
+    """Return whether a service would start on this node."""
+    check = Inspection(batch, service)
+    for resource in service.resources:
+        check.resource = resource
+        _run_check(programs.check_external_agent if resource.agent else _check_builtin_resource, check)
+        check.earlier.append(resource)
+    check.resource = ResourceToCheck(type="", name="")
+    if not service.is_active_here:
+        _run_check(network.check_ports, check)
+    findings = sorted(check.findings.values(), key=lambda one: one.readiness is not Readiness.NOT_READY)
+    facts = sorted(check.facts, key=lambda fact: (fact.kind is FactKind.FILE, fact))
+    return ServiceResult(
+        name=service.name,
+        findings=tuple(findings[:FINDINGS_MAX]),
+        facts=tuple(facts[:FACTS_MAX]),
+        listeners=network.list_service_listeners(check) if service.is_active_here else (),
+    )
+
+
+def _run_check(function: Check, check: Inspection) -> None:
+    """Run a check. Only an agent's definite refusal is a fault; any other error leaves the result unknown."""
+    try:
+        function(check)
+    except OperationError as error:
+        if error.status in {Exit.NOT_INSTALLED, Exit.NOT_CONFIGURED}:
+            check.report_error(error)
+        else:
+            check.report_unknown(str(error))
+    except (OSError, ValueError) as error:
+        check.report_unknown(f"the check failed: {error}")
+
+
+def _check_builtin_resource(check: Inspection) -> None:
+    kind = check.resource.type.lower()
+    for invalid in find_invalid_values(
+        kind, {name: value.strip() for name, value in check.resource.parameters}
+    ):
+        if invalid.role is not ParameterRole.TUNING:
+            raise OperationError(Exit.NOT_CONFIGURED, invalid.text)
+    if check.get("unit"):
+        units.check_unit(check)
+    if kind in SOFTWARE_CHECKS:
+        SOFTWARE_CHECKS[kind](check)
+    elif kind in IDLE_NODE_CHECKS and not check.service.is_active_here:
+        IDLE_NODE_CHECKS[kind](check)

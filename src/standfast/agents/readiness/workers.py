@@ -12,15 +12,20 @@ import time
 from collections import deque
 from collections.abc import Iterator
 from contextlib import suppress
+from pathlib import Path
 from typing import NoReturn
 
 from msgspec import Struct, json
 
-from standfast.agents.readiness.service_check import ServiceChecker
+from standfast.agents.readiness.inspection import Batch
+from standfast.agents.readiness.service_check import check_service
+from standfast.linux.process_table import scan_other_processes
+from standfast.wire.paths import paths_under
 from standfast.wire.readiness import CheckRequest, Readiness, ReadinessFinding, ServiceResult
 
 SLOW_S = 1.0  # a check that takes longer no longer delays the others
 WORKERS_MAX = 16
+_ORPHAN_S = 5  # this long after the timeout, a worker whose parent has died kills itself
 
 
 class _Worker(Struct):
@@ -35,7 +40,14 @@ class _Worker(Struct):
 
 def check_in_workers(request: CheckRequest) -> Iterator[bytes]:
     """Yield one line of JSON for each service."""
-    waiting = deque(enumerate(service.name for service in request.services))
+    records = Path(paths_under(request.prefix).run_dir, "readiness-timeouts")
+    blocked, late = _list_blocked_services(records), f"timed out after {request.service_timeout_s:g} s"
+    yield from (
+        _encode_unknown(one.name, f"the check {late}") for one in request.services if one.name in blocked
+    )
+    waiting = deque(
+        (index, one.name) for index, one in enumerate(request.services) if one.name not in blocked
+    )
     busy: list[_Worker] = []
     idle: list[_Worker] = []
     deadline_s = time.monotonic() + request.batch_timeout_s
@@ -58,13 +70,32 @@ def check_in_workers(request: CheckRequest) -> Iterator[bytes]:
                 elif has_exited or now_s - worker.since_s > request.service_timeout_s:
                     busy.remove(worker)
                     _kill_worker(worker)
-                    late = f"timed out after {request.service_timeout_s:g} s"
+                    _record_killed_worker(records, worker)
                     yield _encode_unknown(worker.service, f"the check {'crashed' if has_exited else late}")
         for name in (*(one.service for one in busy), *(name for _, name in waiting)):
             yield _encode_unknown(name, f"the node's checks timed out after {request.batch_timeout_s:g} s")
     finally:
         for worker in (*busy, *idle):
             _kill_worker(worker)
+
+
+def _record_killed_worker(records: Path, worker: _Worker) -> None:
+    with suppress(OSError):
+        records.mkdir(exist_ok=True)
+        (records / str(worker.pid)).write_text(worker.service)
+
+
+def _list_blocked_services(records: Path) -> set[str]:
+    """Return the services whose earlier check is still blocked in the kernel. Each new one would block as well."""
+    files, blocked = list(records.glob("*")), set()
+    groups = {str(one.group) for one in scan_other_processes() if one.state == "D"} if files else set()
+    for file in files:
+        with suppress(OSError):
+            if file.name in groups:
+                blocked.add(file.read_text())
+            else:
+                file.unlink()
+    return blocked
 
 
 def _start_worker(request: CheckRequest) -> _Worker:
@@ -83,9 +114,12 @@ def _serve_checks(request: CheckRequest, channel: socket.socket) -> NoReturn:
         null = os.open(os.devnull, os.O_RDWR)
         for stream in range(3):
             os.dup2(null, stream)
-        checker = ServiceChecker(request)
+        signal.signal(signal.SIGALRM, lambda *_: os.killpg(os.getpid(), signal.SIGKILL))
+        batch = Batch(request)
         for line in channel.makefile("rb"):
-            channel.sendall(json.encode(checker.check(request.services[int(line)])) + b"\n")
+            signal.alarm(int(request.service_timeout_s) + _ORPHAN_S)
+            channel.sendall(json.encode(check_service(batch, request.services[int(line)])) + b"\n")
+            signal.alarm(0)
     finally:
         os._exit(0)
 

@@ -1,0 +1,114 @@
+"""Reads a server's configuration with its includes, and interprets the result of the server's syntax check."""
+
+import glob
+import os
+import re
+from pathlib import Path
+
+from msgspec import Struct
+
+from standfast.agents.readiness.inspection import Account, Inspection
+
+FILES_MAX = 2000  # of one configuration
+
+_GENERATED_CERTIFICATES = frozenset(("ssl-cert-snakeoil.pem", "localhost.crt"))  # each node has its own
+_PATH = re.compile(r"""(?<![\w.])/[^\s"'`;:,()]+""")
+_LOG_PREFIX = re.compile(
+    r"^[\d/: .TZ-]{16,}(\w+ \[\d+\] )?|\[(emerg|ERROR)\] (\d+#\d+: )?|^[\da-f.]{8,} (0x\w+ )?", re.MULTILINE
+)
+
+
+class ConfigFiles(Struct):
+    """The text of each file by its path, the main one first. `is_complete` is False if one is unavailable."""
+
+    texts: dict[str, str]
+    is_complete: bool = True
+
+    def find_values(self, directive: str) -> list[str]:
+        """Return the first value of each line that begins with a directive, which is a regular expression."""
+        return [value for text in self.texts.values() for value in find_values(text, directive)]
+
+
+def find_values(text: str, directive: str) -> list[str]:
+    """Return the first value, without quotes, of each line `DIRECTIVE VALUE` or `DIRECTIVE = VALUE`."""
+    pattern = rf"""(?im)^[ \t]*+(?:{directive})[ \t=]++(?:"([^"\n]*+)"|'([^'\n]*+)'|([^\s;]++))"""
+    return ["".join(groups) for groups in re.findall(pattern, text)]
+
+
+def choose_file(given: str, *usual: str) -> str:
+    """Return a configured path. The default, which is the first of `usual`, stands for any of them, as in the agents."""
+    return next((path for path in usual if given == usual[0] and Path(path).exists()), given)
+
+
+def read_config_files(
+    check: Inspection, main: str, include: str, *, base: str = "", account: Account = None, members: str = "*"
+) -> ConfigFiles:
+    """Read a file and what its `include` directives name, and record the digests.
+
+    Names are relative to `base`, or else to the including file. `members` selects the files of an included directory.
+    Whether a missing include is an error is left to the server's syntax check.
+    """
+    config, waiting = ConfigFiles({}), [main]
+    while waiting and len(config.texts) < FILES_MAX:
+        if (path := waiting.pop(0)) in config.texts:
+            continue
+        if (text := check.read_config(path, account)) is None:
+            config.is_complete = False
+            continue
+        config.texts[path] = text
+        for name in find_values(text, include):
+            pattern = os.path.normpath(Path(base or Path(path).parent, name))
+            if check.defer_if_mounted(pattern):
+                config.is_complete = False
+            elif "$" not in name and "%" not in name:
+                waiting += _expand_include(
+                    check, f"{pattern}/{members}" if Path(pattern).is_dir() else pattern
+                )
+    return config
+
+
+def report_invalid_config(check: Inspection, path: str, output: str, context: str = "") -> None:
+    """Record a failed syntax check. It is inconclusive if `output` or `context` names a path that appears later."""
+    named = [name.rstrip(".") for name in _PATH.findall(f"{output} {context}")]
+    if any(map(check.defer_if_mounted, named)):
+        return
+    missing = [name for name in named if not os.access(name, os.F_OK)]
+    cause = f"{path} is not valid: {_LOG_PREFIX.sub('', output).strip()}"
+    if any(name.startswith(("/run/", "/var/run/")) or check.find_path_provider(name) for name in missing):
+        check.report_unknown(cause)
+    else:
+        check.report_fault(cause, "correct it")
+
+
+def _read_certificate(check: Inspection, path: str, account: Account) -> bool:
+    if Path(path).name in _GENERATED_CERTIFICATES:
+        return check.require_file(path, account)
+    return check.read_config(path, account) is not None
+
+
+def require_certificate(check: Inspection, certificate: str, key: str = "", account: Account = None) -> None:
+    """Check that a certificate and its key are readable and belong together. Only the certificate gets a digest."""
+    if (
+        not _read_certificate(check, certificate, account)
+        or not key.startswith("/")
+        or not check.require_file(key, account)
+    ):
+        return
+    import ssl  # only here: it costs start-up time
+
+    try:
+        ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).load_cert_chain(certificate, key, password=lambda: "")
+    except ssl.SSLError as error:
+        if error.reason == "KEY_VALUES_MISMATCH":
+            check.report_fault(
+                f"{key} is not the key of {certificate}", "copy both from a node that has them"
+            )
+
+
+def _expand_include(check: Inspection, pattern: str) -> list[str]:
+    """Return the files that a pattern names. Their list gets a digest, so that an additional file is a difference."""
+    names = sorted(glob.glob(pattern))  # noqa: PTH207 - unlike Path.glob, it skips hidden files as servers do
+    files = [name for name in names if check.defer_if_mounted(name) or Path(name).is_file()]
+    if files != [pattern]:
+        check.record_digest(pattern, os.fsencode("\0".join(("", *files))))
+    return files

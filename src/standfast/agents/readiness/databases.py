@@ -1,0 +1,174 @@
+"""Checks MariaDB, MySQL, PostgreSQL and Redis without opening their data."""
+
+import os
+import re
+import shlex
+import tempfile
+from pathlib import Path
+
+from standfast.agents.readiness.config_files import (
+    ConfigFiles,
+    choose_file,
+    read_config_files,
+    report_invalid_config,
+    require_certificate,
+)
+from standfast.agents.readiness.inspection import Account, Inspection
+from standfast.agents.readiness.programs import (
+    ELF_MAGIC,
+    read_head,
+    require_installed,
+    require_program,
+    run_query,
+)
+from standfast.agents.readiness.servers import require_server_program
+
+_POSTGRES_PROGRAMS = ("usr/lib/postgresql/{}/bin/postgres", "usr/pgsql-{}/bin/postgres")
+_POSTGRES_VERSION = re.compile(r"/(?:etc|var/lib)/postgresql/([\d.]+)/")
+_REDIS_END = "port standfast-end-of-check"  # every version rejects it, and so exits before it starts
+_REDIS_SIDE_EFFECTS = re.compile(r"""(?im)^[ \t"']*(dir|logfile|include)\b.*""")
+_MARIADB_ERROR = re.compile(
+    r"unknown (?:variable|option) '-*([\w-]+)|Error while setting value '.*' to '([\w-]+)"
+)
+
+
+def check_mysql(check: Inspection) -> None:
+    """Check MariaDB or MySQL."""
+    program, options = require_server_program(check, "mysql"), shlex.split(check.get("mysqld_options"))
+    users = [option.removeprefix("--user=") for option in options if option.startswith("--user=")]
+    account = check.require_user(users[-1] if users else "mysql")
+    main = choose_file(check.get("config_file"), "/etc/my.cnf", "/etc/mysql/my.cnf")
+    config = read_config_files(check, main, "!include|!includedir", base="/", members="*.cnf")
+    if not program or not config.is_complete:
+        return
+    done = run_query((program, f"--defaults-file={main}", "--print-defaults"))
+    if done.returncode:
+        report_invalid_config(check, main, done.stderr)
+        return
+    words = (
+        *f" {done.stdout.partition(':')[2].strip()}".split(" --"),
+        *(one.removeprefix("--") for one in options),
+    )
+    settings = {
+        name.replace("_", "-"): value for name, _, value in (one.strip().partition("=") for one in words)
+    }
+    check.require_data_directory(settings.get("datadir") or "/var/lib/mysql", account)
+    check.require_log_file(settings.get("log-bin", ""), account)
+    if settings.get("ssl-cert", "").startswith("/"):
+        require_certificate(check, settings["ssl-cert"], settings.get("ssl-key", ""), account)
+    if "skip-networking" not in settings:
+        configured = "" if check.addresses else settings.get("bind-address", "")
+        check.require_port(settings.get("port", "3306"), check.get("listen_address") or configured)
+    if program.endswith("mariadbd"):
+        _check_mariadb_options(check, program, main, options)
+
+
+def _check_mariadb_options(check: Inspection, program: str, main: str, options: list[str]) -> None:
+    """Let MariaDB parse its options for `--help`, with an empty data directory in place of the real one."""
+    with tempfile.TemporaryDirectory(prefix="standfast-check-") as empty:
+        harmless = (
+            f"--datadir={empty}",
+            f"--aria-log-dir-path={empty}",
+            "--skip-log-error",
+            "--skip-log-bin",
+        )
+        done = run_query((program, f"--defaults-file={main}", *options, *harmless, "--help", "--verbose"))
+    if not (error := _MARIADB_ERROR.search(done.stderr)):
+        return
+    name = error[1] or error[2]
+    directory = re.search(r"^plugin-dir +(/.*)", done.stdout, re.MULTILINE)
+    plugins = [file.stem.removeprefix("ha_") for file in Path(directory[1]).glob("*.so")] if directory else []
+    if error[1] and any(re.split("[-_]", name)[0] in plugin.split("_") for plugin in plugins):
+        check.report_unknown(f'the option "{name}" may belong to a plugin that the database loads')
+    else:
+        check.report_fault(f'{main} is not valid: MariaDB rejects the option "{name}"', "correct it")
+
+
+def check_postgres(check: Inspection) -> None:
+    """Check PostgreSQL on shared storage with `postgres -C`, which only reads the configuration."""
+    account, main = check.require_user(check.get("postmaster_user") or "postgres"), check.get("config_file")
+    config = read_config_files(
+        check, main, "include|include_dir|include_if_exists", account=account, members="*.conf"
+    )
+    directory = str(Path(main).parent)
+    program = _require_postgres(check, (config.find_values("data_directory") or [directory])[-1], main)
+    if not program or not config.is_complete or account is None:
+        return
+    options = (*shlex.split(check.get("postmaster_options")), "-D", directory, "-c", f"config_file={main}")
+
+    def query(name: str) -> str:
+        return run_query((program, "-C", name, *options), account).stdout.strip()
+
+    if (done := run_query((program, "-C", "port", *options), account)).returncode:
+        if "invalid option" not in done.stderr:  # before version 9.2
+            report_invalid_config(
+                check, main, re.sub(r"(?m)^.*?(LOG|FATAL): +|, near token.*", "", done.stderr)
+            )
+        return
+    check.require_port(done.stdout.strip(), "" if check.addresses else "127.0.0.1")
+    if config.find_values("data_directory"):
+        check.require_data_directory(query("data_directory"), account)
+    if config.find_values("hba_file"):
+        check.read_config(query("hba_file"), account)
+    if query("ssl") == "on" and (certificate := query("ssl_cert_file")).startswith("/"):
+        require_certificate(check, certificate, query("ssl_key_file"), account)
+
+
+def check_postgresql_replica(check: Inspection) -> None:
+    """Check a copy of a replicated database. Its agent creates the data, and monitors the configuration itself."""
+    check.require_user(check.get("user") or "postgres")
+    if bindir := check.get("bindir"):
+        require_program(check, f"{bindir}/postgres")
+    else:
+        _require_postgres(check, check.get("directory"), "")
+
+
+def _require_postgres(check: Inspection, data: str, config: str) -> str:
+    """Return the server for the version of the data. Return "" if it is missing, or the version is ambiguous."""
+    version = found[1] if (found := _POSTGRES_VERSION.match(config)) else "*"
+    if not check.defer_if_mounted(data) and (file := Path(data, "PG_VERSION")).is_file():
+        version = found[0] if (found := re.match(r"\d[\d.]*", os.fsdecode(read_head(str(file))))) else version
+    installed = [
+        str(path) for pattern in _POSTGRES_PROGRAMS for path in Path("/").glob(pattern.format(version))
+    ]
+    program = require_installed(check, f"postgresql-{version}".removesuffix("-*"), *installed, "postgres")
+    return program if len(installed) <= 1 else ""
+
+
+def check_redis(check: Inspection) -> None:
+    """Check Redis or Valkey."""
+    main = choose_file(
+        check.get("config_file"), "/etc/redis/redis.conf", "/etc/valkey/valkey.conf", "/etc/redis.conf"
+    )
+    if "valkey" in main and not check.get("program"):
+        program = require_installed(check, "valkey-server", "valkey-server", "redis-server")
+    else:
+        program = require_server_program(check, "redis")
+    account = check.require_user(check.get("user") or ("valkey" if "valkey" in main else "redis"))
+    config = read_config_files(check, main, "include", base="/", account=account)
+    if not config.is_complete:
+        return
+
+    def find_setting(name: str, default: str = "") -> str:
+        """Return a setting, or "" if it is overridden somewhere."""
+        values = config.find_values(name) or [default]
+        return values[0] if len(values) == 1 and f"--{name}" not in check.get("redis_options") else ""
+
+    if (directory := check.get("directory") or find_setting("dir")).startswith("/"):
+        check.require_data_directory(directory, account)
+    check.require_log_file(find_setting("logfile"), account)
+    check.require_port(find_setting("port", "6379"), "" if check.addresses else find_setting("bind"))
+    for file in config.find_values("include|loadmodule|aclfile"):
+        if re.fullmatch(r"/[^*?\[]+", file):
+            check.require_file(file, account)
+    if program and read_head(program).startswith(ELF_MAGIC):  # a wrapper script might start the server
+        _check_redis_syntax(check, program, config, account)
+
+
+def _check_redis_syntax(check: Inspection, program: str, config: ConfigFiles, account: Account) -> None:
+    """Let the server parse each file, without the directives that take effect at once."""
+    for path, text in config.texts.items():
+        harmless = os.fsencode(f"{_REDIS_SIDE_EFFECTS.sub('', text)}\n{_REDIS_END}\n")
+        output = run_query((program, "-"), account, stdin=harmless).stderr
+        if _REDIS_END not in output and (line := re.search(r"at line (\d+)", output)):
+            check.report_fault(f"{path} is not valid: the server rejects line {line[1]}", "correct it")

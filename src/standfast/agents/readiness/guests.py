@@ -1,0 +1,141 @@
+"""Checks the images, volumes and networks of containers and virtual machines."""
+
+import re
+import shlex
+from itertools import pairwise
+from pathlib import Path
+from xml.etree import ElementTree
+
+from standfast.agents.guests.libvirt_guest import build_virsh_command, find_definition_file
+from standfast.agents.network.kernel_interfaces import interfaces
+from standfast.agents.readiness.inspection import Inspection
+from standfast.agents.readiness.programs import require_program, run_query
+from standfast.agents.readiness.servers import require_server_program
+from standfast.agents.readiness.storage import DEVICE_PROVIDERS
+
+_BUILTIN_NETWORKS = frozenset(("bridge", "default", "host", "none", "pasta", "private", "slirp4netns"))
+
+
+def check_container(check: Inspection) -> None:
+    """Check a `podman` or `docker` resource."""
+    engine, words = check.resource.type, shlex.split(check.get("run_opts"))
+    if not require_server_program(check, engine):
+        return
+    options = [*pairwise(words), *(word.partition("=")[::2] for word in words)]
+    if "--rootfs" not in words:
+        _require_image(check, engine, check.get("image"), may_pull=("--pull", "never") not in options)
+    for option, value in options:
+        source, colon, _ = value.partition(":")
+        if option in {"-v", "--volume"} and colon and source.startswith("/") and engine == "podman":
+            check.require_path(source)  # Docker creates it
+        elif (
+            option == "--mount"
+            and "type=bind" in value
+            and (found := re.search(r"\b(?:src|source)=(/[^,]*)", value))
+        ):
+            check.require_path(found[1])
+        elif option in {"--device", "--env-file"} and source.startswith("/"):
+            check.require_path(source)
+        elif option in {"-p", "--publish"} and (found := re.fullmatch(r"(?:(.+):)?(\d+):\d+(/tcp)?", value)):
+            check.require_port(found[2], (found[1] or "0.0.0.0").strip("[]"))
+        elif (
+            option in {"--net", "--network"}
+            and re.fullmatch(r"\w[\w.-]*", value)
+            and value not in _BUILTIN_NETWORKS
+        ):
+            done = check.batch.look_up(run_query, (engine, "network", "inspect", value))
+            if re.search("not found|no such network", done.stderr, re.IGNORECASE):
+                check.report_fault(f'{engine} has no network "{value}"', "create it", check.find_provider())
+
+
+def _require_image(check: Inspection, engine: str, image: str, *, may_pull: bool) -> None:
+    if any(map(check.defer_if_mounted, ("/var/lib/containers/storage", "/var/lib/docker"))):
+        return
+    done = check.batch.look_up(run_query, (engine, "image", "inspect", "--format", "{{.Id}}", image))
+    if not done.returncode:
+        return
+    if "connect to the docker" in done.stderr.lower():
+        check.report_fault("Docker is not running", "run: systemctl start docker", check.find_provider())
+    elif not re.search("image not known|no such image", done.stderr, re.IGNORECASE):
+        check.report_unknown(f'{engine} cannot inspect the image "{image}"')
+    elif may_pull and _has_registry(engine, image):
+        check.report_unknown(f'the image "{image}" is missing, so a start has to pull it')
+    else:
+        check.report_fault(
+            f'the image "{image}" is missing', f"load it with: {engine} load", check.find_provider()
+        )
+
+
+def _has_registry(engine: str, image: str) -> bool:
+    """Return whether an image can be pulled from somewhere. Source: containers-registries.conf(5)."""
+    if image.startswith("localhost/"):
+        return False
+    if engine == "docker" or re.match(r"[^/]*[.:][^/]*/", image):
+        return True
+    files = (
+        Path("/etc/containers/registries.conf"),
+        *Path("/etc/containers/registries.conf.d").glob("*.conf"),
+    )
+    name = re.escape(re.split("[:@]", image)[0])
+    setting = re.compile(rf'(?m)^\s*("?{name}"?|(unqualified-search-)?registries)\s*=')
+    return any(setting.search(file.read_text(errors="replace")) for file in files if file.is_file())
+
+
+def check_virtual_machine(check: Inspection) -> None:
+    """Check a guest's definition, and the emulator, disks and networks that it names."""
+    places = filter(None, (check.get("xmlfile"), *check.get("path").split(":")))
+    if not require_server_program(check, "vm") or any(map(check.defer_if_mounted, places)):
+        return
+    if check.get("xmlfile") and not check.require_file(check.get("xmlfile")):
+        return
+    env, name = check.build_agent_environment(), check.resource.name
+    networks = check.batch.look_up(run_query, build_virsh_command(env, "--readonly", "net-list", "--name"))
+    if "failed to connect to the hypervisor" in networks.stderr:
+        check.report_fault("libvirt does not answer", "see: systemctl status libvirtd", check.find_provider())
+        return
+    if file := find_definition_file(env):
+        definition = Path(file).read_text(errors="replace")
+    else:
+        done = run_query(build_virsh_command(env, "--readonly", "dumpxml", "--inactive", name))
+        if "failed to get domain" in done.stderr:
+            check.report_fault(
+                f'libvirt has no guest "{name}"', "define it with: virsh define", check.find_provider()
+            )
+            return
+        definition = done.stdout
+    try:
+        domain = ElementTree.fromstring(definition)
+    except ElementTree.ParseError:
+        check.report_unknown(f'libvirt does not show the definition of "{name}"')
+        return
+    if domain.get("type") in {"kvm", "qemu"}:
+        _check_guest_devices(check, domain, None if networks.returncode else networks.stdout.splitlines())
+
+
+def _check_guest_devices(check: Inspection, domain: ElementTree.Element, networks: list[str] | None) -> None:
+    if domain.get("type") == "kvm":
+        check.require_path("/dev/kvm", "enable hardware virtualization")
+    if emulator := domain.findtext("devices/emulator"):
+        require_program(check, emulator)
+    hook = "libvirt's hook" if any(Path("/etc/libvirt/hooks").glob("qemu*")) else ""
+    provider = hook or check.find_provider(*DEVICE_PROVIDERS)
+    sources = (
+        one for one in domain.iterfind("devices/disk/source") if one.get("startupPolicy") != "optional"
+    )
+    boot_files = (domain.findtext(f"os/{name}") for name in ("kernel", "initrd", "loader"))
+    for path in filter(None, (*(one.get("file") or one.get("dev") for one in sources), *boot_files)):
+        if not check.defer_if_mounted(path) and not Path(path).exists():
+            check.report_fault(f"{path} is missing", "connect or mount the guest's storage", provider)
+    for source in domain.iterfind("devices/interface/source"):
+        if network := source.get("network"):
+            if networks is not None and network not in map(str.strip, networks):
+                remedy = f"run: virsh net-start {shlex.quote(network)}"
+                check.report_fault(
+                    f'the libvirt network "{network}" is not active', remedy, check.find_provider()
+                )
+        elif (bridge := source.get("bridge")) and all(
+            one.name != bridge for one in check.batch.look_up(interfaces)
+        ):
+            check.report_fault(
+                f'the bridge "{bridge}" is missing', "configure it", hook or check.find_provider()
+            )

@@ -1,0 +1,327 @@
+"""Collects the findings for one service, and checks the files, directories and accounts that its resources need.
+
+Nothing below a mount point of the cluster is accessed, even where it is mounted: an open file would delay the unmount.
+"""
+
+import grp
+import hashlib
+import os
+import pwd
+import stat
+from collections.abc import Callable, Hashable
+from pathlib import Path
+from typing import TypeVar, cast
+
+from standfast.agents.contract import OperationError
+from standfast.conf.redact import redact_agent_output, redact_value
+from standfast.linux.files import read_file
+from standfast.decoding import collapse_to_line
+from standfast.wire.paths import PREFIX_VARIABLE
+from standfast.wire.readiness import (
+    FINDING_LENGTH_MAX,
+    CheckRequest,
+    FactKind,
+    Listener,
+    NodeFact,
+    Readiness,
+    ReadinessFinding,
+    ResourceToCheck,
+    ServiceToCheck,
+)
+
+Account = pwd.struct_passwd | None
+"""The user who needs a file. None is the daemon's own."""
+
+COPY_REMEDY = "copy it from a node that has it"
+SYSTEM_DIRECTORIES = ("/etc/", "/usr/", "/bin/", "/sbin/", "/lib/")
+
+_T = TypeVar("_T")
+_LINKS_MAX = 40
+_PROGRAM_DIRECTORIES = frozenset(("bin", "sbin", "init.d"))  # any other empty one may be a mount point
+_ARBITRARY_TYPES = frozenset(("script", "systemd", "process", "hook"))  # their start can create anything
+_SHARED_STORAGE_TYPES = frozenset(("fs", "clusterfs", "netfs", "ocf.heartbeat.filesystem"))
+_ACCESS_VERBS = {os.R_OK: "read", os.W_OK: "write to", os.X_OK: "access"}
+
+
+class Batch:
+    """The look-ups that all services of a request share."""
+
+    def __init__(self, request: CheckRequest) -> None:
+        self.request = request
+        self._results: dict[Hashable, object] = {}
+        resources = (one for service in request.services for one in (*service.providers, *service.resources))
+        points = {*request.mount_points, *map(get_mount_point, resources)}
+        self._mount_points = {os.path.normpath(point) for point in points if point.startswith("/")} - {"/"}
+
+    def look_up(self, function: Callable[..., _T], *arguments: Hashable) -> _T:
+        """Return the result of a function, which is called once for these arguments."""
+        key = (function, arguments)
+        if key not in self._results:
+            self._results[key] = function(*arguments)
+        return cast("_T", self._results[key])
+
+    def find_cluster_mount(self, path: str, aliases: frozenset[str] = frozenset()) -> str:
+        """Return the cluster's mount point, or one of `aliases`, that a path leads through, or ""."""
+        current, links = "/", 0
+        parts = path.split("/")[::-1] if self._mount_points else []
+        while parts and links < _LINKS_MAX:
+            step = os.path.normpath(f"{current.rstrip('/')}/{parts.pop()}")
+            if step in self._mount_points or step in aliases:
+                return step
+            if target := self.look_up(_read_link, step):
+                parts += target.split("/")[::-1]
+                current, links = "/" if target.startswith("/") else current, links + 1
+            else:
+                current = step
+        return ""
+
+
+class Inspection:
+    """The check of one service. `resource` is being checked, and `earlier` resources start before it."""
+
+    def __init__(self, batch: Batch, service: ServiceToCheck) -> None:
+        self.batch = batch
+        self.service = service
+        self.resource = ResourceToCheck(type="", name="")
+        self.earlier = list(service.providers)
+        self.findings: dict[str, ReadinessFinding] = {}  # by cause
+        self.facts: set[NodeFact] = set()
+        self.listeners = set(service.listeners)
+        self.addresses = [one.name.partition("/")[0] for one in service.resources if one.type == "ip"]
+        resources = (*service.providers, *service.resources)
+        self._real_mount_points = frozenset(
+            os.path.realpath(point) for point in map(get_mount_point, resources) if point.strip("/")
+        )
+        self._has_shared_storage = any(
+            one.type.lower() in _SHARED_STORAGE_TYPES and one.get("fstype") != "tmpfs"
+            for one in service.resources
+        )
+
+    def get(self, parameter: str) -> str:
+        """Return a parameter of the current resource, or ""."""
+        return self.resource.get(parameter)
+
+    def build_agent_environment(self) -> dict[str, str]:
+        """Return the variables from which the current resource's agent reads its parameters."""
+        return {
+            "PATH": self.batch.request.path,
+            PREFIX_VARIABLE: self.batch.request.prefix,
+            "OCF_RESOURCE_TYPE": self.resource.type,
+            "OCF_RESOURCE_INSTANCE": get_instance_name(self.resource),
+            **{f"OCF_RESKEY_{name}": value for name, value in self.resource.parameters},
+        }
+
+    def report_fault(self, cause: str, remedy: str = "", provider: str = "") -> None:
+        """Record that the service is not ready, or that this is unknown if the start of `provider` may repair it."""
+        if provider:
+            self.report_unknown(f"{cause}, unless {provider} provides it")
+        else:
+            self._add_finding(Readiness.NOT_READY, cause, remedy)
+
+    def report_error(self, error: OperationError, provider: str = "") -> None:
+        """Record the error with which an agent would refuse to start."""
+        cause, _, remedy = str(error).replace(" on this node", "").partition("; ")
+        self.report_fault(cause, remedy, provider)
+
+    def report_unknown(self, cause: str) -> None:
+        """Record that a requirement cannot be checked. A running service has shown that it is met."""
+        if not self.service.is_active_here:
+            self._add_finding(Readiness.UNKNOWN, cause, "")
+
+    def find_provider(self, *types: str) -> str:
+        """Return an earlier resource that has one of these types or runs arbitrary code, or ""."""
+        found = (
+            one for one in self.earlier if one.agent or one.type in _ARBITRARY_TYPES or one.type in types
+        )
+        return next((f"{one.type}:{one.name}" for one in found), "")
+
+    def defer_if_mounted(self, path: str) -> bool:
+        """Return whether a path is on a file system that the cluster mounts, and record it as unknown if so."""
+        if point := self.batch.find_cluster_mount(path, self._real_mount_points):
+            self.report_unknown(f"{path} cannot be checked, because the cluster mounts {point}")
+        return bool(point)
+
+    def require_path(self, path: str, remedy: str = COPY_REMEDY, *, is_program: bool = False) -> int:
+        """Return the mode of a file of any type, or 0 after recording why it is unavailable."""
+        if self.defer_if_mounted(path):
+            return 0
+        try:
+            return Path(path).stat().st_mode
+        except (FileNotFoundError, NotADirectoryError):
+            target = _read_link(path)
+            cause = f"{path} is a link to {target}, which is missing" if target else f"{path} is missing"
+            self.report_fault(cause, remedy, self.find_path_provider(path, is_program=is_program))
+        except OSError as error:
+            self.report_fault(f"{path} cannot be accessed: {error.strerror}", "repair or replace it")
+        return 0
+
+    def find_path_provider(self, path: str, *, is_program: bool = False) -> str:
+        """Return an earlier resource that may create a missing path, or "".
+
+        Programs and system files are installed, unless a resource names their directory or may mount something there.
+        """
+        if not (provider := self.find_provider()):
+            return ""
+        real = Path(os.path.realpath(path))
+        named = (value for one in self.earlier if one.agent for _, value in one.parameters if len(value) > 1)
+        if any(real.is_relative_to(value) or Path(path).is_relative_to(value) for value in named):
+            return provider
+        is_installed = is_program or (path.startswith(SYSTEM_DIRECTORIES) and not _read_link(path))
+        if not is_installed or not real.parent.is_dir():
+            return provider
+        return "" if real.parent.name in _PROGRAM_DIRECTORIES or any(real.parent.iterdir()) else provider
+
+    def require_file(self, path: str, account: Account = None) -> bool:
+        """Check that a user can read a file."""
+        if not (mode := self.require_path(path)):
+            return False
+        if stat.S_ISDIR(mode):
+            self.report_fault(f"{path} is a directory, not a file", COPY_REMEDY)
+            return False
+        return self.require_access(path, account, os.R_OK)
+
+    def require_directory(self, path: str, account: Account = None) -> bool:
+        """Check that a user can enter a directory."""
+        if not (mode := self.require_path(path, "create the directory")):
+            return False
+        if not stat.S_ISDIR(mode):
+            self.report_fault(f"{path} is not a directory", "replace it with one")
+            return False
+        return self.require_access(path, account, os.X_OK)
+
+    def require_data_directory(self, path: str, account: Account = None) -> bool:
+        """Check that a user can store data in a directory."""
+        if not (self.require_directory(path, account) and self._require_writable(path, account)):
+            return False
+        room = os.statvfs(path)
+        free = room.f_bavail if account and account.pw_uid else room.f_bfree
+        if (room.f_blocks and not free) or (room.f_files and not room.f_ffree):
+            self.report_fault(f"the file system of {path} is full", "free some space")
+        return True
+
+    def require_log_file(self, path: str, account: Account = None) -> None:
+        """Check that a user can create or append to a file. Directories in /run are created at the start."""
+        if not path.startswith("/") or path.startswith(("/dev/", "/proc/", "/run/", "/var/run/")):
+            return
+        if not self.defer_if_mounted(path) and self.require_directory(parent := str(Path(path).parent)):
+            self._require_writable(path if Path(path).exists() else parent, account)
+
+    def require_access(self, path: str, account: Account, mode: int) -> bool:
+        """Check one permission of a user for an existing file."""
+        if account is None or self.batch.look_up(_has_access, path, account, mode):
+            return True
+        self.report_fault(
+            f'user "{account.pw_name}" cannot {_ACCESS_VERBS[mode]} {path}',
+            f"correct the owner or mode; see: namei -l {path}",
+        )
+        return False
+
+    def require_user(self, name: str) -> Account:
+        """Return the account of a user, or None if it is missing, numeric or not given."""
+        if not name or name.lstrip("#").isdigit():
+            return None
+        try:
+            account = self.batch.look_up(pwd.getpwnam, name)
+        except KeyError:
+            self.report_fault(
+                f'user "{name}" does not exist', "create it with the same ID as on the other nodes"
+            )
+            return None
+        if self._has_shared_storage:
+            self.facts.add(NodeFact(FactKind.USER, name, str(account.pw_uid)))
+            self.facts.add(NodeFact(FactKind.GROUP, _find_group_name(account), str(account.pw_gid)))
+        return account
+
+    def require_group(self, name: str) -> None:
+        """Check that a group exists, unless it is numeric or not given."""
+        if not name or name.lstrip("#-").isdigit():
+            return
+        try:
+            number = self.batch.look_up(grp.getgrnam, name).gr_gid
+        except KeyError:
+            self.report_fault(
+                f'group "{name}" does not exist', "create it with the same ID as on the other nodes"
+            )
+            return
+        if self._has_shared_storage:
+            self.facts.add(NodeFact(FactKind.GROUP, name, str(number)))
+
+    def require_port(self, port: str, address: str = "") -> None:
+        """Note a TCP port that must be free, by default on the service's addresses."""
+        if port.isascii() and port.isdigit():
+            self.listeners.update(
+                Listener(one, int(port)) for one in ([address] if address else self.addresses or [""])
+            )
+
+    def read_config(self, path: str, account: Account = None) -> str | None:
+        """Return a required configuration file and record its digest. Return None if it is unavailable."""
+        if not self.require_file(path, account):
+            return None
+        data = read_file(Path(path)) if Path(path).is_file() else b""
+        self.record_digest(path, data)
+        return os.fsdecode(data)
+
+    def record_digest(self, name: str, data: bytes) -> None:
+        """Record a digest for comparison between nodes."""
+        self.facts.add(NodeFact(FactKind.FILE, _make_printable(name), hashlib.sha256(data).hexdigest()[:8]))
+
+    def _require_writable(self, path: str, account: Account) -> bool:
+        if os.statvfs(path).f_flag & os.ST_RDONLY and not Path(path).is_char_device():
+            self.report_fault(f"{path} is on a read-only file system", "remount it; see: dmesg")
+            return False
+        return self.require_access(path, account, os.W_OK)
+
+    def _add_finding(self, readiness: Readiness, cause: str, remedy: str) -> None:
+        resource = self.resource
+        cause, remedy = (
+            _make_printable(redact_value(redact_agent_output(text, resource.parameters, resource.type)))
+            for text in (cause, remedy)
+        )
+        name = resource.type and f"{resource.type}:{resource.name}"
+        self.findings.setdefault(
+            cause, ReadinessFinding(readiness=readiness, resource=name, cause=cause, remedy=remedy)
+        )
+
+
+def get_mount_point(resource: ResourceToCheck) -> str:
+    """Return the directory on which a resource mounts a file system, or ""."""
+    return resource.get("directory" if resource.type.lower().endswith(".filesystem") else "mountpoint")
+
+
+def get_instance_name(resource: ResourceToCheck) -> str:
+    """Return the name under which the agent stores a resource's state."""
+    return resource.instance or f"{resource.type}:{resource.name}"
+
+
+def _make_printable(text: str) -> str:
+    return collapse_to_line(os.fsencode(text).decode(errors="replace"), FINDING_LENGTH_MAX)
+
+
+def _read_link(path: str) -> str:
+    try:
+        return str(Path(path).readlink())
+    except OSError:
+        return ""
+
+
+def _find_group_name(account: pwd.struct_passwd) -> str:
+    try:
+        return grp.getgrgid(account.pw_gid).gr_name
+    except KeyError:
+        return account.pw_name
+
+
+def _has_access(path: str, account: pwd.struct_passwd, mode: int) -> bool:
+    """Ask the kernel, so that ACLs count. access(2) uses the real IDs, which root can change and restore."""
+    if os.geteuid() != 0 or account.pw_uid == 0:
+        return os.access(path, mode)
+    group, groups = os.getgid(), os.getgroups()
+    os.setgroups(os.getgrouplist(account.pw_name, account.pw_gid))
+    try:
+        os.setresgid(account.pw_gid, -1, -1)
+        os.setresuid(account.pw_uid, -1, -1)
+        return os.access(path, mode)
+    finally:
+        os.setresuid(0, -1, -1)
+        os.setresgid(group, -1, -1)
+        os.setgroups(groups)

@@ -1,0 +1,234 @@
+"""Checks interfaces, routes and TCP ports from the kernel's tables. Only a name look-up sends packets."""
+
+import errno
+import os
+import socket
+import sys
+from collections import defaultdict
+from contextlib import suppress
+from ipaddress import ip_address
+from pathlib import Path
+
+from standfast.agents.contract import OperationError, is_false_value
+from standfast.agents.network.interfaces import (
+    VirtualIpConfig,
+    choose_interface,
+    find_vip_assignments,
+    parse_address,
+)
+from standfast.agents.network.kernel_interfaces import interfaces
+from standfast.agents.readiness.inspection import Batch, Inspection, get_instance_name
+from standfast.agents.readiness.programs import require_installed, require_kernel_module
+from standfast.agents.readiness.servers import require_server_program
+from standfast.linux import process_table
+from standfast.wire.paths import paths_under
+from standfast.wire.readiness import Listener, ServiceToCheck
+
+LISTENERS_MAX = 16  # reported for one service
+
+_TCP_LISTEN = "0A"
+_IP_FREEBIND = 15
+_PORT_FORWARDERS = frozenset(("systemd", "conmon", "docker-proxy"))  # they listen on behalf of others
+
+
+def check_virtual_ip(check: Inspection) -> None:
+    """Check that the `ip` agent would find an interface for the address."""
+    address, prefix = parse_address(check.get("address"))
+    if address.is_loopback:
+        return
+    wanted = VirtualIpConfig(
+        address=address,
+        prefix=prefix,
+        interface=check.get("prefer_interface") or None,
+        monitors_link=not is_false_value(check.get("monitor_link")),
+    )
+    known = check.batch.look_up(interfaces)
+    try:
+        choose_interface(known, wanted)
+    except OperationError as error:
+        if not find_vip_assignments(known, wanted):
+            has_subnet = any(own.shares_subnet_with(address) for one in known for own in one.addresses)
+            check.report_error(error, "" if has_subnet else check.find_provider("ip"))
+
+
+def check_route(check: Inspection) -> None:
+    """Check the interface and the gateway of a route."""
+    require_installed(check, "iproute2", "ip")
+    known = check.batch.look_up(interfaces)
+    if (device := check.get("device")) and not any(one.name == device and one.is_up for one in known):
+        check.report_fault(f'interface "{device}" is missing or down', "configure it", check.find_provider())
+    if gateway := check.get("gateway"):
+        require_route(check, gateway)
+
+
+def check_load_balancer(check: Inspection) -> None:
+    """Check that IPVS is available."""
+    require_server_program(check, "lvs")
+    require_kernel_module(check, "ip_vs", "IPVS")
+
+
+def require_route(check: Inspection, host: str) -> None:
+    """Check that a host has an address, and this node a route to it. Connecting a UDP socket sends nothing."""
+    try:
+        found = socket.getaddrinfo(host, 9, type=socket.SOCK_DGRAM)
+    except socket.gaierror as error:
+        if error.errno != socket.EAI_NONAME:
+            raise
+        check.report_fault(f'host "{host}" is unknown', "add it to /etc/hosts", check.find_provider("named"))
+        return
+    for family, kind, _, _, address in found:
+        with socket.socket(family, kind) as probe:
+            if probe.connect_ex(address) not in {errno.ENETUNREACH, errno.EHOSTUNREACH}:
+                return
+    check.report_fault(f"there is no route to {host}", "see: ip route", check.find_provider("ip", "route"))
+
+
+def check_ports(check: Inspection) -> None:
+    """Check that no program outside the cluster listens where the service would.
+
+    Nodes below a prefix share the machine's ports, so the listener may be the service itself on another node.
+    """
+    if check.batch.request.prefix or not check.listeners:
+        return
+    sockets = check.batch.look_up(_list_listening_sockets)
+    for wanted in sorted(check.listeners):
+        inodes = [
+            inode for inode, one in sockets.items() if one.port == wanted.port and _may_overlap(one, wanted)
+        ]
+        if not inodes or not _is_port_taken(wanted):
+            continue
+        pid = check.batch.look_up(_map_sockets_to_pids).get(inodes[0])
+        name = process_table.read_process_name(pid) if pid else "another program"
+        cause = f"port {wanted.port} is in use by {name}"
+        if pid is None or name in _PORT_FORWARDERS or _may_belong_to_cluster(check, pid):
+            check.report_unknown(cause)
+        else:
+            check.report_fault(cause, f"stop that program; see: ss -ltnp sport = :{wanted.port}")
+
+
+def list_service_listeners(check: Inspection) -> tuple[Listener, ...]:
+    """Return where a running service listens, except at this node's own addresses and on ephemeral ports."""
+    if not (pids := _list_service_pids(check.batch, check.service)):
+        return ()
+    sockets, ephemeral = (
+        check.batch.look_up(_list_listening_sockets),
+        check.batch.look_up(_read_ephemeral_ports),
+    )
+    found = {sockets[inode] for pid in pids for inode in _list_socket_inodes(pid) if inode in sockets}
+    portable = (
+        one
+        for one in found
+        if one.address in check.addresses or _is_wildcard(one) or ip_address(one.address).is_loopback
+    )
+    return tuple(sorted(one for one in portable if one.port not in ephemeral))[:LISTENERS_MAX]
+
+
+def _is_wildcard(listener: Listener) -> bool:
+    return not listener.address.strip("0.:")
+
+
+def _may_overlap(one: Listener, other: Listener) -> bool:
+    return one.address == other.address or _is_wildcard(one) or _is_wildcard(other)
+
+
+def _is_port_taken(wanted: Listener) -> bool:
+    """Confirm a conflict by binding without listening: only the kernel knows whether an IPv6 socket covers IPv4."""
+    try:
+        is_ipv6 = bool(wanted.address) and ip_address(wanted.address).version == 6
+        with socket.socket(socket.AF_INET6 if is_ipv6 else socket.AF_INET) as probe:
+            probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            probe.setsockopt(socket.SOL_IP, _IP_FREEBIND, 1)
+            probe.bind((wanted.address, wanted.port))
+    except ValueError:  # a host name
+        return False
+    except OSError as error:
+        return error.errno == errno.EADDRINUSE
+    return False
+
+
+def _may_belong_to_cluster(check: Inspection, pid: int) -> bool:
+    """Return whether an agent has started a process, or the process runs in a unit of this service."""
+    try:
+        group, variables = (
+            os.fsdecode(process_table.read_proc_file(pid, name)) for name in ("cgroup", "environ")
+        )
+    except OSError:
+        return True
+    units = (one.get("unit") or Path(one.get("file")).name for one in check.service.resources)
+    return (
+        "OCF_RESOURCE_INSTANCE=" in variables
+        or "/resources.standfast/" in group
+        or any(f"/{unit.removesuffix('.service')}.service" in group for unit in units if unit)
+        or pid in check.batch.look_up(_list_cluster_pids, check.batch)
+    )
+
+
+def _list_cluster_pids(batch: Batch) -> set[int]:
+    return {pid for service in batch.request.services for pid in _list_service_pids(batch, service)}
+
+
+def _list_service_pids(batch: Batch, service: ServiceToCheck) -> list[int]:
+    """Return the processes that the service's agents have recorded, and their descendants."""
+    paths, pids = batch.look_up(paths_under, batch.request.prefix), list[int]()
+    for resource in service.resources:
+        if resource.type != "vm":  # QEMU chooses free ports for its consoles
+            with suppress(OSError, ValueError):
+                lines = (
+                    Path(paths.get_resource_pid_file(get_instance_name(resource))).read_text().splitlines()
+                )
+                pids += (
+                    int(pid)
+                    for pid, start, *_ in map(str.split, lines)
+                    if process_table.read_start_time(int(pid)) == start
+                )
+    waiting = list(pids)
+    while waiting:
+        children = batch.look_up(_map_children)[waiting.pop()]
+        pids += children
+        waiting += children
+    return pids
+
+
+def _map_children() -> defaultdict[int, list[int]]:
+    children = defaultdict(list)
+    for process in process_table.scan_other_processes():
+        children[process.parent].append(process.pid)
+    return children
+
+
+def _map_sockets_to_pids() -> dict[str, int]:
+    """Return the lowest PID that has each socket."""
+    pids = sorted(process_table.list_other_pids(), reverse=True)
+    return {inode: pid for pid in pids for inode in _list_socket_inodes(pid)}
+
+
+def _list_socket_inodes(pid: int) -> list[str]:
+    links = []
+    with suppress(OSError):
+        for entry in Path(f"/proc/{pid}/fd").iterdir():
+            with suppress(OSError):
+                links.append(str(entry.readlink()))
+    return [link.removeprefix("socket:[")[:-1] for link in links if link.startswith("socket:[")]
+
+
+def _list_listening_sockets() -> dict[str, Listener]:
+    """Return the listening TCP sockets by inode. The kernel lists them before all connections."""
+    found = {}
+    for table in ("tcp", "tcp6"):
+        with suppress(FileNotFoundError), Path("/proc/net", table).open() as lines:
+            next(lines)
+            for fields in map(str.split, lines):
+                if fields[3] != _TCP_LISTEN:
+                    break
+                text, port = fields[1].split(":")
+                words = (
+                    int(text[at : at + 8], 16).to_bytes(4, sys.byteorder) for at in range(0, len(text), 8)
+                )
+                packed = b"".join(words).removeprefix(bytes(10) + b"\xff\xff")  # IPv4 on an IPv6 socket
+                found[fields[9]] = Listener(str(ip_address(packed)), int(port, 16))
+    return found
+
+
+def _read_ephemeral_ports() -> range:
+    lowest, highest = Path("/proc/sys/net/ipv4/ip_local_port_range").read_text().split()
+    return range(int(lowest), int(highest) + 1)

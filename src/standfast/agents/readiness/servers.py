@@ -1,0 +1,236 @@
+"""Checks web, name, directory and file servers with their own syntax checks, in forms that write no file.
+
+An agent's `validate-all` is unsuitable: it generates the configuration and creates directories.
+"""
+
+import os
+import re
+import shlex
+import shutil
+from pathlib import Path
+from xml.etree import ElementTree
+
+from standfast.agents.readiness.config_files import (
+    ConfigFiles,
+    choose_file,
+    find_values,
+    read_config_files,
+    report_invalid_config,
+    require_certificate,
+)
+from standfast.agents.readiness.inspection import Inspection
+from standfast.agents.readiness.programs import require_installed, require_program, run_query
+from standfast.agents.servers.nginx_conf import parse_directives
+from standfast.agents.servers.unit_environment import read_shell_exports
+from standfast.linux.programs import FULL_PATH
+from standfast.resources.builtin import DECLARATIONS
+
+_END_DIRECTIVE = "standfast_end_of_check"
+_APACHE_WARNING = re.compile(r".*(Warning:|:warn\]|AH0055[78]).*\n?")
+_ALL_IPV4 = "0.0.0.0"
+
+
+def require_server_program(check: Inspection, kind: str) -> str:
+    """Return the program that a type declares or the resource names instead, or "" if it cannot be run."""
+    program = DECLARATIONS[kind].program
+    assert program is not None
+    if (given := check.get(program.unless)).startswith("/"):
+        return given if require_program(check, given) else ""
+    return require_installed(check, program.package, *((given,) if given else program.names))
+
+
+def check_apache(check: Inspection) -> None:
+    """Check Apache with `-t`, which opens no log."""
+    program = require_server_program(check, "apache")
+    root = choose_file(check.get("server_root") or "/etc/httpd", "/etc/httpd", "/etc/apache2")
+    if not program or not check.require_directory(root):
+        return
+    usual = str(Path(root, "conf/httpd.conf")), str(Path(root, "apache2.conf"))
+    main = choose_file(str(Path(root, check.get("config_file") or usual[0])), *usual)
+    if main == "/etc/apache2/conf/httpd.conf" and not Path(main).exists():
+        main = usual[1]
+    config = read_config_files(check, main, "Include|IncludeOptional", base=root)
+    if not config.is_complete:
+        return
+    if variables := dict(read_shell_exports(Path(root, "envvars"))):
+        check.read_config(str(Path(root, "envvars")))
+    variables |= {"APACHE_RUN_DIR": "/run", "APACHE_LOCK_DIR": "/run"}  # the start creates the real ones
+    options = ("-D", check.resource.name, *shlex.split(check.get("httpd_options")))
+    dumps = ("-D", "DUMP_RUN_CFG", "-D", "DUMP_CERTS")
+    done = run_query((program, "-t", "-d", root, "-f", main, *options, *dumps), variables=variables)
+    if done.returncode:
+        output = _APACHE_WARNING.sub("", done.stderr)
+        places = re.findall(r"line (\d+) of (\S+):", output)
+        lines = (
+            "".join(config.texts.get(file, "").split("\n")[int(at) - 1 : int(at)]) for at, file in places
+        )
+        report_invalid_config(check, main, output, " ".join(lines))
+        return
+    for directory in re.findall(r"DocumentRoot \[(.+)\] does not exist", done.stderr):
+        check.defer_if_mounted(directory)
+    _check_apache_settings(check, config, done.stdout)
+
+
+def _check_apache_settings(check: Inspection, config: ConfigFiles, dump: str) -> None:
+    check.require_user("".join(find_values(dump, "User: name")))
+    check.require_group("".join(find_values(dump, "Group: name")))
+    check.require_log_file("".join(find_values(dump, "Main ErrorLog:")))
+    for directory in config.find_values("DocumentRoot"):
+        _record_presence(check, directory)
+    for text in config.texts.values():
+        certificates, keys = (
+            find_values(text, "SSLCertificateFile"),
+            find_values(text, "SSLCertificateKeyFile"),
+        )
+        for certificate in certificates:
+            if f"  {certificate}\n" in dump:
+                require_certificate(
+                    check, certificate, keys[0] if len(keys) == len(certificates) == 1 else ""
+                )
+        for place in find_values(text.lower().partition("<if")[0], "Listen"):
+            address, _, port = place.rpartition(":")
+            check.require_port(port, "" if address in {"*", _ALL_IPV4, "[::]"} else address.strip("[]"))
+
+
+def _record_presence(check: Inspection, directory: str) -> None:
+    """Make a document root that only some nodes have a difference. The server starts without it."""
+    is_local = directory.startswith("/") and "$" not in directory and not check.defer_if_mounted(directory)
+    if is_local and not check.find_provider():
+        check.record_digest(directory, bytes(Path(directory).is_dir()))
+
+
+def check_nginx(check: Inspection) -> None:
+    """Check nginx, which loads its modules and certificates while it parses the configuration.
+
+    `nginx -t` then creates the logs, the PID file and temporary directories, and binds the ports. An unknown directive
+    after the configuration makes it exit before that.
+    """
+    program, main = (
+        require_server_program(check, "nginx"),
+        check.get("config_file") or "/etc/nginx/nginx.conf",
+    )
+    config = read_config_files(check, main, "include", base=str(Path(main).parent))
+    if not program or not config.is_complete:
+        return
+    options = shlex.split(check.get("nginx_options"))
+    directives = f'{_find_option(options, "-g")} include "{main}"; {_END_DIRECTIVE};'
+    output = run_query((program, "-t", "-c", main, *options, "-e", "stderr", "-g", directives)).stderr
+    if not (error := re.search(r"\[emerg\].*", output)):
+        check.report_unknown(f"this version of nginx cannot check {main} without writing its log")
+    elif _END_DIRECTIVE not in error[0]:
+        report_invalid_config(check, main, error[0].partition(" (SSL:")[0])
+    dump = "".join(f"# configuration file {path}:\n{text}\n" for path, text in config.texts.items())
+    for one in parse_directives(dump):
+        if not one.values or "$" in (value := one.values[0]) or {"map", "geo", "types"} & {*one.within}:
+            continue
+        if one.name == "user" and not one.within:
+            check.require_user(value)
+        elif one.name in {"access_log", "error_log", "pid"}:
+            check.require_log_file(value)
+        elif one.name == "ssl_certificate" and value.startswith("/"):
+            require_certificate(check, value)
+        elif one.name == "root":
+            _record_presence(check, value)
+        elif one.name == "listen" and {"udp", "quic"}.isdisjoint(one.values):
+            address, _, port = value.rpartition(":")
+            check.require_port(port, address.strip("[]*") or _ALL_IPV4)
+
+
+def check_named(check: Inspection) -> None:
+    """Check BIND with named-checkconf."""
+    require_server_program(check, "named")
+    check.require_user(_find_option(shlex.split(check.get("named_options")), "-u"))
+    main = choose_file(check.get("config_file"), "/etc/named.conf", "/etc/bind/named.conf")
+    if check.defer_if_mounted(base := check.get("named_working_dir")):
+        return
+    base = base if base and Path(base).is_dir() else str(Path(main).parent)
+    config = read_config_files(check, main, "include", base=base)
+    # Each installation generates its own control key.
+    check.facts = {fact for fact in check.facts if not fact.name.endswith("/rndc.key")}
+    if not config.is_complete or any(map(check.defer_if_mounted, config.find_values("directory"))):
+        return
+    program = require_installed(check, "bind9-utils", "named-checkconf")
+    if program and (done := run_query((program, main), cwd=base)).returncode:
+        report_invalid_config(check, main, re.sub(r" near '.*", "", done.stdout + done.stderr))
+
+
+def check_openldap(check: Inspection) -> None:
+    """Check slapd with the dry run of slaptest, which opens no database."""
+    program, options = require_server_program(check, "openldap"), shlex.split(check.get("slapd_options"))
+    account = check.require_user(_find_option(options, "-u"))
+    check.require_group(group := _find_option(options, "-g"))
+    for scheme, port in re.findall(r"\b(ldaps?)://(?::(\d+))?(?![^/\s])", check.get("url_list")):
+        check.require_port(port or ("389" if scheme == "ldap" else "636"))
+    main = choose_file(
+        check.get("config_file"), "/etc/openldap/slapd.conf", "/etc/ldap/slapd.conf", "/etc/ldap/slapd.d"
+    )
+    if not program or not check.require_path(main):
+        return
+    if is_directory := Path(main).is_dir():  # its files have time stamps, so they are not compared
+        files = Path(main).rglob("olcDatabase*.ldif")
+        config = ConfigFiles(
+            {str(file): file.read_text(errors="replace").replace("\n ", "") for file in files}
+        )
+    else:
+        config = read_config_files(check, main, "include", base="/")
+    directories = config.find_values("directory|olcDbDirectory:")
+    if not config.is_complete or not all(
+        check.require_data_directory(one, None if group else account) for one in directories
+    ):
+        return
+    if (done := run_query((program, "-T", "test", "-u", "-F" if is_directory else "-f", main))).returncode:
+        report_invalid_config(check, main, done.stderr)
+
+
+def check_samba(check: Inspection) -> None:
+    """Check Samba with testparm."""
+    require_server_program(check, "samba")
+    config = read_config_files(check, main := check.get("config_file"), "include", base="/")
+    if not config.is_complete:
+        return
+    if not config.find_values("(?:server )?smb (?:ports|transports)") and not check.get("smbd_options"):
+        check.require_port("445")
+    for directory in config.find_values("path"):
+        _record_presence(check, directory)
+    if shutil.which("testparm") and run_query(("testparm", "-s", "--skip-logic-checks", main)).returncode:
+        check.report_fault(f"{main} is not valid", f"see: testparm -s {shlex.quote(main)}")
+
+
+def check_tomcat(check: Inspection) -> None:
+    """Check Tomcat's installation, Java, and that server.xml is well-formed."""
+    from standfast.agents.servers import tomcat  # only here: it costs start-up time
+
+    if check.defer_if_mounted(file := check.get("config_file")):
+        return
+    settings = tomcat.parse_shell_variables(check.read_config(file) or "") if Path(file).exists() else {}
+    account = check.require_user(check.get("tomcat_user") or settings.get("TOMCAT_USER") or "tomcat")
+    home = _find_directory(check, settings.get("CATALINA_HOME", ""), *tomcat.HOMES)
+    base = check.get("catalina_base")
+    if base in {"", "/usr/share/tomcat5", *tomcat.BASES}:
+        base = _find_directory(check, base, settings.get("CATALINA_BASE", ""), *tomcat.BASES, home)
+    require_program(check, f"{home}/bin/catalina.sh", account)
+    if (text := check.read_config(main := f"{base}/conf/server.xml")) is None:
+        return
+    if not any(Path(directory, "bin/setenv.sh").exists() for directory in (base, home)):
+        java = settings.get("JRE_HOME") or settings.get("JAVA_HOME")
+        path = f"{java}/bin/java" if java else shutil.which("java", path=FULL_PATH) or "/usr/bin/java"
+        require_program(check, path, account)
+    try:
+        for connector in ElementTree.fromstring(os.fsencode(text)).iter("Connector"):
+            check.require_port(connector.get("port", ""), connector.get("address", ""))
+    except ElementTree.ParseError as error:
+        check.report_fault(f"{main} is not valid: {error}", "correct it")
+
+
+def _find_directory(check: Inspection, *paths: str) -> str:
+    """Return the first path that is or may become a directory, or else the first that is given."""
+    given = [path for path in paths if path]
+    return next((path for path in given if check.defer_if_mounted(path) or Path(path).is_dir()), given[0])
+
+
+def _find_option(words: list[str], option: str) -> str:
+    """Return the last value of a one-letter option, or ""."""
+    values = [
+        word[2:] or "".join(words[at : at + 1]) for at, word in enumerate(words, 1) if word[:2] == option
+    ]
+    return values[-1] if values else ""

@@ -1,0 +1,189 @@
+"""Checks devices, volumes, mount points and file system support, without activating or mounting anything."""
+
+import os
+import shutil
+from pathlib import Path
+
+from standfast.agents.contract import OperationError
+from standfast.agents.readiness.inspection import Inspection
+from standfast.agents.readiness.network import require_route
+from standfast.agents.readiness.programs import require_installed, require_kernel_module, run_query
+from standfast.agents.readiness.servers import require_server_program
+from standfast.agents.storage import disks, drbd_state
+from standfast.linux.block_device import read_attribute
+from standfast.linux.mount_table import Mount, list_mounts
+from standfast.this_machine.volume_groups import format_lvm_devices_file_hint
+
+DEVICE_PROVIDERS = ("lvm", "drbd", "drbd-replica", "iscsi-import")
+
+_NOTHING_FOUND = 2  # exit status of blkid
+_IDENTIFIED_TYPES = frozenset(("ext2", "ext3", "ext4", "xfs", "btrfs", "gfs2", "ocfs2"))
+
+
+def check_file_system(check: Inspection) -> None:
+    """Check an `fs` or `clusterfs` resource."""
+    there, kind = _check_mount_point(check), check.get("fstype")
+    if kind == "tmpfs":
+        return
+    _require_file_system_support(check, kind)
+    if (disk := _require_device(check, there)) is None:
+        return
+    if there is not None:
+        if not disks.is_mount_of_disk(there, disk):
+            _report_occupied(check, there)
+        return
+    if check.resource.type == "fs":
+        for mount in check.batch.look_up(list_mounts):
+            if disks.is_mount_of_disk(mount, disk) and not check.batch.find_cluster_mount(mount.point):
+                _report_occupied(check, mount)
+    done = run_query(("blkid", "--probe", "--output", "value", "--match-tag", "TYPE", disk.path))
+    found, device = done.stdout.strip(), check.get("device")
+    if done.returncode == _NOTHING_FOUND:
+        check.report_fault(f"{device} has no readable file system", "see: dmesg", check.find_provider())
+    elif found and kind in _IDENTIFIED_TYPES and found[:3] != kind[:3]:
+        check.report_fault(f"{device} contains {found}, not {kind}", "name the device by its UUID")
+    elif found in _IDENTIFIED_TYPES and not kind:
+        _require_file_system_support(check, found)
+
+
+def check_network_file_system(check: Inspection) -> None:
+    """Check a `netfs` resource without contacting its server."""
+    there, kind = _check_mount_point(check), check.get("fstype").lower() or "nfs"
+    if there is not None and check.get("host") not in there.source:
+        _report_occupied(check, there)
+    if kind != "cifs":  # the kernel mounts CIFS without a helper
+        require_installed(check, "nfs-common", f"mount.{kind}")
+    if kind not in check.batch.look_up(_list_file_system_types):
+        require_kernel_module(check, f"fs-{kind}", kind)
+    require_route(check, check.get("host"))
+
+
+def check_bind_mount(check: Inspection) -> None:
+    """Check a `bind-mount` resource."""
+    there, source = _check_mount_point(check), check.get("source")
+    if check.require_directory(source) and there is not None and not Path(source).samefile(there.point):
+        _report_occupied(check, there)
+
+
+def check_volume_group(check: Inspection) -> None:
+    """Check that LVM sees the group and the volume. `--readonly` takes no locks and repairs no metadata."""
+    group, volume = check.get("vg_name"), check.get("lv_name")
+    if not require_server_program(check, "lvm") or _defer_to_device_provider(
+        check, f'volume group "{group}"', "lvm"
+    ):
+        return
+    words = ("vgs", "--readonly", "--foreign", "--shared", "--noheadings", "-o", "vg_name,vg_uuid,lv_name")
+    done = check.batch.look_up(run_query, words)
+    rows = [row for row in map(str.split, done.stdout.splitlines()) if row[:1] == [group]]
+    if done.returncode:
+        check.report_unknown("LVM cannot list its volume groups")
+    elif not rows:
+        remedy = format_lvm_devices_file_hint(group) or "connect its disks"
+        check.report_fault(f'volume group "{group}" is missing', remedy, check.find_provider("lvm"))
+    elif len({row[1] for row in rows}) > 1:
+        check.report_fault(f'several volume groups are named "{group}"', "rename one with vgrename")
+    elif volume and all(row[2:] != [volume] for row in rows):
+        check.report_fault(f'volume group "{group}" has no volume "{volume}"', "create it")
+
+
+def check_drbd(check: Inspection) -> None:
+    """Check that DRBD is installed and knows the resource."""
+    if require_server_program(check, "drbd"):
+        require_kernel_module(check, "drbd", "DRBD")
+        drbd_state.read_config(check.get("resource"))
+
+
+def check_iscsi_export(check: Inspection) -> None:
+    """Check the device and the kernel's iSCSI target."""
+    require_kernel_module(check, "iscsi_target_mod", "iSCSI targets")
+    _require_device(check)
+
+
+def check_iscsi_import(check: Inspection) -> None:
+    """Check the iSCSI initiator without contacting the target."""
+    require_server_program(check, "iscsi-import")
+    require_kernel_module(check, "iscsi_tcp", "iSCSI")
+
+
+def check_nfs(check: Inspection) -> None:
+    """Check the NFS server of an `nfsserver`, `nfsexport` or `nfsclient` resource, and the exported directory."""
+    if check.get("server") == "ganesha":
+        require_installed(check, "nfs-ganesha nfs-ganesha-vfs", "ganesha.nfsd")
+        require_installed(check, "dbus", "dbus-daemon")
+    else:
+        require_installed(
+            check, "nfs-kernel-server", "rpc.nfsd" if check.resource.type == "nfsserver" else "exportfs"
+        )
+        require_kernel_module(check, "nfsd", "serving NFS")
+    if check.resource.type == "nfsclient" and (path := check.get("path")):
+        check.require_path(path, "create the directory")
+
+
+def _defer_to_device_provider(check: Inspection, subject: str, excluded: str = "") -> bool:
+    """Return whether an earlier resource may activate a device, and record it as unknown if so."""
+    for one in check.earlier:
+        if one.type != excluded and (one.type in DEVICE_PROVIDERS or "drbd" in one.type):
+            check.report_unknown(f"{subject} cannot be checked before {one.type}:{one.name} has started")
+            return True
+    return False
+
+
+def _require_device(check: Inspection, mounted: Mount | None = None) -> disks.Disk | None:
+    """Return the resource's device if it is usable. DRBD is never opened, since that can make a promotion fail."""
+    if _defer_to_device_provider(check, device := check.get("device")):
+        return None
+    try:
+        disk = disks.find_disk(device, mounted)
+    except OperationError as error:
+        is_shared_volume = check.resource.type == "clusterfs" and not device.startswith(
+            ("/dev/disk/", "/dev/sd")
+        )
+        check.report_error(error, "shared LVM" if is_shared_volume else check.find_provider())
+        return None
+    attributes = Path("/sys/dev/block", disk.number)
+    if disk.path.startswith("/dev/drbd"):
+        check.report_unknown(f"{device} cannot be checked while it is secondary")
+    elif read_attribute(attributes / "size") == "0" or "offline" in read_attribute(
+        attributes / "device/state"
+    ):
+        check.report_fault(f"{device} is offline", "connect its disk", check.find_provider())
+    elif read_attribute(attributes / "ro") == "1" and "ro" not in check.get("options").split(","):
+        check.report_fault(
+            f"{device} is read-only", f"run: blockdev --setrw {disk.path}", check.find_provider()
+        )
+    else:
+        return disk
+    return None
+
+
+def _check_mount_point(check: Inspection) -> Mount | None:
+    """Check that the mount point is a directory or can be created. Return what is mounted on it."""
+    require_installed(check, "mount", "mount")
+    point = Path(check.get("mountpoint"))
+    if check.batch.find_cluster_mount(str(point.parent)):
+        return None
+    real = os.path.realpath(point)
+    if there := next((one for one in reversed(check.batch.look_up(list_mounts)) if one.point == real), None):
+        return there
+    existing = next(path for path in (point, *point.parents) if os.path.lexists(path))
+    if existing.is_symlink() and check.batch.find_cluster_mount(str(Path(real).parent)):
+        return None
+    if not existing.is_dir():
+        check.report_fault(f"{existing} is not a directory", "replace it with one")
+    elif existing != point:
+        check.require_data_directory(str(existing))
+    return None
+
+
+def _report_occupied(check: Inspection, mount: Mount) -> None:
+    check.report_fault(f"{mount.source} is mounted on {mount.point}", f"run: umount {mount.point}")
+
+
+def _require_file_system_support(check: Inspection, kind: str) -> None:
+    is_supported = kind in {"", "auto"} or kind in check.batch.look_up(_list_file_system_types)
+    if not is_supported and kind.isalnum() and not shutil.which(f"mount.{kind}"):
+        require_kernel_module(check, f"fs-{kind}", kind)
+
+
+def _list_file_system_types() -> list[str]:
+    return Path("/proc/filesystems").read_text().split()
