@@ -22,13 +22,24 @@ pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
 POSTGRES = "postgres-8 config_file=/etc/postgresql/15/main/postgresql.conf"
 DISK = "fs device=LABEL=files mountpoint=/srv/files --resource"
 STOCK_SERVERS = ("apache", "nginx", "mariadb", "named", "openldap", "redis", "samba", "tomcat", POSTGRES)
-STOCK_UNITS = ("apache2", "nginx", "mariadb", "named", "redis-server", "smbd", "postgresql@15-main", "tomcat10")
+STOCK_UNITS = (
+    "apache2",
+    "nginx",
+    "mariadb",
+    "named",
+    "redis-server",
+    "smbd",
+    "postgresql@15-main",
+    "tomcat10",
+)
 
 # What the manual tells its reader to provide. Software that this machine lacks is an empty program.
 PREPARATION = r"""
 ip address add 10.1.4.2/24 dev eth0
-mkdir -p /srv/pages /srv/web /dev/data /t
-for file in /etc/init.d/reports /usr/local/bin/reports /usr/local/sbin/ipvsadm /usr/local/sbin/iscsiadm; do cp /bin/true $file; done
+mkdir -p /srv/pages /srv/web /t
+for file in /etc/init.d/reports /usr/local/bin/reports /usr/local/sbin/ipvsadm /usr/local/sbin/iscsiadm; do
+  cp /bin/true $file
+done
 printf '#!/bin/sh\necho "<config><resource name=\\"r0\\"/></config>"\n' >/usr/local/sbin/drbdadm
 chmod +x /usr/local/sbin/drbdadm
 for name in php-fpm php8.2-fpm; do printf '[Service]\nExecStart=/bin/sleep 1d\n' >/etc/systemd/system/$name.service; done
@@ -58,9 +69,21 @@ CASES = (
     (r"program '#!/bin/sh\r\n'", "script file=@", "not-ready: @ has DOS line endings"),
     (r"program '#!/bin/sh\ncase x in\n'", "script file=@", "not-ready: @ has a syntax error"),
     (r"program '#!/bin/sh\nexit 0\n)payload'", "script file=@", "ready"),
-    (r"program '#!/bin/sh\nDAEMON=/usr/sbin/gone\n'", "script file=@", "not-ready: /usr/sbin/gone is missing"),
-    ("sed s/libc.so.6/libq.so.6/ /bin/true >@; chmod +x @", "process command=@", "not-ready: the library libq.so.6 .*"),
-    ("install -m 700 /bin/true @", "process command=@ user=nobody", 'not-ready: user "nobody" cannot access @'),
+    (
+        r"program '#!/bin/sh\nDAEMON=/usr/sbin/gone\n'",
+        "script file=@",
+        "not-ready: /usr/sbin/gone is missing",
+    ),
+    (
+        "sed s/libc.so.6/libq.so.6/ /bin/true >@; chmod +x @",
+        "process command=@",
+        "not-ready: the library libq.so.6 .*",
+    ),
+    (
+        "install -m 700 /bin/true @",
+        "process command=@ user=nobody",
+        'not-ready: user "nobody" cannot access @',
+    ),
     (":", "process command=/bin/true user=gone", 'not-ready: user "gone" does not exist'),
     (":", "process command='/usr/bin/python3 @'", "not-ready: @ is missing"),
     (":", "process command='/bin/true --config @.ini'", "not-ready: @.ini is missing"),
@@ -80,49 +103,93 @@ CASES = (
     ("unit e ExecStart=true EnvironmentFile=@", "systemd unit=e", "not-ready: @ is missing"),
     ("unit f ExecStart=true [Unit] Requires=a.service", "systemd unit=f", "not-ready: a.service is masked"),
     ("unit g ExecStart=true [Unit] ConditionPathExists=@", "systemd unit=g", "not-ready: @ is missing"),
-    ("unit h ExecStart=true ExecStartPre=-@ EnvironmentFile=-@ WorkingDirectory=-@", "systemd unit=h", "ready"),
+    (
+        "unit h ExecStart=true ExecStartPre=-@ EnvironmentFile=-@ WorkingDirectory=-@",
+        "systemd unit=h",
+        "ready",
+    ),
     ("unit i ExecStart=true User=gone DynamicUser=yes [Unit] Wants=a.service", "systemd unit=i", "ready"),
     ("apache Nonsense", "apache config_file=@", "not-ready: @ is not valid: .*line 2 of @.*"),
     ("apache 'ErrorLog /gone/log'", "apache config_file=@", "not-ready: .*/gone.*"),
     ("apache 'ErrorLog /srv/files/logs/log'", f"{DISK} apache config_file=@", "unknown: .*/srv/files"),
     ("apache 'DocumentRoot /srv/files/www'", f"{DISK} apache config_file=@", "unknown: .*/srv/files"),
-    (f"apache {TLS} 'SSLCertificateKeyFile /t/b.key'", "apache config_file=@", "not-ready: /t/b.key is not the key .*"),
+    (
+        f"apache {TLS} 'SSLCertificateKeyFile /t/b.key'",
+        "apache config_file=@",
+        "not-ready: /t/b.key is not the key .*",
+    ),
     (f"apache {TLS} 'SSLCertificateKeyFile /t/a.key'", "apache config_file=@", "ready"),
-    ("nginx 'nonsense;'", "nginx config_file=@", 'not-ready: @ is not valid: unknown directive "nonsense" in @:1'),
+    (
+        "nginx 'nonsense;'",
+        "nginx config_file=@",
+        'not-ready: @ is not valid: unknown directive "nonsense" in @:1',
+    ),
     ("nginx 'access_log /gone/log;'", "nginx config_file=@", "not-ready: /gone is missing"),
-    ("nginx 'ssl_certificate /gone; ssl_certificate_key /gone;'", "nginx config_file=@", "not-ready: .*/gone.*"),
+    (
+        "nginx 'ssl_certificate /gone; ssl_certificate_key /gone;'",
+        "nginx config_file=@",
+        "not-ready: .*/gone.*",
+    ),
     ("nginx 'include /srv/files/site;'", f"{DISK} nginx config_file=@", "unknown: .*/srv/files"),
-    (r"printf '[mysqld]\nnonsense=1\n' >@", "mariadb config_file=@", 'not-ready: .* rejects the option "nonsense"'),
+    (
+        r"printf '[mysqld]\nnonsense=1\n' >@",
+        "mariadb config_file=@",
+        'not-ready: .* rejects the option "nonsense"',
+    ),
     (r"printf '[mysqld]\nserver_audit_logging=1\n' >@", "mariadb config_file=@", "unknown: .* plugin .*"),
     ("echo 'nonsense = 1' >@", "postgres-8 config_file=@", "not-ready: @ is not valid: unrecognized .*"),
     ("echo 'nonsense;' >@", "named config_file=@", "not-ready: @ is not valid: .*"),
     ("echo nonsense >@", "openldap config_file=@", r"not-ready: @ is not valid: \D.*"),
     ("echo '[global' >@", "samba config_file=@", "not-ready: @ is not valid"),
-    ("echo 'requirepass a b' >@", "redis config_file=@", "not-ready: @ is not valid: the server rejects line 1"),
+    (
+        "echo 'requirepass a b' >@",
+        "redis config_file=@",
+        "not-ready: @ is not valid: the server rejects line 1",
+    ),
     ("mkdir @", "redis directory=@", 'not-ready: user "redis" cannot write to @'),
     ("mount -m -t tmpfs -o ro none @", "redis directory=@", "not-ready: @ is on a read-only file system"),
     ("mount -m -t tmpfs -o size=4k none @; echo >@/x", "redis directory=@", "not-ready: .* of @ is full"),
-    ("mkdir -p @/conf; echo '<' >@/conf/server.xml", "tomcat catalina_base=@", "not-ready: .* is not valid: .*"),
+    (
+        "mkdir -p @/conf; echo '<' >@/conf/server.xml",
+        "tomcat catalina_base=@",
+        "not-ready: .* is not valid: .*",
+    ),
     (":", "fs device=/dev/disk0 mountpoint=@ fstype=ext4", "ready"),
-    (":", "fs device=/dev/gone mountpoint=@", "not-ready: device /dev/gone does not exist"),
+    (":", "fs device=/dev/gone mountpoint=@", "not-ready: device /dev/gone does not exist .*"),
     (":", "fs device=/dev/disk0 mountpoint=@ fstype=xfs", "not-ready: /dev/disk0 contains ext4, not xfs"),
     (":", "fs device=/dev/disk3 mountpoint=@", "not-ready: /dev/disk3 is read-only"),
-    ("cp /dev/disk0 /dev/disk4", "fs device=LABEL=orders mountpoint=@", "not-ready: .* matches several devices .*"),
+    (
+        "cp /dev/disk0 /dev/disk4",
+        "fs device=LABEL=orders mountpoint=@",
+        "not-ready: .* matches several devices .*",
+    ),
     ("touch @", "fs device=/dev/disk0 mountpoint=@", "not-ready: @ is not a directory"),
     ("mount -m -t tmpfs other @", "fs device=/dev/disk0 mountpoint=@", "not-ready: other is mounted on @"),
     (":", "bind-mount source=/gone mountpoint=@", "not-ready: /gone is missing"),
     (":", "lvm vg_name=gone", 'not-ready: volume group "gone" is missing'),
     (":", "netfs host=192.0.2.1 export=/x mountpoint=@", "not-ready: there is no route to 192.0.2.1"),
     (":", "ip address=192.0.2.1", "not-ready: no address in the subnet .*"),
-    ("ip link add x0 type veth; ip address add 10.2.0.1/24 dev x0", "ip address=10.2.0.9", 'not-ready: .*"x0" is down'),
+    (
+        "ip link add x0 type veth; ip address add 10.2.0.1/24 dev x0",
+        "ip address=10.2.0.9",
+        'not-ready: .*"x0" is down; .*',
+    ),
     (":", "route destination=10.3.0.0/24 device=gone", 'not-ready: interface "gone" is missing or down'),
     (":", f"podman image={podman_host.IMAGE}", "ready"),
     (":", "podman image=localhost/gone", 'not-ready: the image "localhost/gone" is missing'),
     (":", f"podman image={podman_host.IMAGE} run_opts='-v @:/x'", "not-ready: @ is missing"),
-    (":", f"podman image={podman_host.IMAGE} run_opts=--network=gone", 'not-ready: podman has no network "gone"'),
+    (
+        ":",
+        f"podman image={podman_host.IMAGE} run_opts=--network=gone",
+        'not-ready: podman has no network "gone"',
+    ),
     (":", "vm hypervisor_uri=test:///default", 'not-ready: libvirt has no guest "one"'),
     ("""guest '<disk><source file="/gone"/></disk>'""", GUEST, "not-ready: /gone is missing"),
-    ("""guest '<interface><source bridge="br9"/></interface>'""", GUEST, 'not-ready: the bridge "br9" is missing'),
+    (
+        """guest '<interface><source bridge="br9"/></interface>'""",
+        GUEST,
+        'not-ready: the bridge "br9" is missing',
+    ),
     ("""guest '<interface><source network="default"/></interface>'""", GUEST, "ready"),
 )
 
@@ -153,11 +220,15 @@ def check(node: BootedMachine, *texts: str) -> dict[str, ServiceResult]:
 def list_manual_services() -> list[str]:
     """Return the resources of each service that a page creates or extends."""
     services: dict[tuple[Path, str], list[str]] = {}
-    command = r"(?m)^(?:\$ |sudo )?standfast (?:service create (\w\S*) .*?--resource|resource add (\w\S*)) (.*)"
+    command = (
+        r"(?m)^(?:\$ |sudo )?standfast (?:service create (\w\S*) .*?--resource|resource add (\w\S*)) (.*)"
+    )
     for page in list_pages():
         for created, extended, text in re.findall(command, read_page(page).replace("\\\n", " ")):
             if " ref=" not in text:
-                services.setdefault((page, created or extended), []).append(text)
+                services.setdefault((page, created or extended), []).append(
+                    text.replace("$admin", "/usr/bin/psql")
+                )
     return sorted({" --resource ".join(texts) for texts in services.values()})
 
 
@@ -167,24 +238,31 @@ def test_stock_servers_are_ready_and_their_check_changes_no_file(node):
     results = check(node, *texts)
     changed = node.must("find", "/etc", "/run", "/var/lib", "/var/log", "/var/cache", "-cnewer", "/t/before")
     assert {name: summarize(one) for name, one in results.items()} == dict.fromkeys(texts, "ready")
-    assert re.findall(".*(?:apache|nginx|mysql|bind|named|ldap|slapd|redis|samba|tomcat|postgres).*", changed) == []
+    assert (
+        re.findall(".*(?:apache|nginx|mysql|bind|named|ldap|slapd|redis|samba|tomcat|postgres).*", changed)
+        == []
+    )
 
 
 def test_no_example_of_the_manual_raises_an_alarm(node):
     texts = list_manual_services()
-    results = [summarize(check(node, text)[text]) for text in texts]
+    results = [*map(summarize, check(node, *texts).values())]
     assert len(results) > 12
     assert [one for one in results if one.startswith("not-ready") or "the check" in one] == []
 
 
 def test_each_fault_is_reported_with_its_cause(node):
-    cases = [[part.replace("@", f"/t/{n}") for part in (HELPERS + case[0], *case[1:])] for n, case in enumerate(CASES)]
+    cases = [
+        [re.sub(r"(?<!\$)@", f"/t/{n}", part) for part in (HELPERS + case[0], *case[1:])]
+        for n, case in enumerate(CASES)
+    ]
     node.must("sh", "-efc", "\n".join(command for command, _, _ in cases))
     services = (build_service(text, str(n)) for n, (_, text, _) in enumerate(cases))
     results = run_checker(build_request(*services), node.within)
     node.must("wipefs", "--all", "/dev/disk4")
     found = [(text, summarize(results[str(n)]), expected) for n, (_, text, expected) in enumerate(cases)]
-    assert [one for one in found if not re.fullmatch(one[2], one[1])] == []
+    wrong = [f"{text}: {result}" for text, result, expected in found if not re.fullmatch(expected, result)]
+    assert not wrong, "\n".join(wrong)
 
 
 def test_facts_cover_included_files_and_the_ids_of_users_on_shared_storage(node):
@@ -197,7 +275,9 @@ def test_facts_cover_included_files_and_the_ids_of_users_on_shared_storage(node)
 
 
 def test_port_is_a_fault_only_if_a_foreign_program_has_it_on_the_same_address(node):
-    node.must("systemd-run", "--unit=other", "/usr/bin/python3", "-m", "http.server", "-b", "127.0.0.1", "8001")
+    node.must(
+        "systemd-run", "--unit=other", "/usr/bin/python3", "-m", "http.server", "-b", "127.0.0.1", "8001"
+    )
     eventually(lambda: ":8001" in node.must("ss", "-ltn"), what="it listens")
     wanted = replace(build_service("process command=/bin/true"), listeners=(Listener("", 8001),))
     request = build_request(
@@ -215,8 +295,12 @@ def test_port_is_a_fault_only_if_a_foreign_program_has_it_on_the_same_address(no
 
 def test_validate_all_runs_only_on_request_and_one_that_hangs_delays_no_other_service(node):
     node.write("/usr/lib/ocf/resource.d/site/hangs", "#!/bin/sh\nsleep 777\n", 0o755)
-    node.write("/usr/lib/ocf/resource.d/site/fails", "#!/bin/sh\necho bad $OCF_RESKEY_password; exit 5\n", 0o755)
-    request = build_request(build_service("ocf:site:hangs", "a"), build_service("ocf:site:fails password=sesame"))
+    node.write(
+        "/usr/lib/ocf/resource.d/site/fails", "#!/bin/sh\necho bad $OCF_RESKEY_password; exit 5\n", 0o755
+    )
+    request = build_request(
+        build_service("ocf:site:hangs", "a"), build_service("ocf:site:fails password=sesame")
+    )
     assert [*map(summarize, run_checker(request, node.within).values())] == ["ready", "ready"]
     results = run_checker(replace(request, runs_validate_all=True, service_timeout_s=3), node.within)
     first, second = map(summarize, results.values())

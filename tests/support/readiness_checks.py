@@ -9,7 +9,13 @@ from msgspec import json
 
 from standfast.linux.programs import FULL_PATH
 from standfast.resources.builtin import DECLARATIONS
-from standfast.wire.readiness import CHECKER_MODULE, CheckRequest, ResourceToCheck, ServiceResult, ServiceToCheck
+from standfast.wire.readiness import (
+    CHECKER_MODULE,
+    CheckRequest,
+    ResourceToCheck,
+    ServiceResult,
+    ServiceToCheck,
+)
 
 
 def build_service(text: str, name: str = "web") -> ServiceToCheck:

@@ -102,7 +102,9 @@ def check_postgres(check: Inspection) -> None:
     if (done := run_query((program, "-C", "port", *options), account)).returncode:
         if "invalid option" not in done.stderr:  # before version 9.2
             report_invalid_config(
-                check, main, re.sub(r"(?m)^.*?(LOG|FATAL): +|, near token.*", "", done.stderr)
+                check,
+                main,
+                re.sub(r"(?m)^.*skipping missing.*|^.*?(LOG|FATAL): +|, near token.*", "", done.stderr),
             )
         return
     check.require_port(done.stdout.strip(), "" if check.addresses else "127.0.0.1")

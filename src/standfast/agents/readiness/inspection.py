@@ -14,8 +14,8 @@ from typing import TypeVar, cast
 
 from standfast.agents.contract import OperationError
 from standfast.conf.redact import redact_agent_output, redact_value
-from standfast.linux.files import read_file
 from standfast.decoding import collapse_to_line
+from standfast.linux.files import read_file
 from standfast.wire.paths import PREFIX_VARIABLE
 from standfast.wire.readiness import (
     FINDING_LENGTH_MAX,
@@ -119,9 +119,11 @@ class Inspection:
             self._add_finding(Readiness.NOT_READY, cause, remedy)
 
     def report_error(self, error: OperationError, provider: str = "") -> None:
-        """Record the error with which an agent would refuse to start."""
-        cause, _, remedy = str(error).replace(" on this node", "").partition("; ")
-        self.report_fault(cause, remedy, provider)
+        """Record the error with which an agent would refuse to start, which includes its remedy."""
+        if provider:
+            self.report_unknown(f"before {provider} has started: {error}")
+        else:
+            self.report_fault(str(error))
 
     def report_unknown(self, cause: str) -> None:
         """Record that a requirement cannot be checked. A running service has shown that it is met."""

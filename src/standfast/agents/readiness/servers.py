@@ -7,6 +7,7 @@ import os
 import re
 import shlex
 import shutil
+import tempfile
 from pathlib import Path
 from xml.etree import ElementTree
 
@@ -155,7 +156,7 @@ def check_named(check: Inspection) -> None:
 
 
 def check_openldap(check: Inspection) -> None:
-    """Check slapd with the dry run of slaptest, which opens no database."""
+    """Check slapd's account, ports, data directories and configuration."""
     program, options = require_server_program(check, "openldap"), shlex.split(check.get("slapd_options"))
     account = check.require_user(_find_option(options, "-u"))
     check.require_group(group := _find_option(options, "-g"))
@@ -166,20 +167,32 @@ def check_openldap(check: Inspection) -> None:
     )
     if not program or not check.require_path(main):
         return
-    if is_directory := Path(main).is_dir():  # its files have time stamps, so they are not compared
-        files = Path(main).rglob("olcDatabase*.ldif")
-        config = ConfigFiles(
-            {str(file): file.read_text(errors="replace").replace("\n ", "") for file in files}
-        )
+    if Path(main).is_dir():  # its files have time stamps, so they are not compared
+        files = Path(main).rglob("*.ldif")
+        config = ConfigFiles({str(file): os.fsdecode(file.read_bytes()).replace("\n ", "") for file in files})
     else:
         config = read_config_files(check, main, "include", base="/")
-    directories = config.find_values("directory|olcDbDirectory:")
-    if not config.is_complete or not all(
-        check.require_data_directory(one, None if group else account) for one in directories
+    for directory in config.find_values("directory|olcDbDirectory:"):
+        check.require_data_directory(directory, None if group else account)
+    if config.is_complete and not any(
+        map(check.defer_if_mounted, config.find_values(r"(?:olc)?TLS\w+File:?"))
     ):
-        return
-    if (done := run_query((program, "-T", "test", "-u", "-F" if is_directory else "-f", main))).returncode:
-        report_invalid_config(check, main, done.stderr)
+        _check_slapd_syntax(check, program, main, config)
+
+
+def _check_slapd_syntax(check: Inspection, program: str, main: str, config: ConfigFiles) -> None:
+    """Let slapdn parse a copy with an empty data directory, in which it tests a write. slaptest creates the PID file."""
+    with tempfile.TemporaryDirectory(prefix="standfast-check-") as root:
+        for path, text in config.texts.items():
+            harmless = re.sub(r"(?im)^(directory|olcDbDirectory:)\s.*", rf"\1 {root}", text)
+            harmless = re.sub(r"(?im)^(logfile|olcLogFile:)\s.*", rf"\1 {root}/log", harmless)
+            harmless = re.sub(r'(?im)^(include\s+"?)/', rf"\1{root}/", harmless)
+            (copy := Path(root + os.path.normpath(f"/./{path}"))).parent.mkdir(parents=True, exist_ok=True)
+            copy.write_bytes(os.fsencode(harmless))
+        source = ("-F" if Path(main).is_dir() else "-f", root + os.path.normpath(f"/./{main}"))
+        done = run_query((program, "-T", "dn", *source, "cn=check"))
+    if done.returncode:
+        report_invalid_config(check, main, re.sub(r".*checksum error.*", "", done.stderr.replace(root, "")))
 
 
 def check_samba(check: Inspection) -> None:

@@ -72,7 +72,8 @@ def check_volume_group(check: Inspection) -> None:
         check, f'volume group "{group}"', "lvm"
     ):
         return
-    words = ("vgs", "--readonly", "--foreign", "--shared", "--noheadings", "-o", "vg_name,vg_uuid,lv_name")
+    fields = "vg_name,vg_uuid,lv_name" if volume else "vg_name,vg_uuid"
+    words = ("vgs", "--readonly", "--foreign", "--shared", "--noheadings", "-o", fields)
     done = check.batch.look_up(run_query, words)
     rows = [row for row in map(str.split, done.stdout.splitlines()) if row[:1] == [group]]
     if done.returncode:
