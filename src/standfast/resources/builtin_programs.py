@@ -20,6 +20,7 @@ from standfast.resources.declaration import (
     declare_boolean_parameter,
     declare_name_parameter,
 )
+from standfast.resources.endpoint import ENDPOINT
 from standfast.resources.real_servers import parse_servers
 from standfast.resources.value_rules import (
     OPTIONAL_WORDS,
@@ -351,5 +352,5 @@ VM = AgentDeclaration(
     program=RequiredProgram("libvirt-clients", ("virsh",)),
 )
 
-PROGRAMS = (PROCESS, HOOK, CRON, SYSTEMD, ROUTE, PODMAN, DOCKER, LVS, VM)
+PROGRAMS = (PROCESS, HOOK, ENDPOINT, CRON, SYSTEMD, ROUTE, PODMAN, DOCKER, LVS, VM)
 """The agents for programs, containers, virtual machines, routes and load balancers."""

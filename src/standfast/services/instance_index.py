@@ -5,6 +5,7 @@ from collections.abc import Mapping
 from standfast.conf.instances import get_configured_name, get_copy_node, is_primary, list_instances
 from standfast.conf.model import Cluster, ResourceElement, Service
 from standfast.ids import NodeId, ServiceName
+from standfast.resources.endpoint import Endpoint, list_endpoints
 from standfast.services.identity_cache import cache_by_identity
 from standfast.services.state.restart_needed import resolve_definitions
 
@@ -32,4 +33,15 @@ def resolve_instance_definitions(config: Cluster) -> Mapping[ServiceName, Resour
     return {
         name: _ROLE_DEFINITION if is_primary(name) else definitions[get_configured_name(name)]
         for name in index_instances(config)
+    }
+
+
+@cache_by_identity
+def index_endpoints(config: Cluster) -> Mapping[ServiceName, tuple[Endpoint, ...]]:
+    """Return the endpoints of each instance that has any. Those of a clone belong to its copies."""
+    configured = list_endpoints(config.rm)
+    return {
+        name: endpoints
+        for name in (index_instances(config) if configured else ())
+        if not is_primary(name) and (endpoints := configured.get(get_configured_name(name)))
     }

@@ -36,6 +36,7 @@ from standfast.conf.model import Cluster
 from standfast.conf.policy_build import describe_policy_use
 from standfast.ids import ServiceName
 from standfast.services.instance_index import (
+    index_endpoints,
     index_instances,
 )
 from standfast.services.state.handover import Handovers
@@ -133,6 +134,8 @@ def _list_config_features(config: Cluster) -> Iterator[Requirement]:
         yield Requirement(STORAGE_SINCE, "cluster.conf uses fence_disk or a watchdog lease")
     if config.fence_daemon.power_probe:
         yield Requirement(POWER_PROBE_SINCE, "cluster.conf sets power_probe")
+    if index_endpoints(config):
+        yield Requirement(5, "cluster.conf has an endpoint")
     if config.iscsi_imports:
         yield Requirement(STORAGE_SINCE, "cluster.conf imports iSCSI disks")
     if config.storage:

@@ -1,0 +1,106 @@
+"""The results of endpoint checks, as nodes report them and as the status shows them."""
+
+from enum import StrEnum
+
+from msgspec import Struct
+
+
+class CheckOutcome(StrEnum):
+    """What one node found when it checked an endpoint."""
+
+    PASSED = "passed"
+    UNREACHABLE = "unreachable"  # no connection was established
+    FAILED = "failed"  # the reply was wrong or did not come
+    UNKNOWN = "unknown"  # this node could not perform the check
+
+
+FAILURES = frozenset({CheckOutcome.UNREACHABLE, CheckOutcome.FAILED})
+
+
+class EndpointResult(Struct, frozen=True, omit_defaults=True):
+    """One node's confirmed result for an endpoint."""
+
+    outcome: CheckOutcome
+    text: str = ""
+    delay_ms: int = 0  # from the first failed check until this result
+    is_lasting: bool = False  # a failure calls for a recovery, or a success ends the limit on recoveries
+
+
+class EndpointResults(Struct, frozen=True):
+    """One node's results for an instance, by endpoint. They are void once its record has other numbers."""
+
+    generation: int
+    definition: int
+    by_name: dict[str, EndpointResult]
+
+
+class EndpointCondition(StrEnum):
+    """What the results of all nodes together say about an endpoint."""
+
+    ANSWERS = "answers"
+    CHECKING = "checking"  # results are outstanding, or the service is within its startup_wait
+    DOWN = "down"
+    LOCAL_ONLY = "local-only"  # the owner gets an answer, and both observers get none
+    UNCONFIRMED = "unconfirmed"  # likewise with a single observer, whose own network may be at fault
+    UNKNOWN = "unknown"
+
+
+_PHRASES: dict[str, str] = {
+    EndpointCondition.CHECKING: "has not answered yet",
+    EndpointCondition.DOWN: "does not answer",
+    EndpointCondition.LOCAL_ONLY: "answers only locally",
+    EndpointCondition.UNCONFIRMED: "answers only locally (unconfirmed)",
+    EndpointCondition.UNKNOWN: "cannot be checked",
+}
+
+
+class EndpointCheck(Struct, frozen=True, omit_defaults=True):
+    """One node's view of an endpoint. `outcome` is a CheckOutcome, or "" until the node has a result."""
+
+    node: str
+    outcome: str
+    text: str = ""
+
+
+class EndpointStatus(Struct, frozen=True, kw_only=True):
+    """An endpoint of a running service or copy."""
+
+    name: str
+    target: str  # without credentials, query or arguments
+    condition: str  # an EndpointCondition
+    checks: tuple[EndpointCheck, ...]  # the owner's first
+    recoveries: int = 0  # of its service, unless it has answered for an hour since
+
+    @property
+    def is_outage(self) -> bool:
+        """Whether clients are known not to be served."""
+        return self.condition in (EndpointCondition.DOWN, EndpointCondition.LOCAL_ONLY)
+
+    @property
+    def has_problem(self) -> bool:
+        """Whether the checks have finished without showing that clients are served."""
+        return self.condition not in (EndpointCondition.ANSWERS, EndpointCondition.CHECKING)
+
+    @property
+    def phrase(self) -> str:
+        """The condition as a predicate, such as "does not answer"."""
+        return _PHRASES.get(self.condition, self.condition)
+
+    @property
+    def headline(self) -> str:
+        """The endpoint and its condition."""
+        return f"endpoint {self.name} {self.phrase}"
+
+    @property
+    def cause(self) -> str:
+        """The errors of the checks, each with the nodes that saw it; "" if there is none."""
+        nodes: dict[str, list[str]] = {}
+        for check in self.checks:
+            if check.text:
+                nodes.setdefault(check.text, []).append(check.node)
+        return ", ".join(f"{text} (from {', '.join(names)})" for text, names in nodes.items())
+
+    @property
+    def description(self) -> str:
+        """The headline and the cause."""
+        return ": ".join(filter(None, (self.headline, self.cause)))
