@@ -222,3 +222,26 @@ def test_start_that_is_masked_or_times_out_names_its_remedy(node: BootedMachine)
     late = node.run("env", *variables, sys.executable, "-m", "standfast.agents.servers.systemd", "start")
     assert "within the resource's start.timeout; see: journalctl -u boom.service" in late.stdout
     assert agent(node, "systemd", "stop", unit="boom").returncode == 0
+
+
+@pytest.mark.parametrize("signal", ["KILL", "TERM"])
+def test_target_fails_with_a_part_and_names_a_service_that_would_outlive_it(
+    node: BootedMachine, signal: str
+) -> None:
+    daemon = "[Service]\nExecStart=/bin/sleep 9999\n"
+    node.write(
+        "/run/systemd/system/suite.target",
+        "[Unit]\nWants=part.service stray.service systemd-journald.service\n",
+    )
+    node.write("/run/systemd/system/part.service", f"[Unit]\nPartOf=suite.target\n{daemon}")
+    node.write("/run/systemd/system/stray.service", daemon)
+    started = agent(node, "systemd", "start", unit="suite.target")
+    warning = "warning: stray.service keeps running when suite.target stops; add PartOf=suite.target to it\n"
+    assert (started.returncode, started.stdout) == (0, warning)
+
+    node.must("systemctl", "kill", f"--signal={signal}", "part")
+    eventually(lambda: node.unit("part", "ActiveState") in {"failed", "inactive"}, what="the part has ended")
+    checked = agent(node, "systemd", "status", unit="suite.target")
+    assert (checked.returncode, "part.service, a part of suite.target, is " in checked.stdout) == (7, True)
+    assert agent(node, "systemd", "stop", unit="suite.target").returncode == 0
+    node.must("systemctl", "stop", "stray")

@@ -140,6 +140,12 @@ def perform_operation(
     return Exit.SUCCESS
 
 
+def get_start_depth(agent: str, env: Mapping[str, str]) -> int:
+    """Return the depth of the deepest enabled monitor, which a start must pass."""
+    declared = max((one.depth for one in BUILTIN_AGENTS[agent].actions if one.name == "status"), default=0)
+    return min(declared, int(env.get(START_DEPTH_VARIABLE) or declared))
+
+
 def _await_deep_monitor(agent: str, monitor: Operation, env: Mapping[str, str]) -> None:
     """Run the deepest enabled monitor of a resource that has just started. Raises OperationError unless it passes.
 
@@ -147,10 +153,8 @@ def _await_deep_monitor(agent: str, monitor: Operation, env: Mapping[str, str]) 
     is not run: it checks what the start itself has established. Neither is that of a promotable resource, whose result
     depends on a role that is assigned later.
     """
-    metadata = BUILTIN_AGENTS[agent]
-    declared = max((action.depth for action in metadata.actions if action.name == "status"), default=0)
-    depth = min(declared, int(env.get(START_DEPTH_VARIABLE) or declared))
-    if depth == 0 or metadata.is_promotable:
+    depth = get_start_depth(agent, env)
+    if depth == 0 or BUILTIN_AGENTS[agent].is_promotable:
         return
     limit_s = time_left_s(env)
     # The earlier deadline leaves time to report a probe that hangs.
@@ -321,8 +325,9 @@ def try_briefly(call: Callable[[], _Result], limit_s: float) -> _Result | None:
             results.append(call())
 
     thread = threading.Thread(target=store_result, daemon=True)
-    thread.start()
-    thread.join(limit_s)
+    with contextlib.suppress(RuntimeError):  # the node is short of processes
+        thread.start()
+        thread.join(limit_s)
     return results[0] if results else None
 
 

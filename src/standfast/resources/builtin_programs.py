@@ -12,6 +12,7 @@ from standfast.conf.service_attributes import SERVICE_ATTRIBUTES
 from standfast.resources.agent import Action, Parameter
 from standfast.resources.declaration import (
     KILL,
+    RELOAD_ACTION,
     SERVICE_PARAMETERS,
     SHUTDOWN_WAIT,
     AgentDeclaration,
@@ -180,7 +181,7 @@ SYSTEMD = AgentDeclaration(
         SHUTDOWN_WAIT,
         KILL,
     ),
-    actions=declare_actions(0, 0, (0, 10, 30)),
+    actions=(*declare_actions(0, 0, (0, 10, 30)), RELOAD_ACTION),
     maxinstances=1,
     rules={"unit": make_identity_parameter_rule(UNIT), "shutdown_wait": WAIT},
 )

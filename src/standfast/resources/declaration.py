@@ -55,6 +55,11 @@ def declare_actions(start_s: int, stop_s: int, *checks: StatusCheck, **others_s:
     )
 
 
+RELOAD_SERVER = "reload-server"
+RELOAD_ACTION = Action(name=RELOAD_SERVER)
+"""The action that makes a running server reread its own configuration files, if they are valid."""
+
+
 def declare_name_parameter(shortdesc: str, *, unique: bool = False) -> Parameter:
     """Return the primary parameter `name`, which identifies a resource."""
     return Parameter("name", shortdesc, primary=True, unique=unique)

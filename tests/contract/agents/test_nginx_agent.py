@@ -76,7 +76,9 @@ def test_workers_that_hang_fail_the_deep_check(bench: Bench) -> None:
     bench.agent("nginx", "start", **NGINX)
     (worker,) = workers(main_process(bench, "nginx"))
     os.kill(worker, signal.SIGSTOP)
+    bench.given_s = 1
     found = bench.agent("nginx", "status", 10, **NGINX)
+    bench.given_s = 55
     os.kill(worker, signal.SIGCONT)
     assert found == (1, "nginx:one: nginx is running but not responding\n")
 

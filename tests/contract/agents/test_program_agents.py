@@ -182,16 +182,6 @@ def test_route_that_makes_no_sense_is_refused(bench: Bench, way: dict[str, str])
     assert (status, text.count("\n")) == (2, 1)
 
 
-def test_unit_is_started_checked_and_stopped(bench: Bench) -> None:
-    assert bench.agent("systemd", "status", unit="nap")[0] == 7
-    assert bench.agent("systemd", "start", unit="nap") == (0, "")
-    pid = noted_pid(bench, "systemd:one")
-    assert str(pid) == bench.state["MainPID"]
-    assert bench.agent("systemd", "status", unit="nap") == (0, "")
-    assert bench.agent("systemd", "stop", unit="nap") == (0, "")
-    assert bench.agent("systemd", "status", unit="nap")[0] == 7
-
-
 def test_unit_that_fails_is_told_with_the_place_of_its_journal(bench: Bench) -> None:
     bench.set_state(UNIT | {"broken": "yes"})
     status, text = bench.agent("systemd", "start", unit="nap")

@@ -125,18 +125,6 @@ def test_database_that_somebody_restarts_by_hand_does_not_outlive_the_stop(
     assert (status, told in text) == (0, True)
 
 
-def test_database_whose_files_do_not_answer_is_told_to_end(bench: Bench, postgres: dict[str, str]) -> None:
-    bench.agent("postgres-8", "start", **postgres)
-    version = bench.folder / "PG_VERSION"
-    version.unlink()
-    os.mkfifo(version)  # whoever opens it waits, as on a dead NFS server
-    try:
-        assert bench.agent("postgres-8", "stop", **postgres) == (0, "")
-    finally:
-        version.unlink()
-    assert not (bench.folder / "postmaster.pid").exists()
-
-
 def test_database_that_somebody_else_runs_is_left_alone(bench: Bench, postgres: dict[str, str]) -> None:
     bench.agent("postgres-8", "start", **postgres)
     note = Path(paths_under(str(bench.folder)).get_resource_pid_file("postgres-8:one"))

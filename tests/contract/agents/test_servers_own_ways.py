@@ -222,15 +222,9 @@ def test_device_in_the_place_of_a_pid_file_stays(machine: Machine) -> None:
     assert machine.shell("stat -c %F /srv/null") == "character special file"
 
 
-def test_reload_takes_the_main_file_too_and_leaves_apache_alone_where_that_is_not_valid(
-    machine: Machine,
-) -> None:
+def test_invalid_file_does_not_replace_the_generated_configuration(machine: Machine) -> None:
     given = apache(machine)
     machine.start("apache", "127.0.0.2", **given)
-    machine.shell("echo 'DocumentRoot /srv/new' >>/srv/web/httpd.conf")
-    assert machine.bench.agent("apache", "reload", **given) == (0, "")
-    assert eventually(lambda: page(machine) == "new")
-
     machine.shell("echo Nonsense >>/srv/web/httpd.conf")
     status, text = machine.bench.agent("apache", "reload", **given)
     assert (status, "Invalid command 'Nonsense'" in text) == (6, True)

@@ -14,7 +14,7 @@ from tests.contract.agents.standing import Bench
 
 DEBIANS = Path("/etc/tomcat10")
 CONNECTOR = '<Connector port="8080" protocol="HTTP/1.1"'
-AJP = '<Connector port="79" protocol="AJP/1.3" secretRequired="false"/>'
+AJP = '<Connector port="79" address="0.0.0.0" protocol="AJP/1.3" secretRequired="false"/>'
 SKIP = "tomcat.util.scan.StandardJarScanFilter.jarsToSkip=*.jar\n"  # to look into them takes longer than all the rest
 OWN = ("unshare", "--net", "sh", "-ec", 'ip link set lo up; exec "$0" "$@"')
 FETCH = "import sys, urllib.request as r; print(r.urlopen(f'http://{sys.argv[1]}/page', timeout=60).read().decode())"

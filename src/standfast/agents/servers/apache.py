@@ -8,16 +8,18 @@ import re
 import resource
 import shlex
 import signal
+from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from ipaddress import ip_address
+from functools import partial
 from pathlib import Path, PurePath
 from typing import TextIO
 
 from standfast.agents.contract import Exit, OperationError, parameter, require_parameter, run
-from standfast.agents.programs import run_program, summarize_failure
+from standfast.agents.programs import run_program
 from standfast.agents.servers import server_agent
 from standfast.agents.servers.default_sockets_and_pid_files import link_default_path
-from standfast.agents.servers.listening import ProtocolProbe
+from standfast.agents.servers.listen_addresses import choose_listen_hosts, warn_of_widened_listeners
+from standfast.agents.servers.listening import HTTP_PROBE
 from standfast.agents.servers.server_process import Command
 from standfast.agents.servers.unit_environment import build_rlimit_at_least, read_shell_exports
 
@@ -63,20 +65,31 @@ def _read_included_files(root: Path, name: str) -> Sequence[str]:
     return [path.read_text(errors="surrogateescape") for path in files if path.is_file()]
 
 
-def _build_command(env: Mapping[str, str], _out: TextIO) -> Command:
+def _create_run_directories(variables: Mapping[str, str]) -> None:
+    """Create the directories that apache2ctl would. Without `socks`, mod_cgid fails every request."""
+    user = variables.get("APACHE_RUN_USER") or "www-data"
+    run_directory = variables.get("APACHE_RUN_DIR") or "/run/apache2"
+    for path in ("/run/apache2", "/run/httpd", run_directory):
+        server_agent.create_run_directory(path, "root")
+    for path in (f"{run_directory}/socks", variables.get("APACHE_LOCK_DIR") or "/run/lock/apache2"):
+        server_agent.create_run_directory(path, user)
+
+
+def _build_command(env: Mapping[str, str], out: TextIO) -> Command:
     root = _find_server_root(env)
     config = _find_config_file(env, root)
     given = parameter(env, "httpd")
     program = server_agent.find_program(PACKAGE, *((given,) if given else ("httpd", "apache2")))
     directory = server_agent.create_config_directory(env, "apache")
+    addresses = server_agent.get_service_addresses(env)
+    read = partial(_read_included_files, root)
     try:
+        written = config.read_text(errors="surrogateescape")
         text = generate_config(
-            config.read_text(errors="surrogateescape"),
-            lambda name: _read_included_files(root, name),
-            addresses=server_agent.get_service_addresses(env),
-            pid_file=f"{directory}/pid",
-            root=str(root),
+            written, read, addresses=addresses, pid_file=f"{directory}/pid", root=str(root)
         )
+        listeners = filter(None, map(_parse_listen, _inline_includes(written, read, str(root), 0)))
+        warn_of_widened_listeners(out, str(config), [one[:2] for one in listeners], addresses)
     except server_agent.IncludeDepthError:
         raise OperationError(
             Exit.NOT_CONFIGURED, f"{config} includes itself; fix its Include lines"
@@ -86,10 +99,7 @@ def _build_command(env: Mapping[str, str], _out: TextIO) -> Command:
     own = directory / "httpd.conf"
     environment = read_shell_exports(root / "envvars", _EXPORT_OPEN_FILES)
     open_files = int(dict(environment).get(_OPEN_FILES, 0))
-    for path in ("/run/apache2", "/run/httpd"):
-        server_agent.create_run_directory(path, "root")
-    # as apache2ctl makes it
-    server_agent.create_run_directory("/run/lock/apache2", dict(environment).get("APACHE_RUN_USER", "root"))
+    _create_run_directories(dict(environment))
     options = shlex.split(parameter(env, "httpd_options"))
     name = parameter(env, "name")
 
@@ -97,9 +107,7 @@ def _build_command(env: Mapping[str, str], _out: TextIO) -> Command:
         return (program, "-d", str(root), "-f", str(file), *(("-D", name) if name else ()), *options)
 
     def check(file: Path) -> None:
-        checked = run_program((*words(file), "-t"), package=PACKAGE, environment=dict(environment))
-        if checked.returncode != 0:
-            raise OperationError(Exit.NOT_CONFIGURED, f"{config} is not valid: {summarize_failure(checked)}")
+        server_agent.run_syntax_check(config, (*words(file), "-t"), PACKAGE, dict(environment))
 
     server_agent.write_validated_config(own, text, check)
     told = run_program(
@@ -119,13 +127,13 @@ def _build_command(env: Mapping[str, str], _out: TextIO) -> Command:
 
 def generate_config(text: str, read: Read, *, addresses: Sequence[str], pid_file: str, root: str = "") -> str:
     """Return the generated configuration. Without addresses, Listen is kept. Includes are relative to `root`."""
-    lines = [*_inline_includes(text, read, tuple(addresses), root, 0), f'PidFile "{pid_file}"']
-    return "\n".join(lines) + "\n"
+    lines = list(_inline_includes(text, read, root, 0))
+    if addresses:
+        lines = list(_guard_repeated_listeners([new for line in lines for new in _rebind(line, addresses)]))
+    return "\n".join((*lines, f'PidFile "{pid_file}"')) + "\n"
 
 
-def _inline_includes(
-    text: str, read: Read, addresses: tuple[str, ...], root: str, depth: int
-) -> Iterator[str]:
+def _inline_includes(text: str, read: Read, root: str, depth: int) -> Iterator[str]:
     if depth > server_agent.INCLUDE_DEPTH_MAX:
         raise server_agent.IncludeDepthError
     for line in text.splitlines():
@@ -142,11 +150,9 @@ def _inline_includes(
             texts = read(name)
             if any(_has_listen_or_pidfile(included, read, depth + 1) for included in texts):
                 for included in texts:
-                    yield from _inline_includes(included, read, addresses, root, depth + 1)
+                    yield from _inline_includes(included, read, root, depth + 1)
             else:
                 yield f'IncludeOptional "{PurePath(root, name)}"'
-        elif word == "listen" and addresses:
-            yield from _render_listen_directives(argument, addresses)
         elif word == "listen":
             yield line
 
@@ -164,20 +170,45 @@ def _has_listen_or_pidfile(text: str, read: Read, depth: int) -> bool:
     return False
 
 
-def _render_listen_directives(argument: str, addresses: tuple[str, ...]) -> Iterator[str]:
-    """Yield one Listen for each address, with the port and the protocol of the old one."""
-    where, *protocol = argument.split()
-    port = where.rpartition(":")[2]
-    for address in addresses:
-        host = f"[{address}]" if ip_address(address).version == 6 else address
-        yield " ".join(("Listen", f"{host}:{port}", *protocol))
+def _parse_listen(line: str) -> tuple[str, str, list[str]] | None:
+    """Return the host, the port and the remaining arguments of a Listen directive, or None for another line."""
+    match line.split():
+        case [word, where, *rest] if word.lower() == "listen":
+            host, _, port = where.strip("\"'").rpartition(":")
+            return host.strip("[]"), port, rest
+        case _:
+            return None
+
+
+def _rebind(line: str, addresses: Sequence[str]) -> Iterator[str]:
+    """Yield the directives that replace a Listen, with its port and protocol, or any other line unchanged."""
+    if (listener := _parse_listen(line)) is None:
+        yield line
+        return
+    written, port, rest = listener
+    for host in choose_listen_hosts(written, addresses):
+        yield " ".join(("Listen", f"[{host}]:{port}" if ":" in host else f"{host}:{port}", *rest))
+
+
+def _guard_repeated_listeners(lines: Sequence[str]) -> Iterator[str]:
+    """Make Apache obey only the first Listen for each address and port, because it rejects a second one.
+
+    The others cannot be deleted: only Apache knows which of them are in a section that applies, such as <IfModule>.
+    """
+    names = ["_".join(found[:2]).replace(":", "-") if found else "" for found in map(_parse_listen, lines)]
+    counts = Counter(filter(None, names))
+    for line, name in zip(lines, names, strict=True):
+        if counts[name] > 1:
+            yield from (f"<IfDefine !LISTEN_{name}>", f"Define LISTEN_{name}", line, "</IfDefine>")
+        else:
+            yield line
 
 
 main = server_agent.build_server_agent(
     server_agent.ServerDefinition(
         type="apache",
         command=_build_command,
-        probe=ProtocolProbe(request=b"HEAD / HTTP/1.0\r\n\r\n", responses=(b"HTTP/",)),
+        probe=HTTP_PROBE,
         startup_wait_s=30,
         reload_signal=signal.SIGUSR1,
         orphans_s=0.5,  # orphaned workers hold the port forever and have nothing to save

@@ -50,7 +50,16 @@ def join_group(group: Path | None) -> None:
 
 def list_group_pids(env: Mapping[str, str]) -> list[int]:
     """Return the processes in the resource's group, and in those that they have made below it."""
-    group = _read_recorded_group(env)
+    return _list_pids_below(_read_recorded_group(env))
+
+
+def list_unit_pids(group: str) -> list[int]:
+    """Return the processes in a unit's ControlGroup=, in whichever hierarchy systemd uses."""
+    directories = (Path(f"{place}{group}") for place in (*PLACES, "/sys/fs/cgroup/systemd"))
+    return _list_pids_below(next((directory for directory in directories if directory.is_dir()), None))
+
+
+def _list_pids_below(group: Path | None) -> list[int]:
     found: list[int] = []
     for directory, _, _ in os.walk(group) if group else ():
         with suppress(OSError):

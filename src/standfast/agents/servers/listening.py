@@ -7,14 +7,17 @@ Source: proc_pid_net(5), proc_pid_fd(5).
 import os
 import re
 import socket
+import threading
+import time
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from ipaddress import ip_address
 from pathlib import Path
+from queue import Empty, SimpleQueue
 
 from msgspec import Struct
 
-ANSWER_S_MAX = 5.0  # how long a program may take for its first answer
+from standfast.agents.contract import PROBE_S_MIN
 
 _LISTEN = "0A"  # TCP_LISTEN
 _ACCEPTS = 0x10000  # the flag of a listening Unix socket
@@ -36,6 +39,10 @@ class ProtocolProbe(Struct, frozen=True, kw_only=True):
 
     request: bytes = b""
     responses: tuple[bytes, ...] = ()
+
+
+HTTP_PROBE = ProtocolProbe(request=b"OPTIONS * HTTP/1.0\r\n\r\n", responses=(b"HTTP/",))
+"""A request to the server itself, which runs no application (RFC 9110, 9.3.7)."""
 
 
 def list_endpoints(pid: int) -> tuple[Endpoint, ...]:
@@ -72,20 +79,42 @@ def parse_unix_listeners(text: str, own: set[str]) -> set[Endpoint]:
 
 
 def is_responding(
-    where: Iterable[Endpoint], exchange: ProtocolProbe, by_port: Mapping[int, ProtocolProbe] | None = None
+    where: Iterable[Endpoint],
+    exchange: ProtocolProbe,
+    by_port: Mapping[int, ProtocolProbe] | None = None,
+    limit_s: float = PROBE_S_MIN,
 ) -> bool:
-    """Return whether the server responds on any endpoint. `by_port` overrides the probe for some ports.
+    """Return whether the server responds on any endpoint within `limit_s`. `by_port` overrides the probe for some ports.
 
-    Unix sockets are tried first, because MariaDB blocks a host after many aborted connections.
+    Unix sockets are tried first, because MariaDB blocks a host after many aborted connections. A silent endpoint may be
+    slow or speak another protocol, so its probe stays open while the next one is tried.
     """
-    spoken = by_port or {}
     places = sorted(where, key=lambda place: place.port > 0)
-    return any(_probe_endpoint(place, spoken.get(place.port, exchange)) for place in places)
+    deadline = time.monotonic() + limit_s
+    answers: SimpleQueue[bool] = SimpleQueue()
+
+    def probe(place: Endpoint) -> None:
+        answers.put(_probe_endpoint(place, (by_port or {}).get(place.port, exchange), limit_s))
+
+    pending = 0
+    for place in places:
+        try:
+            threading.Thread(target=probe, args=(place,), daemon=True).start()
+        except RuntimeError:  # the node is short of processes
+            probe(place)
+        try:
+            if answers.get(timeout=min(PROBE_S_MIN, limit_s / len(places))):
+                return True
+        except Empty:
+            pending += 1
+    with suppress(Empty):
+        return any(answers.get(timeout=max(0, deadline - time.monotonic())) for _ in range(pending))
+    return False
 
 
-def _probe_endpoint(where: Endpoint, exchange: ProtocolProbe) -> bool:
+def _probe_endpoint(where: Endpoint, exchange: ProtocolProbe, limit_s: float) -> bool:
     try:
-        with _connect(where) as connection:
+        with _connect(where, limit_s) as connection:
             if not exchange.responses:
                 return True
             connection.sendall(exchange.request)
@@ -94,11 +123,11 @@ def _probe_endpoint(where: Endpoint, exchange: ProtocolProbe) -> bool:
         return False
 
 
-def _connect(where: Endpoint) -> socket.socket:
+def _connect(where: Endpoint, limit_s: float) -> socket.socket:
     if where.port:
-        return socket.create_connection((where.host, where.port), ANSWER_S_MAX)
+        return socket.create_connection((where.host, where.port), limit_s)
     connection = socket.socket(socket.AF_UNIX)
-    connection.settimeout(ANSWER_S_MAX)
+    connection.settimeout(limit_s)
     try:
         connection.connect(where.host)
     except OSError:

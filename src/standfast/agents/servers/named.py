@@ -15,7 +15,6 @@ from pathlib import Path
 from typing import TextIO
 
 from standfast.agents.contract import Exit, OperationError, is_parameter_true, parameter, run
-from standfast.agents.programs import run_program, summarize_failure
 from standfast.agents.servers import server_agent
 from standfast.agents.servers.listening import ProtocolProbe
 from standfast.agents.servers.server_process import Command
@@ -28,7 +27,10 @@ _QUESTION = bytes.fromhex("0011 5374 0000 0001 0000 0000 0000 00 0002 0001")  # 
 _LENGTHS = tuple(bytes([high]) for high in range(16))  # an answer begins with its length
 
 _INCLUDE = re.compile(r'^[ \t]*include\s+"([^"]+)"\s*;', re.MULTILINE)
-_LISTENS = re.compile(r"^[ \t]*listen-on(?:-v6)?\b[^{};]*\{[^}]*\}\s*;", re.MULTILINE)
+_LISTENS = re.compile(r"^[ \t]*listen-on(-v6)?\b([^{};]*)\{[^}]*\}\s*;", re.MULTILINE)
+_EVERYWHERE = re.compile(
+    r'(?<=[{;])\s*"?(?:any|localhost|localnets)"?\s*;'
+)  # these match every local address
 _PID_FILE = re.compile(r"^[ \t]*pid-file\b[^;]*;", re.MULTILINE)
 _OPTIONS = re.compile(r"^([ \t]*options\s*\{)", re.MULTILINE)
 
@@ -58,9 +60,7 @@ def _build_command(env: Mapping[str, str], _out: TextIO) -> Command:
     own = server_agent.create_config_directory(env, "named") / "named.conf"
 
     def check(file: Path) -> None:
-        checked = run_program(("named-checkconf", str(file)), package="bind9-utils")
-        if checked.returncode != 0:
-            raise OperationError(Exit.NOT_CONFIGURED, f"{config} is not valid: {summarize_failure(checked)}")
+        server_agent.run_syntax_check(config, ("named-checkconf", str(file)), "bind9-utils")
 
     server_agent.write_validated_config(own, text, check, user)
     server_agent.create_run_directory("/run/named", "bind")
@@ -101,7 +101,7 @@ def generate_config(
     """
     whole = _PID_FILE.sub("", _inline_includes(text, read, may_stay, 0))
     if addresses:
-        whole = _LISTENS.sub("", whole)
+        whole = _LISTENS.sub(lambda found: _rebind_listener(found, addresses), whole)
     own = "\n\tpid-file none;" + (_render_listen_statements(addresses) if addresses else "")
     changed, found = _OPTIONS.subn(lambda match: match[1] + own, whole, count=1)
     return changed if found else f"options {{{own}\n}};\n{whole}"
@@ -122,10 +122,20 @@ def _inline_includes(
     return _INCLUDE.sub(included, text)
 
 
+def _rebind_listener(statement: re.Match[str], addresses: Sequence[str]) -> str:
+    """Drop a listen-on for the standard port. In one for another port or for TLS, replace only the wildcards."""
+    if statement[2].split() in ([], ["port", "53"]):
+        return ""
+    return _EVERYWHERE.sub(_render_address_list(addresses, 6 if statement[1] else 4), statement[0])
+
+
 def _render_listen_statements(addresses: Sequence[str]) -> str:
-    old = "".join(f" {address};" for address in addresses if ip_address(address).version == 4)
-    new = "".join(f" {address};" for address in addresses if ip_address(address).version == 6)
-    return f"\n\tlisten-on {{{old or ' none;'} }};\n\tlisten-on-v6 {{{new or ' none;'} }};"
+    ipv4, ipv6 = (_render_address_list(addresses, version) for version in (4, 6))
+    return f"\n\tlisten-on {{{ipv4} }};\n\tlisten-on-v6 {{{ipv6} }};"
+
+
+def _render_address_list(addresses: Sequence[str], version: int) -> str:
+    return "".join(f" {one};" for one in addresses if ip_address(one).version == version) or " none;"
 
 
 main = server_agent.build_server_agent(

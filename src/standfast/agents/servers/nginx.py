@@ -10,8 +10,15 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TextIO
 
-from standfast.agents.contract import Exit, OperationError, get_instance_name, log_line, parameter, run
-from standfast.agents.programs import run_program, summarize_failure
+from standfast.agents.contract import (
+    Exit,
+    OperationError,
+    get_instance_name,
+    get_start_depth,
+    log_line,
+    parameter,
+    run,
+)
 from standfast.agents.servers import server_agent, systemd
 from standfast.agents.servers.listening import ProtocolProbe
 from standfast.agents.servers.nginx_conf import find_passthrough_ports, parse_directives
@@ -30,21 +37,23 @@ def _build_arguments(env: Mapping[str, str]) -> tuple[str, ...]:
     return (server_agent.find_program(PACKAGE, "nginx"), "-c", config, *options)
 
 
+def _check_config(env: Mapping[str, str]) -> str:
+    """Validate the configuration, record the ports that do not speak HTTP, and return the text of all its files."""
+    words = _build_arguments(env)
+    dumped = server_agent.run_syntax_check(words[2], (*words, "-T", "-q"), PACKAGE)
+    ports = " ".join(map(str, sorted(find_passthrough_ports(dumped))))
+    server_agent.write_private_file(server_agent.create_config_directory(env, "nginx") / "ports", ports)
+    return dumped
+
+
 def _build_command(env: Mapping[str, str], _out: TextIO) -> Command:
     words, directory = _build_arguments(env), server_agent.create_config_directory(env, "nginx")
     if find_main_pid(env) is not None:  # do not validate files that may be half edited
         return Command(words=words)
-    dumped = run_program((*words, "-T", "-q"), package=PACKAGE)
-    if dumped.returncode != 0:
-        raise OperationError(Exit.NOT_CONFIGURED, f"{words[2]} is not valid: {summarize_failure(dumped)}")
-    main = {
-        one.name: one.values[0] for one in parse_directives(dumped.stdout) if not one.within and one.values
-    }
+    dumped = _check_config(env)
+    main = {one.name: one.values[0] for one in parse_directives(dumped) if not one.within and one.values}
     if main.get("daemon") == "on" and not parameter(env, "unit"):
         raise OperationError(Exit.NOT_CONFIGURED, f'{words[2]} contains "daemon on;"; remove that line')
-    server_agent.write_private_file(
-        directory / "ports", " ".join(map(str, sorted(find_passthrough_ports(dumped.stdout))))
-    )
     server_agent.write_private_file(directory / "pid_file", main.get("pid", PID_FILE))
     foreground = () if "daemon" in main else ("-g", "daemon off;")  # nginx rejects a duplicate
     # Workers outlive a killed master and overwrite their environment, so the directory identifies them.
@@ -67,6 +76,8 @@ _run_server_agent = server_agent.build_server_agent(
             int(port): ProtocolProbe() for port in _read_recorded_setting(env, "ports").split()
         },
         startup_wait_s=30,
+        reload_signal=signal.SIGHUP,
+        check_config=_check_config,
         signals=(signal.SIGQUIT, signal.SIGTERM),
         lock=lambda env: Path(_read_recorded_setting(env, "pid_file") or PID_FILE),
     )
@@ -89,6 +100,8 @@ def main(operation: str, env: Mapping[str, str], out: TextIO) -> int:
             "that runs nginx",
         )
         return Exit.GENERIC
+    if operation == "start":
+        env = {**env, "OCF_CHECK_LEVEL": str(get_start_depth("nginx", env))}
     return status or _run_server_agent("status", env, out)
 
 

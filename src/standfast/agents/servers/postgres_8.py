@@ -135,6 +135,14 @@ def _build_command(env: Mapping[str, str], out: TextIO) -> Command:
     )
 
 
+def _check_config(env: Mapping[str, str]) -> None:
+    """Have postgres parse its settings. It checks pg_hba.conf only when it reloads, and then keeps the last valid rules."""
+    config = server_agent.require_existing_file(env, "config_file")
+    data = Path(f"/proc/{find_main_pid(env)}/cwd").resolve()
+    words = (_find_any_postgres_binary(config, data), "-C", "port", *_build_arguments(env, data, config))
+    server_agent.run_syntax_check(config, words, "postgresql")
+
+
 def locate_debian_log(config: str) -> str:
     """Return the log file that Debian uses for a configuration file, or "" for another layout."""
     debian = _OF_DEBIAN.fullmatch(config)
@@ -265,6 +273,8 @@ main = server_agent.build_server_agent(
             / "postmaster.pid"
         ),
         signals=(signal.SIGINT, signal.SIGQUIT),
+        reload_signal=signal.SIGHUP,
+        check_config=_check_config,
     )
 )
 

@@ -18,6 +18,8 @@ from standfast.agents.contract import (
     parameter,
     require_parameter,
     run,
+    time_left_s,
+    try_briefly,
     warn,
 )
 from standfast.agents.programs import run_program
@@ -33,6 +35,7 @@ PACKAGE = "redis-server"
 USUAL = "/etc/redis/redis.conf"  # only this default has fallbacks
 
 _VERSION = re.compile(r" v=(\d+)\.")
+_RECORD_S_MAX = 20.0  # how long a stop waits for the data disk before it signals the server
 _YEAR_S = 31_536_000
 # Five bytes, which a TLS port reads before closing. Any reply counts, even an authentication error.
 _PING = b"PING\n"
@@ -159,7 +162,9 @@ _run_server_agent = server_agent.build_server_agent(
 def main(operation: str, env: Mapping[str, str], out: TextIO) -> int:
     """Run one operation of the redis resource and return its exit code."""
     if operation == "stop":
-        _record_aof_mode(env, out, is_stopping=True)
+        try_briefly(
+            lambda: _record_aof_mode(env, out, is_stopping=True), min(_RECORD_S_MAX, time_left_s(env) / 4)
+        )
     status = _run_server_agent(operation, {**env, "OCF_RESKEY_kill": parameter(env, "kill") or "no"}, out)
     if operation in {"start", *CHECKS} and status == Exit.SUCCESS:
         _record_aof_mode(env, out)

@@ -19,6 +19,7 @@ from standfast.agents.servers.server_agent import (
     find_program,
     get_service_addresses,
     require_existing_file,
+    run_syntax_check,
 )
 from standfast.agents.servers.server_process import Command, find_main_pid, start_server, stop_server
 from standfast.agents.servers.unit_environment import (
@@ -68,6 +69,13 @@ def _build_command(env: Mapping[str, str], program: str) -> Command:
     )
 
 
+def _check_config(env: Mapping[str, str]) -> None:
+    config = require_existing_file(env, "config_file")
+    run_syntax_check(
+        config, ("testparm", "--suppress-prompt", "--skip-logic-checks", config), "samba-common-bin"
+    )
+
+
 _smbd = build_server_agent(
     ServerDefinition(
         type="samba",
@@ -75,6 +83,7 @@ _smbd = build_server_agent(
         probe=ProtocolProbe(request=_NEGOTIATE, responses=(b"",)),
         startup_wait_s=30,
         reload_signal=signal.SIGHUP,
+        check_config=_check_config,
         units=lambda env: UNITS if contract.parameter(env, "config_file") == USUAL else (),
     )
 )

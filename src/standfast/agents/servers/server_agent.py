@@ -5,8 +5,8 @@ import os
 import pwd
 import shutil
 import signal
-import threading
-from collections.abc import Callable, Mapping
+import time
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -15,18 +15,24 @@ from typing import TextIO
 from msgspec import Struct
 
 from standfast.agents.contract import (
+    PROBE_S_MIN,
     Exit,
     Main,
+    NotReadyError,
     OperationError,
     build_operations,
     get_check_depth,
     get_operation_timeout_s,
+    get_probe_timeout_s,
     parameter,
     perform_operation,
     read_integer_parameter,
     require_parameter,
+    time_left_s,
+    try_briefly,
 )
 from standfast.agents.program_stop import FAILED_S
+from standfast.agents.programs import run_program, summarize_failure
 from standfast.agents.servers import server_process
 from standfast.agents.servers.default_sockets_and_pid_files import release_default_paths
 from standfast.agents.servers.listening import ProtocolProbe, is_responding, list_endpoints
@@ -37,12 +43,15 @@ from standfast.agents.servers.unit_reload_forwarding import (
     start_forwarder_if_stopped,
 )
 from standfast.linux.distribution import suggest_install
+from standfast.linux.waiting import wait_until
+from standfast.resources.declaration import RELOAD_SERVER
 from standfast.wire.agent_calls import ADDRESSES_VARIABLE
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under, quote_file_name
 
 ANSWER_DEPTH = 10  # from this depth on, a status check talks to the server
 INCLUDE_DEPTH_MAX = 20  # limit on nested includes in a configuration
 READY_S_MAX = 1.0  # how long a stop asks whether a server is ready
+RELOAD_S = 0.5  # how long a reload watches for a server that exits on its new configuration
 RETURN_S = 2.0  # longest gap between stop and start in a manual restart; pg_ctl polls at least every second
 
 
@@ -61,6 +70,7 @@ class ServerDefinition(Struct, frozen=True, kw_only=True):
     - `recovers`: the server performs crash recovery before it responds, and gets as much time as it needs.
     - `lock` is the file that a clean shutdown removes, for a server that runs alone in its data directory.
     - `reload_signal` makes the server reload its configuration and reopen its logs.
+    - `check_config` validates the files before a reload, if `command` does not.
     - `units` are the distribution's units for this configuration, one of which forwards reloads.
     - `orphans_s` is the time that workers get to exit after their master has died.
     - `repeats_signal`: the server may cancel its shutdown, so the stop signal is repeated.
@@ -76,6 +86,7 @@ class ServerDefinition(Struct, frozen=True, kw_only=True):
     recovers: bool = False
     lock: Callable[[Mapping[str, str]], Path] | None = None
     reload_signal: int = 0
+    check_config: Callable[[Mapping[str, str]], object] | None = None
     units: Callable[[Mapping[str, str]], tuple[str, ...]] = lambda _env: ()
     orphans_s: float = FAILED_S
     repeats_signal: bool = False
@@ -84,36 +95,31 @@ class ServerDefinition(Struct, frozen=True, kw_only=True):
 def build_server_agent(application: ServerDefinition) -> Main:
     """Return the agent of a kind of server."""
 
-    def is_server_responding(env: Mapping[str, str]) -> bool:
+    def is_server_responding(env: Mapping[str, str], limit_s: float = PROBE_S_MIN) -> bool:
         pid = server_process.find_main_pid(env)
         return pid is not None and is_responding(
-            list_endpoints(pid), application.probe, application.by_port(env)
+            list_endpoints(pid), application.probe, application.by_port(env), limit_s
         )
-
-    def check_ready_briefly(env: Mapping[str, str]) -> bool:
-        """Check readiness with a short timeout, since the files may be on an unreachable server."""
-        answer: list[bool] = []
-        asking = threading.Thread(target=lambda: answer.append(application.is_ready(env)), daemon=True)
-        asking.start()
-        asking.join(READY_S_MAX)
-        return any(answer)
 
     def was_stopped_manually(env: Mapping[str, str]) -> bool:
         """Return whether the server was shut down cleanly outside the cluster."""
-        if application.lock is None or not server_process.has_main_process_ended(env):
+        if (lock := application.lock) is None or not server_process.has_main_process_ended(env):
             return False
-        with suppress(OSError, OperationError):
-            return not application.lock(env).exists()
-        return False
+        return bool(try_briefly(lambda: not lock(env).exists(), PROBE_S_MIN))
 
     def start(env: Mapping[str, str], out: TextIO) -> None:
         command = application.command(env, out)
         within_s = math.inf
         if not application.recovers:
             within_s = max(application.startup_wait_s, get_operation_timeout_s(env), 1)
-        server_process.start_server(
-            env, command, out, lambda: application.is_ready(env) and is_server_responding(env), within_s
-        )
+        begun_at = time.monotonic()
+
+        def is_ready() -> bool:
+            # Early probes are short, because the server may not have opened its main socket yet.
+            limit_s = max(PROBE_S_MIN, min(time.monotonic() - begun_at, time_left_s(env) / 2))
+            return application.is_ready(env) and is_server_responding(env, limit_s)
+
+        server_process.start_server(env, command, out, is_ready, within_s)
         enable_reload_forwarding(env, application.units(env))
 
     def stop(env: Mapping[str, str], out: TextIO) -> None:
@@ -128,7 +134,9 @@ def build_server_agent(application: ServerDefinition) -> Main:
             is_heard = is_server_responding(env)
             usual_s = math.inf if is_heard else FAILED_S
             # An unresponsive server may be shutting down as part of a manual restart.
-            may_return = application.lock is not None and not (is_heard and check_ready_briefly(env))
+            may_return = application.lock is not None and not (
+                is_heard and try_briefly(lambda: application.is_ready(env), READY_S_MAX)
+            )
         number, hurry = application.signals
         server_process.stop_server(
             env,
@@ -146,8 +154,8 @@ def build_server_agent(application: ServerDefinition) -> Main:
     def status(env: Mapping[str, str], _out: TextIO) -> None:
         server_process.check_main_process_running(env, application.type)
         start_forwarder_if_stopped(env)
-        if get_check_depth(env) >= ANSWER_DEPTH and not is_server_responding(env):
-            raise OperationError(Exit.GENERIC, f"{application.type} is running but not responding")
+        if get_check_depth(env) >= ANSWER_DEPTH and not is_server_responding(env, get_probe_timeout_s(env)):
+            raise NotReadyError(f"{application.type} is running but not responding")
 
     def validate(env: Mapping[str, str], out: TextIO) -> None:
         application.command(env, out)
@@ -156,17 +164,33 @@ def build_server_agent(application: ServerDefinition) -> Main:
 
     operations = build_operations(start, stop, status, validate)
     if application.reload_signal:
-        operations["reload"] = partial(_reload, application)
+        # "reload" is the name that the forwarding units use.
+        operations[RELOAD_SERVER] = operations["reload"] = partial(_reload, application)
     return lambda operation, env, out: perform_operation(application.type, operations, operation, env, out)
 
 
 def _reload(application: ServerDefinition, env: Mapping[str, str], out: TextIO) -> None:
     """Regenerate the server's configuration and, if it is valid, send the reload signal."""
     server_process.check_main_process_running(env, application.type)
-    application.command(env, out)
+    if application.check_config is None:
+        application.command(env, out)
+    else:
+        application.check_config(env)
     if (pid := server_process.find_main_pid(env)) is not None:
         with suppress(ProcessLookupError):
             os.kill(pid, application.reload_signal)
+    if wait_until(lambda: server_process.find_main_pid(env) is None, RELOAD_S, RELOAD_S / 10):
+        raise OperationError(Exit.GENERIC, f"{application.type} exited during the reload; see its error log")
+
+
+def run_syntax_check(
+    config: str | Path, words: Sequence[str], package: str, environment: Mapping[str, str] | None = None
+) -> str:
+    """Run a server's own check of its configuration, and return the output. Raises OperationError if it fails."""
+    checked = run_program(words, package=package, environment=environment)
+    if checked.returncode != 0:
+        raise OperationError(Exit.NOT_CONFIGURED, f"{config} is not valid: {summarize_failure(checked)}")
+    return checked.stdout
 
 
 def get_service_addresses(env: Mapping[str, str]) -> tuple[str, ...]:
@@ -208,7 +232,7 @@ def create_run_directory(path: str, user: str) -> None:
     """Create a directory that a program expects below /run, which is empty after each boot."""
     if not Path(path).is_dir():
         with suppress(OSError, LookupError):  # the program reports a missing directory
-            Path(path).mkdir(parents=True, exist_ok=True)
+            Path(path).resolve().mkdir(parents=True, exist_ok=True)
             shutil.chown(path, user)
 
 

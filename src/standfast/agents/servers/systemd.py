@@ -8,14 +8,18 @@ SendSIGKILL=no acts as kill="no". A reload applies a new timeout to a running st
 A configured start timeout replaces systemd's default likewise. The sockets, timers and paths that trigger a unit stop
 with it, since they would start it again on a node that no longer owns it. One that is a resource itself starts again
 with the unit.
+
+The parts of a unit are the units that systemd stops with it, but does not wait for. A stop is complete when the control
+groups of the unit and of all its parts are empty, whatever their KillMode=.
 """
 
 import math
 import os
 import re
 import time
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
+from graphlib import CycleError, TopologicalSorter
 from pathlib import Path
 from typing import Literal, TextIO
 
@@ -39,8 +43,11 @@ from standfast.agents.programs import (
     summarize_failure,
 )
 from standfast.agents.servers import server_process
+from standfast.agents.servers.control_group import list_unit_pids
 from standfast.agents.servers.resource_processes import check_not_suspended, is_suspended
+from standfast.linux.process_table import ProcessToStop, read_process_name
 from standfast.linux.waiting import pause, repeat_until
+from standfast.resources.declaration import RELOAD_SERVER
 from standfast.wire.agent_calls import UNIT_UP, normalize_unit_name
 
 ANSWER_S_MAX = 20.0  # how long to retry while systemd is unresponsive
@@ -49,6 +56,7 @@ QUICK_S = 0.5  # a unit that stops within this time needs no more than systemd g
 SLOW_START_S = 2.0  # a start that takes longer is worth the reloads that lift systemd's timeout
 
 _Job = Literal["Start", "Stop"]
+_Units = dict[str, Mapping[str, str]]  # properties by unit name
 
 _PAUSE_S = 0.2
 _NOTHING = re.compile(r"\{ path=(/usr)?/bin/true ;")
@@ -57,7 +65,9 @@ _DOWN = frozenset(("inactive", "failed"))
 _SIGNALLED = frozenset(("stop-sigterm", "final-sigterm"))  # substates: waiting for processes to exit
 _PROPERTIES = (
     "LoadState,ActiveState,SubState,Result,MainPID,UnitFileState,"
-    "ExecStart,ConsistsOf,Wants,FragmentPath,TimeoutStartUSec,TimeoutStopUSec,SendSIGKILL,TriggeredBy,Job"
+    "ExecStart,ConsistsOf,Wants,FragmentPath,TimeoutStartUSec,TimeoutStopUSec,SendSIGKILL,TriggeredBy,Job,"
+    "BoundBy,PropagatesStopTo,Requires,BindsTo,RequiredBy,WantedBy,Before,StopWhenUnneeded,Type,ConditionResult,"
+    "ControlGroup,CanReload"
 )
 _ENABLED = frozenset(("enabled", "enabled-runtime"))
 
@@ -139,6 +149,12 @@ def _start(env: Mapping[str, str], out: TextIO) -> None:
             systemd_ordering.add_shutdown_ordering(part)
             _start_unit(env, part, _read_unit_properties(env, part))
         found = _check_wrapped_units(env, unit, found, out)
+    elif unit.endswith(".target"):
+        for part, properties in _read_parts(env, unit, found, _list_started_parts).items():
+            systemd_ordering.add_shutdown_ordering(part)
+            if _should_keep_running(properties) or properties.get("Job"):
+                _start_unit(env, part, properties)
+        found = _check_target(env, unit, found, out)
     server_process.record_main_process(env, int(found.get("MainPID") or 0))
 
 
@@ -221,15 +237,154 @@ def _check_wrapped_units(
     return parts[running[0]]
 
 
+def _list_dependencies(found: Mapping[str, str]) -> set[str]:
+    """Return the units that systemd starts with a unit."""
+    return {one for name in ("Wants", "Requires", "BindsTo") for one in _list_units(found, name)}
+
+
+def _list_parts(found: Mapping[str, str]) -> set[str]:
+    """Return the units that systemd stops with a unit, except for its triggers and its mere clients."""
+    parts = {
+        one for name in ("ConsistsOf", "BoundBy", "PropagatesStopTo") for one in _list_units(found, name)
+    }
+    parts |= _list_dependencies(found).intersection(_list_units(found, "RequiredBy"))
+    return parts.difference(_list_triggers(found))
+
+
+def _list_started_parts(found: Mapping[str, str]) -> set[str]:
+    return _list_parts(found) & _list_dependencies(found)
+
+
+def _read_parts(
+    env: Mapping[str, str],
+    unit: str,
+    found: Mapping[str, str],
+    select: Callable[[Mapping[str, str]], set[str]],
+) -> _Units:
+    """Return the parts of a unit that `select` lists, recursively, and a target's services with StopWhenUnneeded=."""
+    parts = {
+        name: properties
+        for name, properties in _read_exclusive_services(env, unit, found).items()
+        if properties.get("StopWhenUnneeded") == "yes"
+    }
+    pending = [found, *parts.values()]
+    while pending:
+        for part in sorted(select(pending.pop()) - {unit, *parts}):
+            parts[part] = _read_unit_properties(env, part)
+            pending.append(parts[part])
+    return parts
+
+
+def _read_exclusive_services(env: Mapping[str, str], unit: str, found: Mapping[str, str]) -> _Units:
+    """Return the services that only this target starts, but that are not declared as its parts."""
+    if not unit.endswith(".target"):
+        return {}
+    own = {unit, *_list_parts(found)}
+    names = sorted(name for name in _list_dependencies(found) - own if name.endswith(".service"))
+    services = {name: _read_unit_properties(env, name) for name in names}
+    return {
+        name: properties
+        for name, properties in services.items()
+        if {*_list_units(properties, "WantedBy"), *_list_units(properties, "RequiredBy")} <= {*own, *names}
+    }
+
+
+def _should_keep_running(found: Mapping[str, str]) -> bool:
+    """Return whether a unit is a daemon, and not a single job, started on demand, or skipped by a condition."""
+    return (
+        bool(found.get("ExecStart"))
+        and found.get("Type") != "oneshot"
+        and not _list_triggers(found)
+        and found.get("ConditionResult") != "no"
+        and found.get("Result") != "exec-condition"
+    )
+
+
+def _describe_dead_part(unit: str, parts: _Units) -> str:
+    """Return a message about the first part that should run and does not, or ""."""
+    for part, found in parts.items():
+        if _should_keep_running(found) and found.get("ActiveState") in _DOWN and not found.get("Job"):
+            return f"{part}, a part of {unit}, is {found['ActiveState']}; see: journalctl -u {part}"
+    return ""
+
+
+def _check_target(env: Mapping[str, str], unit: str, found: Mapping[str, str], out: TextIO) -> dict[str, str]:
+    """Return the properties of a target's first daemon, or else its own. Raises OperationError if a daemon is down."""
+    parts = _read_parts(env, unit, found, _list_started_parts)
+    if text := _describe_dead_part(unit, parts):
+        raise OperationError(Exit.NOT_RUNNING, text)
+    for name, properties in _read_exclusive_services(env, unit, found).items():
+        if _should_keep_running(properties) and name not in _read_parts(env, unit, found, _list_parts):
+            warn(out, f"{name} keeps running when {unit} stops; add PartOf={unit} to it")
+    daemons = {name: properties for name, properties in parts.items() if _should_keep_running(properties)}
+    for name, properties in daemons.items():
+        check_not_suspended(env, int(properties.get("MainPID") or 0), name)
+    return dict(next(iter(daemons.values()), found))
+
+
 def _stop(env: Mapping[str, str], out: TextIO) -> None:
     unit = _get_unit_name(env)
     found = _read_unit_properties(env, unit)
-    if found.get("LoadState") == "not-found":
+    if found.get("LoadState") == "not-found" and found.get("ActiveState") in _DOWN:
         raise OperationError(Exit.NOT_INSTALLED, f"{unit} is not installed on this node")
-    for part in _list_units(found, "ConsistsOf") if _is_grouping_unit(found) else ():
-        _stop_unit(env, out, part, _read_unit_properties(env, part))  # systemd would not wait for it
-    _stop_unit(env, out, unit, found)
+    units = {**_read_parts(env, unit, found, _list_parts), unit: found}
+    if len(units) > 1:
+        _begin_joint_stop(env, units)
+    for name in _sort_for_stop(units):
+        _stop_unit(env, out, name, units[name])
+        _stop_leftover_processes(env, out, name, units[name])
     server_process.forget_main_process(env)
+
+
+def _begin_joint_stop(env: Mapping[str, str], units: _Units) -> None:
+    """Have systemd stop several units in one transaction, so in their order and otherwise in parallel."""
+    if sum(map(systemd_ordering.delete_ordering_drop_in, units)):
+        systemd_ordering.reload_units()
+    try:
+        run_systemctl("stop", "--", *units, limit_s=QUICK_S)
+    except OperationError:
+        _request_stop(env, *units)
+        for name, found in units.items():  # systemd must not kill one while the agent waits for another
+            if _read_unit_properties(env, name).get("ActiveState") not in _DOWN:
+                _take_over_stop_timeout(env, name, found)
+
+
+def _sort_for_stop(units: _Units) -> list[str]:
+    """Return the units in the order in which systemd stops them."""
+    later = {
+        name: [one for one in _list_units(found, "Before") if one in units] for name, found in units.items()
+    }
+    try:
+        return list(TopologicalSorter(later).static_order())
+    except CycleError:
+        return list(units)
+
+
+def _take_over_stop_timeout(env: Mapping[str, str], unit: str, found: Mapping[str, str]) -> None:
+    if parameter(env, "shutdown_wait") or not may_kill(env, found) or _has_default_timeout(found, "Stop"):
+        _lift_timeout(unit, "Stop")
+
+
+def _stop_leftover_processes(
+    env: Mapping[str, str], out: TextIO, unit: str, found: Mapping[str, str]
+) -> None:
+    """Stop the processes that a stopped service has left in its control group, as with KillMode=process."""
+    group = found.get("ControlGroup", "")
+    if not group.endswith(".service"):
+        return
+
+    def find_leftovers() -> tuple[ProcessToStop, ...]:
+        return tuple(ProcessToStop(pid, read_process_name(pid)) for pid in list_unit_pids(group))
+
+    usual_s = FAILED_S if found.get("ActiveState") in _DOWN and may_kill(env, found) else math.inf
+    stopper = ProcessStopper(
+        env if may_kill(env, found) else {**env, "OCF_RESKEY_kill": "no"},
+        out,
+        wait_s=read_integer_parameter(env, "shutdown_wait") or usual_s,
+        because=f"{unit} has left it running",
+    )
+    while find_leftovers():
+        stopper.signal_and_wait(find_leftovers)
 
 
 def _stop_unit(env: Mapping[str, str], out: TextIO, unit: str, found: Mapping[str, str]) -> None:
@@ -255,8 +410,7 @@ def _stop_unit(env: Mapping[str, str], out: TextIO, unit: str, found: Mapping[st
             systemd_ordering.reload_units()
             if may_kill(env, found) and _has_only_leftovers(_read_unit_properties(env, unit)):
                 wait_s = min(wait_s, FAILED_S)
-        if parameter(env, "shutdown_wait") or not may_kill(env, found) or _has_default_timeout(found, "Stop"):
-            _lift_timeout(unit, "Stop")
+        _take_over_stop_timeout(env, unit, found)
         ended = _stop_with_timeout(env, unit, begun_at + wait_s - time.monotonic())
     lost = "and was killed; unwritten data is lost"
     if ended is None:
@@ -338,9 +492,36 @@ def _status(env: Mapping[str, str], out: TextIO) -> None:
         warn(out, f"{trigger} can start {unit} at boot; disable it with: systemctl disable {trigger}")
     if _is_grouping_unit(found):
         found = _check_wrapped_units(env, unit, found, out)
+    elif unit.endswith(".target"):
+        found = _check_target(env, unit, found, out)
+    elif text := _describe_dead_part(unit, _read_parts(env, unit, found, _list_started_parts)):
+        warn(out, text)  # the unit's own process still serves, and may not need that part
     pid = int(found.get("MainPID") or 0)
     server_process.record_main_process(env, pid)
     check_not_suspended(env, pid, unit)
+
+
+def _reload(env: Mapping[str, str], _out: TextIO) -> None:
+    """Reload the unit or, if it has no reload of its own, those of its running parts that have one."""
+    unit = _get_unit_name(env)
+    found = _read_unit_properties(env, unit)
+    if found.get("ActiveState") not in UNIT_UP:
+        raise OperationError(Exit.NOT_RUNNING, f"{unit} is not running")
+    units = (
+        {unit: found}
+        if found.get("CanReload") == "yes"
+        else _read_parts(env, unit, found, _list_started_parts)
+    )
+    names = [
+        name
+        for name, one in units.items()
+        if one.get("CanReload") == "yes" and one.get("ActiveState") in UNIT_UP
+    ]
+    if not names:
+        raise OperationError(Exit.UNIMPLEMENTED, f"{unit} has no ExecReload=; use: standfast service restart")
+    for name in names:
+        if run_systemctl("reload", "--", name, limit_s=time_left_s(env)).returncode != 0:
+            raise OperationError(Exit.GENERIC, f"{name} failed to reload; see: journalctl -u {name}")
 
 
 def may_kill(env: Mapping[str, str], found: Mapping[str, str]) -> bool:
@@ -376,7 +557,7 @@ def _restore_timeout(unit: str, job: _Job) -> None:
         systemd_ordering.reload_units()
 
 
-main = build_agent_entry_point("systemd", _start, _stop, _status)
+main = build_agent_entry_point("systemd", _start, _stop, _status, **{RELOAD_SERVER: _reload})
 
 
 if __name__ == "__main__":

@@ -18,7 +18,8 @@ from xml.etree.ElementTree import ParseError
 
 from standfast.agents.contract import Exit, Main, OperationError, parameter, require_parameter, run, warn
 from standfast.agents.servers import server_agent
-from standfast.agents.servers.listening import ProtocolProbe
+from standfast.agents.servers.listen_addresses import choose_listen_hosts, warn_of_widened_listeners
+from standfast.agents.servers.listening import HTTP_PROBE, ProtocolProbe
 from standfast.agents.servers.server_process import Command, find_main_pid
 
 PACKAGE = "tomcat10"
@@ -26,7 +27,6 @@ BASES = ("/var/lib/tomcat10", "/var/lib/tomcat9", "/usr/share/tomcat")
 HOMES = ("/usr/share/tomcat10", "/usr/share/tomcat9", "/usr/share/tomcat")
 
 _USUAL_BASES = frozenset(("", *BASES, "/usr/share/tomcat5"))  # only these have fallbacks
-_HTTP = ProtocolProbe(request=b"HEAD / HTTP/1.0\r\n\r\n", responses=(b"HTTP/",))
 # AJP ping. A probe in the wrong protocol logs an error, and AJP does not answer HTTP.
 _AJP = ProtocolProbe(request=bytes.fromhex("123400010a"), responses=(bytes.fromhex("4142000109"),))
 _WRITTEN = frozenset(("conf", "work", "temp"))
@@ -63,7 +63,7 @@ def _find_first_directory(*paths: str) -> Path:
     )
 
 
-def _create_catalina_base(env: Mapping[str, str], base: Path, user: str) -> Path:
+def _create_catalina_base(env: Mapping[str, str], out: TextIO, base: Path, user: str) -> Path:
     """Create the CATALINA_BASE directory of this instance."""
     own = server_agent.create_config_directory(env, "tomcat")
     if find_main_pid(env) is not None:  # the directory is in use
@@ -80,9 +80,10 @@ def _create_catalina_base(env: Mapping[str, str], base: Path, user: str) -> Path
         for entry in (base / "conf").iterdir():
             if entry.name != "server.xml":
                 (own / "conf" / entry.name).symlink_to(entry.resolve())
-        text = generate_server_xml(
-            (base / "conf/server.xml").read_bytes(), server_agent.get_service_addresses(env)
-        )
+        written, addresses = (base / "conf/server.xml").read_bytes(), server_agent.get_service_addresses(env)
+        text = generate_server_xml(written, addresses)
+        listeners = [_get_listener(one) for one in ElementTree.fromstring(written).iter("Connector")]
+        warn_of_widened_listeners(out, f"{base}/conf/server.xml", listeners, addresses)
         server_agent.write_private_file(own / "conf/server.xml", text, user)
         for name in ("work", "temp"):
             (room / name).mkdir(mode=0o750, parents=True)
@@ -119,7 +120,7 @@ def _build_command(env: Mapping[str, str], out: TextIO) -> Command:
     base = _find_first_directory(given, *elsewhere)
     user = parameter(env, "tomcat_user") or settings.get("TOMCAT_USER") or "tomcat"
     options = _build_jvm_options(env, settings)
-    own = _create_catalina_base(env, base, user)
+    own = _create_catalina_base(env, out, base, user)
     environment = {
         "JAVA_OPTS": "-Djava.awt.headless=true",
         **settings,
@@ -149,7 +150,7 @@ def build_tomcat_agent(kind: str) -> Main:
         server_agent.ServerDefinition(
             type=kind,
             command=_build_command,
-            probe=_HTTP,
+            probe=HTTP_PROBE,
             by_port=_build_ajp_probes_by_port,
             startup_wait_s=300,
         )
@@ -171,19 +172,30 @@ def parse_shell_variables(text: str) -> dict[str, str]:
 
 
 def generate_server_xml(text: bytes, addresses: Sequence[str]) -> bytes:
-    """Bind the connectors to these addresses and disable the shutdown port. Raises ParseError."""
+    """Bind the connectors that are not local to these addresses, and disable the shutdown port. Raises ParseError."""
     server = ElementTree.fromstring(text)  # the machine's own configuration, as trusted as the program itself
     server.set("port", "-1")
+    bound: set[tuple[str, str]] = set()
     for service in server.iter("Service"):
         for connector in service.findall("Connector") if addresses else ():
             place = list(service).index(connector)
             service.remove(connector)
-            for address in reversed(addresses):
-                own = deepcopy(connector)
-                own.set("address", address)
-                service.insert(place, own)
+            host, port = _get_listener(connector)
+            for address in reversed(choose_listen_hosts(host, addresses)):
+                if not port or (address, port) not in bound:  # a Unix socket has no port
+                    bound.add((address, port))
+                    own = deepcopy(connector)
+                    if address != host:
+                        own.set("address", address)
+                    service.insert(place, own)
     written: bytes = ElementTree.tostring(server, encoding="utf-8", xml_declaration=True)
     return written
+
+
+def _get_listener(connector: ElementTree.Element) -> tuple[str, str]:
+    """Return a connector's host and port. AJP trusts its clients, so Tomcat binds it to loopback by default."""
+    default = "127.0.0.1" if "ajp" in connector.get("protocol", "").lower() else ""
+    return connector.get("address", default), connector.get("port", "")
 
 
 def list_ajp_ports(text: bytes) -> frozenset[int]:

@@ -2,7 +2,7 @@
 
 import pytest
 
-from standfast.agents.servers.tomcat import list_ajp_ports, parse_shell_variables
+from standfast.agents.servers.tomcat import generate_server_xml, list_ajp_ports, parse_shell_variables
 
 
 def test_variables_are_read_as_a_shell_reads_them() -> None:
@@ -23,6 +23,11 @@ if [ -r more ]; then
 def test_variable_that_cannot_be_read_is_named() -> None:
     with pytest.raises(ValueError, match="JAVA_OPTS: No closing quotation"):
         parse_shell_variables('JAVA_OPTS="-Xmx64m\n')
+
+
+def test_wildcard_connectors_of_both_families_become_one() -> None:
+    text = b'<Server><Service><Connector port="80" address="0.0.0.0"/><Connector port="80" address="::"/></Service></Server>'
+    assert generate_server_xml(text, ["10.1.4.150"]).count(b"<Connector") == 1
 
 
 def test_ports_with_ajp_are_known_by_their_protocol() -> None:

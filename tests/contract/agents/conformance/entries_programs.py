@@ -1,0 +1,103 @@
+"""Conformance entries for the agents that run an administrator's own programs and units."""
+
+from tests.contract.agents.conformance.entries_servers import NGINX, hide
+from tests.contract.agents.conformance.entry import Entry
+from tests.processes.agents.applications import file
+
+# The worker needs a second to stop, and its master does not wait for it.
+PROGRAMS = (
+    file("/srv/worker", "#!/bin/sh\ntrap 'sleep 1; exit' TERM\ntouch /tmp/working\nsleep 9999 & wait\n")
+    + file("/srv/master", "#!/bin/sh\nsetsid /srv/worker &\nexec sleep 9999\n")
+    + "chmod +x /srv/worker /srv/master\n"
+)
+AWAIT_WORKER = "timeout 30 sh -c 'until rm /tmp/working; do sleep 0.05; done'"
+IS_WORKING = "pgrep -x -r R,S,D worker"
+INIT_SCRIPT = f"""#!/bin/sh
+case $1 in
+start) $0 status || {{ /srv/master & echo $! >/run/master.pid; {AWAIT_WORKER}; }} ;;
+stop) [ ! -e /run/master.pid ] || kill $(cat /run/master.pid); rm -f /run/master.pid ;;
+status) [ -e /run/master.pid ] || exit 3 ;;
+esac
+"""
+WORKER = f"[Service]\nExecStart=/srv/worker\nExecStartPost={AWAIT_WORKER}\n"
+SUITE = {
+    "suite.target": "[Unit]\nWants=workers.target prepare.service skipped.service\n",
+    "workers.target": "[Unit]\nPartOf=suite.target\nWants=worker.service\n",
+    "worker.service": f"[Unit]\nPartOf=workers.target\n{WORKER}",
+    "prepare.service": "[Unit]\nPartOf=suite.target\n[Service]\nType=oneshot\nExecStart=/bin/true\n",
+    "skipped.service": f"[Unit]\nPartOf=suite.target\nConditionPathExists=/absent\n{WORKER}",
+}
+
+
+def describe_units(variant: str, units: dict[str, str], *, fault: str = "", is_long: bool = False) -> Entry:
+    """Return an entry for the first of these units."""
+    files = "".join(file(f"/etc/systemd/system/{name}", text) for name, text in units.items())
+    return Entry(
+        type="systemd",
+        variant=variant,
+        parameters={"unit": next(iter(units))},
+        setup=f"{PROGRAMS}{files}systemctl daemon-reload",
+        serves=IS_WORKING,
+        fault=fault,
+        is_long=is_long,
+    )
+
+
+ENTRIES = (
+    Entry(type="service", serves="true", is_stateless=True, is_long=True),
+    Entry(
+        type="process",
+        parameters={"command": "/srv/master", "startup_wait": "1"},
+        setup=PROGRAMS,
+        serves=IS_WORKING,
+        fault=hide("/srv"),
+    ),
+    Entry(
+        type="script",
+        parameters={"file": "/usr/local/sbin/master"},
+        setup=f"{PROGRAMS}{file('/usr/local/sbin/master', INIT_SCRIPT)}chmod +x /usr/local/sbin/master",
+        serves=IS_WORKING,
+        fault=hide("/srv"),
+    ),
+    Entry(
+        type="hook",
+        parameters={"after_start": "/bin/touch /srv/started", "before_stop": "/bin/rm /srv/started"},
+        serves="test -e /srv/started",
+        fault=hide("/srv"),
+    ),
+    Entry(
+        type="cron",
+        parameters={"schedule": "* * * * * *", "command": "/bin/touch /tmp/working", "path": "/srv"},
+        serves=f"pgrep -f 'cron[_]runner'; {AWAIT_WORKER}",
+        fault=hide("/srv"),
+    ),
+    Entry(
+        type="systemd",
+        parameters={"unit": "nginx"},
+        serves=NGINX.serves,
+        reload=NGINX.reload,
+        fault="rm /lib/systemd/system/nginx.service; systemctl daemon-reload",
+    ),
+    describe_units("target", SUITE),
+    describe_units(
+        "killmode",
+        {"master.service": f"{WORKER.replace('/srv/worker', '/srv/master')}KillMode=process\n"},
+        fault="systemctl kill --kill-whom=main --signal=KILL master",
+    ),
+    describe_units(
+        "bound",
+        {
+            "main.service": "[Unit]\nWants=worker.service\nAfter=worker.service\n[Service]\nExecStart=sleep 9999\n",
+            "worker.service": f"[Unit]\nBindsTo=main.service\n{WORKER}",
+        },
+        is_long=True,
+    ),
+    describe_units(
+        "unneeded",
+        {
+            "suite.target": "[Unit]\nWants=worker.service\n",
+            "worker.service": f"[Unit]\nStopWhenUnneeded=yes\n{WORKER}",
+        },
+        is_long=True,
+    ),
+)

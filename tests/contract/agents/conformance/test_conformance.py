@@ -1,0 +1,122 @@
+"""The contract of standfast.agents.contract, for every built-in agent, on a node that has only just booted.
+
+Each module entries_FAMILY.py has the ENTRIES of one family. An agent's declaration decides which rules apply to it.
+"""
+
+import time
+from collections.abc import Callable, Iterator
+from importlib import import_module
+from pathlib import Path
+
+import pytest
+from tests.contract.agents.conformance.entry import Entry, Node, Reload, boot_node
+from tests.corosync.booted import reason_against
+from tests.support.waiting import eventually
+
+from standfast.resources.builtin import DECLARATIONS
+from standfast.resources.declaration import RELOAD_ACTION
+from standfast.wire.paths import paths_under
+
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
+
+ENTRIES: list[Entry] = [
+    entry
+    for file in sorted(Path(__file__).parent.glob("entries_*.py"))
+    for entry in import_module(f"tests.contract.agents.conformance.{file.stem}").ENTRIES
+]
+
+
+def for_entries(applies: Callable[[Entry], object], in_lab: Callable[[Entry], bool]) -> pytest.MarkDecorator:
+    """Run a test for the entries to which it applies: in the lab tier if `in_lab`, and otherwise in the long tier."""
+    cases = [
+        pytest.param(
+            one, id=f"{one.type}-{one.variant}".rstrip("-"), marks=() if in_lab(one) else pytest.mark.long
+        )
+        for one in filter(applies, ENTRIES)
+    ]
+    return pytest.mark.parametrize("entry", cases)
+
+
+def list_depths(entry: Entry) -> list[int]:
+    """Return the depths of the agent's monitors, deepest first."""
+    return sorted(
+        (one.depth for one in DECLARATIONS[entry.type].actions if one.name == "status"), reverse=True
+    )
+
+
+@pytest.fixture(name="node")
+def _node(entry: Entry) -> Iterator[Node]:
+    if reason := reason_against():
+        pytest.skip(reason)
+    with boot_node(entry) as node:
+        yield node
+
+
+def check_start(node: Node, entry: Entry) -> None:
+    node.require(entry, "start")
+    node.run_script(entry.serves)
+    for depth in list_depths(entry):
+        node.require(entry, "status", depth)
+
+
+def check_stop(node: Node, entry: Entry, idle: set[str]) -> None:
+    node.require(entry, "stop")
+    assert node.list_processes_and_mounts() - idle == set()
+    if not entry.is_stateless:
+        assert not node.succeeds(entry.serves)
+        assert node.run_agent(entry, "status", min(list_depths(entry)))[0] != 0
+
+
+def check_reload(node: Node, entry: Entry, reload: Reload) -> None:
+    record = node.machine.seen(paths_under("").get_resource_pid_file(f"{entry.type}:one"))
+    main_process = record.read_text()
+    assert not node.succeeds(reload.is_changed)
+    node.run_script(reload.change)
+    node.require(entry, RELOAD_ACTION.name)
+    eventually(lambda: node.succeeds(reload.is_changed), what="clients get the change")
+
+    node.run_script(reload.invalidate)
+    status, output = node.run_agent(entry, RELOAD_ACTION.name)
+    assert (status in {1, 6}, "is not valid" in output or "failed to reload" in output) == (True, True), (
+        output
+    )
+    node.require(entry, "status", max(list_depths(entry)))
+    node.run_script(f"{entry.serves}\n{reload.is_changed}\n{reload.repair}")
+    assert record.read_text() == main_process
+
+
+def test_every_declared_reload_has_an_entry() -> None:
+    declared = {kind for kind, agent in DECLARATIONS.items() if RELOAD_ACTION in agent.actions}
+    assert {entry.type for entry in ENTRIES if entry.reload} == declared
+
+
+@for_entries(lambda _: True, lambda entry: not entry.is_long)
+def test_started_resource_serves_and_stopped_resource_leaves_nothing(node: Node, entry: Entry) -> None:
+    node.require(entry, "stop")
+    idle = node.list_processes_and_mounts()
+    check_start(node, entry)
+    node.require(entry, "start")
+    if entry.reload:
+        check_reload(node, entry, entry.reload)
+    check_stop(node, entry, idle)
+    if entry.fault:
+        check_start(node, entry)
+        running = node.list_processes_and_mounts()
+        node.run_script(entry.fault)
+        check_stop(node, entry, idle | (node.list_processes_and_mounts() - running))
+
+
+@for_entries(lambda entry: entry.slow_down, lambda entry: entry.type == "redis")
+def test_probe_gets_the_configured_timeout(node: Node, entry: Entry) -> None:
+    node.require(entry, "start")
+    begun_at = time.monotonic()
+    node.run_script(entry.slow_down)
+    node.require(entry, "status", max(list_depths(entry)))
+    assert time.monotonic() - begun_at > 5, "the probe was not delayed"
+    node.require(entry, "stop")
+
+
+@for_entries(lambda entry: entry.own_unit, lambda _: False)
+def test_clients_get_the_same_under_the_distributions_unit(node: Node, entry: Entry) -> None:
+    node.machine.must("systemctl", "start", entry.own_unit)
+    eventually(lambda: node.succeeds(entry.serves), what="clients are served")
