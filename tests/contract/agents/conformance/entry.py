@@ -44,8 +44,26 @@ class Entry(Struct, frozen=True, kw_only=True):
     slow_down: str = ""  # delays the next answer to the deepest monitor by more than 5 seconds
     reload: Reload | None = None
     own_unit: str = ""  # the distribution's unit, under which `serves` must succeed too
+    linger_s: float = 0  # how long a process that serves no client may outlive the stop
     is_stateless: bool = False  # the agent runs nothing, so its monitor and `serves` also pass after a stop
     is_long: bool = False  # a variation, for the long tier
+
+
+def build_agent_environment(entry: Entry, depth: int, timeout_s: float) -> dict[str, str]:
+    """Return the environment that the daemon would give the agent."""
+    declared = DECLARATIONS[entry.type].parameters
+    defaults = {one.name: one.default for one in declared if one.default is not None}
+    values = {declared[0].name: "one", **defaults, **entry.parameters}
+    return {
+        **{f"OCF_RESKEY_{name}": value for name, value in values.items()},
+        "PATH": PATH,
+        "OCF_RESOURCE_TYPE": entry.type,
+        "OCF_RESOURCE_INSTANCE": f"{entry.type}:{values[declared[0].name]}",
+        "OCF_CHECK_LEVEL": str(depth),
+        ADDRESSES_VARIABLE: ADDRESS,
+        DEADLINE_VARIABLE: str(time.monotonic() + timeout_s),
+        **entry.variables,
+    }
 
 
 class Node:
@@ -67,19 +85,7 @@ class Node:
         self, entry: Entry, action: str, depth: int = 0, timeout_s: float = TIMEOUT_S
     ) -> tuple[int | None, str]:
         """Run an action, and return its exit status and output."""
-        declared = DECLARATIONS[entry.type].parameters
-        defaults = {one.name: one.default for one in declared if one.default is not None}
-        values = {declared[0].name: "one", **defaults, **entry.parameters}
-        environment = {
-            **{f"OCF_RESKEY_{name}": value for name, value in values.items()},
-            "PATH": PATH,
-            "OCF_RESOURCE_TYPE": entry.type,
-            "OCF_RESOURCE_INSTANCE": f"{entry.type}:{values[declared[0].name]}",
-            "OCF_CHECK_LEVEL": str(depth),
-            ADDRESSES_VARIABLE: ADDRESS,
-            DEADLINE_VARIABLE: str(time.monotonic() + timeout_s),
-            **entry.variables,
-        }
+        environment = build_agent_environment(entry, depth, timeout_s)
         request = RunAgent(id=1, agent=entry.type, operation=action, environment=tuple(environment.items()))
         _, exited, output = self._server.run(request)
         return exited.status, output

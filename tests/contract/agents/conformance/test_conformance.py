@@ -61,10 +61,12 @@ def check_start(node: Node, entry: Entry) -> None:
 
 def check_stop(node: Node, entry: Entry, idle: set[str]) -> None:
     node.require(entry, "stop")
-    assert node.list_processes_and_mounts() - idle == set()
+    assert entry.linger_s or node.list_processes_and_mounts() - idle == set()
     if not entry.is_stateless:
         assert not node.succeeds(entry.serves)
         assert node.run_agent(entry, "status", min(list_depths(entry)))[0] != 0
+    if entry.linger_s:
+        eventually(lambda: node.list_processes_and_mounts() <= idle, within_s=entry.linger_s)
 
 
 def check_reload(node: Node, entry: Entry, reload: Reload) -> None:
