@@ -1,6 +1,8 @@
 """Fence devices under real daemons: checked before they are needed, used by hand, and never given a secret to show."""
 
 import os
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -167,6 +169,17 @@ def test_guest_that_was_already_off_stays_off_with_a_warning_until_it_rejoins() 
         second.start()
         eventually(lambda: "do not resume it" not in repr(first.status()))
         assert "on 2" not in plugs.asked
+
+
+@pytest.mark.long
+def test_fence_node_command_fails_if_the_node_keeps_running() -> None:
+    with rig() as cluster:
+        cluster.start(with_plugs(cluster, "", f'passwd="{SECRET}"')[1])
+        words = [Path(sys.executable).with_name("standfast"), "fence", "node", "vapp2", "--yes"]
+        done = subprocess.run(
+            words, env=cluster.nodes[0].environment, capture_output=True, text=True, check=False
+        )
+        assert (done.returncode, "vapp2 kept running" in done.stderr) == (1, True), done
 
 
 @pytest.mark.long

@@ -25,7 +25,9 @@ def _fence_node(args: Invocation, ask: DaemonRequestSender) -> int:
     if not args.confirm(f"This fences {name} without stopping its services first. Continue?"):
         args.print_error("nothing was done; to fence without confirmation, add --yes")
         return 1
-    return fence_node.main([*options, "-v", "--", name], ask, args.out, args.err)
+    if not args.json:
+        args.print_error(f"fencing {name}, and waiting for it to go down")
+    return fence_node.main([*options, "-v", "--", name], ask, args.out, args.err, verify=True)
 
 
 @Command(

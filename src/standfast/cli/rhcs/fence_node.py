@@ -23,8 +23,10 @@ PROGRAM = "fence_node"
 STATUSES = {"success": 0, "failed": 1, "undefined": 2}
 
 
-def main(argv: Sequence[str], ask: DaemonRequestSender, out: TextIO, err: TextIO) -> int:
-    """Run the command and return its exit status."""
+def main(
+    argv: Sequence[str], ask: DaemonRequestSender, out: TextIO, err: TextIO, *, verify: bool = False
+) -> int:
+    """Run the command and return its exit status. With `verify`, it fails if the node keeps running."""
     try:
         options, rest = read_options(PROGRAM, argv, "UvOhV", ["json", "help", "version"])
     except OptionError as error:
@@ -43,7 +45,7 @@ def main(argv: Sequence[str], ask: DaemonRequestSender, out: TextIO, err: TextIO
         err.write(f"{PROGRAM}: {what}\n{render_usage(PROGRAM)}")
         return 1
     try:
-        answer = ask(FenceNode(nodename=rest[0] if rest else None, unfence=unfence))
+        answer = ask(FenceNode(nodename=rest[0] if rest else None, unfence=unfence, verify=verify))
     except UnreachableError as error:
         err.write(f"{PROGRAM}: cannot connect to cman: {error}\n")
         return 1
