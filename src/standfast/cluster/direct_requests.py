@@ -12,7 +12,8 @@ from msgspec import Struct
 from standfast.cluster.node_removal import apply_removal_request
 from standfast.cluster.replicas.replica_set import ReplicaRequest
 from standfast.cluster.replicas.requests import apply_replica_request
-from standfast.cluster.state import ClusterState, RemovalRequest
+from standfast.cluster.services.debug_request import apply_debug_request
+from standfast.cluster.state import ClusterState, DebugStartRequest, RemovalRequest
 from standfast.wire.control.replicas import ACTION_VERBS
 
 
@@ -29,6 +30,11 @@ class DirectRequestKind(Struct, frozen=True, kw_only=True):
 
 
 DIRECT_REQUESTS: Mapping[type, DirectRequestKind] = {
+    DebugStartRequest: DirectRequestKind(
+        apply=apply_debug_request,
+        get_subject=lambda _state, request: request.service,
+        describe=lambda _request, name: f"debug-start {name}",
+    ),
     RemovalRequest: DirectRequestKind(
         apply=apply_removal_request,
         get_subject=lambda state, request: state.name_of(request.nodeid),

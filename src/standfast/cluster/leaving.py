@@ -99,7 +99,7 @@ def describe_leave_obstacle(state: ClusterState, nodeid: NodeId) -> Reason:
     for record in state.services:
         # The node will report whether it runs the service.
         is_being_probed = record.is_new or record.probed_generation == record.generation
-        if is_being_probed and record.state is ServiceState.DISABLED:
+        if (is_being_probed or record.debug_node == nodeid) and record.state is ServiceState.DISABLED:
             continue
         if nodeid in record.may_run_on and record.state in (ServiceState.FAILED, ServiceState.DISABLED):
             command = format_clusvcadm_command("-d", record.name)

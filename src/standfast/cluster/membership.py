@@ -564,6 +564,7 @@ def _mark_service_stop_failed(record: ServiceRecord, nodeid: NodeId, wall_s: int
     return replace(
         add_possible_host(record, nodeid),
         state=ServiceState.FAILED,
+        debug_node=None,
         owner=None,
         last_owner=nodeid,
         generation=record.generation + 1,

@@ -373,6 +373,9 @@ def mark_task_started(own_work: NodeWork, task: Task) -> NodeWork:
                 own_work.get_service(task.service), phase=Phase.SEEKING, generation=task.generation
             )
             return put_service_work(own_work, work)
+        case tasks.TrackDebugStart():
+            work = ServiceWork(name=task.service, phase=Phase.UNCLEAN, generation=task.generation)
+            return put_service_work(own_work, work)
         case tasks.ReleaseService():
             work = replace(own_work.get_service(task.service), phase=Phase.STOPPING)
             return put_service_work(own_work, work)

@@ -128,6 +128,14 @@ class RemovalRequest(Struct, frozen=True, tag=True, kw_only=True):
     nodeid: NodeId
 
 
+class DebugStartRequest(Struct, frozen=True, tag=True, kw_only=True):
+    """A request to let an operator run the agents of a disabled service on node `asked_by`."""
+
+    id: str
+    asked_by: NodeId
+    service: ServiceName
+
+
 class LeaveRequest(Struct, frozen=True, tag=True, kw_only=True):
     """A request that node `asked_by` leave the cluster cleanly.
 
@@ -255,7 +263,7 @@ class DrainRequest(Struct, frozen=True, tag=True, kw_only=True):
 QuorumRequest = ExpectedRequest | VotesRequest
 """Requests that change votes. ExpectedRequest vouches for absent nodes and is also accepted without quorum."""
 
-DirectRequest = ReplicaRequest | RemovalRequest
+DirectRequest = ReplicaRequest | RemovalRequest | DebugStartRequest
 """Requests with a row in cluster/direct_requests.py."""
 
 OperatorRequest = (

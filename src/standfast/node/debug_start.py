@@ -2,14 +2,24 @@
 
 import io
 import logging
+from contextlib import ExitStack
+from pathlib import Path
 
 from msgspec import json
 
 from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option
+from standfast.conf.instances import make_copy_name
+from standfast.errors import UnreachableError
+from standfast.ids import ServiceName
+from standfast.linux.control_client import send_daemon_request
 from standfast.node import rg_test
+from standfast.node.files.debug_lock import hold_debug_lock
 from standfast.node.files.log import configure_logging
 from standfast.node.offline.start_guard import find_active_config
-from standfast.wire.paths import PREFIX_VARIABLE, paths_under
+from standfast.node.startstop.daemon_call import STATUS_S_MAX, describe_call_failure
+from standfast.wire.control import protocol as control
+from standfast.wire.operations import Code, Operation
+from standfast.wire.paths import PREFIX_VARIABLE, Paths, paths_under
 
 _PARAMETERS = (
     Argument("<service>", "A disabled service, or vm:NAME"),
@@ -23,7 +33,7 @@ _PARAMETERS = (
 @Command(
     "standfast service debug-start",
     *_PARAMETERS,
-    description="The cluster does not know about this instance. Run debug-stop before you enable the service.",
+    description="The cluster does not monitor this instance, and stops it before the service starts anywhere.",
 )
 @Command("standfast service debug-stop", *_PARAMETERS)
 def _run_agents(args: Invocation) -> int:
@@ -39,16 +49,105 @@ def _run_agents(args: Invocation) -> int:
     configure_logging(args.err)
     logging.getLogger().setLevel(logging.INFO)
     captured = io.StringIO()
-    status = rg_test.main(
-        argv, args.environ, captured if args.json else args.out, args.err, guarded=(operation,)
-    )
+    out = captured if args.json else args.out
+    tracker = _DebugTracker(args, paths, ServiceName(f"{kind.lower()}:{name}"))
+    is_start = operation == "start" and not args.dry_run
+    if not (args.dry_run or args.force):
+        tracker.stop_instance(is_local=False)
+    with ExitStack() as locks:
+        status = rg_test.main(
+            argv,
+            args.environ,
+            out,
+            args.err,
+            guarded=(operation,),
+            announce=lambda: tracker.announce_start(locks) if is_start else "",
+        )
+    if operation == "stop" and not (args.dry_run or status or tracker.stop_instance(is_local=True)):
+        status = rg_test.FAILED
     has_run = status in (0, rg_test.FAILED)
     if args.json:
         args.print_line(
             json.encode({"changed": has_run, "ok": not status, "output": captured.getvalue()}).decode()
         )
-    if has_run and operation == "start" and not args.dry_run:
-        args.print_error(
-            f"before you enable the service, run on this node: standfast service debug-stop {args.service}"
+    if has_run and is_start:
+        advice = (
+            "to stop it, run" if tracker.is_announced else "before you enable the service, run on this node"
         )
+        args.print_error(f"{advice}: standfast service debug-stop {args.service}")
     return int(status != 0)
+
+
+class _DebugTracker:
+    """Tells the cluster when a debug-start of one service begins and ends."""
+
+    def __init__(self, args: Invocation, paths: Paths, service: ServiceName) -> None:
+        self.is_announced = False
+        self._args = args
+        self._paths = paths
+        self._service = service
+
+    def announce_start(self, locks: ExitStack) -> str:
+        """Have the cluster record the start, and add the service's lock to `locks`. Return a refusal, or ""."""
+        status = rg_test.fetch_status_if_running(self._paths)
+        if status is None or status.services is None:
+            is_node = Path(self._paths.cluster_conf).exists()
+            return (
+                self._build_refusal("this node has no daemon or no quorum; see: standfast status")
+                if is_node
+                else ""
+            )
+        if (row := self._find_instance(status)) is None:
+            return ""
+        try:
+            locks.enter_context(hold_debug_lock(self._args.environ.get(PREFIX_VARIABLE, ""), row.name))
+            answer = self._ask(control.BeginDebugStart(ServiceName(row.name)), STATUS_S_MAX)
+        except (OSError, UnreachableError) as error:
+            return self._build_refusal(str(error))
+        self.is_announced = isinstance(answer, control.Acknowledged)
+        has_earlier_release = isinstance(answer, control.Failure) and answer.code in (
+            "upgrade-needed",
+            "call-unreadable",
+        )
+        return (
+            ""
+            if self.is_announced or has_earlier_release
+            else self._build_refusal(describe_call_failure(answer))
+        )
+
+    def stop_instance(self, *, is_local: bool) -> bool:
+        """Have the cluster end a debug-start on this node, or else on another. Return False if that fails."""
+        status = rg_test.fetch_status_if_running(self._paths)
+        if status is None or status.maintenance is not None or (row := self._find_instance(status)) is None:
+            return True
+        if not row.debug_node or row.state != "disabled" or row.frozen:
+            return True
+        if is_local != (row.debug_node == _get_local_name(status)):
+            return True
+        self._args.print_error(f"ending the debug-start of {row.name} on {row.debug_node}")
+        answer = self._ask(
+            control.OperateService(operation=Operation.DISABLE, service=ServiceName(row.name)), None
+        )
+        if not isinstance(answer, control.ServiceOperationResult):
+            self._args.print_error(describe_call_failure(answer))
+            return False
+        if answer.text:
+            self._args.print_error(answer.text)
+        return answer.code is Code.SUCCESS
+
+    def _find_instance(self, status: control.Status) -> control.ServiceStatus | None:
+        """Return the status of this node's copy if the service is a clone, and otherwise that of the service."""
+        rows = {row.name: row for row in status.services or ()}
+        return rows.get(make_copy_name(self._service, _get_local_name(status))) or rows.get(self._service)
+
+    def _ask(self, call: control.Call, timeout_s: float | None) -> control.Answer:
+        return send_daemon_request(
+            call, socket_path=self._paths.control_socket, timeout_s=timeout_s, progress=self._args.print_error
+        )
+
+    def _build_refusal(self, cause: str) -> str:
+        return "" if self._args.force else f"refusing to start {self._service}: {cause}"
+
+
+def _get_local_name(status: control.Status) -> str:
+    return next((node.name for node in status.nodes if node.local), "")

@@ -4,7 +4,7 @@ import asyncio
 import logging
 import os
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from itertools import groupby
 from pathlib import Path
 from typing import TextIO
@@ -70,8 +70,12 @@ def main(
     err: TextIO,
     *,
     guarded: Sequence[str] = ("start", "migrate"),
+    announce: Callable[[], str] = lambda: "",
 ) -> int:
-    """Run the command and return its exit status. The `guarded` operations are refused for managed resources."""
+    """Run the command and return its exit status. The `guarded` operations are refused for managed resources.
+
+    `announce` is called after those checks and before any agent. It returns a reason to refuse, or "".
+    """
     arguments = [word for word in argv if word != "--force"]
     directory: Path | None = None
     if arguments and Path(arguments[0]).is_dir():
@@ -115,6 +119,9 @@ def main(
             and "--force" not in argv
         ):
             _refuse_duplicate_start(arguments[2:], configurations[0], agents, environ)
+        if refusal := announce():
+            err.write(f"{refusal}\n")
+            return 1
         return _run_subcommand(arguments, configurations, agents, environ, out)
     except _CommandError as failure:
         err.write(str(failure))

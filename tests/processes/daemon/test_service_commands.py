@@ -6,6 +6,7 @@ import pty
 import signal
 import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -173,6 +174,82 @@ def test_debug_start_needs_a_disabled_service(cluster):
     assert not node.runs("web")
     (node.root / "service-web.fail-start").touch()
     assert "cannot start today" in run(node, "service debug-start web", 1)
+    (node.root / "service-web.fail-stop").touch()  # harmless, because nothing runs
+    run(node, f"service enable web --node {cluster.other(node).name}")
+
+
+def test_debug_start_ends_before_any_other_start(cluster):
+    first, second = cluster.nodes
+    cluster.owner("web")
+    run(first, "service disable web --yes")
+    run(first, "service debug-start web")
+    run(second, "service debug-start web")
+    assert "on vapp2 after a debug-start" in first.service("web").because
+    assert first.service("web").state_lifetime == "permanent"
+    assert (first.runs("web"), second.runs("web")) == (False, True)
+    run(first, "service enable web --node vapp1")
+    assert (first.runs("web"), second.runs("web")) == (True, False)
+
+
+@pytest.mark.long
+def test_enable_is_refused_if_a_debug_start_cannot_be_stopped(cluster):
+    first, second = cluster.nodes
+    cluster.owner("web")
+    run(first, "service disable web --yes")
+    run(second, "service debug-start web")
+    (second.root / "service-web.fail-stop").touch()
+    assert "cannot stop today" in run(first, "service enable web --node vapp1", 1)
+    assert (first.runs("web"), first.service("web").state_lifetime) == (False, "permanent")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    "command", ["node restart-daemon", "node stop", "service delete web --yes", "service debug-stop web"]
+)
+def test_debug_start_is_not_left_behind(cluster, command):
+    first, second = cluster.nodes
+    cluster.owner("web")
+    run(first, "service disable web --yes")
+    run(second, "service debug-start web")
+    run(second, "node stop --services-only")
+    assert second.runs("web")
+    run(second, command)
+    eventually(lambda: not any(one.unconfirmed_on or one.owner for one in first.status().services))
+    assert not second.runs("web")
+
+
+@pytest.mark.long
+def test_enable_waits_for_the_agents_of_a_debug_start():
+    with rig() as cluster:
+        hold = 'while [ -e "$place.hold-$1" ]; do sleep 0.1; done'
+        cluster.start(cluster.conf(cluster.service("web", hold, 'autostart="0"'), join_s=120))
+        first, second = cluster.nodes
+        eventually(lambda: not first.service("web").unconfirmed_on)
+        (second.root / "service-web.hold-start").touch()
+        with ThreadPoolExecutor() as pool:
+            try:
+                debug = pool.submit(run, second, "service debug-start web")
+                eventually(lambda: "start" in second.calls("web"))
+                enable = pool.submit(run, first, "service enable web --node vapp1")
+                eventually(lambda: first.service("web").state == "stopping")
+            finally:
+                (second.root / "service-web.hold-start").unlink()
+        assert debug.result()
+        assert "runs on vapp1" in enable.result()
+        assert not second.runs("web")
+
+
+@pytest.mark.long
+def test_debug_started_copies_end_when_their_clone_is_enabled(cluster):
+    first, second = cluster.nodes
+    cluster.owner("web")
+    run(first, "service clone web copies=1 --yes --wait")
+    run(first, "service disable web --yes")
+    run(first, "service debug-start web")
+    run(second, "service debug-start web")
+    assert (first.runs("web"), second.runs("web")) == (True, True)
+    run(first, "service enable web")
+    assert first.runs("web") != second.runs("web")
 
 
 @pytest.mark.long

@@ -143,6 +143,11 @@ def assess_service_state(
                 f"{explain_failed_service(record, names, context.victims)}{advise_on_failed_stop(record, state)}"
             )
         )
+    if record.state is ServiceState.DISABLED and record.debug_node is not None:
+        return Explanation(
+            f"it may be running on {names[record.debug_node]} after a debug-start; stop it with: "
+            f"{format_service_command('debug-stop', get_configured_name(record.name))}"
+        )
     if record.state is ServiceState.DISABLED and names and not record.is_new:
         return Explanation(
             f"{explain_blocked_start(record, names, context.reachable)}{advise_on_failed_stop(record, state)}",

@@ -318,6 +318,7 @@ def _build_service_status(
         waits_for=find_awaited_event(record),
         state_lifetime=find_state_lifetime(state, record, default),
         freeze_lifetime=find_freeze_or_drain_lifetime(state, FREEZE, record.name) if record.frozen else "",
+        debug_node="" if record.debug_node is None else state.name_of(record.debug_node),
         unconfirmed_on=tuple(state.name_of(nodeid) for nodeid in record.may_run_on if nodeid != owner),
         has_old_resources=may_run_removed_resources(record),
         planned=is_planned(record, state, context),

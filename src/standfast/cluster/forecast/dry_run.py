@@ -334,7 +334,9 @@ def _derive_node_work(state: ClusterState, member: Member) -> NodeWork:
     works = tuple(
         ServiceWork(
             name=r.name,
-            phase=Phase.RUNNING if r.state is ServiceState.STARTED else Phase.BROKEN,
+            phase=Phase.RUNNING
+            if r.state is ServiceState.STARTED or r.debug_node is not None
+            else Phase.BROKEN,
             generation=r.generation,
             definition=r.running_definition,
             retried_for=-r.definition if r.removed else r.definition,
@@ -342,6 +344,7 @@ def _derive_node_work(state: ClusterState, member: Member) -> NodeWork:
         for r in state.services
         if (r.owner == member.nodeid and r.state is ServiceState.STARTED)
         or (r.last_owner == member.nodeid and is_stuck(r))
+        or r.debug_node == member.nodeid
     )
     own_work = NodeWork(
         services=works,

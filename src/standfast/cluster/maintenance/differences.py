@@ -79,6 +79,7 @@ class SurveyComparison:
         After the unfreeze of an ordinary service, the status checks judge what has failed on its owner, as in RHCS.
         Unless it has moved or is about to start, only the nodes that found a part of it must stop it.
         """
+        record = replace(record, debug_node=None)  # a debug-start ends like any other manual start
         name, running = record.name, self._running[record.name]
         is_ordinary = self._unfrozen is not None and not has_roles_or_fences(self._state, name)
         if not is_ordinary or (running and record.owner not in running):

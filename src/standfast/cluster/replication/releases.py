@@ -105,6 +105,7 @@ FIELDS_SINCE: dict[str, int] = {
     "ServiceRecord.confirmed_stopped": 4,
     "ServiceRecord.failed_on": 4,
     "ServiceRecord.is_unproven": 5,
+    "ServiceRecord.debug_node": 5,
     "ServiceRecord.attempted_on": 4,
     "ServiceRecord.failed_at_ms": 4,
     "ServiceRecord.awaited_nodes": 4,
@@ -248,6 +249,7 @@ KINDS_SINCE: dict[str, int] = {
     "AdvanceHalt": 5,
     "CancelHaltRequest": 5,
     "RemovalRequest": 5,
+    "DebugStartRequest": 5,
 }
 """The version that added a record type, an enumeration or one of its values ("ServiceState.paused").
 

@@ -23,7 +23,7 @@ from standfast.services.dependencies import (
     iter_providers,
 )
 from standfast.services.state.proposal import InterruptionReported, ServiceFact, ServiceMissing
-from standfast.services.state.record import ServiceRecord, ServiceState
+from standfast.services.state.record import ServiceRecord, ServiceState, get_constraining_hosts
 from standfast.services.work.reconcile import Phase, ServiceWork
 from standfast.services.work.tasks import ChangeService, ServiceTask, StartService, StopService
 from standfast.wire.protocol_versions import CLONES_SINCE
@@ -80,7 +80,7 @@ class ClusterOrder:
             other = self._state.service(name)
             if other is not None and other.may_run_on and not other.frozen:
                 leaders = self.graph.targets.list_records(self._state.service, rule.service, rule.role)
-                if not {leader.owner for leader in leaders}.issuperset(other.may_run_on):
+                if not {leader.owner for leader in leaders}.issuperset(get_constraining_hosts(other)):
                     yield other
 
     def iter_unmet_dependencies(self, record: ServiceRecord) -> Iterator[Dependency]:
@@ -237,6 +237,8 @@ class OrderGate:
     def _is_stray(self, name: ServiceName) -> bool:
         """Return True if this node stops the instance because it is not assigned here."""
         record = self._state.service(name)
+        if record is not None and record.debug_node == self._me:
+            return False
         return record is None or (record.owner != self._me and record.state is not ServiceState.FAILED)
 
 

@@ -81,6 +81,7 @@ _SERVICE_RECORD: Mapping[str, Lifetime] = {
     "has_left_last_owner": STORED,
     "failed_stop": STORED,
     "confirmed_stopped": _REQUEST,
+    "debug_node": Lost("a new daemon stops what a debug-start has left"),
     "parked": STORED,
     "retry_at_ms": Stored(unit=Unit.CLUSTER_TIME),
     "restarts": STORED,

@@ -298,7 +298,8 @@ def _list_requests(state: ClusterState, name: ServiceName) -> list[ServiceReques
 
 
 def _is_disabled(service: ServiceRecord) -> bool:
-    return service.state is ServiceState.DISABLED
+    ends_debug_start = service.debug_node is not None and service.state is ServiceState.STOPPING
+    return service.state is ServiceState.DISABLED or ends_debug_start
 
 
 def _upsert_service_state(state: ClusterState, service: ServiceRecord) -> ClusterState:

@@ -22,6 +22,7 @@ from standfast.services.work.tasks import (
     ServiceTask,
     StartService,
     StopService,
+    TrackDebugStart,
 )
 
 
@@ -64,6 +65,8 @@ class StoryAgents:
                 runs = machine.truth.get(task.service) == RUNNING
                 self._tell(f"node {nodeid} looks for {task.service}: {'it runs' if runs else 'nothing'}")
                 machine.waiting.append(WorkEnded(service=task.service, ok=True, runs=runs))
+            case TrackDebugStart():
+                machine.truth[task.service] = RUNNING
             case ReleaseService():
                 self._tell(f"node {nodeid} lets {task.service} run on")
                 machine.waiting.append(WorkEnded(service=task.service, ok=True))

@@ -6,6 +6,7 @@ from standfast.cluster.membership import get_incarnation
 from standfast.cluster.state import (
     CancelHaltRequest,
     ConfigRequest,
+    DebugStartRequest,
     DrainRequest,
     ExpectedRequest,
     FencedRequest,
@@ -56,6 +57,8 @@ def request_of(
                 target=nodeid_of(options["on"]) if "on" in options else None,
                 permanent=options.get("how") == "permanent",
             )
+        case "debug", [name]:
+            return DebugStartRequest(id=number, asked_by=nodeid_of(options["by"]), service=ServiceName(name))
         case "leave", [nodeid]:
             return LeaveRequest(
                 id=number,

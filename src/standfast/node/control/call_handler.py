@@ -12,8 +12,10 @@ from standfast.cluster.participant import Participant
 from standfast.cluster.participant_events import Event
 from standfast.cluster.replication.feature_level import Requirement, describe_unmet_requirement
 from standfast.cluster.replication.releases import get_min_protocol_for_type
+from standfast.cluster.services.debug_request import is_debug_start_tracked
 from standfast.cluster.state import (
     OperatorRequest,
+    Outcome,
 )
 from standfast.ids import Incarnation, NodeId
 from standfast.node.control.call_answers import (
@@ -218,7 +220,16 @@ class CallHandler:
         if state and (unmet := describe_unmet_requirement(needed, state)):
             reply(control.Failure(code="upgrade-needed", text=unmet))
             return
-        self.requests.submit(request, lambda outcome: reply(build_acknowledgement(outcome)))
+        self.requests.submit(request, lambda outcome: reply(self._build_request_answer(call, outcome)))
+
+    def _build_request_answer(self, call: control.RequestCall, outcome: Outcome) -> control.Answer:
+        answer, node = build_acknowledgement(outcome), self._context.get_participant()
+        if isinstance(call, control.BeginDebugStart) and isinstance(answer, control.Acknowledged):
+            state = node.session.state
+            if state is None or not is_debug_start_tracked(state, node.own_work, call.service):
+                text = f"this node is still probing or stopping {call.service}; repeat the command"
+                return control.Failure(code="request-failed", text=text)
+        return answer
 
     def _ask_node(self, call: GetObjections | InspectStorage, reply: ReplyCallback) -> None:
         if (nodeid := self._context.resolve_node(call.nodename, reply)) is not None:

@@ -12,6 +12,7 @@ from standfast.cluster.replication.replica import Session
 from standfast.cluster.state import (
     CancelHaltRequest,
     ClusterState,
+    DebugStartRequest,
     LockRequest,
     OperatorRequest,
     RemovalRequest,
@@ -185,6 +186,11 @@ def _list_removal(call: control.BeginRemoval, context: CallContext) -> Iterator[
     )
 
 
+def _list_debug_start(call: control.BeginDebugStart, context: CallContext) -> Iterator[Change]:
+    previous = _describe_instances(call.service, context.session.state)
+    yield Change(call.service, f"debug-start {call.service} on {context.session.me.name}", previous)
+
+
 def _list_vote_changes(
     call: control.SetExpectedVotes | control.SetNodeVotes, context: CallContext
 ) -> Iterator[Change]:
@@ -310,6 +316,11 @@ CALL_POLICIES: Mapping[type, CallPolicy] = {
         _ALL,
         _list_stop_cancellation,
         lambda _call, request_id, me: CancelHaltRequest(id=request_id, asked_by=me),
+    ),
+    control.BeginDebugStart: CallPolicy(
+        _ALL,
+        _list_debug_start,
+        lambda call, request_id, me: DebugStartRequest(id=request_id, asked_by=me, service=call.service),
     ),
     control.BeginRemoval: CallPolicy(
         _ALL,

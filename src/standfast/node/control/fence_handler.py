@@ -264,6 +264,9 @@ class FenceHandler:
         if state is None or member is None or member.status is not MemberStatus.ONLINE:
             text = f"{node.name} is not a member; a drill needs a healthy node"
             return Failure(code="fence-refused", text=text)
+        if debugged := next((r.name for r in state.services if r.debug_node == node.nodeid), None):
+            text = f"{debugged} may be running on {node.name}; stop it first with: standfast service disable {debugged}"
+            return Failure(code="fence-refused", text=text)
         busy = [record.name for record in state.services if node.nodeid in record.may_run_on]
         if busy:
             text = (

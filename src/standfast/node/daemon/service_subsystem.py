@@ -147,6 +147,8 @@ class ServiceSubsystem(Subsystem):
                 get_runner(service).migrate(self.service_manager.names.get(target, f"node-{target}"))
             case service_tasks.ProbeService(service=service, is_expected=is_expected):
                 get_runner(service).begin_guest_probe(is_expected=is_expected)
+            case service_tasks.TrackDebugStart(service=service):
+                get_runner(service).track_debug_start()
             case service_tasks.ReleaseService(service=service):
                 get_runner(service).release()
             case service_tasks.AbortWork(service=service):

@@ -76,7 +76,10 @@ def _explain_running_elsewhere(services: Iterable[ServiceStatus], allowed_owner:
         if not _is_safe_to_start_manually(service, allowed_owner):
             where = f" on {service.owner}" if service.owner else ""
             return f"{service.name} is {service.state}{where}; disable it first: standfast service disable {service.name}"
-        if others := [node for node in service.unconfirmed_on if node != allowed_owner]:
+        is_debugged_copy = service.debug_node and service.service  # each node may run its own copy
+        if not is_debugged_copy and (
+            others := [node for node in service.unconfirmed_on if node != allowed_owner]
+        ):
             return f"{others[0]} has not confirmed that {service.name} is stopped; see: standfast status"
     return ""
 

@@ -127,6 +127,13 @@ class CopyRunner(ServiceRunner):
         if self._replicate_cancel is not None and not self._replicate_cancel.done():
             self._replicate_cancel.set_result(None)
 
+    def track_debug_start(self) -> None:
+        """Treat the copy as possibly running, in any role."""
+        super().track_debug_start()
+        # A failed status check does not prove that a primary has stopped.
+        self._is_debugged = self.tree.root is None or not list_promotable(self.tree.root)
+        self.distrust_role()
+
     def distrust_role(self) -> None:
         """Probe the role before the next stop, because an operator may have promoted the copy."""
         self._is_role_known = False

@@ -14,6 +14,7 @@ from standfast.cluster.explanation.state_change_text import STOP_WARNING
 from standfast.cluster.participant_events import CheckFailed, DefinitionLoaded, WorkDelayed, WorkEnded
 from standfast.conf.resource_identity import Identifier
 from standfast.ids import ServiceName
+from standfast.node.files.debug_lock import is_debug_lock_held
 from standfast.node.services.disk_space_wait import DiskSpaceWait
 from standfast.node.services.partial_recovery import SubtreeRecovery
 from standfast.node.services.runner_context import RunnerContext
@@ -53,6 +54,7 @@ from standfast.wire.ledger import PARTS_RUN, PARTS_STOP
 
 DELAY_S = 5.0  # a probe or stop that takes longer is reported, and other services no longer wait for it
 SURVEY_WAIT_S = 60.0  # how long a survey waits for an operation that began before maintenance
+DEBUG_POLL_S = 0.2  # interval at which a stop checks whether a debug-start is still running agents
 RELOAD_S = 30.0  # interval between searches for agents that a changed definition needs
 
 Result = TypeVar("Result")
@@ -70,6 +72,8 @@ class ServiceRunner:
         self.service = service
         self.tree = RunningTree(service, context, stored)
         self._is_trimmed = False  # a change has stopped resources, and waits to start the new ones
+        self._is_debugged = False  # `tree` stands for a debug-start, which may have started nothing
+        self._may_await_debug = stored is not None  # a debug-start may still be running agents
         self._reload: asyncio.TimerHandle | None = None  # while a change lacks an agent
         self._context = context
         self._loop = asyncio.get_running_loop()
@@ -117,6 +121,13 @@ class ServiceRunner:
         """Begin to count the service as stopped without calling an agent, because an operator has confirmed that."""
         self._begin_operation(self._accept_confirmed_stop)
 
+    def track_debug_start(self) -> None:
+        """Treat the service as partly started, so that this daemon or the next one stops it with this definition."""
+        self._is_debugged = self._may_await_debug = True
+        if (root := self._get_configured_root()) is not None:
+            self.tree.assume_started(root)
+            self.tree.set_phase(TreePhase.CHANGING)
+
     def initialize(self) -> None:
         """Begin the initial stop of a newly configured service, which may be running outside cluster control."""
         self.track_probe(self._report_if_slow(self.run_initial_stop()))
@@ -131,6 +142,8 @@ class ServiceRunner:
         self._context.dispatch(WorkDelayed(self.service, self._describe_current_agent_call()))
 
     def _describe_current_agent_call(self) -> str:
+        if self._may_await_debug and is_debug_lock_held(self._context.prefix, self.service):
+            return "standfast service debug-start"
         return self.tree.describe_current_agent_call()
 
     def repair(self) -> None:
@@ -244,17 +257,22 @@ class ServiceRunner:
             return runs, ""
         never = self._loop.create_future()
         stopped = await self.walk(root, begin_stop_walk(root), never)
+        return (False, stopped.text) if await self._is_active_after_stop(root, stopped) else (None, "")
+
+    async def _is_active_after_stop(self, root: ResourceNode, stopped: WalkResult) -> bool:
+        """Return True if a stop has failed, and the agent or a status check confirms that the resource is active."""
         if stopped.ok:
-            return None, ""
+            return False
+        never = self._loop.create_future()
         if not stopped.failures or any(failure.exit_code == STILL_HERE for failure in stopped.failures):
-            return False, stopped.text  # an agent hangs in the kernel, or a resource is known to be active
+            return True  # an agent hangs in the kernel, or a resource is known to be active
         for clock in restrict_schedule(
             build_probe_schedule(root), {failure.key for failure in stopped.failures}
         ).timers:
             probed = await self.walk(root, begin_probe_walk(root, self._now_ms(), {clock.key}), never)
             if probed.ok and not probed.subtree_failures:
-                return False, stopped.text
-        return None, ""
+                return True
+        return False
 
     def _get_configured_root(self) -> ResourceNode | None:
         tree = self._context.definitions.get_tree(self.service)
@@ -464,6 +482,9 @@ class ServiceRunner:
 
     async def _stop_resources(self, cancel: asyncio.Future[None]) -> tuple[bool, str]:
         self._cancel_definition_retry()
+        while self._may_await_debug and is_debug_lock_held(self._context.prefix, self.service):
+            await asyncio.sleep(DEBUG_POLL_S)
+        is_debugged, self._is_debugged, self._may_await_debug = self._is_debugged, False, False
         configured = self._get_configured_root()
         root = self.tree.root or configured
         if root is None:
@@ -476,7 +497,9 @@ class ServiceRunner:
             and (corrected := update_parameters_in_tree(root, configured or root, rejected)) != root
         ):
             walked = await self.walk(corrected, begin_stop_walk(corrected, self.tree.started), cancel)
-        if not walked.ok:
+        # As in an initial stop, an agent may fail for a resource that never ran. One that hangs proves nothing.
+        may_be_idle = is_debugged and all(failure.exit_code is not None for failure in walked.failures)
+        if not walked.ok and (not may_be_idle or await self._is_active_after_stop(root, walked)):
             self.tree.set_phase(TreePhase.CHANGING)
             return False, walked.text
         self.tree.clear()

@@ -23,7 +23,7 @@ from standfast.services.scheduler.operator_advice import format_unfreeze_command
 from standfast.services.scheduler.rule_index import UnitRules
 from standfast.services.scheduler.targets import is_stuck
 from standfast.services.state.failed_nodes import is_retrying
-from standfast.services.state.record import Goal, ServiceRecord, ServiceState
+from standfast.services.state.record import Goal, ServiceRecord, ServiceState, get_constraining_hosts
 from standfast.wire.control.capacity import format_amount
 from standfast.wire.reasons import Reason, ReasonCode
 
@@ -205,7 +205,7 @@ class Constraints:
     def find_blocker(self, name: ServiceName, nodeid: NodeId) -> ServiceName | None:
         """Return an instance that may still run on the node and must be gone before this one starts there."""
         for rival in self._list_separated(name):
-            if nodeid in rival.may_run_on:
+            if nodeid in get_constraining_hosts(rival):
                 return rival.name
         held = self._counts.held.get(nodeid, NO_USAGE)
         if name in held.names or self._check_capacity(name, nodeid, held.amounts) is None:

@@ -82,7 +82,7 @@ from standfast.services.state.record import (
 )
 from standfast.services.state.recovery import abandon_start, continue_after_stop
 from standfast.services.state.sorted_records import make_earliest_time_finder
-from standfast.wire.operations import Code
+from standfast.wire.operations import Code, Operation
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 
 _first_retry_ms = make_earliest_time_finder(attrgetter("retry_at_ms"))  # cached, because every step needs it
@@ -196,6 +196,8 @@ def decide_next_step(
     record: ServiceRecord, service: Service | None, head: ServiceRequest | None, context: SchedulerContext
 ) -> ServiceProposal | None:
     """Return the next proposal for a service, or None. `head` is the first request queued for the service."""
+    if record.debug_node is not None and (stop := _end_debug_start(record, head, context)):
+        return stop
     if service is None or service.clone is None:
         return _decide_instance(record, service, head, context)
     if head is not None and (
@@ -208,6 +210,30 @@ def decide_next_step(
     if proposal is None and is_change_pending(record):
         return propose_change(record, CopySet(record.name, context), decide_next_step)
     return proposal
+
+
+def _end_debug_start(
+    record: ServiceRecord, head: ServiceRequest | None, context: SchedulerContext
+) -> Stop | None:
+    """Stop a debug-start before an enable, which stays queued, after a change of the service, or if its node leaves."""
+    nodeid = record.debug_node
+    if (
+        record.state is not ServiceState.DISABLED
+        or record.intent is not None
+        or nodeid not in context.reachable
+    ):
+        return None
+    is_enabled = head is not None and head.operation is Operation.ENABLE
+    is_changed = record.removed or record.running_definition != record.definition
+    if nodeid not in context.leaving and (record.frozen or not (is_enabled or is_changed)):
+        return None
+    return Stop(
+        service=record.name,
+        generation=record.generation,
+        intent=Intent(goal=Goal.DISABLE, origin=nodeid, last_resort=True),
+        because=ReasonCode.TEXT(text="its debug-start has ended"),
+        owner=nodeid,
+    )
 
 
 def _decide_instance(

@@ -20,13 +20,16 @@ from standfast.services.state.record import (
     Goal,
     ServiceRecord,
     ServiceState,
+    get_constraining_hosts,
     get_drain_target,
     get_migration_target,
 )
 
 NAMED_MAX = 2  # names kept per node: enough for the service being placed and one that conflicts with it
 
-_get_counted_fields = attrgetter("state", "owner", "last_owner", "may_run_on", "intent", "flags", "because")
+_get_counted_fields = attrgetter(
+    "state", "owner", "last_owner", "may_run_on", "debug_node", "intent", "flags", "because"
+)
 
 
 class PlacementCounts(Struct, frozen=True):
@@ -183,7 +186,8 @@ class _Counts:
         if self._usage and (demand := self._base.get_demand(after)):
             (claimed, held), get_claims = self._usage, self._base.get_claims
             claimed.move(after.name, demand, () if before is None else get_claims(before), get_claims(after))
-            held.move(after.name, demand, () if before is None else before.may_run_on, after.may_run_on)
+            hosts = () if before is None else get_constraining_hosts(before)
+            held.move(after.name, demand, hosts, get_constraining_hosts(after))
 
     def _count_record(self, record: ServiceRecord, number: int, *, is_exclusive: bool) -> None:
         for nodeid in get_occupied_nodes(record):

@@ -80,7 +80,7 @@ def can_skip_service(record: ServiceRecord, service: Service | None, context: Sc
     unit = get_counts(context.placement).rules.units.get(record.name)
     if state in _TRANSITIONAL_STATES:
         return unit is None or not (unit.reserves or (unit.competes and state is ServiceState.STOPPING))
-    if service is None or record.intent is not None:
+    if service is None or record.intent is not None or record.debug_node is not None:
         return False
     if record.pinned_to is not None and (can_skip := can_skip_copy(record, context)) is not None:
         return can_skip

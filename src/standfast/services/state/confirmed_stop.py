@@ -29,8 +29,10 @@ def decide_stop_confirmation(
                 f"{node} is not an active member; if it is powered off, run: standfast fence confirm {node}"
             )
             return answer_request(request, Code.NODE_DEAD, ReasonCode.TEXT(text=text))
-        if is_left_untouched(record, nodeid):
-            command = format_service_command("cleanup", record.name)
+        if is_left_untouched(record, nodeid) or record.debug_node == nodeid:
+            command = format_service_command(
+                "disable" if record.debug_node == nodeid else "cleanup", record.name
+            )
             text = f"the cluster has not tried to stop it on {node}; stop it with: {command}"
             return answer_request(request, Code.INVALID, ReasonCode.TEXT(text=text))
     if record.is_new or record.state not in (ServiceState.FAILED, ServiceState.DISABLED):

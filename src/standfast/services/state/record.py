@@ -146,6 +146,7 @@ class ServiceRecord(Struct, frozen=True, kw_only=True):
     delays: tuple[
         tuple[NodeId, str], ...
     ] = ()  # nodes in may_run_on that are slow to answer, each with the agent call
+    debug_node: NodeId | None = None  # the node in may_run_on where an operator has run debug-start
     pinned_to: NodeId | None = None  # for a copy of a clone: the only node that can run it
     joins_primary: bool = False  # this copy is starting, and a primary has served since that start began
     may_change: bool = False  # it is this copy's turn to apply `definition`
@@ -214,4 +215,13 @@ def remove_possible_host(record: ServiceRecord, nodeid: NodeId) -> ServiceRecord
     """Return the record with the node removed from `may_run_on`."""
     if nodeid not in record.may_run_on:
         return record
+    if record.debug_node == nodeid:
+        record = replace(record, debug_node=None)
     return replace(record, may_run_on=tuple([n for n in record.may_run_on if n != nodeid]))
+
+
+def get_constraining_hosts(record: ServiceRecord) -> tuple[NodeId, ...]:
+    """Return `may_run_on` without the node of a debug-start, which must not block the failover of other services."""
+    if record.debug_node is None:
+        return record.may_run_on
+    return tuple(n for n in record.may_run_on if n != record.debug_node)

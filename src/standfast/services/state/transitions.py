@@ -480,6 +480,7 @@ def _apply_cleanup_failure(record: ServiceRecord, nodeid: NodeId, text: str, wal
     return replace(
         record,
         state=ServiceState.FAILED,
+        debug_node=None,
         last_owner=nodeid,
         generation=record.generation + 1,
         transition_s=wall_s,
@@ -493,6 +494,7 @@ def _apply_failed_stop(record: ServiceRecord, text: str, wall_s: int) -> Service
     return replace(
         record,
         state=ServiceState.DISABLED if forced else ServiceState.FAILED,
+        debug_node=None,
         owner=None,
         last_owner=record.owner,
         generation=record.generation + 1,

@@ -47,6 +47,7 @@ from standfast.services.work.tasks import (
     ServiceTask,
     StartService,
     StopService,
+    TrackDebugStart,
 )
 from standfast.wire.health import AgentFailure
 from standfast.wire.reason_encoding import to_legacy_text
@@ -385,6 +386,11 @@ def _reconcile_stopping(record: ServiceRecord, work: ServiceWork) -> ServiceTask
 def _reconcile_not_owned(
     record: ServiceRecord, work: ServiceWork, me: NodeId
 ) -> ServiceTask | ServiceFact | None:
+    if record.debug_node == me and record.state is ServiceState.DISABLED:
+        if work.phase is Phase.STOPPED and work.generation != record.generation:
+            return TrackDebugStart(service=record.name, generation=record.generation)
+        if work.phase in (Phase.UNCLEAN, Phase.RUNNING):
+            return None
     if work.phase is Phase.STOPPED:
         if me not in record.may_run_on:
             return None

@@ -73,6 +73,13 @@ class ProbeService(Struct, frozen=True, tag="SeekService", kw_only=True):
     is_expected: bool
 
 
+class TrackDebugStart(Struct, frozen=True, tag=True, kw_only=True):
+    """Task: note that a debug-start may run any resource of the service here. It calls no agent and ends at once."""
+
+    service: ServiceName
+    generation: int
+
+
 class ReleaseService(Struct, frozen=True, tag=True, kw_only=True):
     """Task: stop monitoring a service that was removed from the configuration, but leave it running."""
 
@@ -105,6 +112,7 @@ ServiceTask = (
     | RepairService
     | MigrateService
     | ProbeService
+    | TrackDebugStart
     | ReleaseService
     | AbortWork
 )

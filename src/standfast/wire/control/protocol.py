@@ -146,6 +146,12 @@ class BeginRemoval(Struct, frozen=True, tag="begin-removal"):
     nodeid: NodeId
 
 
+class BeginDebugStart(Struct, frozen=True, tag="begin-debug-start"):
+    """Announce that the caller is about to start a disabled service, or a copy of a clone, on this node."""
+
+    service: ServiceName
+
+
 class SetExpectedVotes(Struct, frozen=True, tag="expected"):
     """Set the cluster's expected votes (cman_tool expected). Quorum is not required."""
 
@@ -165,7 +171,7 @@ class KillNode(Struct, frozen=True, tag="kill"):
     nodename: str
 
 
-RequestCall = LockServices | CancelFullStop | BeginRemoval
+RequestCall = LockServices | CancelFullStop | BeginRemoval | BeginDebugStart
 """Calls that only submit one replicated request, which their row in node/control/call_policy.py builds."""
 
 OperatorCall = (
@@ -291,6 +297,7 @@ class ServiceStatus(Struct, frozen=True, kw_only=True):
     state_lifetime: str = ""  # it is disabled, or it is enabled although autostart is off
     freeze_lifetime: str = ""
     unconfirmed_on: tuple[str, ...] = ()  # nodes other than the owner that have not confirmed a stop
+    debug_node: str = ""  # the node on which a debug-start may have left it running
     has_old_resources: bool = False  # it may still run resources of an earlier configuration
     has_remedy: bool | None = None  # if disabled: `because` names a command; None from an earlier release
     # "change": its new definition is not applied yet; "retry": it failed and is in a back-off;

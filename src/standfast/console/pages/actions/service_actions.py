@@ -225,6 +225,7 @@ def _iter_failure_actions(cluster: ClusterPicture, service: ServiceStatus) -> It
         yield disable
     if (
         service.unconfirmed_on
+        and not service.debug_node
         and service.state in ("failed", "disabled")
         and supports_protocol(cluster, CONFIRMED_STOP_SINCE)
     ):

@@ -5,7 +5,7 @@ from typing import get_args
 import pytest
 from msgspec.structs import replace
 
-from standfast.ids import NodeId
+from standfast.ids import NodeId, ServiceName
 from standfast.ledger.legacy.text import parse_requester
 from standfast.ledger.operator_calls import merge_operator_calls
 from standfast.node.control.call_gate import Caller, CallGate
@@ -42,6 +42,7 @@ CHANGES = [
     (config.ReconfigureInMaintenance(CONF), "change cluster.conf with a stop of the cluster"),
     (config.StopCluster(), "stop the cluster"),
     (CancelFullStop(), "cancel the stop of the cluster"),
+    (control.BeginDebugStart(ServiceName("service:web")), "debug-start service:web on a"),
     (control.BeginRemoval(NodeId(1)), "let a leave for its removal"),
     (control.AcknowledgeFencing("B"), "acknowledge that b is powered off"),
     (control.DrainNode(nodename="b", drained=True), "drain b"),
