@@ -21,6 +21,14 @@ case "$*" in {pattern}) ;; *) exit 0 ;; esac
 rm "$0.armed" 2>/dev/null || exit 0
 {shared}/ssh -- vapp2 'PATH={shared}:$PATH standfast {second}' </dev/null >"$0.log" 2>&1 && rm "$0.log"
 """
+# Runs it before that remote command.
+DELAYED_SSH = """#!/bin/sh
+case "$*" in {pattern})
+  rm "$0.armed" 2>/dev/null &&
+    {shared}/ssh -- vapp2 'PATH={shared}:$PATH standfast {second}' </dev/null >"$0.log" 2>&1 && rm "$0.log" ;;
+esac
+exec {shared}/ssh "$@"
+"""
 
 
 @pytest.fixture
@@ -34,11 +42,13 @@ def nodes() -> Iterator[LabNodes]:
             yield booted
 
 
-def run_overtaken(nodes: LabNodes, first: str, pattern: str, second: str) -> CompletedProcess[str]:
+def run_overtaken(
+    nodes: LabNodes, first: str, pattern: str, second: str, script: str = SSH
+) -> CompletedProcess[str]:
     shared = nodes.lab.place.directory.with_name("shared")
     ssh = shared / "overtaking/ssh"
     ssh.parent.mkdir(exist_ok=True)
-    ssh.write_text(SSH.format(shared=shared, pattern=pattern, second=second))
+    ssh.write_text(script.format(shared=shared, pattern=pattern, second=second))
     ssh.chmod(0o755)
     ssh.with_suffix(".armed").touch()
     result = nodes.lab.node("vapp1").run(("sh", "-c", f"PATH={ssh.parent}:$PATH standfast {first} --yes"))
@@ -64,3 +74,9 @@ def test_start_does_not_wait_for_a_node_that_was_stopped_again(nodes: LabNodes) 
     assert nodes.run_command("vapp2", "standfast", "node", "stop").returncode == 0
     result = run_overtaken(nodes, "cluster start", "*--no-wait*", "node stop")
     assert (result.returncode, "was stopped meanwhile on vapp2" in result.stderr) == (1, True), result
+
+
+def test_last_step_of_a_stop_spares_a_cluster_that_was_started_again(nodes: LabNodes) -> None:
+    result = run_overtaken(nodes, "cluster stop", "*vapp3*down*", "cluster start", DELAYED_SSH)
+    assert (result.returncode, "was started again meanwhile" in result.stderr) == (1, True), result
+    assert all(one.manager for one in nodes.read_status("vapp3").nodes)

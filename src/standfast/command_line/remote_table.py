@@ -89,7 +89,7 @@ REMOTE_FORMS: tuple[tuple[str, RemoteForm], ...] = (
     ("fence_node", RemoteForm(_NODE, "<node> -U -v -O --json")),
     ("fence_ack_manual", RemoteForm(_NODE, "<node> -n -O -e --json")),
     ("standfast up", RemoteForm(_NODE, "--name --engine --wait-quorum --maintenance --no-wait --membership-only --json")),
-    ("standfast down", RemoteForm(_NODE, "--remove --force --services-only --keep-services --yes --json")),
+    ("standfast down", RemoteForm(_NODE, "--remove --force --services-only --keep-services --if-leaving --yes --json")),
     ("standfast leave", RemoteForm(_NODE, "--yes --json")),
     ("standfast reboot", RemoteForm(_NODE)),
     ("standfast drain", _DRAIN),

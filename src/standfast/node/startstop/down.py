@@ -58,6 +58,7 @@ INTERRUPTED = (
     ),
     YES,
     Option("--after-leave"),  # for cman_tool leave
+    Option("--if-leaving"),  # for the last step of standfast cluster stop
     Option("--json", "Report each step as a JSON object, one per line"),
     description="On a terminal, it asks first if the other nodes would lose quorum.",
     exit_status="0 if everything has stopped, 1 if not, 2 for a usage error, 130 if interrupted.",
@@ -160,7 +161,9 @@ class _NodeStopSequence:
                 if (
                     status is not None
                     and daemon_call.has_manager_stopped(status)
-                    and not self._list_remaining_services()
+                    and {one.name for one in status.services or () if one.debug_node}.issuperset(
+                        self._list_remaining_services()
+                    )
                 ):
                     break
                 self._report_remaining_services(step)
@@ -227,6 +230,8 @@ class _NodeStopSequence:
         status = daemon_call.fetch_daemon_status(path)
         if status is None:
             return  # the daemon is already exiting
+        if self._options.if_leaving and status.full_stop is None and not daemon_call.is_leaving(status):
+            raise StandfastError("nothing was stopped, because this node is not leaving", code="not-left")
         if status.maintenance is None:
             if not self._options.remove and (warning := describe_quorum_loss(status)):
                 step.note(warning)

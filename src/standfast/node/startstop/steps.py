@@ -15,10 +15,12 @@ from msgspec import json
 
 from standfast.errors import RefusedError, StandfastError
 from standfast.linux.file_replacement import remove_file
+from standfast.linux.waiting import retry
 from standfast.node.files.node_paths import NodePaths
 
 FAILED = 1
 INTERRUPTED = 130  # the shell's status for a program terminated by SIGINT
+LOCK_WAIT_S = 4.0  # a cluster start and the end of a cluster stop reach a node at the same moment
 LONG_S = 2.0  # the duration is shown for steps that take at least this long
 
 
@@ -198,11 +200,11 @@ def run_steps(
 
 
 @contextmanager
-def hold_start_stop_lock(paths: NodePaths, program: str) -> Iterator[None]:
-    """Hold the lock that excludes other starts and stops of this node. Raises RefusedError if it is held, or OSError."""
+def hold_start_stop_lock(paths: NodePaths, program: str, wait_s: float = LOCK_WAIT_S) -> Iterator[None]:
+    """Hold the lock that excludes other starts and stops of this node. Raises RefusedError if it stays held, or OSError."""
     paths.run_dir.mkdir(mode=0o755, parents=True, exist_ok=True)
     path = paths.run_dir / "turn.lock"
-    descriptor = _lock(path)
+    descriptor = retry(lambda: _lock(path), lambda error: isinstance(error, RefusedError), wait_s, 0.1)
     try:
         os.ftruncate(descriptor, 0)
         os.pwrite(descriptor, f"{program}, process {os.getpid()}\n".encode(), 0)

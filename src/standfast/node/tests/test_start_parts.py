@@ -185,7 +185,7 @@ def test_one_turn_at_a_time(tmp_path: Path) -> None:
     place = build_node_paths(str(tmp_path))
     text = f"already being started or stopped by standfast up, process {os.getpid()}; wait"
     with hold_start_stop_lock(place, "standfast up"), pytest.raises(RefusedError, match=text):
-        hold_start_stop_lock(place, "standfast down").__enter__()
+        hold_start_stop_lock(place, "standfast down", wait_s=0).__enter__()
     with hold_start_stop_lock(place, "standfast down"):
         pass
     assert list(place.run_dir.iterdir()) == []

@@ -112,11 +112,11 @@ def launch_nodes(context: ClusterContext, facts: Facts) -> None:
         context.access.map(stopped, start)
 
 
-def stop_nodes(context: ClusterContext, nodes: Collection[str]) -> None:
+def stop_nodes(context: ClusterContext, nodes: Collection[str], *options: str) -> None:
     """Run `standfast node stop` on the nodes. Raises StandfastError."""
     context.access.map(
         nodes,
-        lambda node: context.access.run(node, "down", timeout_s=None),
+        lambda node: context.access.run(node, "down", *options, timeout_s=None),
         make_stop_reporter(context, nodes),
     )
 

@@ -2,6 +2,7 @@
 
 import time
 from collections.abc import Collection
+from contextlib import suppress
 
 from msgspec import Struct
 
@@ -241,6 +242,25 @@ def stop_services(context: ClusterContext, plan: StopPlan) -> None:
 
 def stop_running_nodes(context: ClusterContext, plan: StopPlan) -> None:
     """Stop the daemon and corosync on the running nodes. Raises StandfastError."""
-    if plan.running:
-        context.reporter.report(f"Stopping {', '.join(plan.running)}")
-        provisioning.stop_nodes(context, plan.running)
+    if not plan.running:
+        return
+    context.reporter.report(f"Stopping {', '.join(plan.running)}")
+    if plan.leader:
+        # This fails on a node that has restarted, took no part in the full stop, or runs an earlier release.
+        with suppress(StandfastError):
+            provisioning.stop_nodes(context, plan.running, "--if-leaving")
+            return
+        if _has_restarted(context, plan.leader):
+            raise StandfastError(
+                "the cluster was started again meanwhile; to stop it, run: standfast cluster stop",
+                code="step-failed",
+            )
+    provisioning.stop_nodes(context, plan.running)
+
+
+def _has_restarted(context: ClusterContext, node: str) -> bool:
+    """Return True if a node that has left in a full stop runs a new daemon."""
+    status = preflight.inspect_nodes(context, [node])[node].status
+    return (
+        status is not None and status.full_stop is None and not (status.election and status.election.leaving)
+    )
