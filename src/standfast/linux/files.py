@@ -20,6 +20,7 @@ from standfast.linux.file_replacement import (
     write_file,
 )
 from standfast.wire.agent_calls import LINK_BYTES_MAX, NO_ROOM
+from standfast.wire.checksum import verify_checksum
 
 _AT_FDCWD = -100
 _RENAME_EXCHANGE = 2
@@ -58,8 +59,10 @@ def read_file_tail(path: Path, bytes_max: int) -> bytes:
 
 
 def read_typed_json(path: Path, kind: type[T], bytes_max: int = FILE_BYTES_MAX) -> T:
-    """Decode a JSON file as `kind`. Raises OSError, or UnreadableError if the content is invalid."""
-    return from_json(read_file(path, bytes_max), kind, bytes_max=bytes_max)
+    """Decode a JSON file as `kind`. Raises OSError, or UnreadableError if its content or checksum is invalid."""
+    data = read_file(path, bytes_max)
+    verify_checksum(data)
+    return from_json(data, kind, bytes_max=bytes_max)
 
 
 def replace_or_overwrite_file(path: Path, data: bytes) -> None:

@@ -209,6 +209,7 @@ def _is_same_cluster(one: Cluster | None, other: Cluster | None) -> bool:
 
 def _replace_decisions(paths: NodePaths, decisions: bytes) -> None:
     remove_file(paths.decisions)
+    remove_file(paths.store_mirror)
     if decisions:
         paths.state_dir.mkdir(parents=True, exist_ok=True)
         replace_file_durably(paths.store, decisions)
@@ -220,6 +221,7 @@ def _archive_state(paths: NodePaths) -> None:
     """Move the state of a former cluster aside, so that the next cluster does not inherit its decisions."""
     state = (paths.store, paths.epoch, paths.race_history, paths.versions, paths.ledger, paths.fencings)
     remove_file(paths.decisions)
+    remove_file(paths.store_mirror)
     if existing := [path for path in state if path.exists()]:
         archive = paths.state_dir / _ARCHIVE
         shutil.rmtree(archive, ignore_errors=True)

@@ -10,10 +10,11 @@ from collections.abc import Iterable
 from operator import attrgetter
 from typing import TypeVar
 
-from msgspec import Struct, json
+from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.decoding import UnreadableError, from_json
+from standfast.wire.checksum import encode_with_checksum, verify_checksum
 
 # The kinds of records. They are plain strings, so that a release preserves kinds that it does not know.
 SERVICE = "service"  # by service name: ENABLED or DISABLED
@@ -148,11 +149,12 @@ def discard_expired(store: Store) -> Store:
 
 def encode_store(store: Store) -> bytes:
     """Return the content of a store file."""
-    return json.encode(StoreFile(store))
+    return encode_with_checksum(StoreFile(store))
 
 
 def decode_store(data: bytes) -> Store:
     """Return the records of a store file, or none if it is empty. Raises UnreadableError."""
+    verify_checksum(data)
     return merge_stores([from_json(data, StoreFile, bytes_max=VALUE_BYTES_MAX).records]) if data else ()
 
 

@@ -38,6 +38,7 @@ from standfast.node.corosync.active_key import read_active_fingerprint
 from standfast.node.corosync.partial_split import query_peer_node_lists
 from standfast.node.fencing.devices import FenceDeviceController
 from standfast.wire.agent_calls import LOOK_AROUND
+from standfast.wire.checksum import encode_with_checksum
 from standfast.wire.client_reachability import BYTES_MAX, LookAround, NetworkProbe
 
 KEY_QUERY_S_MAX = 3.0
@@ -201,7 +202,7 @@ class FenceRaceArbiter:
         self._written = past
         try:
             await call_in_thread_with_timeout(
-                lambda: replace_or_overwrite_file(self._file, json.encode(past)), WRITE_S_MAX
+                lambda: replace_or_overwrite_file(self._file, encode_with_checksum(past)), WRITE_S_MAX
             )
         except (OSError, TimeoutError) as failure:
             logger.warning("race.not-kept", extra={"file": str(self._file), "reason": str(failure)})

@@ -2,13 +2,14 @@
 
 import logging
 
-from msgspec import Struct, json
+from msgspec import Struct
 
 from standfast.decoding import UnreadableError
 from standfast.ids import BootId
 from standfast.linux import file_replacement, files
 from standfast.node.files.node_paths import NodePaths
 from standfast.wire.attributes import NodeAttribute
+from standfast.wire.checksum import encode_with_checksum
 
 logger = logging.getLogger(__name__)
 
@@ -33,7 +34,7 @@ def read_saved_attributes(paths: NodePaths, boot_id: BootId) -> SavedAttributes:
 def save_attributes(paths: NodePaths, saved: SavedAttributes) -> None:
     """Replace the file, or remove the outdated one if that fails."""
     try:
-        files.replace_or_overwrite_file(paths.attributes, json.encode(saved))
+        files.replace_or_overwrite_file(paths.attributes, encode_with_checksum(saved))
     except OSError as error:
         file_replacement.remove_file(paths.attributes)
         logger.warning(

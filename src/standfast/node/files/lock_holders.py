@@ -3,13 +3,14 @@
 import logging
 from pathlib import Path
 
-from msgspec import Struct, json
+from msgspec import Struct
 
 from standfast.cluster.locks.table import Claim
 from standfast.decoding import UnreadableError
 from standfast.ids import BootId
 from standfast.linux.file_replacement import remove_file, replace_file
 from standfast.linux.files import read_typed_json
+from standfast.wire.checksum import encode_with_checksum
 
 logger = logging.getLogger(__name__)
 
@@ -26,7 +27,7 @@ class HolderRecord(Struct, frozen=True, kw_only=True):
 
 def write_holder(directory: Path, record: HolderRecord) -> None:
     """Create or replace a holder's file. It need not survive a power loss. Raises OSError."""
-    replace_file(directory / record.claim.id, json.encode(record))
+    replace_file(directory / record.claim.id, encode_with_checksum(record))
 
 
 def read_holders(directory: Path, boot_id: BootId) -> list[HolderRecord]:

@@ -114,6 +114,11 @@ class NodePaths(Struct, frozen=True, kw_only=True):
         return self.state_dir / "store.json"
 
     @property
+    def store_mirror(self) -> Path:
+        """A duplicate of `store`, which is read only if that file is damaged."""
+        return self.state_dir / ".store.json.mirror"
+
+    @property
     def race_history(self) -> Path:
         """The file with the fence race history of a two-node cluster, which survives a power-off."""
         return self.state_dir / "race.json"

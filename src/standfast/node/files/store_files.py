@@ -1,10 +1,12 @@
-"""The two files that hold a node's copy of the durable store.
+"""The files that hold a node's copy of the durable store.
 
 The disk copy is fsynced, and its temporary values are marked as expired. The boot copy, in the run directory, keeps them in
 effect until the node reboots or leaves cleanly. It also has the fields that earlier releases write and read.
+The disk copy has a mirror, because a node that starts alone cannot repair a damaged file from its peers.
 """
 
 import logging
+import os
 from pathlib import Path
 from typing import TypeVar
 
@@ -39,7 +41,10 @@ from standfast.cluster.store.durable_store import (
 from standfast.decoding import UnreadableError
 from standfast.ids import BootId
 from standfast.linux import file_replacement, files
+from standfast.node.files.boot_and_epoch import is_epoch_from_earlier_release
+from standfast.node.files.damaged_files import save_damaged_file
 from standfast.node.files.node_paths import NodePaths
+from standfast.wire.checksum import encode_with_checksum
 from standfast.wire.control.rollout import Rollout
 
 logger = logging.getLogger(__name__)
@@ -65,9 +70,9 @@ class _VolatileStoreFile(Struct, frozen=True):
 
 
 def read_store(paths: NodePaths, boot_id: BootId) -> Store:
-    """Return this node's copy of the store. A damaged file is logged and counts as empty; other nodes have copies."""
+    """Return this node's copy of the store. A damaged file is logged, set aside and ignored."""
     disk, boot = (
-        _read_store_file(paths.store, StoreFile),
+        _read_disk_store(paths),
         _read_store_file(paths.decisions, _VolatileStoreFile),
     )
     stored = () if disk is None else merge_stores([disk.records])
@@ -83,7 +88,7 @@ def write_volatile_store(paths: NodePaths, boot_id: BootId, records: Store) -> s
     try:
         files.replace_or_overwrite_file(
             paths.decisions,
-            json.encode(_VolatileStoreFile(boot_id, _convert_to_legacy_format(records), records)),
+            encode_with_checksum(_VolatileStoreFile(boot_id, _convert_to_legacy_format(records), records)),
         )
     except OSError as failure:
         remove_volatile_store(paths)  # an outdated copy could vouch for the absence of a node that is back
@@ -97,7 +102,7 @@ def write_persistent_store(paths: NodePaths, task: WriteStore) -> str:
     # A rollout's command line may contain secrets, and is of no use after a reboot.
     records = tuple(record for record in records if record.kind != ROLLOUT or task.keep_temporary)
     try:
-        file_replacement.replace_file_durably(paths.store, encode_store(records))
+        _write_disk_store(paths, records)
     except OSError as failure:
         return f"{paths.store}: {failure.strerror or failure}"
     return ""
@@ -108,7 +113,7 @@ def export_permanent_decisions(paths: NodePaths) -> bytes:
 
     It omits what may be false by the time of a restore, such as which nodes are off. Any surviving record supersedes it.
     """
-    disk = _read_store_file(paths.store, StoreFile)
+    disk = _read_disk_store(paths)
     records = tuple(
         StoredRecord(record.kind, record.name, BACKUP_VERSION, record.permanent)
         for record in (disk.records if disk else ())
@@ -119,19 +124,19 @@ def export_permanent_decisions(paths: NodePaths) -> bytes:
 
 def export_disk_store(paths: NodePaths) -> bytes:
     """Return the disk copy without its temporary values, or b"" if there is none."""
-    if (disk := _read_store_file(paths.store, StoreFile)) is None:
+    if (disk := _read_disk_store(paths)) is None:
         return b""
     return encode_store(tuple(StoredRecord(r.kind, r.name, r.version, r.permanent) for r in disk.records))
 
 
 def merge_into_disk_store(paths: NodePaths, records: Store) -> bool:
     """Merge records into the disk copy of a stopped node, and return whether it has changed. Raises OSError."""
-    disk = _read_store_file(paths.store, StoreFile)
+    disk = _read_disk_store(paths)
     own = disk.records if disk else ()
     if (merged := merge_stores([own, records])) == own:
         return False
     paths.state_dir.mkdir(parents=True, exist_ok=True)
-    file_replacement.replace_file_durably(paths.store, encode_store(merged))
+    _write_disk_store(paths, merged)
     return True
 
 
@@ -140,13 +145,35 @@ def remove_volatile_store(paths: NodePaths) -> None:
     file_replacement.remove_file(paths.decisions)
 
 
+def _write_disk_store(paths: NodePaths, records: Store) -> None:
+    """Write the mirror and then the disk copy, so that the mirror is never the older one. Raises OSError."""
+    data = encode_store(records)
+    try:
+        file_replacement.replace_file(paths.store_mirror, data, sync=True)
+    except OSError:
+        file_replacement.remove_file(paths.store_mirror)
+    file_replacement.replace_file_durably(paths.store, data)
+
+
+def _read_disk_store(paths: NodePaths) -> StoreFile | None:
+    """Return the disk copy, or its mirror if it is damaged. A removed file stays removed."""
+    disk = _read_store_file(paths.store, StoreFile)
+    if disk is not None or not os.path.lexists(paths.store):
+        return disk
+    if is_epoch_from_earlier_release(paths.epoch):  # that release has not updated the mirror
+        file_replacement.remove_file(paths.store_mirror)
+        return None
+    return _read_store_file(paths.store_mirror, StoreFile)
+
+
 def _read_store_file(path: Path, kind: type[T]) -> T | None:
     try:
         return files.read_typed_json(path, kind)
     except FileNotFoundError:
         return None
     except (OSError, UnreadableError) as failure:
-        text = "a service that was disabled or stopped may start; see: standfast status"
+        save_damaged_file(path)
+        text = "the remaining copies are used; check the disabled and stopped services with: standfast status"
         logger.warning(
             "decisions.unreadable", extra={"file": str(path), "reason": str(failure), "text": text}
         )

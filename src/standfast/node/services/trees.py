@@ -13,7 +13,7 @@ from functools import partial
 from pathlib import Path
 from urllib.parse import unquote
 
-from msgspec import Struct, json, structs
+from msgspec import Struct, structs
 
 from standfast.conf.instances import get_configured_name, make_copy_name, make_primary_name
 from standfast.conf.model import Cluster, ResourceManager
@@ -34,6 +34,7 @@ from standfast.resources.resource import (
 )
 from standfast.resources.tree import build_trees
 from standfast.wire.agent_calls import NO_ROOM
+from standfast.wire.checksum import encode_with_checksum
 from standfast.wire.paths import quote_file_name
 
 _SUFFIX = ".json"
@@ -88,7 +89,7 @@ class TreeStore:
         role: CopyRole | None = None,
     ) -> None:
         """Store the tree of a service that may be running on this node from now on. Raises OSError."""
-        data = json.encode(
+        data = encode_with_checksum(
             StoredTree(boot_id=self._boot_id, service=service, root=root, phase=phase, role=role)
         )
         path = self._get_tree_path(service)
