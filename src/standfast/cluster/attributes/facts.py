@@ -16,11 +16,12 @@ from standfast.cluster.store.durable_store import ATTRIBUTE, get_record
 from standfast.cluster.store.store_replication import write_record
 from standfast.ids import NodeId
 from standfast.wire.attributes import AttributeKind, NodeAttribute
-from standfast.wire.protocol_versions import CLONES_SINCE
+from standfast.wire.protocol_versions import CLONES_SINCE, PURGE_SINCE
 
 NODE_BYTES_MAX = 128 * 1024  # for all attributes of one node
 ATTRIBUTE_OVERHEAD_BYTES = 100
-DURABLE_NAMES_MAX = 8192  # in the cluster, including deleted ones, which the store remembers
+DURABLE_NAMES_MAX = 16384  # in the cluster, including the deleted ones that the store remembers
+LEGACY_DURABLE_NAMES_MAX = 8192  # before PURGE_SINCE
 
 _key = attrgetter("node", "name")
 
@@ -79,8 +80,14 @@ def describe_exceeded_limit(state: ClusterState, new: NodeAttribute) -> str:
         return ""
     if new.kind is AttributeKind.DURABLE:
         name = build_stored_record(new).name
-        if sum(r.kind == ATTRIBUTE and r.name != name for r in state.store) >= DURABLE_NAMES_MAX:
-            return f"the cluster has used {DURABLE_NAMES_MAX} durable attribute names; reuse one"
+        used = sum(r.kind == ATTRIBUTE and r.name != name for r in state.store)
+        if state.protocol < PURGE_SINCE and used >= LEGACY_DURABLE_NAMES_MAX:
+            return f"the cluster has used {LEGACY_DURABLE_NAMES_MAX} durable attribute names; reuse one"
+        if used >= DURABLE_NAMES_MAX:
+            return (
+                f"the cluster has used {DURABLE_NAMES_MAX} durable attribute names; "
+                "delete some while standfast status shows every node online"
+            )
     others = (
         a for a in list_attributes(state) if a.node == new.node and (a.name, a.kind) != (new.name, new.kind)
     )

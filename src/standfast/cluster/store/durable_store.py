@@ -1,7 +1,7 @@
 """The durable store: small versioned records that are part of the replicated state and are kept on every node's disk.
 
 There is one merge rule, at a cold start and whenever a node joins: for each key, the highest version wins. A record is
-cleared by writing an empty value, never by deleting it, so that an outdated copy cannot bring it back.
+cleared by writing an empty value, so that an outdated copy cannot bring it back; only deleted_attributes.py drops any.
 Source: docs/dev/decisions/durable-store.md.
 """
 

@@ -7,6 +7,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.cluster.state import ClusterState
+from standfast.cluster.store.deleted_attributes import purge_deleted_attributes
 from standfast.cluster.store.durable_store import RecordVersion, StoredRecord, get_record, put_record
 from standfast.ids import NodeId
 from standfast.membership.quorum import is_durable_majority
@@ -41,7 +42,7 @@ def apply_store_persisted(state: ClusterState, fact: StorePersisted, sender: Nod
         replace(m, store_index=fact.index, store_error=fact.error) if m.nodeid == sender else m
         for m in state.members
     )
-    return replace(state, members=members)
+    return purge_deleted_attributes(replace(state, members=members))
 
 
 def is_store_durable(state: ClusterState, index: int | None = None) -> bool:

@@ -27,6 +27,7 @@ from standfast.cluster.state import (
     Outcome,
 )
 from standfast.cluster.store import renamed_services, stored_services
+from standfast.cluster.store.deleted_attributes import is_purge_due
 from standfast.cluster.store.durable_store import (
     ABSENT,
     BASELINE,
@@ -126,6 +127,8 @@ def merge_joiner_stores(state: ClusterState, joiners: Collection[Joiner]) -> Clu
     before, merged = state.store, merge_current_records((state.store, *(joiner.store for joiner in joiners)))
     if merged != before:
         state = _record_drains_and_rollout(restore_decisions(before, replace(state, store=merged)))
+    if is_purge_due(state):  # every member must first confirm the deletions that a joiner has brought
+        state = replace(state, store_index=state.index)
     for joiner in joiners:
         # It activated a newer configuration while it ran apart, so it may offer that file to the cluster.
         if (decode_value(get_record(joiner.store, CONFIG), int) or 0) > state.config.config_version:
