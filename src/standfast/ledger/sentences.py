@@ -57,6 +57,7 @@ _EVENT_TEMPLATES = {
     "storage.failed": "{subject} failed {text}",
     "daemon.stalled": "{subject}: {text}",
     "replication.changed": "replication of {subject}: {text}",
+    "failures.folded": "{subject}: {text}",
     "link.up": "{subject}: {text}",
     "maintenance.on": "maintenance mode is on: services are not monitored, and no node is fenced",
     "maintenance.off": "maintenance mode ended",

@@ -16,7 +16,7 @@ from standfast.ledger.absences import (
 )
 from standfast.ledger.freezes import find_freezes, find_maintenance_periods
 from standfast.ledger.service_state import Interruption
-from standfast.wire.ledger import LedgerLine
+from standfast.wire.ledger import FOLDED, LedgerLine
 
 UNSURE_MS = 300  # the precision of reported times
 FROZEN = "frozen, so not monitored"
@@ -70,6 +70,9 @@ def _list_candidate_periods(
     for period in find_maintenance_periods(lines):
         for service in _list_started_services(lines, period.from_ms):
             yield UnknownPeriod(service, period.from_ms, period.until_ms or until_ms, MAINTENANCE)
+    for line in lines:
+        if line.event == FOLDED:
+            yield UnknownPeriod(line.subject, line.at_ms, line.at_ms + line.took_ms, line.text)
     runs = index_running_events(lines)
     for absence in away:
         if absence.until_ms is None or absence.until_ms - absence.from_ms >= UNWATCHED_MS:

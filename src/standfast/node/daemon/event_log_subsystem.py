@@ -7,6 +7,7 @@ from standfast.cluster.replication.ledger_sharing_entries import LedgerSharingEn
 from standfast.node.daemon.runtime import DaemonRuntime
 from standfast.node.files.ledger import EventLogFiles
 from standfast.node.files.liveness_file import LivenessWriter, read_last_liveness_record
+from standfast.node.ledger.clock_steps import ClockStepCorrector
 from standfast.node.ledger.event_log_sync import EventLogSync
 from standfast.node.ledger.event_log_writer import LINKS_LOST, EventLogWriter, describe_lost_members
 
@@ -17,6 +18,7 @@ class EventLogSubsystem:
     def __init__(self, runtime: DaemonRuntime) -> None:
         setup, me = runtime.setup, runtime.setup.me
         ledger = EventLogFiles(setup.paths.ledger)
+        self._clock_steps = ClockStepCorrector(ledger)
         self.sync = EventLogSync(
             ledger,
             me.nodeid,
@@ -35,7 +37,7 @@ class EventLogSubsystem:
             share=self.sync.queue_broadcast,
         )
         self._liveness_writer = LivenessWriter(setup.paths.ledger, create_heartbeat_record(me, last))
-        runtime.tasks.create_task(self._liveness_writer.run())
+        runtime.tasks.create_task(self._liveness_writer.run(self._clock_steps.correct_lines))
         runtime.history.on_entry = self._handle_history_entry
         self._runtime = runtime
         runtime.dispatcher.step_listeners.append(self._handle_step)
@@ -43,6 +45,7 @@ class EventLogSubsystem:
     def _handle_history_entry(self, event: str, subject: str, text: str, unsure_ms: int, detail: str) -> None:
         if event == "daemon.ended":
             self._liveness_writer.record_shutdown()
+            self._clock_steps.correct_lines()
         self.writer.record_history_entry(event, subject, text, unsure_ms, detail)
 
     def _handle_step(self, before: Participant, event: Event, after: Participant) -> None:

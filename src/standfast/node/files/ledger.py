@@ -1,7 +1,7 @@
 """Stores the event log as JSON lines, readable without the daemon. It holds about a year of a typical cluster."""
 
 import logging
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import suppress
 from itertools import groupby
 from pathlib import Path
@@ -9,6 +9,7 @@ from pathlib import Path
 from msgspec import json
 
 from standfast.ledger.last_states import find_last_states
+from standfast.ledger.repeated_failures import fold_repeated_failures
 from standfast.linux.file_replacement import remove_file, replace_file
 from standfast.linux.files import read_file
 from standfast.wire.ledger import (
@@ -26,7 +27,7 @@ from standfast.wire.ledger import (
     select_log_files,
 )
 
-LEDGER_BYTES_MAX = 50 * 1024 * 1024  # total size limit; the oldest files are removed first
+LEDGER_BYTES_MAX = 50 * 1024 * 1024  # total size limit; crash loops are folded, then the oldest files removed
 _MODE = 0o755  # world-readable, since `standfast history` shows the same to any local user
 
 logger = logging.getLogger(__name__)
@@ -36,13 +37,19 @@ class EventLogFiles:
     """Reads and writes the event log files of one node."""
 
     def __init__(self, directory: Path) -> None:
+        """If `on_add` is set, it receives the lines of each `add`."""
+        self.on_add: Callable[[Sequence[LedgerLine]], None] | None = None
         self._directory = directory
         self._is_failing = False
         self._is_torn = True  # a crash or a full disk may have left half a line
         self._open: dict[int, int] = {}  # the number of the current file for each day
+        self._folded: dict[tuple[int, int], int] = {}  # the size of each file after it was folded
+        self._is_pruning = False  # the next write continues the pruning
 
     def add(self, lines: Sequence[LedgerLine]) -> None:
         """Append lines to the event log. If writing fails, the lines are lost and one warning is logged."""
+        if self.on_add is not None:
+            self.on_add(lines)
         try:
             for day, group in groupby(lines, key=lambda line: line.at_ms // DAY_MS):
                 self._write(day, b"".join(encode_line(line) for line in group))
@@ -53,6 +60,19 @@ class EventLogFiles:
             self._is_failing = self._is_torn = True
         else:
             self._is_failing = False
+
+    def remove(self, lines: Collection[LedgerLine]) -> None:
+        """Remove lines that this daemon has added, from the files that can be rewritten."""
+        days, texts = {line.at_ms // DAY_MS for line in lines}, set(map(encode_line, lines))
+        for day, number in select_log_files(self._list_file_names()):
+            if day in days:
+                path = self._directory / make_log_file_name(day, number)
+                with suppress(OSError):
+                    found = read_file(path).splitlines(keepends=True)
+                    if texts.issuperset(found):
+                        remove_file(path)
+                    elif not texts.isdisjoint(found):
+                        replace_file(path, b"".join(text for text in found if text not in texts), mode=0o644)
 
     def read(self, since_ms: int, until_ms: int) -> list[LedgerLine]:
         """Return the lines from `since_ms` to `until_ms`, oldest first."""
@@ -82,11 +102,11 @@ class EventLogFiles:
                 found.append(line)
         return found[::-1], False
 
-    def find_last_cluster_event_ms(self) -> int:
-        """Return the time of the last cluster-wide line, or 0 if there is none."""
+    def find_last_cluster_event_ms(self, until_ms: int = 2**62) -> int:
+        """Return the time of the last cluster-wide line up to `until_ms`, or 0 if there is none."""
         for day in sorted({day for day, _ in select_log_files(self._list_file_names())}, reverse=True):
             lines = self.read(day * DAY_MS, (day + 1) * DAY_MS - 1)
-            shared = [line.at_ms for line in lines if not line.told_by]
+            shared = [line.at_ms for line in lines if not line.told_by and line.at_ms <= until_ms]
             if shared:
                 return shared[-1]
         return 0
@@ -125,21 +145,49 @@ class EventLogFiles:
         self._open[day] = number
         if offset + len(data) > PART_BYTES_MAX:
             self._open[day] = number + 1
+            self._is_pruning = True
+        if self._is_pruning:
             self._prune_old_files()
 
     def _prune_old_files(self) -> None:
-        """Remove the oldest files until a new one fits within LEDGER_BYTES_MAX."""
+        """Fold crash loops, and then remove the oldest files, until a new file fits within LEDGER_BYTES_MAX.
+
+        One call folds about PART_BYTES_MAX, because it blocks the event loop.
+        """
+        self._is_pruning = False
         sizes = [
             (part, (self._directory / make_log_file_name(*part)).stat().st_size)
             for part in select_log_files(self._list_file_names())
         ]
         total = sum(size for _, size in sizes)
+        read_bytes = 0
         for part, size in sizes:
             if total + PART_BYTES_MAX <= LEDGER_BYTES_MAX:
                 return
+            if self._folded.get(part) != size:
+                if read_bytes >= PART_BYTES_MAX:
+                    self._is_pruning = True
+                    return
+                self._folded[part] = size - self._fold_file(self._directory / make_log_file_name(*part))
+                total -= size - self._folded[part]
+                read_bytes += size
+        for part, _ in sizes:
+            if total + PART_BYTES_MAX <= LEDGER_BYTES_MAX:
+                return
             self._save_states_before_pruning(*part)
-            remove_file(self._directory / make_log_file_name(*part))
-            total -= size
+            path = self._directory / make_log_file_name(*part)
+            total -= path.stat().st_size
+            remove_file(path)
+            del self._folded[part]
+
+    def _fold_file(self, path: Path) -> int:
+        """Fold the crash loops in a file, and return the number of bytes saved."""
+        with suppress(OSError):  # on a full disk, old files are removed instead
+            data = read_file(path)
+            if (folded := fold_repeated_failures(data)) != data:
+                replace_file(path, folded, mode=0o644)
+                return len(data) - len(folded)
+        return 0
 
     def _save_states_before_pruning(self, day: int, number: int) -> None:
         """Save the final states of a file before its removal.

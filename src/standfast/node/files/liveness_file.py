@@ -7,6 +7,7 @@ import asyncio
 import logging
 import os
 import time
+from collections.abc import Callable
 from pathlib import Path
 
 from msgspec import json
@@ -45,12 +46,13 @@ class LivenessWriter:
         self._record = record
         self._has_ended = False
 
-    async def run(self) -> None:
-        """Write a liveness record periodically, until `record_shutdown` is called."""
+    async def run(self, on_tick: Callable[[], None] = lambda: None) -> None:
+        """Write a liveness record and call `on_tick` periodically, until `record_shutdown` is called."""
         number = 0
         while not self._has_ended:
             await asyncio.to_thread(self._write, is_synced=number % SYNC_EVERY == 0)
             number += 1
+            on_tick()
             await asyncio.sleep(compute_aligned_delay_s(HEARTBEAT_INTERVAL_MS / 1000))
 
     def record_shutdown(self) -> None:

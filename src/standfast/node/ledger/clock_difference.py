@@ -31,6 +31,9 @@ class ClockOffsetEstimator:
         counts only if it is too large to be a delivery delay.
         """
         samples = self._samples.setdefault(sender, deque(maxlen=SAMPLES_MAX))
+        if samples and abs(heard_ms - sent_ms - samples[-1][1]) > FRESH_MS:  # one of the clocks was set
+            samples.clear()
+            self._lower_bounds.pop(sender, None)
         samples.append((heard_ms, heard_ms - sent_ms))
         if asked_ms is not None:
             self._lower_bounds[sender] = asked_ms - sent_ms

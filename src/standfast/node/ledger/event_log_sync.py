@@ -56,7 +56,11 @@ class EventLogSync:
         self._ahead_of_us: set[NodeId] = set()  # nodes whose clocks are far ahead
         self._tasks = tasks
         gap = ledger.gap
-        self._since_ms = max(0, (gap.since_ms if gap else ledger.find_last_cluster_event_ms()) - OVERLAP_MS)
+        # Times in the future were written while the clock was ahead.
+        last_ms = (
+            gap.since_ms if gap and gap.since_ms <= now_ms() else ledger.find_last_cluster_event_ms(now_ms())
+        )
+        self._since_ms = max(0, last_ms - OVERLAP_MS)
         self._until_ms = 0
         self._asked_ms = 0
         self._unsent: deque[LedgerLine] = deque(maxlen=UNSENT_MAX)

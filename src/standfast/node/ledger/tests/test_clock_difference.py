@@ -34,3 +34,9 @@ def test_clock_that_was_ahead_long_ago_is_not_held_against_its_node() -> None:
     clocks = ClockOffsetEstimator()
     clocks.estimate_ahead_ms(NodeId(2), 2 * HOUR_MS, HOUR_MS)
     assert clocks.estimate_ahead_ms(NodeId(2), 900 * HOUR_MS, 900 * HOUR_MS + 7) == 0
+
+
+def test_step_of_a_clock_counts_from_its_first_message() -> None:
+    clocks = ClockOffsetEstimator()
+    sent = (2 * HOUR_MS, 3 * HOUR_MS, 2 * HOUR_MS, HOUR_MS)
+    assert [clocks.estimate_ahead_ms(NodeId(2), ms, 2 * HOUR_MS) for ms in sent] == [0, -HOUR_MS, 0, HOUR_MS]

@@ -366,3 +366,19 @@ def test_page_that_is_longer_than_any_of_ours_is_cut() -> None:
     long = pack_page([replace(line("1", 0), text="x" * 60_000)] * (2 * module.PAGE_BYTES_MAX // 60_000))
     assert len(long) < module.PAGE_BYTES
     assert 0 < len(unpack_page(long)) <= module.PAGE_BYTES_MAX // 60_000
+
+
+@pytest.mark.parametrize("gap", [None, Gap(since_ms=2**50, until_ms=2**50)])
+def test_node_whose_clock_was_ahead_fetches_what_it_missed(tmp_path: Path, gap: Gap | None) -> None:
+    ring = Ring(tmp_path, "dies 3", "boots 3")
+    ring.ledgers[ONE].add([line("1.1.2.0", 2 * HOUR_MS), line("1.1.3.0", HOUR_MS)])
+    ring.ledgers[THREE].add([line("1.1.1.0", 3 * HOUR_MS), line("1.1.2.0", -9000 * HOUR_MS)])
+    ring.ledgers[THREE].set_missing_period(gap)
+
+    async def act() -> None:
+        ring.start(ONE)
+        ring.start(THREE).handle_state_change()
+        await until(lambda: ring.ledgers[THREE].gap is None)
+
+    ring.play(act)
+    assert ring.has(THREE) == ["1.1.1.0", "1.1.2.0", "1.1.3.0"]
