@@ -81,6 +81,7 @@ class LocalServiceManager:
         self._rounds_max: int | None = None
         self._is_suspended = False
         self._runners: dict[ServiceName, ServiceRunner] = {}
+        self._removed: set[ServiceName] = set()  # not in the last configuration, but with a runner
         self._startup_probes: asyncio.Task[None] | None = None
         self._stopped: set[ServiceName] = set()  # known to be stopped; stored for the next daemon
         self._recovered: dict[ServiceName, ResourceNode] = {}
@@ -107,6 +108,19 @@ class LocalServiceManager:
         self.walker.nodes = {node.name: node.nodeid for node in cluster.nodes}
         self.round_ms = cluster.rm.status_poll_interval_s * 1000
         self._rounds_max = cluster.rm.status_child_max
+        self._discard_runners(removed)
+
+    def _discard_runners(self, removed: set[ServiceName]) -> None:
+        """Free the runners of services that neither this configuration nor the previous one has, once all are idle.
+
+        Until then, an idle one may link two others in the stop order.
+        """
+        earlier, self._removed = self._removed & removed, removed
+        is_probing = self._startup_probes is not None and not self._startup_probes.done()
+        if not is_probing and all(self._runners[name].is_idle for name in earlier):
+            for name in earlier:
+                del self._runners[name]
+                self.store.release_space(name)
 
     def rebuild_corrupt_trees(self) -> None:
         """Rebuild unreadable stored trees from the local configuration, since their services may be running.

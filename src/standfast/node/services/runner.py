@@ -93,6 +93,11 @@ class ServiceRunner:
         return self._monitor.is_checking
 
     @property
+    def is_idle(self) -> bool:
+        """Whether no resource may be running, and no operation or check is in progress."""
+        return self.tree.root is None and self._work is None and not self.is_checking
+
+    @property
     def has_backoff(self) -> bool:
         """Whether recent failures count towards a restart delay."""
         return self._monitor.has_backoff

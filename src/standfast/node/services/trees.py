@@ -117,6 +117,10 @@ class TreeStore:
         elif path.exists():
             path.replace(files.get_spare_path(path))
 
+    def release_space(self, service: ServiceName) -> None:
+        """Free the space that `remove_tree` has kept for the next start."""
+        file_replacement.remove_file(files.get_spare_path(self._get_tree_path(service)))
+
     def load(self) -> Iterator[tuple[ServiceName, ResourceNode]]:
         """Yield each service that may run in this boot, with its resources. Raises OSError."""
         return ((stored.service, stored.root) for stored in self.load_trees())
