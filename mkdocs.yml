@@ -27,6 +27,7 @@ nav:
       - operate/clusters.md
       - operate/services.md
       - operate/placement.md
+      - operate/readiness.md
       - operate/clones.md
       - operate/fencing.md
       - operate/quorum.md

@@ -115,6 +115,7 @@ EXCUSED = {
     **dict.fromkeys(("reboot", "rollout", "fence drill", "cluster test"), _REBOOT),
     **dict.fromkeys(("history", "plan", "fence why", "fence test", "config get", "storage check"), _QUERY),
     "storage quorum-disk list": _QUERY,
+    "service check": _QUERY,
     **dict.fromkeys(("replica adopt", "replica mirror", "replica promote", "replica reseed"), _DATA),
     **dict.fromkeys(
         (f"replica {verb}" for verb in ("restore", "upgrade", "declare", "revert", "confirm")), _DATA

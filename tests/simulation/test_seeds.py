@@ -32,6 +32,7 @@ BATCHES = {
     ScenarioFamily.CLONES: (4, 3),
     ScenarioFamily.OPERATIONS: (4, 2),
     ScenarioFamily.MAINTENANCE: (8, 3),
+    ScenarioFamily.READINESS: (3, 3),
     ScenarioFamily.STOP: (8, 3),
     ScenarioFamily.REPLICATION: (4, 2),
 }

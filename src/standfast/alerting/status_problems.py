@@ -74,7 +74,8 @@ def complete_status(status: Status, reported: Iterable[Problem], fencing: FenceR
         if one.key not in keys and not (one.kind == ProblemKind.FENCE_DEVICE_FAILED and one.node in unfenced)
     )
     found += () if fencing is None else find_unproven_fencing(fencing)
-    found += (_convert_health_warning(one, status) for one in status.health if one.check)
+    skipped = ("", Check.PROGRAMS) if status.readiness else ("",)  # readiness has a problem for each service
+    found += (_convert_health_warning(one, status) for one in status.health if one.check not in skipped)
     found += (
         build_warning(node.name, warning, topic="connection", severity=Severity.HINT)
         for node in status.nodes

@@ -39,7 +39,9 @@ def render_moves(moves: Sequence[Move]) -> str:
 def describe_move(move: Move) -> str:
     """Describe one service's move, with its source and target."""
     if not move.source:
-        return f"starts on {move.target}"
+        return (
+            f"starts on {move.target}{move.obstacle and ', although it cannot start there: '}{move.obstacle}"
+        )
     if move.target is None:
         return f"{move.source}: {move.because}"
     if move.target == move.source:

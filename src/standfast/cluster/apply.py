@@ -42,6 +42,7 @@ from standfast.cluster.roles.role_state import (
 )
 from standfast.cluster.rollout.rollout_state import RolloutReported, apply_rollout_report
 from standfast.cluster.services.agent_failures import record_agent_failure
+from standfast.cluster.services.readiness import ReadinessReported, apply_readiness_report
 from standfast.cluster.services.scheduler_input import build_scheduler_context, has_start_requirements
 from standfast.cluster.state import (
     ClusterState,
@@ -159,6 +160,8 @@ def apply_observation(state: ClusterState, observation: entries.Observation, sen
         return apply_barrier_fact(state, fact, sender)
     if isinstance(fact, ReplicaReported):
         return apply_replica_report(state, fact, sender)
+    if isinstance(fact, ReadinessReported):
+        return apply_readiness_report(state, fact, member)
     if isinstance(fact, Survey):
         return apply_survey(state, fact, sender)
     if isinstance(fact, RequestWithdrawn):

@@ -18,6 +18,7 @@ from standfast.cluster.replication.epoch import Epoch
 from standfast.cluster.replication.query_entries import StatelessEntry
 from standfast.cluster.roles.facts import BarrierFact
 from standfast.cluster.rollout.rollout_state import RolloutReported
+from standfast.cluster.services.readiness import ReadinessReported
 from standfast.cluster.state import (
     PROTOCOL_VERSION_MIN,
     ClusterState,
@@ -120,6 +121,7 @@ class Inventory(Struct, frozen=True, tag=True, kw_only=True):
     resources: dict[ServiceName, tuple[Identity, ...]] = {}  # left by an earlier daemon, possibly running
     manager_stopped: bool = False
     outdated: tuple[ServiceName, ...] = ()  # running services whose pending change stops a resource
+    awaits_readiness: bool = False  # as in Member
 
 
 class FenceResult(Struct, frozen=True, tag=True, kw_only=True):
@@ -209,6 +211,7 @@ Fact = (
     | AttributesWritten
     | ReplicaReported
     | Survey
+    | ReadinessReported
     | RequestWithdrawn
 )
 

@@ -8,11 +8,12 @@ from standfast.cluster.health_entries import HealthReported, LinksAndMountsRepor
 from standfast.cluster.participant_events import DlmPhase
 from standfast.cluster.reconciliation import Reconciliation
 from standfast.cluster.replication.releases import reset_newer_protocol_fields
-from standfast.wire.protocol_versions import HEALTH_SINCE, MANAGER_SINCE, STORAGE_SINCE
+from standfast.cluster.services.readiness import build_readiness_report
+from standfast.wire.protocol_versions import HEALTH_SINCE, MANAGER_SINCE, READINESS_SINCE, STORAGE_SINCE
 
 
 def reconcile_member_record(step: Reconciliation) -> None:
-    """Report the node's health, links, service manager and lock manager wherever the state differs.
+    """Report the node's health, readiness, links, service manager and lock manager wherever the state differs.
 
     Each report waits until every node of the view can read it.
     """
@@ -30,6 +31,11 @@ def reconcile_member_record(step: Reconciliation) -> None:
             step.facts.append(report)
     if own_work.links_and_mounts not in {"", member.links_and_mounts} and protocol >= HEALTH_SINCE:
         step.facts.append(LinksAndMountsReported(seen=own_work.links_and_mounts))
+    if not own_work.awaits_readiness and protocol >= READINESS_SINCE:
+        results = member.readiness if own_work.readiness is None else own_work.readiness
+        changes = build_readiness_report(member.readiness, results)
+        if changes.changed or changes.removed or member.awaits_readiness:
+            step.facts.append(changes)
     if own_work.manager_stopped != member.manager_stopped and protocol >= MANAGER_SINCE:
         step.facts.append(ManagerReported(stopped=own_work.manager_stopped))
     if own_work.dlm is not None and protocol >= STORAGE_SINCE:

@@ -200,6 +200,7 @@ def admit_node(state: ClusterState, joiner: Joiner, now_ms: int) -> ClusterState
         else before.has_been_online,
         manager_stopped=before is not None and before.manager_stopped,
         uses_locks=before is not None and before.uses_locks,
+        readiness=() if before is None else before.readiness,
         joined_epoch=state.epoch,
         joined_s=state.wall_s,
     )
@@ -297,6 +298,8 @@ def bring_member_online(state: ClusterState, sender: NodeId, inventory: Inventor
     )
     if state.protocol >= protocol_versions.CONTENT_SINCE:
         online = replace(online, offered_version=inventory.newer_config)
+    if state.protocol >= protocol_versions.READINESS_SINCE:
+        online = replace(online, awaits_readiness=inventory.awaits_readiness)
     state = replace(replace_member(state, online), services=merge_inventory(state, sender, inventory))
     state = set_service_manager_state(state, sender, stopped=inventory.manager_stopped)
     if state.awaited_configs and not inventory.newer_config:

@@ -31,6 +31,7 @@ from standfast.services.state.sorted_records import find_by_name, upsert_record
 from standfast.services.work import tasks
 from standfast.services.work.reconcile import Phase, ServiceWork
 from standfast.wire.control.fencing import AgentRun
+from standfast.wire.readiness import ServiceResult
 from standfast.wire.storage import StorageItem
 
 WRITE_RETRY_MS = 5_000  # delay before a failed write is retried
@@ -83,6 +84,8 @@ class NodeWork(Struct, frozen=True, kw_only=True):
     # a fingerprint of the local links and mounts; "": not checked yet
     links_and_mounts: str = field(default="", name="surroundings")
     manager_stopped: bool = False
+    readiness: tuple[ServiceResult, ...] | None = None  # None: not checked yet
+    awaits_readiness: bool = False  # as in Member
     dlm: DlmPhase | None = None  # None: this daemon has not dealt with the lock manager
     armed_plans: tuple[str, ...] = ()  # digests of the self-fencing plans that the watcher enforces
     uses_locks: bool = False

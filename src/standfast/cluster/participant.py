@@ -77,6 +77,7 @@ WorkEvent = (
     | events.DevicesChecked
     | events.WatchdogArmed
     | events.HealthChecked
+    | events.ReadinessChecked
     | events.LinksAndMountsChecked
     | events.InventoryCompleted
     | events.WorkDelayed
@@ -577,6 +578,8 @@ def apply_work_event(own_work: NodeWork, event: WorkEvent, local_ms: int) -> Nod
             return node_work.record_fence_result(own_work, ended)
         case events.WatchdogArmed(plans=plans):
             return replace(own_work, armed_plans=plans)
+        case events.ReadinessChecked():
+            return replace(own_work, readiness=event.results, awaits_readiness=event.is_pending)
         case events.DevicesChecked(report=report):
             return replace(own_work, checked=report)
         case (

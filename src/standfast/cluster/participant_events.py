@@ -18,6 +18,7 @@ from standfast.membership.view import View
 from standfast.wire.attributes import NodeAttribute
 from standfast.wire.control.fencing import AgentRun
 from standfast.wire.health import AgentFailure
+from standfast.wire.readiness import ServiceResult
 from standfast.wire.storage import StorageItem
 
 
@@ -180,6 +181,13 @@ class HealthChecked(Struct, frozen=True, tag="Noticed", kw_only=True, omit_defau
     storage: tuple[StorageItem, ...] = ()
 
 
+class ReadinessChecked(Struct, frozen=True, tag=True, kw_only=True):
+    """This node's readiness results, or None before its first check. While `is_pending`, failbacks wait for that."""
+
+    results: tuple[ServiceResult, ...] | None = None
+    is_pending: bool = False
+
+
 class LinksAndMountsChecked(Struct, frozen=True, tag="Surveyed", kw_only=True):
     """This node's network links and mounts were checked. `seen` is their fingerprint."""
 
@@ -257,6 +265,7 @@ Event = (
     | EpochStored
     | StoreWritten
     | HealthChecked
+    | ReadinessChecked
     | LinksAndMountsChecked
     | ManagerSwitched
     | DlmPhaseChanged

@@ -304,6 +304,7 @@ def _reconcile_joining(
         resources={w.name: w.found for w in own_work.services if w.found},
         outdated=tuple(w.name for w in own_work.services if w.outdated),
         watchdog_ms=me.watchdog_ms,
+        awaits_readiness=own_work.awaits_readiness,
         manager_stopped=own_work.manager_stopped,
         newer_config=0 if own_work.startup_offer is None else own_work.startup_offer.cluster.config_version,
     )

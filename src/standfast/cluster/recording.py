@@ -15,9 +15,10 @@ from standfast.cluster.participant_effects import Effect
 from standfast.cluster.participant_events import EntryDelivered, Event
 from standfast.cluster.replication.ledger_sharing_entries import LedgerPage
 from standfast.cluster.replication.packed_entries import UNPACKED_BYTES_MAX
-from standfast.cluster.replication.query_entries import SupportPage
+from standfast.cluster.replication.query_entries import PeerAsked, SupportPage
 from standfast.cluster.state import digest
 from standfast.decoding import UnreadableError, from_json
+from standfast.wire.control.readiness import CheckProposedServices
 from standfast.wire.reason_encoding import decode_reason_hook, encode_reason
 
 FORMAT = 1  # line format version; raise it if an earlier release would misread the lines
@@ -94,12 +95,14 @@ def create_recorded_digest(node: Participant) -> RecordedDigest:
 
 
 def strip_bulk_payload(event: Event) -> Event:
-    """Strip event log and support bundle payloads, which do not affect the state and cannot be searched for passwords."""
+    """Strip the payloads that do not affect the state, and whose passwords a support bundle could not mask."""
     match event:
         case EntryDelivered(entry=LedgerPage() as page):
             return replace(event, entry=replace(page, packed=""))
         case EntryDelivered(entry=SupportPage() as page):
             return replace(event, entry=replace(page, piece="", trouble=""))
+        case EntryDelivered(entry=PeerAsked(question=CheckProposedServices()) as asked):
+            return replace(event, entry=replace(asked, question=CheckProposedServices(services=())))
         case _:
             return event
 

@@ -28,6 +28,7 @@ from standfast.wire.control.fencing import AgentRun
 from standfast.wire.control.maintenance import Maintenance, MaintenanceAction
 from standfast.wire.control.rollout import Rollout
 from standfast.wire.operations import Code
+from standfast.wire.readiness import ServiceResult
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 from standfast.wire.storage import StorageItem
 
@@ -77,6 +78,8 @@ class Member(Struct, frozen=True, kw_only=True):
     survey: Survey | None = None  # its last probe of all services during maintenance
     uses_locks: bool = False  # its processes may hold application locks
     attribute_writes: int = 0  # the number of its daemon's last attribute write that was applied
+    readiness: tuple[ServiceResult, ...] = ()  # whether each configured service would start there
+    awaits_readiness: bool = False  # its daemon's first readiness check is due, and failbacks wait for it
 
 
 class Boot(Struct, frozen=True):

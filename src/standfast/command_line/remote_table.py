@@ -79,6 +79,7 @@ REMOTE_FORMS: tuple[tuple[str, RemoteForm], ...] = (
     ("standfast service restart", _SERVICE_OPERATION),
     ("standfast service cleanup", _SERVICE_OPERATION),
     ("standfast service repair", _SERVICE_OPERATION),
+    ("standfast service check", RemoteForm(_SERVICE, "<service> --accept --json")),
     ("standfast service unlock", RemoteForm(_SERVICE, "--json", dry_run="-n")),
     ("standfast service confirm-stopped", RemoteForm(_NODE, "<service> --node -n --yes --json", dry_run="-n")),
     ("standfast service freeze", _SERVICE_OPERATION),

@@ -188,6 +188,8 @@ class ProblemKind(StrEnum):
     SERVICE_DISABLED = "service-disabled"
     SERVICE_FROZEN = "service-frozen"
     SERVICE_UNSTABLE = "service-unstable"
+    SERVICE_NOT_READY = "service-not-ready"
+    FILE_DIFFERS = "file-differs"
     REPLICATION = "replication"
     STORAGE = "storage"
     LINK = "link"
@@ -199,6 +201,8 @@ class RemedyOperation(StrEnum):
     """The operations that remedy problems, each named as its `standfast` command."""
 
     CLEANUP = "service cleanup"
+    CHECK_READINESS = "service check"
+    ACCEPT_FILES = "service check --accept"
     ENABLE = "service enable"
     DISABLE = "service disable"
     REPAIR = "service repair"

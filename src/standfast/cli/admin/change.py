@@ -161,7 +161,10 @@ def print_change(args: Invocation, change: ConfigChange) -> None:
 
 
 def review_change(args: Invocation, change: ConfigChange) -> None:
-    """Print the plan, and ask for confirmation if it interrupts a service or discards a decision. Raises ConfError."""
+    """Print the plan, and ask for confirmation if it interrupts a service or discards a decision. Raises ConfError.
+
+    On a terminal, also ask if a start is expected to fail.
+    """
     print_change(args, change)
     if (plan := change.plan) is None:
         return
@@ -169,6 +172,9 @@ def review_change(args: Invocation, change: ConfigChange) -> None:
     lost = replace_unprintable(", ".join(one.service for one in plan.decisions if not one.renamed_to))
     effects = [("interrupt", names)] if names else []
     effects += [("discard", f"the decisions about {lost}")] if lost else []
+    failing = replace_unprintable(", ".join(dict.fromkeys(one.service for one in plan.obstacles)))
+    if failing and args.is_interactive and not args.values.get("json"):
+        effects.append(("risk", f"a failed start of {failing}"))
     if not effects or args.values.get("dry_run") or args.values.get("yes"):
         return
     does, do = (" and ".join(f"{verb}{ending} {what}" for verb, what in effects) for ending in ("s", ""))

@@ -17,6 +17,7 @@ from standfast.cli.rollout.follow import follow_rollout, render_outcome, render_
 from standfast.cli.rollout.obstacles import describe_invalid_files, predict_slot_losses
 from standfast.cli.services.drain import render_plan
 from standfast.cli.services.objections import render_warnings
+from standfast.cli.services.readiness import confirm_failing_starts, refresh_readiness
 from standfast.command_line.declaration import Argument, Command, Invocation, Option, UsageError
 from standfast.conf.instances import get_configured_name
 from standfast.errors import StandfastError, UnreachableError
@@ -35,6 +36,7 @@ from standfast.wire.control.rollout import (
     RolloutPhase,
     RolloutVerb,
 )
+from standfast.wire.health import ProblemKind, Severity
 
 PROGRAM = "standfast rollout"
 _PRIMARY_NAME = "standfast cluster rollout"
@@ -47,8 +49,8 @@ _GOES_WITH = {  # by what is asked for; "": only to look
     "--json": {"--redact"},
     "--after": set(),
     "--before": {*_ORDERING, "--reboot"},
-    "--": {*_ORDERING, "--reboot", "--no-wait", "--plan", "-n"},
-    "--reboot": {*_ORDERING, "--no-wait", "--plan", "-n"},
+    "--": {*_ORDERING, "--reboot", "--no-wait", "--plan", "-n", "--yes"},
+    "--reboot": {*_ORDERING, "--no-wait", "--plan", "-n", "--yes"},
     "": {"--no-wait"},
 }
 
@@ -63,6 +65,7 @@ _GOES_WITH = {  # by what is asked for; "": only to look
     Option("--limit <seconds>", f"Timeout for each step on a node (default: {LIMIT_S})"),
     Option("--settle <seconds>", f"How long a node must stay healthy (default: {SETTLE_S})"),
     Option("--no-wait", "Return immediately; the cluster continues the rollout"),
+    Option("--yes", "Do not ask on a terminal if a node is not ready for a service"),
     Option("--continue", "Resume a stopped rollout"),
     Option("--cancel", "Cancel the rollout; a running program is not terminated"),
     Option("--json", "Print the rollout's progress as JSON and exit"),
@@ -95,8 +98,7 @@ def main(args: Invocation) -> int:
                 return _start_rollout(
                     cluster,
                     _build_rollout_request(cluster.fetch_status(), given, command, environ),
-                    given,
-                    out,
+                    args,
                 )
             case "--before" | "--after":
                 _run_unit_hook(cluster, given, environ, out)
@@ -201,13 +203,22 @@ def _make_invalid_request_error(text: str) -> StandfastError:
     return StandfastError(text, code="rollout-order")
 
 
-def _start_rollout(cluster: ClusterClient, order: RolloutOrder, given: Mapping[str, str], out: TextIO) -> int:
+def _start_rollout(cluster: ClusterClient, order: RolloutOrder, args: Invocation) -> int:
+    given, out = args.given, args.out
     _check_no_rollout_running(cluster.send_rollout_request().rollout)
     for name in order.nodes:
         if found := cluster.find_drain_obstacle(name, order):
             raise StandfastError(f"cannot start the rollout: {found}", code="rollout-refused")
     out.write(render_rollout_plan(order))
-    clones = cluster.fetch_status().replicas
+    refresh_readiness(args, None)
+    status = cluster.fetch_status()
+    clones = status.replicas
+    not_ready = [
+        one
+        for one in status.problems or ()
+        if one.kind == ProblemKind.SERVICE_NOT_READY and one.severity is Severity.DANGER
+    ]
+    out.writelines(f"warning: {replace_unprintable(one.text)}\n" for one in not_ready)
     out.writelines(
         f"warning: {replace_unprintable(one)}\n" for one in describe_invalid_files(clones, order.nodes)
     )
@@ -220,6 +231,7 @@ def _start_rollout(cluster: ClusterClient, order: RolloutOrder, given: Mapping[s
     out.writelines(
         f"warning: {replace_unprintable(loss)}\n" for loss in predict_slot_losses(clones, order.nodes)
     )
+    confirm_failing_starts(args, (name for one in not_ready for name in one.subjects))
     rollout = cluster.send_rollout_request(BeginRollout(order)).rollout
     if rollout is None or rollout.order.id != order.id:
         _check_no_rollout_running(rollout)

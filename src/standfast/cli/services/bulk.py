@@ -7,6 +7,7 @@ from msgspec import Struct, json
 from standfast.cli.operation_plan import render_moves
 from standfast.cli.service_state import qualify_service_name
 from standfast.cli.services.operation_runner import CommandReporter, run_operation
+from standfast.cli.services.readiness import confirm_obstacles
 from standfast.command_line.declaration import Invocation, UsageError
 from standfast.ids import ServiceName
 from standfast.linux.command_wrapper import INTERRUPTED
@@ -61,6 +62,7 @@ def run_bulk_operation(
         args,
         ControlServices(operation=operation, services=services, node=node, is_bulk=True),
         show_plan=_show_plan,
+        confirm=_confirm_moves if operation is Operation.RELOCATE else None,
         show_result=_show_result,
         list_affected=list_affected_services,
         ask=ask,
@@ -82,6 +84,11 @@ def _show_plan(args: Invocation, plan: ControlPlan) -> int:
     for one in plan.skipped:
         args.print_error(replace_unprintable(f"{one.service} is skipped: {one.reason}"))
     return int(bool(plan.skipped))
+
+
+def _confirm_moves(args: Invocation, plan: ControlPlan) -> None:
+    if not args.json:
+        confirm_obstacles(args, plan.moves)
 
 
 def _show_result(args: Invocation, plan: ControlPlan, result: ControlResult) -> int:

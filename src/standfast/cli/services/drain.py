@@ -14,6 +14,7 @@ from standfast.cli.services.operation_runner import (
     confirm_interruption,
     run_operation,
 )
+from standfast.cli.services.readiness import refresh_readiness
 from standfast.command_line.declaration import YES, Argument, Command, Invocation, Option
 from standfast.operations.daemon_client import DaemonRequestSender
 from standfast.operations.services.standby import SetStandby, StandbyPlan, StandbyResult
@@ -64,6 +65,7 @@ _STANDBY_PARAMETERS = (
 @Command("standfast node unstandby", *_STANDBY_PARAMETERS, exit_status=_EXIT_STATUS)
 def set_standby(args: Invocation, ask: DaemonRequestSender | None = None) -> int:
     """Put nodes in standby or take them out, asking first if that interrupts a service."""
+    refresh_readiness(args, ask)
     return run_operation(
         args,
         SetStandby(nodes=tuple(args.node), standby=args.subcommand == "standby", must_run=args.wait),

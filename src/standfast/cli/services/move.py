@@ -18,7 +18,8 @@ from standfast.cli.services.bulk import (
     read_service_names,
     run_bulk_operation,
 )
-from standfast.cli.services.operation_runner import NEVER_ASKS, PLAN_ONLY, report_interruption, run_operation
+from standfast.cli.services.operation_runner import PLAN_ONLY, report_interruption, run_operation
+from standfast.cli.services.readiness import confirm_obstacles, refresh_readiness
 from standfast.cli.services.wait import WAIT_OPTIONS
 from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option, UsageError
 from standfast.errors import StandfastError
@@ -43,7 +44,7 @@ PROGRAM = "standfast move"
     Argument("[<node>]", "The target node (default: the best other node)"),
     Option("-m <node>", "The same as <node>"),
     PLAN_ONLY,
-    NEVER_ASKS,
+    Option("--yes", "Do not ask on a terminal if the target node is not ready"),
     JSON,
     *WAIT_OPTIONS,
     description="A virtual machine is live-migrated. The move leaves no location constraint behind.\n\n"
@@ -60,6 +61,7 @@ def main(args: Invocation, ask: DaemonRequestSender | None = None) -> int:
             raise UsageError("specify the target node only once")
         *words, node = words
     given = read_service_names(args, words)
+    refresh_readiness(args, ask, given.names)
     if given.is_bulk:
         return run_bulk_operation(args, Operation.RELOCATE, given.names, node, ask)
     needs_forecast = args.dry_run or args.wait or not args.json
@@ -91,7 +93,9 @@ def _show_plan(args: Invocation, plan: ControlPlan) -> int:
         refused = f"{args.command_name}: {step.service} would not move"
         return show_forecast(refused, plan.forecast, (args.out, args.err), is_json=args.json)
     elif not args.json:  # if planning has failed, the operation itself reports why
-        args.out.write(render_moves(plan.moves) + format_progress(step.request))
+        args.out.write(render_moves(plan.moves))
+        confirm_obstacles(args, plan.moves)
+        args.out.write(format_progress(step.request))
     return 0
 
 

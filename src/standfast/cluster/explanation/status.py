@@ -13,6 +13,7 @@ from standfast.cluster.explanation.cman_status import (
 )
 from standfast.cluster.explanation.fence_status import build_fence_report
 from standfast.cluster.explanation.full_stop_status import describe_full_stop
+from standfast.cluster.explanation.readiness_status import list_readiness_problems, list_service_readiness
 from standfast.cluster.explanation.replica_status import list_replica_statuses, list_replica_warnings
 from standfast.cluster.explanation.service_cause import find_preferred_node, find_service_cause, is_planned
 from standfast.cluster.explanation.service_reason import (
@@ -54,6 +55,7 @@ from standfast.services.state.record import ServiceRecord, get_migration_target
 from standfast.services.state.recovery import list_counted_restarts
 from standfast.wire.control.capacity import CapacityUsage
 from standfast.wire.control.protocol import CloneStatus, NodeStatus, ServiceStatus, Status
+from standfast.wire.control.readiness import ServiceReadiness
 from standfast.wire.health import FencingPhase, FencingProgress, Problem, WarningFields
 
 
@@ -87,6 +89,8 @@ def build_cluster_status(
     services = None
     capacity: tuple[CapacityUsage, ...] = ()
     clones: tuple[CloneStatus, ...] = ()
+    readiness: tuple[ServiceReadiness, ...] = ()
+    not_ready: list[Problem] = []
     if state is not None and not unavailable:
         now_ms = state.now_ms + max(0, time_s - state.wall_s) * 1000
         context = build_scheduler_context(state, now_ms)
@@ -103,6 +107,8 @@ def build_cluster_status(
             )
             for record in state.services
         )
+        readiness = list_service_readiness(state, context.placement)
+        not_ready += list_readiness_problems(state, readiness, context.placement)
         capacity = _list_capacity_usage(config, context)
         services, clones = add_clone_status(services, context.placement)
     required = Requirement(0) if state is None else find_required_feature_level(state)
@@ -127,6 +133,7 @@ def build_cluster_status(
         nodes=_build_node_statuses(node, config, addresses, time_s),
         services=services,
         capacity=capacity,
+        readiness=readiness,
         clones=clones,
         replicas=replicas if clones else (),
         unavailable=unavailable,
@@ -149,7 +156,7 @@ def build_cluster_status(
     )
     return complete_status(
         add_local_facts(status),
-        (*devices, *(one.problem for one in warnings)),
+        (*devices, *(one.problem for one in warnings), *not_ready),
         build_fence_report(node, (), time_s),
     )
 

@@ -20,6 +20,7 @@ from standfast.services.scheduler.placement import (
     describe_verdict,
     evaluate_nodes,
     explain_harm,
+    explain_not_ready,
     explain_ranking,
     find_failback_node,
     find_unmet_dependency,
@@ -108,6 +109,8 @@ def _explain_why_not_moved(
     if record.state is ServiceState.STOPPING and record.intent is not None and record.intent.target == there:
         return AlternativeNode(name, f"it moves there once it has stopped on {owner}", could=True)
     other, current = evaluate_nodes(service, record, placement, nodes)
+    if obstacle := explain_not_ready(other, placement):
+        return AlternativeNode(name, obstacle)
     if has_failed_attempt(record, there):
         text = f"the service has failed there; to let it return, run: {format_cleanup_command(record.name)}"
         return AlternativeNode(name, text, could=True)
@@ -141,7 +144,10 @@ def _explain_delayed_preference(record: ServiceRecord, there: NodeId, context: S
     if context.locked:
         return "the service prefers it, but the services are locked"
     if there in record.passed_over:
-        return "the service prefers it, but after a failure or a manual move it stays until a node joins or leaves"
+        return (
+            "the service prefers it, but after a failure, a failed readiness check or a manual move "
+            "it stays until a node joins or leaves"
+        )
     return "the service prefers it, and will move as soon as possible"
 
 

@@ -3,7 +3,7 @@
 The real policy functions determine where a service goes and why it stays down (see `DryRunCluster`).
 """
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterable, Iterator
 
 from msgspec.structs import replace
 
@@ -14,6 +14,7 @@ from standfast.cluster.forecast import storage_forecast
 from standfast.cluster.forecast.dry_run import DryRunCluster
 from standfast.cluster.forecast.fence_forecast import FencingForecast, forecast_fencing
 from standfast.cluster.forecast.redundancy import find_nodes_with_warning, has_device_votes, would_keep_quorum
+from standfast.cluster.services.readiness import describe_obstacle
 from standfast.cluster.services.scheduler_input import build_scheduler_context
 from standfast.cluster.state import ClusterState, MemberStatus
 from standfast.conf.fencing.fence_option_names import normalize_option_name
@@ -28,11 +29,13 @@ from standfast.ids import NodeId, ServiceName
 from standfast.membership.disk_election import rank_partition
 from standfast.membership.quorum_after_failure import would_be_quorate
 from standfast.services.dependencies import iter_dependencies
+from standfast.services.instance_index import index_instances
 from standfast.services.scheduler.placement import get_counts
 from standfast.services.scheduler.scheduler_context import SchedulerContext
 from standfast.services.state.record import ServiceRecord, ServiceState
 from standfast.wire.control.forecast import FailureForecast, FailureKind, Forecasts, ServiceForecast
 from standfast.wire.health import Check
+from standfast.wire.protocol_versions import READINESS_SINCE
 from standfast.wire.quorum_disk import StatusBlock
 
 NO_FENCE_DISKS = "the remaining nodes have too few fence disks, and reset themselves"
@@ -153,12 +156,14 @@ def _forecast_node_loss(
     for nodeid in (lost, *failing):
         dry_run.fail_nodes(nodeid)
     dry_run.run()
-    outcomes = tuple(_list_service_outcomes(first, dry_run, lost, fence_forecast, missed_ms))
+    outcomes = tuple(
+        _fail_unready_starts(state, _list_service_outcomes(first, dry_run, lost, fence_forecast, missed_ms))
+    )
     targets = {outcome.target for outcome in outcomes}
     notes += [
         f"{state.name_of(nodeid)} lacks a program, so services that need it cannot start there (see: standfast status)"
         for nodeid in sorted(find_nodes_with_warning(state, Check.PROGRAMS))
-        if state.name_of(nodeid) in targets
+        if state.name_of(nodeid) in targets and state.protocol < READINESS_SINCE
     ]
     probe = _describe_power_probe(state, lost, left, missed_ms) if outcomes and not is_link_failure else ""
     text = "; ".join(filter(None, (*notes, probe, _describe_fencing_risk(state, lost, fence_forecast))))
@@ -230,6 +235,27 @@ def _list_service_outcomes(
                 dry_run.state, after, context, fence_forecast if before.owner == lost else None
             )
             yield ServiceForecast(service=before.name, source=source, target=None, because=because)
+
+
+def _fail_unready_starts(
+    state: ClusterState, outcomes: Iterable[ServiceForecast]
+) -> Iterator[ServiceForecast]:
+    """Correct outcomes, given in start order: a service stays down if its best node is not ready, as do its dependents."""
+    down: set[ServiceName] = set()
+    for outcome in outcomes:
+        service, because = index_instances(state.config).get(outcome.service), ""
+        if cause := describe_obstacle(state, outcome.service, outcome.target):
+            because = f"it cannot start on {outcome.target}: {cause}"
+        elif down and service is not None and outcome.target is not None:
+            missing = (one for one in iter_dependencies(service) if one.is_required and one.service in down)
+            because = next((f"it depends on {one}" for one in missing), "")
+        if because:
+            down.add(outcome.service)
+            yield ServiceForecast(
+                service=outcome.service, source=outcome.source, target=None, because=because
+            )
+        else:
+            yield outcome
 
 
 def _describe_survivors(

@@ -18,6 +18,7 @@ from standfast.cluster.forecast.request_forecast import forecast_attribute_write
 from standfast.cluster.leaving import describe_drain_obstacle, set_drained
 from standfast.cluster.replicas.availability import find_missing_successor
 from standfast.cluster.replicas.switchover import predict_slot_loss
+from standfast.cluster.services.readiness import describe_obstacle
 from standfast.cluster.state import ClusterState, DrainRequest, MemberStatus, NodeMaintenanceRequest
 from standfast.conf.instances import get_configured_name, is_copy, is_primary
 from standfast.ids import NodeId, ServiceName
@@ -143,7 +144,10 @@ def _describe_move(
     else:
         why = actions[0].because
         because = f"it is restarted on {source}, since {why}" if target == source else f"since {why}"
-    for warning in _list_warnings(state, before, source, target) if before and target else ():
+    warnings = _list_warnings(state, before, source, target) if before and target else []
+    if obstacle := describe_obstacle(state, name, target):
+        warnings.append(f"it cannot start on {target}: {obstacle}")
+    for warning in warnings:
         because = f"{because}; {warning}" if because else f"although {warning}"
     return Move(
         service=name,
@@ -152,6 +156,7 @@ def _describe_move(
         because=because,
         keeps_running=is_live,
         is_redundant=bool(others),
+        obstacle=obstacle,
     )
 
 

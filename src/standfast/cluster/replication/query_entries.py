@@ -1,14 +1,15 @@
-"""Log entries that query other nodes for shutdown objections, disks, leases or support data, without changing the state."""
+"""Log entries that query other nodes for objections, readiness, disks, leases or support data, and change no state."""
 
 from msgspec import Struct
 
 from standfast.cluster.replication.ledger_sharing_entries import LedgerSharingEntry
 from standfast.ids import Incarnation, NodeId
 from standfast.wire.control.objections import GetObjections, Objections
+from standfast.wire.control.readiness import ReadinessAnswer, ReadinessQuestion
 from standfast.wire.storage_inspection import InspectStorage, StorageFacts
 
-PeerQuestion = GetObjections | InspectStorage
-PeerAnswer = Objections | StorageFacts
+PeerQuestion = GetObjections | InspectStorage | ReadinessQuestion
+PeerAnswer = Objections | StorageFacts | ReadinessAnswer
 
 
 class PeerAsked(Struct, frozen=True, tag=True, kw_only=True):

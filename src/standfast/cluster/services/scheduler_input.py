@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from standfast.cluster.attributes.values import build_placement_attributes
 from standfast.cluster.maintenance.freeze_requests import list_scheduler_requests
 from standfast.cluster.replicas.replica_set import ReplicaSet
+from standfast.cluster.services.readiness import index_obstacles
 from standfast.cluster.state import ClusterState, MemberStatus
 from standfast.cluster.store.durable_store import LOST, MEMBER, Store, get_record
 from standfast.conf.model import Cluster
@@ -158,6 +159,8 @@ def _build_base_context(state: ClusterState, now_ms: int, context: PlacementCont
             drained=(),
             without_manager=without_manager,
             places=None,
+            obstacles=index_obstacles(state),
+            unchecked=tuple([m.nodeid for m in state.members if m.awaits_readiness]),
             places_units=state.protocol >= UNIT_PLACEMENT_SINCE,
         ),
         requests=list_scheduler_requests(state) if state.requests else (),

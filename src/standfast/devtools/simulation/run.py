@@ -95,6 +95,7 @@ class ScenarioFamily(StrEnum):
     REPLICATION = "replication"  # a replicated database, with cold starts and erased disks
     CLONES = "clones"  # clones, primaries, constraints, attributes and capacity
     OPERATIONS = "operations"  # the same clusters, with one operation or defect at a time
+    READINESS = "readiness"  # operations or all faults, with readiness results that may be wrong
     STOP = "stop"  # faults and other commands during a full stop
 
 
@@ -150,6 +151,9 @@ def draw_family_scenario(seed: int, kind: ScenarioFamily) -> Scenario:
             return draw_operations_scenario(seed)
         case ScenarioFamily.MAINTENANCE:
             return draw_maintenance_scenario(seed)
+        case ScenarioFamily.READINESS:
+            draw = (draw_operations_scenario, draw_scenario, draw_clone_scenario)[seed % 3]
+            return replace(draw(seed), readiness=True)
         case ScenarioFamily.STOP:
             return draw_full_stop_scenario(seed)
         case ScenarioFamily.PARTS:

@@ -47,6 +47,7 @@ class Scenario(Struct, frozen=True, kw_only=True):
     devices: tuple[Device, ...] = ()  # for fencing; empty: a socket of its own for each machine
     power_probe: bool = False  # with `devices`
     wires: NetworkTopology | None = None  # client network of a two-node cluster; None: not simulated
+    readiness: bool = False  # nodes report whether services would start, sometimes wrongly
     maintenance: bool = False  # operators use maintenance mode
     locks: bool = False  # applications take locks
     fence_disks: tuple[int, ...] | None = None  # for self-fencing; empty: a watchdog lease alone

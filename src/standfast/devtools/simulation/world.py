@@ -54,6 +54,7 @@ from standfast.devtools.simulation.operators import Operators
 from standfast.devtools.simulation.plans import Plans
 from standfast.devtools.simulation.policy_observer import PolicyObserver
 from standfast.devtools.simulation.quorum_disk import SimulatedQuorumDisk
+from standfast.devtools.simulation.readiness_checks import start_readiness_checks
 from standfast.devtools.simulation.replicated_data import ReplicatedDatabase
 from standfast.devtools.simulation.scenario import Scenario
 from standfast.devtools.simulation.timeline import Timeline, derive_rng
@@ -335,6 +336,14 @@ class World:
         self.races.monitor_connectivity(machine, machine.daemon)
         if any(device.trouble in MISLEADING for device in self.scenario.devices):
             self.device_checks.watch(machine, daemon)
+        if self.scenario.readiness:
+            start_readiness_checks(
+                self.time,
+                machine,
+                self.agents.defects,
+                self.scenario.seed,
+                lambda event: self.deliver_event(machine, me.incarnation, event),
+            )
         if self.scenario.power_probe:
             self.probes.watch(machine, daemon)
         self.aims.fire_on_event(Moment.DAEMON_UP, machine.nodeid, machine.nodeid)

@@ -38,6 +38,7 @@ from standfast.node.control.monitoring_handler import LinkStatisticsHandler
 from standfast.node.control.operator_requests import OutcomeCallback, PendingRequests
 from standfast.node.control.peer_credentials import AccessLevel
 from standfast.node.control.peer_questions import PeerQuestionHandler
+from standfast.node.control.readiness_handler import ReadinessHandler
 from standfast.node.control.rollout_handler import RolloutHandler
 from standfast.node.control.service_handler import ServiceHandler
 from standfast.node.control.status_line import find_view_change_start_ms
@@ -60,6 +61,7 @@ from standfast.wire.control.forecast import GetForecast
 from standfast.wire.control.maintenance import ChangeMaintenance, ChangeNodeMaintenance
 from standfast.wire.control.monitoring import GetMonitoring
 from standfast.wire.control.objections import GetObjections
+from standfast.wire.control.readiness import CheckReadiness
 from standfast.wire.control.replicas import ChangeReplica
 from standfast.wire.control.rollout import BeginRollout, ChangeRollout, GetRollout
 from standfast.wire.control.support import GatherSupport
@@ -85,6 +87,7 @@ class CallHandler:
         support: SupportHandler,
         rollout: RolloutHandler,
         peers: PeerQuestionHandler,
+        readiness: ReadinessHandler,
     ) -> None:
         self._nodeid = nodeid
         self._history = history
@@ -97,6 +100,7 @@ class CallHandler:
         self._monitoring = LinkStatisticsHandler(get_participant)
         self._rollout = rollout
         self._peers = peers
+        self._readiness = readiness
         self.requests = PendingRequests(nodeid, incarnation, dispatch)
         self.status_watch = StatusLongPollHandler(
             self.build_status, lambda: find_view_change_start_ms(get_participant())
@@ -170,8 +174,8 @@ class CallHandler:
                 self.membership.change_membership(call, reply)
             case GetFencing() | FenceNode() | CheckFencing() | ConfirmFenced():
                 self._fencing.handle_call(call, reply, self._build_and_submit)
-            case GetObjections() | InspectStorage():
-                self._ask_node(call, reply)
+            case GetObjections() | InspectStorage() | CheckReadiness():
+                self._ask_nodes(call, reply)
             case GatherSupport():
                 self._support.handle_call(call, reply)
             case GetRollout() | BeginRollout() | ChangeRollout():
@@ -231,8 +235,10 @@ class CallHandler:
                 return control.Failure(code="request-failed", text=text)
         return answer
 
-    def _ask_node(self, call: GetObjections | InspectStorage, reply: ReplyCallback) -> None:
-        if (nodeid := self._context.resolve_node(call.nodename, reply)) is not None:
+    def _ask_nodes(self, call: GetObjections | InspectStorage | CheckReadiness, reply: ReplyCallback) -> None:
+        if isinstance(call, CheckReadiness):
+            self._readiness.handle_call(call, reply)
+        elif (nodeid := self._context.resolve_node(call.nodename, reply)) is not None:
             self._peers.ask_node(call, nodeid, self._context.get_node_name(nodeid), reply)
 
     def _build_and_submit(self, make: Callable[[str], OperatorRequest], on_outcome: OutcomeCallback) -> None:

@@ -32,6 +32,7 @@ from standfast.wire.control.full_stop import CancelFullStop
 from standfast.wire.control.maintenance import ChangeMaintenance, ChangeNodeMaintenance, MaintenanceAction
 from standfast.wire.control.monitoring import GetMonitoring
 from standfast.wire.control.objections import GetObjections
+from standfast.wire.control.readiness import CheckReadiness
 from standfast.wire.control.replicas import ACTION_VERBS, ChangeReplica
 from standfast.wire.control.support import GatherSupport
 from standfast.wire.control.why_not_elsewhere import GetAlternativeNodes
@@ -293,6 +294,7 @@ CALL_POLICIES: Mapping[type, CallPolicy] = {
     locks.ResumeLock: CallPolicy(_LOCKS, None),
     locks.ReleaseLock: CallPolicy(_LOCKS, None),
     config.GetConfig: CallPolicy(_SERVICES, None),  # with the secrets masked, below full access
+    CheckReadiness: CallPolicy(_SERVICES, None),
     control.PlanOperation: CallPolicy(_SERVICES, None),
     control.PlanOperations: CallPolicy(_SERVICES, None),
     control.OperateService: CallPolicy(_SERVICES, _list_service_changes),

@@ -29,6 +29,7 @@ from standfast.node.control.config_archive import ConfigArchiveReader
 from standfast.node.control.config_plan import list_missing_journals, plan_config_update
 from standfast.node.control.control_socket import ReplyCallback
 from standfast.node.control.operator_requests import SubmitRequest
+from standfast.node.control.readiness_handler import ReadinessHandler
 from standfast.node.corosync.live_reload import CorosyncReloader
 from standfast.node.event_loop_yielding import run_in_thread_if_large_input
 from standfast.node.files.boot_server_copy import BootServerConfigSync
@@ -58,6 +59,7 @@ class ConfigHandler:
         reloader: CorosyncReloader | None,
         archive: ConfigArchiveReader,
         boot_copy: BootServerConfigSync,
+        readiness: ReadinessHandler,
         is_solo: bool = False,
     ) -> None:
         """`validate_config` parses and validates a cluster.conf and discovers the agents that `build_forest` then uses.
@@ -74,6 +76,7 @@ class ConfigHandler:
         self._is_solo = is_solo
         self._boot_copy = boot_copy
         self._archive = archive
+        self._readiness = readiness
 
     def handle_call(
         self,
@@ -215,7 +218,7 @@ class ConfigHandler:
         if objection is not None:
             overtaken = plan.overtaken or objection.reason == "not-newer"
             plan = replace(plan, services=(), untouched=(), refusals=objection.findings, overtaken=overtaken)
-        reply(plan)
+        reply(await self._readiness.add_obstacles(plan, state, cluster))
 
     async def _reply_with_changes(self, document: str, reply: ReplyCallback) -> None:
         cluster = await self._load_newer_config(document, reply)

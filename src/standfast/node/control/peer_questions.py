@@ -9,27 +9,30 @@ from standfast.cluster.participant import Participant, compute_permission
 from standfast.cluster.participant_events import EntryDelivered, Event
 from standfast.cluster.replicas.availability import list_replica_objections
 from standfast.cluster.replication.query_entries import PeerAnswer, PeerAnswered, PeerAsked, PeerQuestion
+from standfast.cluster.replication.releases import get_min_protocol_for_type
 from standfast.ids import NodeId
 from standfast.node.control.control_socket import ReplyCallback
 from standfast.node.control.storage_inspector import StorageInspector
 from standfast.wire.control.objections import NODE_S_MAX, GetObjections, Objection, Objections
-from standfast.wire.protocol_versions import PEER_QUESTIONS_SINCE
+from standfast.wire.control.readiness import ANSWER_MARGIN_S, ReadinessAnswer, ReadinessQuestion
 from standfast.wire.storage_inspection import StorageFacts
 
 
 class PeerQuestionHandler:
-    """Serves GetObjections and InspectStorage, for local commands and for other nodes."""
+    """Serves GetObjections, InspectStorage and readiness checks, for local commands and for other nodes."""
 
     def __init__(
         self,
         get_participant: Callable[[], Participant],
         send: Callable[[Entry], object],
         collect_objections: Callable[[], Awaitable[tuple[Objection, ...]]],
+        check_readiness: Callable[[ReadinessQuestion], Awaitable[ReadinessAnswer]],
         tasks: asyncio.TaskGroup,
     ) -> None:
         self._get_participant = get_participant
         self._send = send
         self._collect_objections = collect_objections
+        self._check_readiness = check_readiness
         self._inspector = StorageInspector()
         self._tasks = tasks
         self._numbers = count(1)
@@ -42,12 +45,17 @@ class PeerQuestionHandler:
         unreachable, silent = _build_substitute_answers(question, name)
         if nodeid == me.nodeid:
             self._tasks.create_task(self._answer_locally(question, reply))
-        elif view is None or nodeid not in view.members or not self._can_all_nodes_read():
+        elif view is None or nodeid not in view.members or not self._can_all_nodes_read(question):
             reply(unreachable)
         else:
             number = f"{me.nodeid}.{me.incarnation}.{next(self._numbers)}"
             self._waiting[number] = reply
-            asyncio.get_running_loop().call_later(NODE_S_MAX, self._deliver_answer, number, silent)
+            wait_s = (
+                question.timeout_s + ANSWER_MARGIN_S
+                if isinstance(question, ReadinessQuestion)
+                else NODE_S_MAX
+            )
+            asyncio.get_running_loop().call_later(wait_s, self._deliver_answer, number, silent)
             self._send(PeerAsked(id=number, nodeid=nodeid, question=question))
 
     def handle_event(self, _before: Participant, event: Event, after: Participant) -> None:
@@ -68,23 +76,28 @@ class PeerQuestionHandler:
             if session.state is not None:
                 objections += tuple(list_replica_objections(session.state, session.me.nodeid))
             reply(Objections(objections))
+        elif isinstance(question, ReadinessQuestion):
+            reply(await self._check_readiness(question))
         else:
             reply(await self._inspector.inspect(question))
 
     def _send_answer(self, number: str, answer: PeerAnswer) -> None:
-        if self._can_all_nodes_read():
+        if self._can_all_nodes_read(answer):
             self._send(PeerAnswered(id=number, answer=answer))
 
     def _deliver_answer(self, number: str, answer: PeerAnswer) -> None:
         if reply := self._waiting.pop(number, None):
             reply(answer)
 
-    def _can_all_nodes_read(self) -> bool:
-        return compute_permission(self._get_participant()).view_protocol >= PEER_QUESTIONS_SINCE
+    def _can_all_nodes_read(self, record: PeerQuestion | PeerAnswer) -> bool:
+        return compute_permission(self._get_participant()).view_protocol >= get_min_protocol_for_type(record)
 
 
 def _build_substitute_answers(question: PeerQuestion, name: str) -> tuple[PeerAnswer, PeerAnswer]:
     """Return the answers for a node that cannot be asked, and for one that does not respond."""
+    if isinstance(question, ReadinessQuestion):
+        silent = ReadinessAnswer(silent_nodes=(name,))
+        return silent, silent
     if isinstance(question, GetObjections):
         text = f"{name} did not report within {NODE_S_MAX:.0f} s whether it can be taken down safely"
         return Objections(), Objections((Objection("", text),))

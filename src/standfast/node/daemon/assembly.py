@@ -31,6 +31,7 @@ from standfast.node.control.forecaster import Forecaster
 from standfast.node.control.membership_handler import can_leave_gracefully
 from standfast.node.control.peer_credentials import find_operator_groups
 from standfast.node.control.peer_questions import PeerQuestionHandler
+from standfast.node.control.readiness_handler import ReadinessHandler
 from standfast.node.control.status_line import (
     format_status_line,
     is_active_member,
@@ -57,6 +58,7 @@ from standfast.node.daemon.fencing.fence_subsystem import FenceSubsystem
 from standfast.node.daemon.fencing.self_fencing_subsystem import SelfFencingSubsystem
 from standfast.node.daemon.health.health_subsystem import HealthSubsystem
 from standfast.node.daemon.health.link_and_mount_watch import LinkAndMountWatch
+from standfast.node.daemon.health.readiness_subsystem import ReadinessSubsystem
 from standfast.node.daemon.locks.application_api import ApplicationApi
 from standfast.node.daemon.locks.lock_subsystem import LockSubsystem
 from standfast.node.daemon.operator_subsystem import OperatorSubsystem
@@ -161,12 +163,15 @@ class Daemon:
         )
         self._service_manager, self._discovery = services.service_manager, services.discovery
         event_log.writer.find_agent_failure = services.service_manager.walker.failed_calls.find_quoted
+        self._readiness = ReadinessSubsystem(runtime, services)
         peers = PeerQuestionHandler(
             runtime.get_participant,
             runtime.send,
             lambda: collect_shutdown_blockers(self._service_manager),
+            self._readiness.answer_question,
             tasks,
         )
+        readiness = ReadinessHandler(runtime.get_participant, peers, self._readiness.collect_needs, tasks)
         self._dispatcher.step_listeners.append(peers.handle_event)
         self._config = ConfigSubsystem(runtime)
         self._call_handler = CallHandler(
@@ -185,6 +190,7 @@ class Daemon:
                 reloader=reloader,
                 archive=ConfigArchiveReader(setup.paths.cluster_conf, setup.paths.versions),
                 boot_copy=self._config.boot_copy,
+                readiness=readiness,
                 is_solo=setup.engine == "solo",
             ),
             fencing=self._fencing.handler,
@@ -192,6 +198,7 @@ class Daemon:
             support=SupportSubsystem(runtime).handler,
             rollout=RolloutSubsystem(runtime).handler,
             peers=peers,
+            readiness=readiness,
         )
         gate = CallGate(
             groups=find_operator_groups(),
@@ -248,6 +255,7 @@ class Daemon:
             self._locks,
             self._attributes,
             self._operators,
+            self._readiness,
             *([] if self._corosync is None else [self._corosync]),
         )
 
@@ -279,6 +287,7 @@ class Daemon:
             corosync=self._corosync,
             boot_copy=self._config.boot_copy,
             drift=self._config.drift,
+            readiness=self._readiness,
             list_attribute_warnings=self._attributes.list_warnings,
             list_watcher_items=self._self_fencing.list_storage_items,
             addresses=self._addresses,

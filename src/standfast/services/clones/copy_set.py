@@ -3,6 +3,8 @@
 from collections.abc import Callable, Collection, Iterable
 from functools import cached_property
 
+from msgspec.structs import replace
+
 from standfast.conf.instances import get_configured_name
 from standfast.conf.model import Service
 from standfast.conf.policy_model import Role
@@ -82,7 +84,14 @@ class CopySet:
     def rank_spare(self, copy: ServiceRecord) -> tuple[object, ...]:
         """Return a key that orders stopped copies; lower is better. One that ran before may still have data."""
         verdict, has_failed = self.evaluate(copy), copy.retry_at_ms is not None
-        return has_failed, rank_node(verdict), copy.home is None, copy.last_owner is None, verdict.load
+        return (
+            has_failed,
+            len(verdict.not_ready),
+            rank_node(verdict),
+            copy.home is None,
+            copy.last_owner is None,
+            verdict.load,
+        )
 
     def rank_started(self) -> list[ServiceRecord]:
         """Return the started copies, with the one that should stop first at the end."""
@@ -153,7 +162,7 @@ class CopySet:
 
 def rank_node(verdict: NodeVerdict) -> tuple[object, ...]:
     """Return a key that orders nodes by the configured preferences alone; lower is better."""
-    return verdict.sort_key[:-2]  # without load and node ID
+    return replace(verdict, not_ready=()).sort_key[:-2]  # without load and node ID
 
 
 def _is_counted(copy: ServiceRecord) -> bool:

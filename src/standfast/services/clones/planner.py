@@ -225,6 +225,8 @@ def _decide_started(
         goal, because = Goal.FAILBACK, _explain_failback(record, spares[0], copies)
         if not because:
             return proposal
+        if spares[0].pinned_to in copies.context.placement.unchecked:
+            return None
         is_steady = len(copies.list_counted(spares[0])) == maximum and not any(
             r.intent for r in copies.records
         )
@@ -242,6 +244,8 @@ def _explain_failback(record: ServiceRecord, spare: ServiceRecord, copies: CopyS
         return NO_REASON
     placement = copies.context.placement
     here, there = copies.evaluate(record), copies.evaluate(spare)
+    if there.not_ready:
+        return NO_REASON
     node, domain = placement.names[there.nodeid], placement.domains.get(copies.service.domain or "")
     if spare.home is not None and rank_node(there) <= rank_node(here):
         return ReasonCode.HOME_UNDRAINED(node=node)

@@ -125,6 +125,22 @@ class Constraints:
                 refusals.setdefault(node, ReasonCode.TEXT(text=text))
         return refusals
 
+    def is_eligible(self, name: ServiceName, nodeid: NodeId) -> bool:
+        """Return True if domains, bans and attribute rules allow the instance and its leaders on the node."""
+        pending, seen = [name], {name}
+        if self._check_node(name, nodeid) is not None:
+            return False
+        while pending:
+            for rule in self._units.get(pending.pop(), _NO_RULES).leaders:
+                leaders = self._index.targets.list_instances(rule.service, rule.role)
+                leader = next((one for one in leaders if self._check_node(one, nodeid) is None), None)
+                if leader is None:
+                    return False
+                if leader not in seen:
+                    seen.add(leader)
+                    pending.append(leader)
+        return True
+
     def find_unready_nodes(self, name: ServiceName, nodes: Sequence[NodeId]) -> set[NodeId]:
         """Return the nodes that fail a requirement, or on which a leader has not finished starting."""
         leaders = self._units.get(name, _NO_RULES).leaders

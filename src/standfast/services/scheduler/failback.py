@@ -41,7 +41,7 @@ def evaluate_failback(
             seen=record.evaluate,
             awaited_nodes=list_awaited_nodes(record, service, placement),
         )
-    if better in record.may_run_on:
+    if better in record.may_run_on or better in placement.unchecked:
         return None  # the service cannot start on that node yet
     intent = Intent(goal=Goal.FAILBACK, target=better, origin=owner)
     code = ReasonCode.HOME_UNDRAINED if better == record.home else ReasonCode.BETTER_NODE

@@ -71,6 +71,8 @@ class PlacementContext(Struct, frozen=True):
     conflicts: ConflictIndex = {}
     config_version: int = 0
     places_units: bool = True  # False while a member's release cannot record failed and awaited nodes
+    obstacles: Mapping[ServiceName, Mapping[NodeId, str]] = {}  # why an instance is not ready on a node
+    unchecked: tuple[NodeId, ...] = ()  # nodes whose first readiness check is due
 
 
 def cache_placement_counts(context: PlacementContext) -> PlacementContext:
@@ -126,6 +128,7 @@ class NodeVerdict(Struct, frozen=True):
     priority: int = 0  # in an ordered domain; the lowest value is preferred
     load: int = 0  # the number of other services on the node
     fit: Fit = Fit()
+    not_ready: tuple[ServiceName, ...] = ()  # the service and its followers, if their start would fail there
 
     @property
     def reason(self) -> PlacementReason:
@@ -142,13 +145,14 @@ class NodeVerdict(Struct, frozen=True):
         return Score.ILLEGAL if is_refused else self.domain_reason.score
 
     @property
-    def sort_key(self) -> tuple[int, int, bool, int, int, tuple[Rank, ...], bool, int, NodeId]:
+    def sort_key(self) -> tuple[int, int, bool, int, int, int, tuple[Rank, ...], bool, int, NodeId]:
         """The key that ranks eligible nodes, best first. `explain_ranking` has a sentence for each part."""
         fit = self.fit
         return (
             -fit.promotion_score,
             len(fit.stranded),
             fit.displaces,
+            len(self.not_ready),
             -self.domain_reason.score,
             self.priority,
             fit.preferences,
@@ -183,6 +187,8 @@ def evaluate_nodes(
         if copy_node is not None and context.names.get(nodeid) != copy_node:
             reason = PlacementReason.OTHER_COPY
         verdicts.append(NodeVerdict(nodeid, reason, conflicts > 0, priorities.get(nodeid, 0), load))
+    if context.obstacles:
+        verdicts = _add_readiness(service.name, verdicts, context)
     if not is_constrained(service.name, context):
         return verdicts
     allowed = [v.nodeid for v in verdicts if v.domain_reason.score]
@@ -204,6 +210,28 @@ def evaluate_nodes(
                 refusal = ReasonCode.REPLICA_NOT_IN_SYNC()
             fits[nodeid] = replace(fit, refusal=refusal, promotion_score=scores.get(nodeid, -1))
     return [replace(v, fit=fits[v.nodeid]) if v.nodeid in fits else v for v in verdicts]
+
+
+def _add_readiness(
+    name: ServiceName, verdicts: list[NodeVerdict], context: PlacementContext
+) -> list[NodeVerdict]:
+    """Add the instances that are not ready on each node. They lower its rank, but never exclude it."""
+    followers = (
+        make_constraints(context).list_followers(name) if name in get_counts(context).rules.units else ()
+    )
+    if not (group := [one for one in (name, *followers) if one in context.obstacles]):
+        return verdicts
+    return [
+        replace(v, not_ready=tuple(n for n in group if v.nodeid in context.obstacles[n])) for v in verdicts
+    ]
+
+
+def explain_not_ready(verdict: NodeVerdict, context: PlacementContext) -> str:
+    """Return which start would fail on the node and why, or ""."""
+    if not verdict.not_ready:
+        return ""
+    name = verdict.not_ready[0]
+    return f"{name} cannot start there: {context.obstacles[name][verdict.nodeid]}"
 
 
 def _refuse_repeated_displacement(record: ServiceRecord, nodeid: NodeId, fit: Fit) -> Fit:
@@ -304,7 +332,7 @@ def rank_candidate_nodes(
 ) -> tuple[NodeId, ...]:
     """Return the nodes that may start the service now, best first."""
     verdicts = evaluate_nodes(service, record, context, (n for n in context.online if n not in excluding))
-    if get_counts(context).rules.units:
+    if get_counts(context).rules.units or service.name in context.obstacles:
         return tuple(key[-1] for key in sorted([v.sort_key for v in verdicts if v.score]))
     ranks = [(-score, v.priority, v.load, v.nodeid) for v in verdicts if (score := v.score) > Score.ILLEGAL]
     return tuple(rank[-1] for rank in sorted(ranks))
@@ -353,7 +381,8 @@ def list_harmless_moves(here: NodeVerdict, others: Iterable[NodeVerdict]) -> lis
     usable = (
         v
         for v in others
-        if v.score and not (v.fit.displaces or v.fit.is_early or v.fit.loses_follower(here.fit))
+        if v.score
+        and not (v.not_ready or v.fit.displaces or v.fit.is_early or v.fit.loses_follower(here.fit))
     )
     return sorted(usable, key=lambda verdict: verdict.sort_key)
 
@@ -411,6 +440,8 @@ def explain_ranking(
 ) -> str:
     """Return the constraint that ranks one eligible node below another, or "" if something else decides."""
     fit, best = worse.fit, better.fit
+    if worse.score and len(worse.not_ready) > len(better.not_ready):
+        return explain_not_ready(worse, context)
     if fit.refusal is not None or fit == best:
         return ""
     constraints = build_constraints(service.name, context)

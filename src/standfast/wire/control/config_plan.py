@@ -55,6 +55,19 @@ class DecisionPlan(Struct, frozen=True):
         return f"{self.service} is {words}; if a new service replaces it, that one will not be"
 
 
+class StartObstacle(Struct, frozen=True):
+    """Why a service would not start on a node. `is_target` means that the plan runs it there."""
+
+    service: str
+    node: str
+    cause: str
+    is_target: bool
+
+    def describe(self) -> str:
+        """Return the line for a plan."""
+        return f"{self.service} cannot {'start on' if self.is_target else 'fail over to'} {self.node}: {self.cause}"
+
+
 class Plan(Struct, frozen=True, tag="plan", kw_only=True):
     """All effects of a new cluster.conf, in execution order.
 
@@ -77,3 +90,4 @@ class Plan(Struct, frozen=True, tag="plan", kw_only=True):
     dependents: tuple[Dependent, ...] = ()
     decisions: tuple[DecisionPlan, ...] = ()
     overtaken: bool | None = None
+    obstacles: tuple[StartObstacle, ...] = ()

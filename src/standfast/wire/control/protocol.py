@@ -26,6 +26,7 @@ from standfast.wire.control.maintenance import (
 )
 from standfast.wire.control.monitoring import GetMonitoring, Monitoring
 from standfast.wire.control.objections import GetObjections, Objection, Objections
+from standfast.wire.control.readiness import CheckReadiness, ReadinessAnswer, ServiceReadiness
 from standfast.wire.control.replicas import ChangeReplica, ReplicaStatus
 from standfast.wire.control.rollout import RolloutCall, RolloutStatus
 from standfast.wire.control.support import ClusterSupportData, GatherSupport
@@ -203,6 +204,7 @@ OperatorCall = (
     | GetMonitoring
     | GetObjections
     | InspectStorage
+    | CheckReadiness
     | GatherSupport
     | RolloutCall
     | FenceCall
@@ -372,6 +374,7 @@ class Status(Struct, frozen=True, tag="status", kw_only=True):
     health: tuple[HealthWarning, ...] = ()  # the warnings about nodes; `worries` includes their lines
     storage: tuple[NodeStorage, ...] = ()  # of the reachable nodes that use shared storage
     locks: LockSummary | None = None  # None if no node uses application locks
+    readiness: tuple[ServiceReadiness, ...] = ()  # empty without quorum, and until a member has reported
     capacity: tuple[CapacityUsage, ...] = ()
     attributes: tuple[NodeAttribute, ...] = ()  # each after those that it overrides
     # Worst first. An earlier release sends None and no conditions; alerting.status_problems.assess_status adds both.
@@ -410,6 +413,7 @@ class Move(Struct, frozen=True, kw_only=True):
     because: str = ""
     keeps_running: bool | None = None  # it stays or is live-migrated; None from an earlier release
     is_redundant: bool = False  # it stops, but its clone continues in the same role on other nodes
+    obstacle: str = ""  # why its start on `target` is expected to fail; `because` includes it
 
 
 class Moves(Struct, frozen=True, tag="moves"):
@@ -499,6 +503,7 @@ Answer = (
     | ClusterSupportData
     | Objections
     | StorageFacts
+    | ReadinessAnswer
     | RolloutStatus
     | Failure
     | Progress

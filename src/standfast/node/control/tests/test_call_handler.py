@@ -120,6 +120,7 @@ def desk_of(node: Participant, around: Around, folder: Path) -> CallHandler:
         support=cast(SupportHandler, None),  # nor for somebody outside
         rollout=cast(RolloutHandler, None),
         peers=cast(PeerQuestionHandler, None),
+        readiness=cast(PeerQuestionHandler, None),
     )
 
 

@@ -26,13 +26,8 @@ from standfast.linux.files import read_file
 from standfast.linux.waiting import pause
 from standfast.node.corosync.active_key import record_and_check_active_key
 from standfast.node.corosync.running_corosync import PID_FILE, find_corosync_process
-from standfast.resources.declaration import RequiredProgram
 from standfast.this_machine.host_lookup import find_names_not_in_hosts_file
 from standfast.this_machine.replaced_code import list_deleted_mapped_binaries
-from standfast.this_machine.required_programs import (
-    describe_missing_programs,
-    list_required_programs,
-)
 from standfast.wire.health import Check, WarningFields
 from standfast.wire.paths import paths_under
 
@@ -102,7 +97,6 @@ def create_probes(*, has_corosync: bool) -> Mapping[Check, Probe]:
     }
     return {
         **(corosync if has_corosync else {}),
-        Check.PROGRAMS: MissingProgramProbe(),
         Check.RESTART: probe_outdated_processes,
         Check.ALERT_DELIVERY: lambda context: read_delivery_failures(paths_under(context.prefix).state_dir),
     }
@@ -151,21 +145,6 @@ def describe_restart_only_changes(context: ProbeContext) -> Iterator[WarningFiel
                 f"{path} has an inactive change that needs a full cluster stop ({change.summary})",
                 f"undo it before this node restarts, or apply it: standfast config apply --full-stop {path}",
             )
-
-
-class MissingProgramProbe:
-    """Warns of missing programs. The services are scanned once for each configuration."""
-
-    def __init__(self) -> None:
-        self._cluster: Cluster | None = None
-        self._required: Mapping[RequiredProgram, str] = {}
-
-    def __call__(self, context: ProbeContext) -> Iterator[WarningFields]:
-        """Return the warnings."""
-        if context.cluster is not self._cluster:
-            self._required = list_required_programs(context.cluster, context.nodename)
-            self._cluster = context.cluster
-        return (WarningFields(*pair) for pair in describe_missing_programs(self._required, context.path))
 
 
 def probe_outdated_processes(context: ProbeContext) -> Iterator[WarningFields]:

@@ -17,6 +17,7 @@ from standfast.node.daemon.corosync_subsystem import CorosyncSubsystem
 from standfast.node.daemon.health.disk_watch import DiskHealthMonitor
 from standfast.node.daemon.health.drift_watch import ConfigDriftMonitor
 from standfast.node.daemon.health.health_probes import ProbeContext, ProbeRunner, create_probes
+from standfast.node.daemon.health.readiness_subsystem import ReadinessSubsystem
 from standfast.node.daemon.health.shared_root_watch import SharedRootWatch, read_mount_table
 from standfast.node.daemon.participant_loop import EventDispatcher
 from standfast.node.daemon.startup_inputs import StartupInputs
@@ -159,6 +160,7 @@ class HealthSubsystem(Subsystem):
         corosync: CorosyncSubsystem | None,
         boot_copy: BootServerConfigSync,
         drift: ConfigDriftMonitor,
+        readiness: ReadinessSubsystem,
         list_attribute_warnings: WarningSource,
         addresses: NodeAddressCache,
         stall_detector: StallDetector,
@@ -173,6 +175,7 @@ class HealthSubsystem(Subsystem):
         self._corosync = corosync
         self._boot_copy = boot_copy
         self._drift = drift
+        self._readiness = readiness
         self._list_attribute_warnings = list_attribute_warnings
         self._root = SharedRootWatch(read_mount_table())
         self._disks = DiskHealthMonitor(paths_under(setup.paths.prefix), has_corosync=corosync is not None)
@@ -185,7 +188,7 @@ class HealthSubsystem(Subsystem):
         self._watch = WarningReporter(
             warnings, dispatcher.dispatch, self._list_warnings, get_storage=lambda: self._storage_items
         )
-        boot_copy.on_change = drift.on_change = self._watch.report_changes
+        boot_copy.on_change = drift.on_change = readiness.on_change = self._watch.report_changes
 
     async def run(self) -> None:
         """Check and report until cancelled."""
@@ -210,6 +213,7 @@ class HealthSubsystem(Subsystem):
             yield from self._corosync.list_warnings()
         yield from self._disks.list_warnings(time.monotonic())
         yield from self._probes.list_warnings()
+        yield from self._readiness.list_warnings()
         yield from self._list_attribute_warnings()
         yield from list_storage_warnings(self._storage_items)
         yield Check.SHARED_ROOT, self._root.get_warning(read_boottime_ms())

@@ -132,6 +132,7 @@ def end(folder: Path, stop_status: int) -> tuple[ExitReason, bool, list[Answer],
                 support=cast(SupportHandler, None),  # nor for somebody outside
                 rollout=cast(RolloutHandler, None),
                 peers=cast(PeerQuestionHandler, None),
+                readiness=cast(PeerQuestionHandler, None),
             )
             farewell = ExitSequence(
                 nodename="a",

@@ -1,0 +1,162 @@
+"""Derives the readiness rows of the status, and their problems, from the results that the members have reported."""
+
+from collections.abc import Iterable, Iterator, Mapping
+from hashlib import blake2b
+
+from standfast.alerting.problem_builder import shorten_service_name
+from standfast.cluster.attributes.values import build_stored_record
+from standfast.cluster.services.readiness import get_instance_on
+from standfast.cluster.state import ClusterState
+from standfast.cluster.store.durable_store import ATTRIBUTE, get_record
+from standfast.conf.instances import make_copy_name
+from standfast.ids import NodeId, ServiceName
+from standfast.services.scheduler.placement import PlacementContext, make_constraints
+from standfast.services.state.record import Goal, ServiceRecord, ServiceState
+from standfast.wire.attributes import CLUSTER, NodeAttribute
+from standfast.wire.control.readiness import FileDifference, NodeFinding, ServiceReadiness
+from standfast.wire.health import Place, Problem, ProblemKind, Remedy, RemedyOperation, Severity
+from standfast.wire.node_maintenance import MAINTENANCE_ATTRIBUTE
+from standfast.wire.readiness import FactKind, Readiness, ServiceResult
+
+ACCEPTED_FILE_PREFIX = "#accepted-file:"
+
+
+def list_service_readiness(state: ClusterState, placement: PlacementContext) -> tuple[ServiceReadiness, ...]:
+    """Return a row for each configured service, or none until a member has reported."""
+    reports = {m.nodeid: {one.name: one for one in m.readiness} for m in state.members if m.readiness}
+    constraints, rows = make_constraints(placement), []
+    for service in state.config.rm.services if reports else ():
+        results = {
+            node.name: reports.get(node.nodeid, {}).get(service.name)
+            for node in state.config.nodes
+            if constraints.is_eligible(get_instance_on(service, node.name), node.nodeid)
+        }
+        rows.append(_build_row(state, service.name, results))
+    return tuple(rows)
+
+
+def list_readiness_problems(
+    state: ClusterState, rows: Iterable[ServiceReadiness], placement: PlacementContext
+) -> Iterator[Problem]:
+    """Yield a problem for each node that is not ready for a service, and a notice for each differing file."""
+    nodeids = {node.name: node.nodeid for node in state.config.nodes}
+    for row in rows:
+        for node in row.not_ready:
+            record = state.service(row.service) or state.service(make_copy_name(row.service, node))
+            if record is not None and not _is_down(record):
+                nodeid = nodeids[node]
+                is_urgent = (
+                    state.maintenance is None
+                    and record.state is not ServiceState.DISABLED
+                    and nodeid not in placement.drained
+                    and MAINTENANCE_ATTRIBUTE not in placement.attributes.get(nodeid, ())
+                )
+                finding = next(one for one in row.findings if one.node == node)
+                severity = Severity.DANGER if is_urgent else Severity.HINT
+                yield _build_problem(row.service, _describe_start(record, nodeid), finding, severity)
+        yield from (_build_notice(row.service, one) for one in row.differences if not one.is_accepted)
+
+
+def _build_row(
+    state: ClusterState, service: ServiceName, results: Mapping[str, ServiceResult | None]
+) -> ServiceReadiness:
+    if all(one and not one.findings and not one.facts for one in results.values()):
+        return ServiceReadiness(service=service, ready=tuple(results))
+    nodes: dict[Readiness, list[str]] = {readiness: [] for readiness in Readiness}
+    findings: list[NodeFinding] = []
+    files: dict[str, dict[str, list[str]]] = {}
+    for node, result in results.items():
+        nodes[result.readiness if result else Readiness.UNKNOWN].append(node)
+        findings += (
+            NodeFinding(
+                node=node,
+                readiness=one.readiness.value,
+                cause=one.cause,
+                resource=one.resource,
+                remedy=one.remedy,
+            )
+            for one in (result.findings if result else ())
+        )
+        for fact in result.facts if result else ():
+            if fact.kind is FactKind.FILE:
+                files.setdefault(fact.name, {}).setdefault(fact.value, []).append(node)
+    return ServiceReadiness(
+        service=service,
+        ready=tuple(nodes[Readiness.READY]),
+        not_ready=tuple(nodes[Readiness.NOT_READY]),
+        unknown=tuple(nodes[Readiness.UNKNOWN]),
+        findings=tuple(findings),
+        differences=tuple(
+            _build_difference(state, service, path, holders)
+            for path, holders in files.items()
+            if len(holders) > 1
+        ),
+    )
+
+
+def _build_difference(
+    state: ClusterState, service: ServiceName, path: str, holders: Mapping[str, list[str]]
+) -> FileDifference:
+    """Describe a file, given the nodes that have each of its digests."""
+    attribute = ACCEPTED_FILE_PREFIX + blake2b(f"{service} {path}".encode(), digest_size=6).hexdigest()
+    versions = tuple(blake2b(digest.encode(), digest_size=2).hexdigest() for digest in holders)
+    stored = get_record(
+        state.store, ATTRIBUTE, build_stored_record(NodeAttribute(CLUSTER, attribute, None)).name
+    )
+    return FileDifference(
+        path=path,
+        groups=tuple(map(tuple, holders.values())),
+        is_accepted=set(stored.permanent.removeprefix("=").split(",")).issuperset(versions),
+        attribute=attribute,
+        versions=versions,
+    )
+
+
+def _is_down(record: ServiceRecord) -> bool:
+    """Return True if the instance should run but does not, which is a problem of its own with the same cause."""
+    if record.intent is not None:
+        return record.intent.goal is Goal.START
+    is_spare = record.pinned_to is not None and record.retry_at_ms is None
+    return record.state is ServiceState.FAILED or (record.state is ServiceState.STOPPED and not is_spare)
+
+
+def _describe_start(record: ServiceRecord, nodeid: NodeId) -> str:
+    if record.owner is None:
+        return "start on"
+    return "restart on" if record.owner == nodeid else "fail over to"
+
+
+def _build_problem(service: ServiceName, verb: str, finding: NodeFinding, severity: Severity) -> Problem:
+    name, state = shorten_service_name(service), f"cannot {verb} {finding.node}"
+    return Problem(
+        severity=severity,
+        text=f"{name} {state}: {finding.cause}",
+        place=Place("services", service),
+        about=f"{service} on {finding.node}",
+        key=f"readiness:{service}@{finding.node}",
+        kind=ProblemKind.SERVICE_NOT_READY.value,
+        subject=name,
+        subjects=(service,),
+        state=state,
+        cause=finding.cause,
+        node=finding.node,
+        advice=f"on {finding.node}, {finding.remedy or 'correct this'}",
+        remedy=Remedy(RemedyOperation.CHECK_READINESS.value, (service,)),
+    )
+
+
+def _build_notice(service: ServiceName, difference: FileDifference) -> Problem:
+    name = shorten_service_name(service)
+    return Problem(
+        severity=Severity.HINT,
+        text=f"{name}: {difference.describe()}",
+        place=Place("services", service),
+        about=difference.path,
+        key=f"file:{service}:{difference.path}",
+        kind=ProblemKind.FILE_DIFFERS.value,
+        subject=name,
+        subjects=(service,),
+        state=difference.describe(),
+        advice="copy the file, or make sure that the difference is intended",
+        remedy=Remedy(RemedyOperation.ACCEPT_FILES.value, (service,)),
+    )

@@ -1,0 +1,121 @@
+"""Asks all nodes for a readiness check: of the active services, or of those that a planned configuration changes."""
+
+import asyncio
+from collections.abc import Callable, Mapping
+
+from msgspec.structs import replace
+
+from standfast.cluster.participant import Participant, compute_permission
+from standfast.cluster.services.readiness import describe_obstacle, get_instance_on
+from standfast.cluster.services.scheduler_input import build_scheduler_context
+from standfast.cluster.state import ClusterState, MemberStatus
+from standfast.conf.instances import get_configured_name, is_primary
+from standfast.conf.model import Cluster, ClusterNode
+from standfast.ids import ServiceName
+from standfast.node.control.control_socket import ReplyCallback
+from standfast.node.control.peer_questions import PeerQuestionHandler
+from standfast.node.services.readiness_inputs import ServiceNeeds
+from standfast.services.scheduler.placement import make_constraints
+from standfast.wire.control.config_plan import Plan, StartObstacle
+from standfast.wire.control.protocol import Answer, Failure
+from standfast.wire.control.readiness import (
+    CheckProposedServices,
+    CheckReadiness,
+    ReadinessAnswer,
+    ReadinessQuestion,
+)
+from standfast.wire.protocol_versions import READINESS_SINCE
+
+PROPOSED_SERVICES_MAX = 100  # in one plan, running services first; no more could be checked in its time
+
+
+class ReadinessHandler:
+    """Serves CheckReadiness, and adds to a plan the starts that would fail."""
+
+    def __init__(
+        self,
+        get_participant: Callable[[], Participant],
+        peers: PeerQuestionHandler,
+        collect_needs: Callable[[Cluster], ServiceNeeds],
+        tasks: asyncio.TaskGroup,
+    ) -> None:
+        self._get_participant = get_participant
+        self._peers = peers
+        self._collect_needs = collect_needs
+        self._tasks = tasks
+
+    def handle_call(self, call: CheckReadiness, reply: ReplyCallback) -> None:
+        """Reply once every active member has checked and reported, or has timed out."""
+        node = self._get_participant()
+        state, permission = node.session.state, compute_permission(node)
+        if state is None or not permission.may_act:
+            text = "this node has no quorum, or is not synced; see: standfast status"
+            reply(Failure(code="not-quorate", text=text))
+        elif permission.view_protocol < READINESS_SINCE:
+            text = "a member is not upgraded yet; see: standfast cluster version"
+            reply(Failure(code="upgrade-needed", text=text))
+        else:
+            self._tasks.create_task(self._check_all_nodes(state, call, reply))
+
+    async def add_obstacles(self, plan: Plan, state: ClusterState, new: Cluster) -> Plan:
+        """Return the plan with the nodes on which the services that it starts or changes are not ready."""
+        targets = {
+            (get_configured_name(ServiceName(one.service)), one.after): ServiceName(one.service)
+            for one in sorted(plan.services, key=lambda one: not one.before)
+            if one.after and not is_primary(one.service) and one.what != "release"
+        }
+        if not targets or state.protocol < READINESS_SINCE:
+            return plan
+        names = list(dict.fromkeys(name for name, _ in targets))[:PROPOSED_SERVICES_MAX]
+        questions = await asyncio.to_thread(self._build_questions, state, new, names)
+        answers = await asyncio.gather(*(self._ask_node(node, one) for node, one in questions.items()))
+        causes = {
+            (ServiceName(result.name), node.name): result.findings[0].cause
+            for node, answer in zip(questions, answers, strict=True)
+            for result in answer.not_ready
+        }
+        for one in plan.services:  # the replicated results also compare the nodes
+            name = ServiceName(one.service)
+            if one.what in {"relocate", "migrate"} and (cause := describe_obstacle(state, name, one.after)):
+                causes.setdefault((get_configured_name(name), one.after), cause)
+        obstacles = (StartObstacle(*key, cause, key in targets) for key, cause in sorted(causes.items()))
+        return replace(plan, obstacles=tuple(obstacles))
+
+    def _build_questions(
+        self, state: ClusterState, new: Cluster, names: list[ServiceName]
+    ) -> Mapping[ClusterNode, CheckProposedServices]:
+        needs, planned = self._collect_needs(new), replace(state, config=new, services=())
+        constraints = make_constraints(build_scheduler_context(planned, state.now_ms).placement)
+        configured = {service.name: service for service in new.rm.services}
+        questions = {}
+        for node in _list_active_nodes(planned):
+            active = {
+                get_configured_name(one.name) for one in state.services if node.nodeid in one.may_run_on
+            }
+            # A service that the change removes or renames still holds its ports.
+            has_predecessor = not active.issubset(configured)
+            services = tuple(
+                replace(needs.services[name], is_active_here=name in active or has_predecessor)
+                for name in names
+                if name in configured
+                and constraints.is_eligible(get_instance_on(configured[name], node.name), node.nodeid)
+            )
+            if services:
+                questions[node] = CheckProposedServices(services=services, mount_points=needs.mount_points)
+        return questions
+
+    async def _check_all_nodes(self, state: ClusterState, call: CheckReadiness, reply: ReplyCallback) -> None:
+        answers = await asyncio.gather(*(self._ask_node(node, call) for node in _list_active_nodes(state)))
+        reply(ReadinessAnswer(silent_nodes=tuple(name for one in answers for name in one.silent_nodes)))
+
+    async def _ask_node(self, node: ClusterNode, question: ReadinessQuestion) -> ReadinessAnswer:
+        answers = asyncio.Queue[Answer]()
+        self._peers.ask_node(question, node.nodeid, node.name, answers.put_nowait)
+        answer = await answers.get()
+        assert isinstance(answer, ReadinessAnswer)
+        return answer
+
+
+def _list_active_nodes(state: ClusterState) -> list[ClusterNode]:
+    active = {member.nodeid for member in state.members if member.status is MemberStatus.ONLINE}
+    return [node for node in state.config.nodes if node.nodeid in active]

@@ -1,0 +1,78 @@
+"""Runs the readiness checker in a child process, so that a hung disk or server program cannot block the daemon."""
+
+import asyncio
+import logging
+import os
+import signal
+import sys
+from collections.abc import Sequence
+from contextlib import suppress
+
+from msgspec import json
+
+from standfast.decoding import UnreadableError, from_json
+from standfast.linux.kernel_calls import create_memfd
+from standfast.node.agents.process import ChildProcess
+from standfast.wire.readiness import CHECKER_MODULE, CheckRequest, ServiceResult
+
+CHILDREN_MAX = 8  # including those that hang in the kernel
+OUTPUT_BYTES_MAX = 32 * 1024 * 1024
+EXIT_MARGIN_S = 1.0  # after the request's timeout, in which the checker ends its own children
+
+logger = logging.getLogger(__name__)
+
+
+class CheckerRunner:
+    """Runs checkers with a timeout, and limits how many may exist."""
+
+    def __init__(
+        self,
+        environment: Sequence[tuple[str, str]],
+        command: Sequence[str] = (sys.executable, "-m", CHECKER_MODULE),
+    ) -> None:
+        self._environment = environment
+        self._command = command
+        self._children: list[ChildProcess] = []
+
+    async def run(self, request: CheckRequest) -> dict[str, ServiceResult]:
+        """Return the results by service. Those that the checker did not deliver in time are missing."""
+        self._children = [child for child in self._children if not child.ended.done()]
+        if not request.services or len(self._children) >= CHILDREN_MAX:
+            return {}
+        try:
+            output = await self._run_child(request)
+        except OSError as failure:
+            logger.warning("readiness.not-checked", extra={"reason": str(failure)})
+            return {}
+        results = {}
+        for line in output.splitlines():
+            with suppress(UnreadableError):  # standard error, or a line that the timeout cut off
+                result = from_json(line, ServiceResult, bytes_max=OUTPUT_BYTES_MAX)
+                results[result.name] = result
+        return results
+
+    async def kill_children(self) -> None:
+        """Kill the running checkers, and wait briefly so that a restarted daemon inherits no zombie."""
+        for child in self._children:
+            child.signal(signal.SIGKILL)
+        if self._children:
+            await asyncio.wait([child.ended for child in self._children], timeout=EXIT_MARGIN_S)
+
+    async def _run_child(self, request: CheckRequest) -> bytes:
+        with (
+            os.fdopen(create_memfd("readiness-request"), "w+b") as given,
+            os.fdopen(create_memfd("readiness-results"), "rb") as output,
+        ):
+            given.write(json.encode(request))
+            given.flush()
+            given.seek(0)
+            child = ChildProcess(
+                self._command, environment=self._environment, given=given.fileno(), output=output.fileno()
+            )
+            self._children.append(child)
+            try:
+                await asyncio.wait([child.ended], timeout=request.batch_timeout_s + EXIT_MARGIN_S)
+            finally:
+                child.signal(signal.SIGKILL)
+            size = min(os.fstat(output.fileno()).st_size, OUTPUT_BYTES_MAX)
+            return os.pread(output.fileno(), size, 0)

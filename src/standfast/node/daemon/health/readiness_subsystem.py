@@ -1,0 +1,304 @@
+"""Decides when this node checks whether services would start on it, and reports the results to the cluster."""
+
+import asyncio
+import time
+from collections.abc import Callable, Collection, Iterator, Mapping
+from contextlib import suppress
+from functools import partial
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from standfast.cluster.participant_events import ReadinessChecked
+from standfast.cluster.services.readiness import get_instance_on
+from standfast.cluster.services.scheduler_input import build_scheduler_context
+from standfast.cluster.state import ClusterState, MemberStatus
+from standfast.conf.instances import make_copy_name
+from standfast.conf.model import Cluster
+from standfast.ids import ServiceName
+from standfast.node.daemon.exit_reason import ExitReason
+from standfast.node.daemon.health.readiness_process import CheckerRunner
+from standfast.node.daemon.runtime import DaemonRuntime
+from standfast.node.daemon.service_subsystem import ServiceSubsystem
+from standfast.node.daemon.startup_inputs import build_helper_environment
+from standfast.node.daemon.subsystem import Subsystem
+from standfast.node.event_loop_yielding import run_in_thread_if_large_input
+from standfast.node.services.readiness_inputs import (
+    OwnerReport,
+    ServiceNeeds,
+    add_findings,
+    collect_service_needs,
+    compare_account_ids,
+    limit_results,
+    localize_agents,
+    update_owner_reports,
+)
+from standfast.services.scheduler.placement import make_constraints
+from standfast.services.state.record import ServiceRecord, ServiceState
+from standfast.wire.control.readiness import (
+    CheckProposedServices,
+    CheckReadiness,
+    ReadinessAnswer,
+    ReadinessQuestion,
+)
+from standfast.wire.health import Check, WarningFields
+from standfast.wire.readiness import CheckRequest, Readiness, ReadinessFinding, ServiceResult, ServiceToCheck
+
+INTERVAL_S = 90.0  # between checks of all services, and the timeout of one
+RETRY_S = 15.0  # between checks of the services that are not ready
+SETTLE_S = 2.0  # after a change, so that one check covers a whole failover and does not compete with it
+SETTLE_ROUNDS_MAX = 10  # while services keep starting or stopping
+FAILBACK_WAIT_S_MAX = 5.0  # how long failbacks wait for the first check
+WARNINGS_MAX = 4
+
+_NO_RESULT = ReadinessFinding(
+    readiness=Readiness.UNKNOWN,
+    resource="",
+    cause="the check did not finish",
+    remedy="look for a hung disk or a high load with: standfast doctor",
+)
+
+
+class _Input(Struct, frozen=True):
+    """What the cluster contributes to a service's result. A change makes a new check due."""
+
+    service: ServiceToCheck
+    owner: OwnerReport
+    has_started_here: bool
+
+
+class _Checked(Struct, frozen=True):
+    """The last result for a service. `validation` has the findings of `validate-all`, which periodic checks keep."""
+
+    given: _Input
+    begun_s: float
+    result: ServiceResult
+    validation: tuple[ReadinessFinding, ...]
+
+
+class ReadinessSubsystem(Subsystem):
+    """The readiness checks of one daemon. No start or stop waits for them, except a failback to a joining node."""
+
+    def __init__(self, runtime: DaemonRuntime, services: ServiceSubsystem) -> None:
+        self.on_change: Callable[[], None] = lambda: None
+        self._runtime = runtime
+        self._me = runtime.setup.me
+        self._services = services
+        self._checker = CheckerRunner(build_helper_environment(runtime.setup))
+        self._changed = asyncio.Event()
+        self._seen: ClusterState | None = None
+        self._needs: tuple[Cluster, ServiceNeeds] | None = None
+        self._owners: Mapping[str, OwnerReport] = {}
+        self._checked: dict[str, _Checked] = {}
+        self._results: tuple[ServiceResult, ...] | None = None
+        self._warnings: list[WarningFields] = []
+
+    def start(self) -> None:
+        """Make failbacks to this node wait for its first check."""
+        self._runtime.dispatcher.dispatch(ReadinessChecked(is_pending=True))
+
+    def handle_state_change(self) -> None:
+        """Wake the loop if the replicated state has changed."""
+        if (state := self._runtime.get_participant().session.state) is not self._seen:
+            self._seen = state
+            self._changed.set()
+
+    async def run(self) -> None:
+        """Check after changes and at intervals, until cancelled. Maintenance mode suspends this."""
+        await self._check_for_failback()
+        all_at_s, retry_at_s = time.monotonic() + INTERVAL_S, time.monotonic() + RETRY_S
+        while True:
+            await self._wait_until_settled()
+            self._changed.clear()
+            now_s, due = time.monotonic(), set[str]()
+            if now_s >= retry_at_s:
+                retry_at_s = now_s + RETRY_S
+                due = {one.name for one in self._results or () if one.readiness is Readiness.NOT_READY}
+            if now_s >= all_at_s:
+                all_at_s, due = now_s + INTERVAL_S, set(self._checked)
+            if (state := self._get_state()) is not None and state.maintenance is None:
+                await self._check_services(due, INTERVAL_S)
+            with suppress(TimeoutError):
+                async with asyncio.timeout(min(all_at_s, retry_at_s) - time.monotonic()):
+                    await self._changed.wait()
+
+    async def close(self, _exit_reason: ExitReason) -> None:
+        """Kill the running checkers."""
+        await self._checker.kill_children()
+
+    def list_warnings(self) -> Iterator[tuple[Check, WarningFields]]:
+        """Yield the `programs` warnings, which earlier releases and existing alert rules read."""
+        return ((Check.PROGRAMS, warning) for warning in self._warnings)
+
+    async def answer_question(self, question: ReadinessQuestion) -> ReadinessAnswer:
+        """Run a requested check. Changed results enter the log before the answer does."""
+        if self._get_state() is None:
+            return ReadinessAnswer(silent_nodes=(self._me.name,))
+        if isinstance(question, CheckProposedServices):
+            programs = self._runtime.setup.agents.programs
+            services = [localize_agents(one, programs) for one in question.services]
+            found = await self._checker.run(
+                self._build_request(services, question.mount_points, question.timeout_s)
+            )
+            not_ready = (
+                replace(one, facts=()) for one in found.values() if one.readiness is Readiness.NOT_READY
+            )
+            return ReadinessAnswer(not_ready=limit_results(not_ready))
+        await self._check_services(set(question.services or self._checked), question.timeout_s, question)
+        await self._runtime.dispatcher.wait_until_idle()
+        return ReadinessAnswer()
+
+    def _get_state(self) -> ClusterState | None:
+        """Return the replicated state if this node is an active member."""
+        state = self._runtime.get_participant().session.state
+        member = None if state is None else state.member(self._me.nodeid)
+        return state if member is not None and member.status is MemberStatus.ONLINE else None
+
+    async def _check_for_failback(self) -> None:
+        """Once this node is a member, check without delay if a service may be about to fail back to it."""
+        while (state := self._get_state()) is None:
+            self._changed.clear()
+            await self._changed.wait()
+        has_preferences = any(one.domain or one.rules for one in state.config.rm.services)
+        if state.maintenance is None and any(
+            record.owner not in (None, self._me.nodeid) and (has_preferences or record.home is not None)
+            for record in state.services
+        ):
+            check = self._runtime.tasks.create_task(self._check_services((), INTERVAL_S))
+            await asyncio.wait([check], timeout=FAILBACK_WAIT_S_MAX)
+        self._runtime.dispatcher.dispatch(ReadinessChecked(results=self._results))
+
+    async def _wait_until_settled(self) -> None:
+        for _ in range(SETTLE_ROUNDS_MAX):
+            await asyncio.sleep(SETTLE_S)
+            state = self._get_state()
+            if state is None or all(record.intent is None for record in state.services):
+                return
+
+    async def _check_services(
+        self, due: Collection[str], timeout_s: float, asked: CheckReadiness | None = None
+    ) -> None:
+        """Check the services that are `due` and those whose input has changed, and report the results."""
+        if (state := self._get_state()) is None:
+            return
+        begun_s, needs = time.monotonic(), await self._load_needs(state, due)
+        inputs = self._collect_inputs(state, needs)
+        chosen = [
+            given.service
+            for name, given in inputs.items()
+            if name in due or name not in self._checked or self._checked[name].given != given
+        ]
+        # If the time runs out, the services that were left over come first in the next check.
+        chosen.sort(key=lambda one: one.name in self._checked and not self._checked[one.name].result.findings)
+        request = self._build_request(chosen, needs.mount_points, timeout_s)
+        to_validate = tuple(
+            one
+            for one in (chosen if asked is not None and not asked.is_for_plan else ())
+            if any(resource.agent for resource in one.resources)
+            and (one.name in due or not (asked and asked.services))
+        )
+        results, validated = await asyncio.gather(
+            self._checker.run(request),
+            self._checker.run(replace(request, services=to_validate, runs_validate_all=True)),
+        )
+        if (after := self._get_state()) is None or after.config is not state.config:
+            return
+        for name in (one.name for one in chosen if not self._has_started_since(one, state, after)):
+            result = results.get(name) or ServiceResult(name=name, findings=(_NO_RESULT,))
+            result = add_findings(result, needs.load_failures.get(name, ()))
+            # The short timeout of a plan must not replace a result with "unknown".
+            if asked is None or not asked.is_for_plan or result.readiness is not Readiness.UNKNOWN:
+                self._store_result(inputs[name], begun_s, result, validated.get(name))
+        self._checked = {name: self._checked[name] for name in inputs if name in self._checked}
+        self._report_results(after)
+
+    async def _load_needs(self, state: ClusterState, due: Collection[str]) -> ServiceNeeds:
+        """Return what the active services need. Look for missing agents again if their services are `due`."""
+        if self._needs is not None and not self._needs[1].load_failures.keys().isdisjoint(due):
+            self._needs = None
+            await self._services.discovery.rescan_agents(state.document)
+        if self._needs is None or self._needs[0] is not state.config:
+            await self._services.discovery.discover_agents(state.document)
+            needs = await run_in_thread_if_large_input(
+                state.document, partial(self.collect_needs, state.config)
+            )
+            self._needs = state.config, needs
+        return self._needs[1]
+
+    def collect_needs(self, config: Cluster) -> ServiceNeeds:
+        """Return what the services of any configuration need. May be called from a thread."""
+        forest = self._services.service_manager.definitions.build_forest(config)
+        return collect_service_needs(config, forest, self._runtime.setup.agents.programs)
+
+    def _collect_inputs(self, state: ClusterState, needs: ServiceNeeds) -> dict[str, _Input]:
+        """Return the input for each service that its failover domain allows on this node."""
+        me, rm, inputs = self._me, state.config.rm, dict[str, _Input]()
+        self._owners = update_owner_reports(self._owners, state, me.nodeid)
+        excluded = {domain.name for domain in rm.domains if not domain.allows(me.name)}
+        for service in rm.services:
+            record = state.service(get_instance_on(service, me.name))
+            if record is not None and service.domain not in excluded:
+                owner = self._owners.get(service.name, OwnerReport())
+                is_only_probed = record.state is ServiceState.STARTED and record.owner != me.nodeid
+                checked = replace(
+                    needs.services[service.name],
+                    is_active_here=me.nodeid in record.may_run_on and not is_only_probed,
+                    listeners=owner.listeners,
+                )
+                has_started = record.owner == me.nodeid and record.state is ServiceState.STARTED
+                inputs[service.name] = _Input(checked, owner, has_started)
+        return inputs
+
+    def _build_request(
+        self, services: Collection[ServiceToCheck], mount_points: tuple[str, ...], timeout_s: float
+    ) -> CheckRequest:
+        setup = self._runtime.setup
+        return CheckRequest(
+            services=tuple(services),
+            path=setup.path,
+            prefix=setup.paths.prefix,
+            mount_points=mount_points,
+            batch_timeout_s=timeout_s,
+        )
+
+    def _find_record(self, state: ClusterState, name: str) -> ServiceRecord | None:
+        return state.service(name) or state.service(make_copy_name(ServiceName(name), self._me.name))
+
+    def _has_started_since(self, service: ServiceToCheck, before: ClusterState, after: ClusterState) -> bool:
+        """Return True if the service came to this node during its check, which may have found its own ports in use."""
+        old, new = self._find_record(before, service.name), self._find_record(after, service.name)
+        if service.is_active_here or old is None or new is None or old.generation == new.generation:
+            return False
+        return self._me.nodeid in (new.last_owner, *new.may_run_on)
+
+    def _store_result(
+        self, given: _Input, begun_s: float, result: ServiceResult, validated: ServiceResult | None
+    ) -> None:
+        last = self._checked.get(result.name)
+        validation: tuple[ReadinessFinding, ...] = ()
+        if validated is not None:
+            validation = tuple(one for one in validated.findings if one not in result.findings)
+        elif last is not None and last.given.service.resources == given.service.resources:
+            is_disproved = given.has_started_here and not last.given.has_started_here
+            validation = () if is_disproved else last.validation
+        if last is None or last.begun_s <= begun_s:
+            result = add_findings(result, compare_account_ids(result, given.owner))
+            self._checked[result.name] = _Checked(given, begun_s, result, validation)
+        elif validated is not None:  # a later check has overtaken this one
+            self._checked[result.name] = replace(last, validation=validation)
+
+    def _report_results(self, state: ClusterState) -> None:
+        results = limit_results(add_findings(one.result, one.validation) for one in self._checked.values())
+        warnings: dict[str, WarningFields] = {}
+        if not_ready := [one for one in results if one.readiness is Readiness.NOT_READY]:
+            constraints = make_constraints(build_scheduler_context(state, state.now_ms).placement)
+            for one in not_ready:
+                record, finding = self._find_record(state, one.name), one.findings[0]
+                if record is not None and constraints.is_eligible(record.name, self._me.nodeid):
+                    problem = f"{finding.cause}, so {one.name} cannot start on this node"
+                    warnings.setdefault(finding.cause, WarningFields(problem, finding.remedy))
+        self._warnings = list(warnings.values())[:WARNINGS_MAX]
+        self.on_change()
+        if results != self._results:
+            self._results = results
+            self._runtime.dispatcher.dispatch(ReadinessChecked(results=results))

@@ -1,0 +1,174 @@
+"""Builds the input of the readiness checker, and completes its results with what only the cluster knows. Pure."""
+
+from collections.abc import Iterable, Iterator, Mapping
+
+from msgspec import Struct, json
+from msgspec.structs import replace
+
+from standfast.cluster.state import ClusterState
+from standfast.conf.model import Cluster, Service
+from standfast.decoding import collapse_to_line
+from standfast.ids import NodeId, ServiceName
+from standfast.node.agents.installed_agents import AgentProgram
+from standfast.resources.order import start_order
+from standfast.resources.resource import ServiceTrees
+from standfast.services.dependencies import iter_dependencies
+from standfast.wire.readiness import (
+    FINDING_LENGTH_MAX,
+    FINDINGS_MAX,
+    FactKind,
+    Listener,
+    NodeFact,
+    Readiness,
+    ReadinessFinding,
+    ResourceToCheck,
+    ServiceResult,
+    ServiceToCheck,
+)
+
+PROVIDERS_MAX = 32  # services, nearest first; a long chain would make the input quadratic
+DETAIL_BYTES_MAX = 256 * 1024  # for one node: its results are part of the state that every joiner gets
+SHORT_CAUSE_CHARS = 100
+
+
+class ServiceNeeds(Struct, frozen=True):
+    """The resources of a configuration's services. `load_failures` names those that this node has no agent for."""
+
+    services: Mapping[str, ServiceToCheck]
+    mount_points: tuple[str, ...]
+    load_failures: Mapping[str, tuple[ReadinessFinding, ...]]
+
+
+class OwnerReport(Struct, frozen=True):
+    """The user and group IDs and the ports that a service has on the node where it runs or last ran."""
+
+    node: str = ""
+    accounts: tuple[NodeFact, ...] = ()
+    listeners: tuple[Listener, ...] = ()
+
+
+def collect_service_needs(
+    config: Cluster, forest: ServiceTrees, programs: Mapping[str, AgentProgram]
+) -> ServiceNeeds:
+    """Return the checker's input for every service of a configuration, given its resource trees."""
+    resources = {
+        tree.service: tuple(
+            _set_agent(
+                ResourceToCheck(
+                    type=one.type, name=one.name, parameters=one.parameters, instance=one.instance
+                ),
+                programs,
+            )
+            for one in (() if tree.root is None else start_order(tree.root))
+        )
+        for tree in forest.trees
+    }
+    configured = {service.name: service for service in config.rm.services}
+    return ServiceNeeds(
+        {
+            name: ServiceToCheck(
+                name=name,
+                resources=own,
+                providers=tuple(
+                    one for other in _list_providers(name, configured) for one in resources[other]
+                ),
+            )
+            for name, own in resources.items()
+        },
+        tuple(
+            sorted({point for own in resources.values() for one in own if (point := one.get("mountpoint"))})
+        ),
+        {
+            tree.service: (_describe_load_failure(tree.missing[0].text),)
+            for tree in forest.trees
+            if tree.missing
+        },
+    )
+
+
+def localize_agents(service: ServiceToCheck, programs: Mapping[str, AgentProgram]) -> ServiceToCheck:
+    """Return another node's description of a service with this node's agents, as far as it knows them."""
+    return replace(service, resources=tuple(_set_agent(one, programs) for one in service.resources))
+
+
+def update_owner_reports(
+    known: Mapping[str, OwnerReport], state: ClusterState, me: NodeId
+) -> dict[str, OwnerReport]:
+    """Return what other nodes report about their services. A lost node's report is kept: its failover needs it."""
+    results = {m.nodeid: {one.name: one for one in m.readiness} for m in state.members}
+    reports: dict[str, OwnerReport] = {}
+    for record in state.services:
+        owner = record.owner or record.last_owner
+        if owner is None or owner == me:
+            continue
+        if result := results.get(owner, {}).get(record.name):
+            accounts = tuple(fact for fact in result.facts if fact.kind is not FactKind.FILE)
+            if accounts or result.listeners:
+                reports[record.name] = OwnerReport(state.name_of(owner), accounts, result.listeners)
+        elif record.name in known:
+            reports[record.name] = known[record.name]
+    return reports
+
+
+def compare_account_ids(result: ServiceResult, owner: OwnerReport) -> Iterator[ReadinessFinding]:
+    """Yield a finding for each user or group whose ID differs from that on the service's own node."""
+    expected = {(fact.kind, fact.name): fact.value for fact in owner.accounts}
+    for fact in result.facts:
+        if (value := expected.get((fact.kind, fact.name), fact.value)) != fact.value:
+            yield ReadinessFinding(
+                readiness=Readiness.NOT_READY,
+                resource="",
+                cause=f'{fact.kind} "{fact.name}" has the ID {fact.value}, but {value} on {owner.node}',
+                remedy=f"change the ID to {value} with {fact.kind}mod",
+            )
+
+
+def add_findings(result: ServiceResult, findings: Iterable[ReadinessFinding]) -> ServiceResult:
+    """Return a result with further findings, the most serious first."""
+    if not (added := [one for one in findings if one not in result.findings]):
+        return result
+    ranked = sorted((*result.findings, *added), key=lambda one: one.readiness is not Readiness.NOT_READY)
+    return replace(result, findings=tuple(ranked[:FINDINGS_MAX]))
+
+
+def limit_results(results: Iterable[ServiceResult]) -> tuple[ServiceResult, ...]:
+    """Return the results sorted by name. Beyond DETAIL_BYTES_MAX, each keeps only its verdict and a short cause."""
+    limited, size = [], 0
+    for result in sorted(results, key=lambda one: one.name):
+        size += len(json.encode(result))
+        short = (replace(one, cause=one.cause[:SHORT_CAUSE_CHARS], remedy="") for one in result.findings[:1])
+        limited.append(
+            result if size <= DETAIL_BYTES_MAX else ServiceResult(name=result.name, findings=tuple(short))
+        )
+    return tuple(limited)
+
+
+def _set_agent(resource: ResourceToCheck, programs: Mapping[str, AgentProgram]) -> ResourceToCheck:
+    if (program := programs.get(resource.type.lower())) is None:
+        return resource
+    if "/" not in program.path:
+        return replace(resource, agent="", agent_directory="")
+    return replace(resource, agent=program.path, agent_directory=program.directory)
+
+
+def _list_providers(name: ServiceName, services: Mapping[ServiceName, Service]) -> list[ServiceName]:
+    """Return the services that start before this one, directly or indirectly."""
+    found = [name]
+    for current in found:
+        for dependency in iter_dependencies(services[current]):
+            if (
+                dependency.service in services
+                and dependency.service not in found
+                and len(found) <= PROVIDERS_MAX
+            ):
+                found.append(dependency.service)
+    return found[:0:-1]
+
+
+def _describe_load_failure(text: str) -> ReadinessFinding:
+    return ReadinessFinding(
+        readiness=Readiness.NOT_READY,
+        resource="",
+        cause=collapse_to_line(text, FINDING_LENGTH_MAX),
+        remedy="correct what this reports: standfast config check",
+    )

@@ -1,0 +1,94 @@
+"""Whether services would start on the nodes that may run them: the rows of the status, and the calls for a check."""
+
+from msgspec import Struct
+
+from standfast.ids import ServiceName
+from standfast.wire.readiness import Readiness, ServiceResult, ServiceToCheck
+
+CHECK_S_MAX = 30.0  # for the checker of one node, on an operator's request
+PLAN_CHECK_S_MAX = 3.0  # likewise for a plan
+ANSWER_MARGIN_S = 1.5  # how much longer a daemon waits for a node's answer
+
+
+class NodeFinding(Struct, frozen=True, kw_only=True):
+    """Why a service is not ready on a node, or why that is unknown. `readiness` is a value of `Readiness`."""
+
+    node: str
+    readiness: str
+    cause: str
+    resource: str = ""
+    remedy: str = ""
+
+
+class FileDifference(Struct, frozen=True, kw_only=True):
+    """A configuration file that differs between `groups` of nodes.
+
+    It is accepted while the durable cluster attribute `attribute` lists all its `versions`. These are 16-bit checksums:
+    any user can read the status, and could test a guessed password against a full digest.
+    """
+
+    path: str
+    groups: tuple[tuple[str, ...], ...]
+    is_accepted: bool
+    attribute: str
+    versions: tuple[str, ...]
+
+    def describe(self) -> str:
+        """Return a clause that names the file and the nodes."""
+        return f"{self.path} differs between {' and '.join(map(', '.join, self.groups))}"
+
+
+class ServiceReadiness(Struct, frozen=True, kw_only=True):
+    """The results for a service or clone. A node that may not run the service appears in no field."""
+
+    service: ServiceName
+    ready: tuple[str, ...] = ()
+    not_ready: tuple[str, ...] = ()
+    unknown: tuple[str, ...] = ()  # one without a finding is offline, or has not reported yet
+    findings: tuple[NodeFinding, ...] = ()
+    differences: tuple[FileDifference, ...] = ()
+
+    def get_readiness(self, node: str) -> Readiness | None:
+        """Return the result for a node, or None if it may not run the service."""
+        if node in self.ready:
+            return Readiness.READY
+        if node in self.not_ready:
+            return Readiness.NOT_READY
+        return Readiness.UNKNOWN if node in self.unknown else None
+
+
+class CheckReadiness(Struct, frozen=True, tag="check-readiness", kw_only=True):
+    """Make the nodes check these services (none: all) now. The status has the results when the answer arrives.
+
+    A check that `is_for_plan` has a short timeout, and does not run `validate-all`.
+    """
+
+    services: tuple[ServiceName, ...] = ()
+    is_for_plan: bool = False
+
+    @property
+    def timeout_s(self) -> float:
+        """How long a node may take."""
+        return PLAN_CHECK_S_MAX if self.is_for_plan else CHECK_S_MAX
+
+
+class CheckProposedServices(Struct, frozen=True, tag="check-proposed-services", kw_only=True):
+    """Ask one node about the services of a configuration that is not active. The results are not replicated."""
+
+    services: tuple[ServiceToCheck, ...]
+    mount_points: tuple[str, ...] = ()
+
+    @property
+    def timeout_s(self) -> float:
+        """How long the node may take."""
+        return PLAN_CHECK_S_MAX
+
+
+class ReadinessAnswer(Struct, frozen=True, tag="readiness", kw_only=True):
+    """The end of a check: the proposed services that are not ready, and the nodes that did not answer."""
+
+    not_ready: tuple[ServiceResult, ...] = ()
+    silent_nodes: tuple[str, ...] = ()
+
+
+ReadinessQuestion = CheckReadiness | CheckProposedServices
