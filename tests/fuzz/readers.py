@@ -254,7 +254,7 @@ READERS = (
         read=plain(
             lambda data: [
                 find_invalid_values(kind, dict.fromkeys(RULES[kind], data.decode(errors="replace").strip()))
-                for kind in ("cron", "ip", "lvs", "nfsclient", "route")
+                for kind in ("cron", "endpoint", "ip", "lvs", "nfsclient", "route")
             ]
         ),
         is_cut_before=True,

@@ -14,6 +14,7 @@ from standfast.wire.bans import Ban, list_bans
 from standfast.wire.control.protocol import CloneStatus, ServiceStatus, Status
 from standfast.wire.control.replicas import CopyStatus
 from standfast.wire.control.status_rows import group_instances, list_all_rows
+from standfast.wire.endpoints import EndpointStatus
 from standfast.wire.health import Cause, ServiceCondition
 
 
@@ -53,6 +54,7 @@ class ServiceSummary(Struct, frozen=True, kw_only=True):
     copies_wanted: int = 1
     primaries: tuple[str, ...] = ()
     primaries_wanted: int = 0
+    endpoints: tuple[EndpointStatus, ...] = ()  # of a clone: those of each copy
 
     @property
     def label(self) -> str:
@@ -114,6 +116,7 @@ def _summarize_service(row: ServiceStatus, bans: Sequence[Ban]) -> ServiceSummar
         preferred_node=row.preferred_node if is_running else "",
         bans=tuple(bans),
         copies_running=int(is_running),
+        endpoints=row.endpoints,
     )
 
 
@@ -139,6 +142,7 @@ def _summarize_clone(
         copies_wanted=clone.copies_wanted,
         primaries=clone.primaries,
         primaries_wanted=clone.primaries_wanted,
+        endpoints=tuple(one for row in rows for one in row.endpoints),
     )
 
 

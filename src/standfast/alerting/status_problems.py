@@ -10,6 +10,7 @@ from collections.abc import Iterable, Iterator
 from msgspec.structs import replace
 
 from standfast.alerting.conditions import add_conditions
+from standfast.alerting.endpoint_problems import find_endpoint_problems
 from standfast.alerting.legacy_status import decode_legacy_status
 from standfast.alerting.node_problems import find_node_problems, find_unproven_fencing
 from standfast.alerting.problem_builder import (
@@ -63,6 +64,7 @@ def complete_status(status: Status, reported: Iterable[Problem], fencing: FenceR
         *_find_cluster_problems(status),
         *find_node_problems(status, services.effects),
         *services.problems,
+        *find_endpoint_problems(status),
     ]
     if status.full_stop is not None:
         found = _attribute_to_full_stop(status.full_stop, found)

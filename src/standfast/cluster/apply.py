@@ -21,7 +21,7 @@ from standfast.cluster.config import activation, staging
 from standfast.cluster.direct_requests import DIRECT_REQUESTS
 from standfast.cluster.fencing.distrusted_devices import apply_check_report, record_device_evidence
 from standfast.cluster.fencing.victim_last_report import describe_last_report
-from standfast.cluster.health_entries import HealthReported, LinksAndMountsReported
+from standfast.cluster.health_entries import EndpointsReported, HealthReported, LinksAndMountsReported
 from standfast.cluster.locks.facts import LockFact, apply_lock_fact
 from standfast.cluster.maintenance.requests import (
     advance_maintenance,
@@ -43,6 +43,8 @@ from standfast.cluster.roles.role_state import (
 from standfast.cluster.rollout.rollout_state import RolloutReported, apply_rollout_report
 from standfast.cluster.services.agent_failures import record_agent_failure
 from standfast.cluster.services.readiness import ReadinessReported, apply_readiness_report
+from standfast.cluster.services.endpoint_recovery import withhold_fencing
+from standfast.cluster.services.endpoints import apply_endpoint_report
 from standfast.cluster.services.scheduler_input import build_scheduler_context, has_start_requirements
 from standfast.cluster.state import (
     ClusterState,
@@ -170,6 +172,8 @@ def apply_observation(state: ClusterState, observation: entries.Observation, sen
         return apply_lock_fact(state, fact, sender)
     if isinstance(fact, AttributesWritten):
         return apply_attribute_writes(state, fact, member)
+    if isinstance(fact, EndpointsReported):
+        return apply_endpoint_report(state, fact, member)
     if isinstance(fact, StorePersisted):
         return state if state.protocol < STORE_SINCE else apply_store_persisted(state, fact, sender)
     state = membership.record_last_report(state, member, describe_last_report(fact))
@@ -417,6 +421,8 @@ def _apply_service_report(state: ClusterState, fact: ServiceFact, sender: NodeId
         changed = transitions.update_state_dependent_fields(record, changed)
         if isinstance(fact, service_proposal.StatusCheckFailed) and changed.generation != record.generation:
             changed = apply_on_fail(changed, state.config, fact.text)
+        elif changed.state is not record.state:
+            changed = withhold_fencing(state, changed)
     return _replace_service(state, record, record_agent_failure(record, changed, fact, state.protocol))
 
 

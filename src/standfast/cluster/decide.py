@@ -44,6 +44,7 @@ from standfast.cluster.proposal import (
 from standfast.cluster.replicas.availability import find_missing_successor
 from standfast.cluster.replication.feature_level import find_required_feature_level
 from standfast.cluster.rollout.rollout_drain import propose_undrain_for_outage
+from standfast.cluster.services.endpoint_recovery import propose_endpoint_recovery
 from standfast.cluster.services.scheduler_input import SchedulerContextCache, update_context_cache
 from standfast.cluster.state import ClusterState, MemberStatus
 from standfast.cluster.store.fencing_limit import find_caused_fencing, find_next_recovery_ms
@@ -140,6 +141,8 @@ def decide(
     ]
     if proposals and is_offer_pending(state):
         proposals = [proposal for proposal in proposals if not isinstance(proposal, Start)]
+    if not proposals:
+        proposals += propose_endpoint_recovery(state, context)
     if not proposals and fencing.has_unstarted_retry_delay(state.fence):
         proposals.append(Tick(because=ReasonCode.FENCE_RETRY_DELAY()))
     if not proposals and (due_ms := find_next_recovery_ms(state)) is not None and due_ms <= now_ms:

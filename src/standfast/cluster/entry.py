@@ -7,7 +7,7 @@ import msgspec
 from msgspec import Struct
 
 from standfast.cluster.attributes.facts import AttributesWritten
-from standfast.cluster.health_entries import HealthReported, LinksAndMountsReported
+from standfast.cluster.health_entries import EndpointsReported, HealthReported, LinksAndMountsReported
 from standfast.cluster.locks.facts import LockFact
 from standfast.cluster.locks.table import LockMessage
 from standfast.cluster.maintenance.survey import Survey
@@ -206,6 +206,7 @@ Fact = (
     | FenceResult
     | FenceChecked
     | NodeFact
+    | EndpointsReported
     | LockFact
     | BarrierFact
     | AttributesWritten

@@ -6,6 +6,7 @@ redundancy.py derives from them which nodes and votes the cluster can count on.
 from msgspec import Struct
 
 from standfast.ids import ServiceName
+from standfast.wire.endpoints import EndpointResults
 from standfast.wire.health import WarningFields
 from standfast.wire.storage import StorageItem
 
@@ -30,3 +31,9 @@ class LinksAndMountsReported(Struct, frozen=True, tag="Surrounded", kw_only=True
     """Reports a fingerprint of this node's links and mounts. A new value means that one of them has changed."""
 
     seen: str
+
+
+class EndpointsReported(Struct, frozen=True, tag=True, kw_only=True):
+    """Reports the instances whose endpoint results have changed on this node. None withdraws the results."""
+
+    changes: dict[ServiceName, EndpointResults | None]

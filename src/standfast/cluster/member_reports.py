@@ -10,6 +10,8 @@ from standfast.cluster.reconciliation import Reconciliation
 from standfast.cluster.replication.releases import reset_newer_protocol_fields
 from standfast.cluster.services.readiness import build_readiness_report
 from standfast.wire.protocol_versions import HEALTH_SINCE, MANAGER_SINCE, READINESS_SINCE, STORAGE_SINCE
+from standfast.cluster.services.endpoints import build_endpoint_report
+from standfast.wire.protocol_versions import ENDPOINTS_SINCE
 
 
 def reconcile_member_record(step: Reconciliation) -> None:
@@ -42,3 +44,5 @@ def reconcile_member_record(step: Reconciliation) -> None:
         in_use = own_work.dlm is not DlmPhase.STOPPED
         if in_use != member.uses_dlm:
             step.facts.append(DlmUseReported(in_use=in_use))
+    if own_work.endpoints != member.endpoints and protocol >= ENDPOINTS_SINCE:
+        step.facts.append(build_endpoint_report(member.endpoints, own_work.endpoints))

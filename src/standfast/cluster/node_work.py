@@ -32,6 +32,7 @@ from standfast.services.work import tasks
 from standfast.services.work.reconcile import Phase, ServiceWork
 from standfast.wire.control.fencing import AgentRun
 from standfast.wire.readiness import ServiceResult
+from standfast.wire.endpoints import EndpointResults
 from standfast.wire.storage import StorageItem
 
 WRITE_RETRY_MS = 5_000  # delay before a failed write is retried
@@ -87,6 +88,7 @@ class NodeWork(Struct, frozen=True, kw_only=True):
     readiness: tuple[ServiceResult, ...] | None = None  # None: not checked yet
     awaits_readiness: bool = False  # as in Member
     dlm: DlmPhase | None = None  # None: this daemon has not dealt with the lock manager
+    endpoints: dict[ServiceName, EndpointResults] = {}
     armed_plans: tuple[str, ...] = ()  # digests of the self-fencing plans that the watcher enforces
     uses_locks: bool = False
     is_suspended: bool = False  # for maintenance

@@ -74,6 +74,7 @@ WorkEvent = (
     | events.NotifyEnded
     | events.PartStopped
     | events.FenceAttemptEnded
+    | events.EndpointsChecked
     | events.DevicesChecked
     | events.WatchdogArmed
     | events.HealthChecked
@@ -589,6 +590,8 @@ def apply_work_event(own_work: NodeWork, event: WorkEvent, local_ms: int) -> Nod
             | events.DlmPhaseChanged()
         ):
             return node_work.record_node_health_change(own_work, event)
+        case events.EndpointsChecked():
+            return replace(own_work, endpoints=event.results)
         case events.LockUseChanged():
             return replace(own_work, uses_locks=event.in_use)
         case events.InventoryCompleted():

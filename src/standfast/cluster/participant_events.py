@@ -17,6 +17,7 @@ from standfast.ids import NodeId, ServiceName
 from standfast.membership.view import View
 from standfast.wire.attributes import NodeAttribute
 from standfast.wire.control.fencing import AgentRun
+from standfast.wire.endpoints import EndpointResults
 from standfast.wire.health import AgentFailure
 from standfast.wire.readiness import ServiceResult
 from standfast.wire.storage import StorageItem
@@ -174,6 +175,12 @@ class StoreWritten(Struct, frozen=True, tag=True, kw_only=True):
     error: str = ""
 
 
+class EndpointsChecked(Struct, frozen=True, tag=True, kw_only=True):
+    """These are now all results of this node's endpoint checks."""
+
+    results: dict[ServiceName, EndpointResults]
+
+
 class HealthChecked(Struct, frozen=True, tag="Noticed", kw_only=True, omit_defaults=True):
     """The health checks of this node and its services have produced these warnings and storage items."""
 
@@ -272,6 +279,7 @@ Event = (
     | LockUseChanged
     | AttributeSubmitted
     | ReplicaReported
+    | EndpointsChecked
     | StallEnded
     | WatchdogArmed
     | TimePassed

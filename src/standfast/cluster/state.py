@@ -27,6 +27,7 @@ from standfast.wire.attributes import NodeAttribute
 from standfast.wire.control.fencing import AgentRun
 from standfast.wire.control.maintenance import Maintenance, MaintenanceAction
 from standfast.wire.control.rollout import Rollout
+from standfast.wire.endpoints import EndpointResults
 from standfast.wire.operations import Code
 from standfast.wire.readiness import ServiceResult
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
@@ -70,6 +71,7 @@ class Member(Struct, frozen=True, kw_only=True):
     storage: tuple[StorageItem, ...] = ()
     # the last reported fingerprint of its links and mounts
     links_and_mounts: str = field(default="", name="surroundings")
+    endpoints: dict[ServiceName, EndpointResults] = {}  # of the instances that it checks
     store_index: int = 0  # how far it has written the store, or failed to
     store_error: str = ""
     offered_version: int = 0  # of the newer configuration that it joined with, unless that was refused

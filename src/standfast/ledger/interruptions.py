@@ -6,6 +6,7 @@ from operator import attrgetter
 
 from msgspec.structs import replace
 
+from standfast.ledger.endpoint_outages import add_endpoint_outages
 from standfast.ledger.freezes import find_maintenance_periods
 from standfast.ledger.last_alive import SOON_MS, LastAliveIndex, ServiceEndTime
 from standfast.ledger.line_fields import get_reason
@@ -41,7 +42,7 @@ def find_interruptions(lines: Sequence[ledger.LedgerLine]) -> tuple[Interruption
     fold = _OutageTracker(lines)
     for line in lines:
         fold.apply_event(line)
-    return fold.list_outages()
+    return add_endpoint_outages(fold.list_outages(), lines)
 
 
 class _OutageTracker:

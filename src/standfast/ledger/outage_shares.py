@@ -24,6 +24,7 @@ from standfast.ledger.service_state import FAILURE_EVENTS, STATES, Interruption
 from standfast.ledger.unknown_time import UNSURE_MS
 from standfast.wire.ledger import (
     DAEMON_STARTED,
+    PLANNED,
     RENAMED,
     WAIT_BEGAN,
     CauseKind,
@@ -77,7 +78,7 @@ def is_planned_stop(chain: Sequence[LedgerLine]) -> bool:
     if any(_is_fault(line) for line in chain):
         return False
     if root.event != "service.stopping":
-        return root.event in _PLANNED_ROOTS
+        return root.event in _PLANNED_ROOTS or root.outcome == PLANNED
     reason = get_reason(root)
     inner = reason.arguments.get("reason")
     return (reason if inner is None or isinstance(inner, str) else inner).code in _PLANNED_REASONS
@@ -216,6 +217,8 @@ def _select_period(lines: Sequence[LedgerLine], from_ms: int, until_ms: int) -> 
 
 
 def _is_fault(line: LedgerLine) -> bool:
+    if line.outcome == PLANNED:
+        return False
     if line.event == "service.stopping":
         return get_reason(line).code is ReasonCode.STOPPED_IN_MAINTENANCE
     # A service line with a node as its cause and no decision behind it reports that the node was fenced or rebooted.

@@ -64,6 +64,8 @@ _EVENT_TEMPLATES = {
     "services.locked": "the services were locked: no service can start",
     "services.unlocked": "the services were unlocked",
     "daemon.started": "the daemon of {subject} started",
+    "endpoint.failed": "{text}",
+    "endpoint.checked": "{text}",
     "part.down": "a resource failed on {node}: {words}",
     "parts.stopping": "resources are being replaced: {text}",
     "parts.started": "{text}",
@@ -134,7 +136,11 @@ def describe_event_for_service(line: LedgerLine, service: str) -> str:
     if line.subject == service:
         return describe_event(line)
     text = describe_event(line, line.subject)
-    return f"{line.subject}: {text}" if line.event.startswith(("part.", "parts.", "stop.alone")) else text
+    return (
+        f"{line.subject}: {text}"
+        if line.event.startswith(("endpoint.", "part.", "parts.", "stop.alone"))
+        else text
+    )
 
 
 def describe_step(line: LedgerLine, service: str) -> str:

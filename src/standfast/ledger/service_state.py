@@ -5,7 +5,7 @@ from msgspec.structs import replace
 
 from standfast.ledger.last_alive import ServiceEndTime
 from standfast.ledger.log_continuity import get_founding_view
-from standfast.wire.ledger import FAILED_ALONE, PART_DOWN, LedgerLine
+from standfast.wire.ledger import ENDPOINT_FAILED, FAILED_ALONE, PART_DOWN, LedgerLine
 
 UP = frozenset({"service.started", "service.migrating"})
 DOWN = frozenset(
@@ -18,7 +18,7 @@ DOWN = frozenset(
         "service.disabled",
     }
 )
-FAILURE_EVENTS = frozenset({"service.recoverable", PART_DOWN, FAILED_ALONE})
+FAILURE_EVENTS = frozenset({"service.recoverable", PART_DOWN, FAILED_ALONE, ENDPOINT_FAILED})
 
 STATES = UP | DOWN | {"service.starting"}
 """The events that change a service's state."""

@@ -26,6 +26,7 @@ from standfast.wire.control.monitoring import Monitoring
 from standfast.wire.control.protocol import Status
 from standfast.wire.control.replicas import FailoverRisk
 from standfast.wire.control.status_rows import collect_node_attributes, list_all_rows
+from standfast.wire.endpoints import CheckOutcome, EndpointCondition
 from standfast.wire.health import Check, NodeCondition
 from standfast.wire.management.ricci import Daemon
 from standfast.wire.storage_overview import group_storage_items
@@ -64,6 +65,9 @@ METRICS = {
     "standfast_service_frozen": "1 if the service is frozen",
     "standfast_service_partial": "1 if the service is only partially running",
     "standfast_service_restarts": "local restarts since the service's last normal start",
+    "standfast_endpoint_up": "1 if the endpoint answers, 0 if clients are not served; absent while that is uncertain",
+    "standfast_endpoint_condition": "always 1; the condition label gives the endpoint's condition",
+    "standfast_endpoint_check_ok": "1 if the endpoint passes the check of the node in the label",
     "standfast_replica_term": "the number of the replicated clone's term, which grows with each promotion",
     "standfast_replica_failover": "1 for what a failover would mean now: safe, lossy or unavailable",
     "standfast_replica_state": "always 1; the state label gives the state of the node's copy",
@@ -122,6 +126,7 @@ def _build_samples(look: PollResult, past: HistoryStatistics | None, now_ms: int
     if status.services is None:  # inquorate or joining: the node's copy of the cluster state is stale
         return
     yield from _build_state_samples(status, cluster)
+    yield from _build_endpoint_samples(status, cluster)
     yield from _build_replica_samples(status, cluster)
     if look.fencing is not None:
         yield from _build_fencing_samples(look.fencing, cluster)
@@ -190,6 +195,21 @@ def _build_state_samples(status: Status, cluster: Mapping[str, str]) -> Iterator
         yield "standfast_service_frozen", labels, service.frozen
         yield "standfast_service_partial", labels, service.partial
         yield "standfast_service_restarts", labels, service.restarts
+
+
+def _build_endpoint_samples(status: Status, cluster: Mapping[str, str]) -> Iterator[Sample]:
+    for service in status.services or ():
+        for endpoint in service.endpoints:
+            labels = {**cluster, "service": service.name, "name": endpoint.name}
+            yield "standfast_endpoint_condition", {**labels, "condition": endpoint.condition}, 1
+            if endpoint.is_outage or endpoint.condition == EndpointCondition.ANSWERS:
+                yield "standfast_endpoint_up", labels, not endpoint.is_outage
+            for check in (one for one in endpoint.checks if one.outcome):
+                yield (
+                    "standfast_endpoint_check_ok",
+                    {**labels, "node": check.node},
+                    check.outcome == CheckOutcome.PASSED,
+                )
 
 
 def _build_replica_samples(status: Status, cluster: Mapping[str, str]) -> Iterator[Sample]:

@@ -276,4 +276,5 @@ ENDPOINT = AgentDeclaration(
     },
     is_overridable=True,
     holds_nothing=True,
+    is_auxiliary=True,
 )

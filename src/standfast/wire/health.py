@@ -180,6 +180,8 @@ class ProblemKind(StrEnum):
     FENCE_DEVICE_FAILED = "fence-device-failed"
     FENCE_DEVICE_MISSING = "fence-device-missing"
     FENCE_DEVICE_UNTESTED = "fence-device-untested"
+    ENDPOINT_FAILED = "endpoint-failed"
+    ENDPOINT_UNCERTAIN = "endpoint-uncertain"
     SERVICE_FAILED = "service-failed"
     SERVICE_STOPPED = "service-stopped"
     SERVICE_RECOVERING = "service-recovering"

@@ -24,6 +24,7 @@ from standfast.wire.bans import Ban
 from standfast.wire.control.capacity import describe_capacity
 from standfast.wire.control.protocol import NodeStatus, Status
 from standfast.wire.control.status_rows import collect_node_attributes
+from standfast.wire.endpoints import EndpointCondition
 from standfast.wire.health import CauseKind, NodeCondition, Problem, Remedy, ServiceCondition, Severity
 from standfast.wire.replica_agent import ReplicaState
 from standfast.wire.storage_overview import list_storage_states
@@ -91,6 +92,8 @@ def _render_health(status: Status, services: Sequence[ServiceSummary], style: Su
         word, colour = "in maintenance", _YELLOW
     elif worst is Severity.DANGER:
         word, colour = "at risk", _YELLOW
+    elif any(e.condition == EndpointCondition.CHECKING for one in services for e in one.endpoints):
+        word, colour = "in transition", _YELLOW
     elif running == enabled:
         word, colour = "healthy", _GREEN
     else:
@@ -194,6 +197,7 @@ def _rate_urgency(service: ServiceSummary) -> int:
     tests = (
         service.condition == ServiceCondition.FAILED,
         service.condition in (ServiceCondition.STOPPED, ServiceCondition.WAITING),
+        any(one.condition != EndpointCondition.ANSWERS for one in service.endpoints),
         service.degraded or service.condition in (ServiceCondition.STARTING, ServiceCondition.STOPPING),
         service.frozen or bool(service.bans),
         service.condition == ServiceCondition.DISABLED or bool(service.preferred_node),
@@ -225,6 +229,9 @@ def _list_service_notes(service: ServiceSummary, time_s: int) -> Iterator[str]:
         yield from _describe_copies(service)
     elif service.degraded:
         yield "a resource is stopped"
+    for one in service.endpoints:
+        if one.condition != EndpointCondition.ANSWERS:
+            yield f"{one.headline} on {one.checks[0].node}" if service.is_clone else one.headline
     if service.preferred_node:
         yield f"off its preferred node {service.preferred_node}"
     yield from (_describe_ban(ban, time_s) for ban in service.bans)

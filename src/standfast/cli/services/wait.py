@@ -19,6 +19,7 @@ from standfast.operations.services.standby import ANSWER_S_MAX, PAUSE_S
 from standfast.text import replace_unprintable
 from standfast.wire.control.maintenance import MAINTENANCE_NOTE
 from standfast.wire.control.protocol import GetStatus, ServiceStatus, Status
+from standfast.wire.endpoints import EndpointCondition
 from standfast.wire.health import CauseKind, Problem, ProblemKind, Remedy, ServiceCondition
 
 DEFAULT_TIMEOUT_S = 300
@@ -76,9 +77,9 @@ WAIT_OPTIONS = (Option("--wait", "Wait for the affected services, and fail if on
     TIMEOUT,
     JSON,
     description="Waits until the cluster has quorum, all nodes are online or in standby, no fencing is pending, and no "
-    "service is starting, stopping or being changed. The cluster is healthy if every enabled service then runs. "
-    "With --timeout 0, the state is checked once.",
-    exit_status="0 if settled and healthy, 1 if a service is not running, 2 for a usage error, 3 on timeout.",
+    "service is starting, stopping or being changed. The cluster is healthy if every enabled service then runs, "
+    "and its endpoints answer. With --timeout 0, the state is checked once.",
+    exit_status="0 if settled and healthy, 1 if a service is unavailable, 2 for a usage error, 3 on timeout.",
 )
 def _run_wait(args: Invocation) -> int:
     names = [qualify_service_name(name) for name in args.service]
@@ -206,6 +207,11 @@ def assess_progress(
         else:
             failing.append(one)
     problems = _describe_failing_services(status, failing)
+    for one in (row for row in selected if not row.frozen):
+        pending += (
+            f"{one.name}: {e.headline}" for e in one.endpoints if e.condition == EndpointCondition.CHECKING
+        )
+        problems += (f"{one.name}: {e.description}" for e in one.endpoints if e.has_problem)
     problems += [f"the change of {name} is paused, because {why}" for name, why in paused.items()]
     return WaitOutcome(
         settled=not pending,

@@ -6,6 +6,7 @@ from msgspec.structs import replace
 
 from standfast.cluster.entry import Decision, Entry, FenceResult, Observation, Request
 from standfast.cluster.explanation.config_lines import build_config_lines, count_wanted_copies
+from standfast.cluster.explanation.endpoint_events import add_endpoint_details
 from standfast.cluster.explanation.local_ledger_lines import extract_agent_message
 from standfast.cluster.explanation.request_text import classify_request, describe_request, get_request_subject
 from standfast.cluster.explanation.service_waits import build_wait_lines
@@ -49,6 +50,8 @@ _REPLICATED_EVENTS = frozenset(
         "cluster.stays",
         "cluster.to-halt",
         "config.activated",
+        "endpoint.checked",
+        "endpoint.failed",
         "fence.awaited",
         "fence.began",
         "fence.done",
@@ -263,6 +266,8 @@ def _build_change_line(
     kind = change.event.partition(".")[0]
     if kind == "service":
         return _add_service_details(line, applied, passed.get(ServiceName(change.subject), ()))
+    if kind == "endpoint":
+        return add_endpoint_details(line, applied.after)
     if kind == "fence":
         return _add_fencing_details(line, applied)
     if change.event == "member.lost":

@@ -9,6 +9,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.cluster.entry import Entry, Observation
+from standfast.cluster.explanation.endpoint_events import list_endpoint_events
 from standfast.cluster.explanation.replica_status import describe_record
 from standfast.cluster.explanation.victim_text import describe_fencing_remedy
 from standfast.cluster.participant_effects import LogEvent
@@ -101,6 +102,7 @@ def list_state_changes(before: ClusterState, after: ClusterState) -> tuple[State
     if before.config is not after.config:
         text = f"version {before.config.config_version} to {after.config.config_version}"
         lines.append(StateChange("config.activated", after.config.name, text))
+    lines.extend(StateChange(*event) for event in list_endpoint_events(before, after))
     if bool(before.maintenance) != bool(after.maintenance):
         lines.append(
             StateChange("maintenance.on" if after.maintenance else "maintenance.off", after.config.name)

@@ -34,6 +34,7 @@ from standfast.cluster.participant import Participant
 from standfast.cluster.replication.feature_level import Requirement, find_required_feature_level
 from standfast.cluster.replication.replica import get_coordinator, has_epoch_begun
 from standfast.cluster.rollout.rollout_state import format_drained_note_suffix
+from standfast.cluster.services.endpoints import list_endpoint_statuses
 from standfast.cluster.services.scheduler_input import build_scheduler_context
 from standfast.cluster.state import ClusterState, MemberStatus
 from standfast.cluster.store.durable_store import DRAIN, FREEZE
@@ -319,6 +320,7 @@ def _build_service_status(
         frozen=record.frozen,
         partial=record.is_partial,
         because=explanation.text,
+        endpoints=list_endpoint_statuses(state, record),
         has_blocker=explanation.has_blocker,
         has_remedy=has_suggested_command(record, context),
         under_way=record.intent is not None,

@@ -47,6 +47,7 @@ from standfast.wire.protocol_versions import (
     CLONES_SINCE,
     CONFIRMED_STOP_SINCE,
     DECLARATION_SINCE,
+    ENDPOINTS_SINCE,
     EXCLUSION_SINCE,
     LOCKS_SINCE,
     MAINTENANCE_SINCE,
@@ -135,7 +136,7 @@ def _list_config_features(config: Cluster) -> Iterator[Requirement]:
     if config.fence_daemon.power_probe:
         yield Requirement(POWER_PROBE_SINCE, "cluster.conf sets power_probe")
     if index_endpoints(config):
-        yield Requirement(5, "cluster.conf has an endpoint")
+        yield Requirement(ENDPOINTS_SINCE, "cluster.conf has an endpoint")
     if config.iscsi_imports:
         yield Requirement(STORAGE_SINCE, "cluster.conf imports iSCSI disks")
     if config.storage:

@@ -85,6 +85,7 @@ _SERVICE_RECORD: Mapping[str, Lifetime] = {
     "parked": STORED,
     "retry_at_ms": Stored(unit=Unit.CLUSTER_TIME),
     "restarts": STORED,
+    "endpoint_recoveries": STORED,
     "failures_ms": Stored(unit=Unit.CLUSTER_TIME),
     "evaluate": Stored(select=lasting.select_pending_failback),
     "home": STORED,
@@ -125,7 +126,7 @@ LIFETIMES: Mapping[str, Mapping[str, Lifetime]] = {
         "fail_counts": _DISPLAY,
     },
     "ServiceRecord": _SERVICE_RECORD,
-    "Intent": {**_declare(STORED, "goal target origin tried last_resort"), "request": _REQUEST},
+    "Intent": {**_declare(STORED, "goal target origin tried last_resort for_endpoint"), "request": _REQUEST},
     "AgentFailure": _declare(STORED, "text action resource_type resource result agent_message"),
     "FailedStop": _declare(STORED, "goal owner"),
     "Dependency": _declare(STORED, "service role is_local is_required is_hard stops_last"),
@@ -133,6 +134,7 @@ LIFETIMES: Mapping[str, Mapping[str, Lifetime]] = {
     "Member": {
         **_declare(_HELLO, "nodeid incarnation boot_id protocol"),
         **_declare(_LOG, "status away_until_ms joined_epoch store_index attribute_writes"),
+        "endpoints": _REPORT,
         "has_been_online": STORED,
         **_declare(_INVENTORY, "watchdog_ms offered_version manager_stopped awaits_readiness"),
         **_declare(_REPORT, "readiness"),
@@ -155,6 +157,8 @@ LIFETIMES: Mapping[str, Mapping[str, Lifetime]] = {
     "Survey": _declare(
         _REQUEST, "key running partial promoted scope tolerated failures agent_failures changes unanswered"
     ),
+    "EndpointResults": _declare(_REPORT, "generation definition by_name"),
+    "EndpointResult": _declare(_REPORT, "outcome text delay_ms is_lasting"),
     "PendingChange": _declare(_REQUEST, "service stops starts"),
     "Ballot": {**_declare(_CONFIG, "table present quorum"), **_declare(_VOTES, "expects leaving")},
     "VoteTable": {

@@ -10,6 +10,7 @@ from typing import Any
 from msgspec import ValidationError, convert, json
 from msgspec.structs import fields, replace
 
+from standfast.cluster.replication.releases import encode_for_protocol
 from standfast.cluster.state import ClusterState, digest_document
 from standfast.cluster.store.durable_store import (
     FIELDS,
@@ -31,8 +32,8 @@ from standfast.services.state import transitions
 from standfast.services.state.record import Goal, Intent, ServiceRecord, ServiceState
 from standfast.services.state.sorted_records import find_changed_records, upsert_record
 from standfast.wire.health import AgentFailure
-from standfast.wire.protocol_versions import UNPROVEN_SINCE
-from standfast.wire.reason_encoding import decode_reason_hook, encode_reason
+from standfast.wire.protocol_versions import STORED_RECORDS_SINCE, UNPROVEN_SINCE
+from standfast.wire.reason_encoding import decode_reason_hook
 from standfast.wire.reasons import ReasonCode
 
 _STORED = {name: one for name, one in LIFETIMES["ServiceRecord"].items() if isinstance(one, Stored)}
@@ -133,7 +134,8 @@ def _encode_values(state: ClusterState, service: ServiceRecord, values: dict[str
 
 
 def _encode_json(values: dict[str, Any]) -> str:
-    return json.encode(values, order="deterministic", enc_hook=encode_reason).decode() if values else ""
+    """Omit later fields that have their default, so that all releases store the same text."""
+    return encode_for_protocol(values, STORED_RECORDS_SINCE, lossless=True).decode() if values else ""
 
 
 def _decode_record(state: ClusterState, service: ServiceRecord, record: StoredRecord) -> ServiceRecord | None:

@@ -106,7 +106,7 @@ def get_problem_badge(problem: Problem) -> Badge:
 
 
 def get_service_badge(service: ServiceSummary | ServiceStatus) -> Badge:
-    """Return the badge of a service or an instance: its condition, followed by the marks "degraded" and "frozen"."""
+    """Return the badge of a service or an instance: its condition, followed by marks such as "degraded" and "frozen"."""
     condition = service.condition or ServiceCondition.UNKNOWN.value
     tone = _SERVICE_TONES.get(condition, "unknown")
     is_idle = isinstance(service, ServiceStatus) and service.idle
@@ -120,6 +120,9 @@ def get_service_badge(service: ServiceSummary | ServiceStatus) -> Badge:
     elif tone == "good" and (service.frozen or (is_degraded and not service.planned)):
         tone = "warn"
     marks = (mark for mark, is_set in (("degraded", is_degraded), ("frozen", service.frozen)) if is_set)
+    if outages := [one.is_outage for one in service.endpoints if one.has_problem]:
+        tone = "bad" if sum(outages) == len(service.endpoints) and not service.frozen else "warn"
+        condition += ", not answering" if any(outages) else ", unverified"
     return Badge(tone, ", ".join((condition, *marks)))
 
 

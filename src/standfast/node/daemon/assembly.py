@@ -42,6 +42,7 @@ from standfast.node.daemon.attribute_subsystem import AttributeSubsystem
 from standfast.node.daemon.config_subsystem import ConfigSubsystem
 from standfast.node.daemon.corosync_subsystem import CorosyncSubsystem, describe_unreachable_nodes
 from standfast.node.daemon.effect_executor import EffectExecutor
+from standfast.node.daemon.endpoint_subsystem import EndpointSubsystem
 from standfast.node.daemon.event_log_subsystem import EventLogSubsystem
 from standfast.node.daemon.exit_reason import (
     EngineLost,
@@ -252,6 +253,7 @@ class Daemon:
             self._config,
             self._services,
             self._iscsi,
+            EndpointSubsystem(runtime),
             self._locks,
             self._attributes,
             self._operators,

@@ -18,6 +18,7 @@ from standfast.cluster.participant_effects import (
     TakeInventory,
 )
 from standfast.cluster.participant_events import Event
+from standfast.cluster.services.endpoint_recovery import is_interrupted_by_endpoint
 from standfast.cluster.services.start_permission import may_start_resources
 from standfast.cluster.store.fencing_limit import find_caused_fencing
 from standfast.ids import ServiceName
@@ -178,13 +179,16 @@ class ServiceSubsystem(Subsystem):
             )
 
     def _may_self_fence(self, service: ServiceName) -> bool:
-        """Return False if the service has already reset a node. Without quorum, the others may take over at any time."""
+        """Return False if the service has already reset a node, or stops because of an endpoint.
+
+        Without quorum it may always, since the others may take over at any time.
+        """
         participant = self._get_participant()
         state = participant.session.state
         return (
             state is None
             or not compute_permission(participant).may_act
-            or not find_caused_fencing(state, service)
+            or not (find_caused_fencing(state, service) or is_interrupted_by_endpoint(state, service))
         )
 
     def _handle_unit_failure(self, unit: str) -> None:

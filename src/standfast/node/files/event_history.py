@@ -39,6 +39,7 @@ LEVELS = {
     "fence.victim": logging.WARNING,
     "fence.left-off": logging.WARNING,
     "service.recoverable": logging.WARNING,
+    "endpoint.failed": logging.WARNING,
     "check.failed": logging.WARNING,
     "part.failed": logging.WARNING,
     "start.warning": logging.WARNING,

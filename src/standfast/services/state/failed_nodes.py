@@ -20,7 +20,7 @@ from standfast.services.state.proposal import (
     Start,
     Stop,
 )
-from standfast.services.state.record import Goal, Intent, ServiceRecord, ServiceState
+from standfast.services.state.record import ENDPOINT_RECOVERIES_MAX, Goal, Intent, ServiceRecord, ServiceState
 
 NEW_FAULT_AFTER_MS = 3_600_000  # a failure after this long without one is unrelated to the earlier ones
 
@@ -48,7 +48,10 @@ def update_node_lists(
     """Return the record that a proposal has produced, with its failed, attempted and awaited nodes updated."""
     is_disabled = isinstance(proposal, FinishOperation) and after.state is ServiceState.DISABLED
     if is_disabled or isinstance(proposal, ResetFailures):
-        return clear_failures(after)
+        return replace(clear_failures(after), endpoint_recoveries=0)
+    if isinstance(proposal, Stop) and proposal.intent.for_endpoint:
+        count = 1 if proposal.intent.target is None else ENDPOINT_RECOVERIES_MAX
+        after = replace(after, endpoint_recoveries=count)
     if isinstance(proposal, Start | FinishOperation):
         failed = [nodeid for nodeid in _list_new_failures(before, proposal) if find_member(nodeid)]
         after = add_failures(after, failed, now_ms)

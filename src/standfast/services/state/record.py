@@ -11,6 +11,8 @@ from standfast.ids import InstanceKind, NodeId, ServiceName, get_instance_kind
 from standfast.wire.health import AgentFailure
 from standfast.wire.reasons import NO_REASON, Reason
 
+ENDPOINT_RECOVERIES_MAX = 2
+
 
 class ServiceState(StrEnum):
     """The states that clustat prints."""
@@ -64,6 +66,7 @@ class Intent(Struct, frozen=True, kw_only=True):
     tried: tuple[NodeId, ...] = ()  # nodes on which the start failed
     # Set for a fallback: a return to the origin, a restart after a failed migration, or a forced disable.
     last_resort: bool = False
+    for_endpoint: bool = False  # a recovery that an endpoint has caused; with a `target`, it is a move
 
 
 class Flag(IntFlag):
@@ -125,6 +128,7 @@ class ServiceRecord(Struct, frozen=True, kw_only=True):
     )
     awaited_nodes: tuple[NodeId, ...] = ()  # better nodes to which it fails back once they are eligible
     failures_ms: tuple[int, ...] = ()  # recent recoveries, for max_restarts
+    endpoint_recoveries: int = 0  # 1 after an endpoint has caused a restart; the maximum after a move
     definition: int = 0
     running_definition: int = 0
     start_ms: int = 0  # durations of the last start and stop; 0: not measured yet

@@ -71,7 +71,7 @@ def _apply_recovery_policy(
                 )
             ),
         )
-    if service.recovery is Recovery.RELOCATE:
+    if service.recovery is Recovery.RELOCATE or (intent.for_endpoint and intent.target is not None):
         return _relocate_after_failure(record, service, intent, context)
     recent = list_counted_restarts(record, service, context.now_ms)
     if service.max_restarts and len(recent) >= service.max_restarts:

@@ -31,6 +31,7 @@ from standfast.wire.control.replicas import ChangeReplica, ReplicaStatus
 from standfast.wire.control.rollout import RolloutCall, RolloutStatus
 from standfast.wire.control.support import ClusterSupportData, GatherSupport
 from standfast.wire.control.why_not_elsewhere import AlternativeNodes, GetAlternativeNodes
+from standfast.wire.endpoints import EndpointStatus
 from standfast.wire.health import Cause, FencingProgress, HealthWarning, Problem, WarningFields
 from standfast.wire.operations import Code, Operation
 from standfast.wire.storage import NodeStorage
@@ -316,6 +317,7 @@ class ServiceStatus(Struct, frozen=True, kw_only=True):
     planned: bool = False  # it is starting, stopping or stopped because an operator wants that
     cause: Cause | None = None
     preferred_node: str = ""  # the node that it prefers, if it runs on another
+    endpoints: tuple[EndpointStatus, ...] = ()  # while it is started
     has_blocker: bool = False  # `because` names what it waits for
     remark_fields: WarningFields | None = None  # of `remark`
     change_obstacle: str = (

@@ -1,0 +1,63 @@
+"""The problems of running services whose endpoints fail or cannot be checked.
+
+Pure.
+"""
+
+from collections.abc import Iterator
+from shlex import quote
+
+from msgspec.structs import replace
+
+from standfast.alerting.problem_builder import build_warning, shorten_service_name
+from standfast.wire.control.protocol import ServiceStatus, Status
+from standfast.wire.endpoints import EndpointCondition, EndpointStatus
+from standfast.wire.health import Problem, ProblemKind, Severity, WarningFields
+
+
+def find_endpoint_problems(status: Status) -> Iterator[Problem]:
+    """Yield a problem for each endpoint that fails, and a notice for each that only some nodes cannot reach."""
+    found = [(row, one) for row in status.services or () for one in row.endpoints]
+    served = {(row.service, one.name) for row, one in found if row.service and not one.is_outage}
+    for row, endpoint in found:
+        if endpoint.condition == EndpointCondition.CHECKING or not endpoint.cause:
+            continue
+        is_planned = row.frozen or status.maintenance is not None
+        is_covered = row.role != "primary" and (row.service, endpoint.name) in served
+        severity = Severity.DANGER if endpoint.has_problem else Severity.HINT
+        if endpoint.is_outage and not is_planned and not is_covered:
+            severity = Severity.DOWN
+        yield replace(_build_problem(row, endpoint), severity=severity, planned=is_planned)
+
+
+def _build_problem(row: ServiceStatus, endpoint: EndpointStatus) -> Problem:
+    service, topic = row.service or row.name, f"endpoint {endpoint.name}"
+    state, cause = endpoint.headline, ": ".join(filter(None, (endpoint.target, endpoint.cause)))
+    if not endpoint.has_problem:  # worded alike for all services, so that one node's fault is one notice
+        state, cause = "an endpoint answers, but not to every node", endpoint.cause
+    elif row.is_copy:
+        state, topic = f"{state} on {row.owner}", f"{topic} on {row.owner}"
+    advice = _choose_advice(row, endpoint)
+    kind = ProblemKind.ENDPOINT_FAILED if endpoint.is_outage else ProblemKind.ENDPOINT_UNCERTAIN
+    return replace(
+        build_warning(service, WarningFields(state, advice), topic=topic, page="services", kind=kind),
+        text=f"{service}: {state}: {cause}; {advice}",
+        about=topic,
+        cause=cause,
+        node=row.owner or "",
+    )
+
+
+def _choose_advice(row: ServiceStatus, endpoint: EndpointStatus) -> str:
+    name = quote(shorten_service_name(row.service or row.name))
+    failing = ", ".join(check.node for check in endpoint.checks if check.text)
+    if endpoint.condition == EndpointCondition.ANSWERS:
+        return f"check the network and the client programs of {failing}"
+    if endpoint.condition == EndpointCondition.UNKNOWN:
+        return f"fix the cause, or change the check with: standfast resource set {name} {quote(endpoint.name)} ..."
+    if endpoint.condition == EndpointCondition.DOWN:
+        advice, operation = f"check the server on {row.owner} and what it depends on", "restart"
+    else:
+        advice, operation = f"check the firewall of {row.owner} and the route from {failing}", "move"
+    if endpoint.recoveries:
+        return f"a recovery has not helped: {advice}, then run: standfast service cleanup {name}"
+    return advice if row.is_copy or row.frozen else f"{advice}, or run: standfast service {operation} {name}"

@@ -1,0 +1,149 @@
+"""Recovers a service whose endpoint with `recover` keeps failing: at most one restart and one move, and no fencing.
+
+Source: docs/dev/decisions/endpoints.md.
+"""
+
+from msgspec.structs import replace
+
+from standfast.cluster.services.endpoints import (
+    EndpointVerdict,
+    build_endpoint_status,
+    judge_endpoints,
+    list_endpoint_statuses,
+)
+from standfast.cluster.state import ClusterState, MemberStatus
+from standfast.conf.instances import get_configured_name, is_copy, make_copy_prefix
+from standfast.conf.model import Cluster, Recovery
+from standfast.conf.policy_model import OnFail
+from standfast.ids import ServiceName
+from standfast.services.dependencies import build_dependency_graph, is_available, iter_dependencies
+from standfast.services.identity_cache import cache_by_identity
+from standfast.services.instance_index import index_endpoints, index_instances
+from standfast.services.scheduler.placement import rank_candidate_nodes
+from standfast.services.scheduler.scheduler_context import SchedulerContext
+from standfast.services.state.proposal import Stop
+from standfast.services.state.record import ENDPOINT_RECOVERIES_MAX, Goal, Intent, ServiceRecord, ServiceState
+from standfast.services.state.sorted_records import select_by_prefix
+from standfast.wire.endpoints import CheckOutcome, EndpointCondition
+from standfast.wire.reasons import ReasonCode
+
+
+def propose_endpoint_recovery(state: ClusterState, context: SchedulerContext) -> tuple[Stop, ...]:
+    """Return the decision to recover one instance, or nothing. It waits while the membership is unsettled."""
+    names = _list_recoverable_instances(state.config)
+    if not names or state.locked or state.halt is not None or state.fence.victims:
+        return ()
+    if any(member.status is not MemberStatus.ONLINE for member in state.members):
+        return ()
+    lasting = {
+        name
+        for member in state.members
+        for name, results in member.endpoints.items()
+        for result in results.by_name.values()
+        if result.is_lasting
+    }
+    for record in map(state.service, sorted(names & lasting)):
+        if record is not None and _is_recoverable_now(state, record):
+            for verdict in judge_endpoints(state, record):
+                if _has_lasting_outage(record, verdict) and (
+                    stop := _choose_recovery(state, record, verdict, context)
+                ):
+                    return (stop,)
+    return ()
+
+
+def is_interrupted_by_endpoint(state: ClusterState, name: ServiceName) -> bool:
+    """Return True while an endpoint's recovery is in progress for the instance, or for one that it stops with."""
+    records = map(state.service, _list_recoverable_instances(state.config))
+    pending = [one.name for one in records if one and one.intent and one.intent.for_endpoint]
+    seen = set(pending)
+    while pending:
+        graph, current = build_dependency_graph(state.config, state.removed_edges), pending.pop()
+        found = {
+            other for edges in (graph.dependents, graph.followers) for other, _ in edges.get(current, ())
+        }
+        pending += found - seen
+        seen |= found
+    return name in seen
+
+
+def withhold_fencing(state: ClusterState, record: ServiceRecord) -> ServiceRecord:
+    """Return a record after a stop. If an endpoint caused that stop and it failed, the record names no node to fence."""
+    if record.failed_stop is None or not is_interrupted_by_endpoint(state, record.name):
+        return record
+    return replace(record, failed_stop=replace(record.failed_stop, owner=None))
+
+
+@cache_by_identity
+def _list_recoverable_instances(config: Cluster) -> frozenset[ServiceName]:
+    return frozenset(
+        name
+        for name, endpoints in index_endpoints(config).items()
+        if any(one.recover for one in endpoints) and index_instances(config)[name].on_fail is not OnFail.BLOCK
+    )
+
+
+def _is_recoverable_now(state: ClusterState, record: ServiceRecord) -> bool:
+    """Return False if the instance is busy, frozen or at its limit, or if the fault may lie with another one."""
+    if record.endpoint_recoveries >= ENDPOINT_RECOVERIES_MAX or record.frozen or record.intent is not None:
+        return False
+    if record.running_definition != record.definition:
+        return False
+    if is_copy(record.name):
+        # If the restart of one copy has not helped, the cause is probably shared.
+        copies = select_by_prefix(state.services, make_copy_prefix(get_configured_name(record.name)))
+        started = (one for one in copies if one.state is ServiceState.STARTED)
+        if any(one.intent for one in copies) or any(
+            one.endpoint_recoveries and not _is_serving(state, one) for one in started
+        ):
+            return False
+    targets = build_dependency_graph(state.config, state.removed_edges).targets
+    return all(
+        any(_is_serving(state, state.service(name)) for name in targets.list_instances(one.service, one.role))
+        for one in iter_dependencies(index_instances(state.config)[record.name])
+    )
+
+
+def _is_serving(state: ClusterState, record: ServiceRecord | None) -> bool:
+    if record is None or not is_available(record):
+        return False
+    return not any(
+        one.is_outage or one.condition == EndpointCondition.CHECKING
+        for one in list_endpoint_statuses(state, record)
+    )
+
+
+def _has_lasting_outage(record: ServiceRecord, verdict: EndpointVerdict) -> bool:
+    return (
+        verdict.endpoint.recover
+        and (verdict.endpoint.is_node_specific or not is_copy(record.name))
+        and verdict.condition in (EndpointCondition.DOWN, EndpointCondition.LOCAL_ONLY)
+        and None not in verdict.results.values()
+        and all(one.is_lasting for one in verdict.failures)
+    )
+
+
+def _choose_recovery(
+    state: ClusterState, record: ServiceRecord, verdict: EndpointVerdict, context: SchedulerContext
+) -> Stop | None:
+    """Apply the recovery policy once. Beyond that, move only for a fault that can lie with the node."""
+    assert record.owner is not None
+    service, target = context.placement.services[record.name], None
+    is_local_only = verdict.condition is EndpointCondition.LOCAL_ONLY
+    is_unreachable = all(one.outcome is CheckOutcome.UNREACHABLE for one in verdict.failures)
+    if record.endpoint_recoveries and not (is_local_only or is_unreachable):
+        return None
+    needs_move = is_local_only or record.endpoint_recoveries > 0
+    if needs_move or service.recovery is Recovery.RELOCATE:
+        nodes = rank_candidate_nodes(
+            service, record, context.placement, excluding=(record.owner, *context.leaving)
+        )
+        target = nodes[0] if nodes and service.recovery is not Recovery.RESTART_DISABLE else None
+    if needs_move and target is None:
+        return None
+    return Stop(
+        service=record.name,
+        generation=record.generation,
+        intent=Intent(goal=Goal.RECOVER, origin=record.owner, target=target, for_endpoint=True),
+        because=ReasonCode.CHECK_FAILED(text=build_endpoint_status(state, record, verdict).description),
+    )

@@ -1,0 +1,148 @@
+"""Endpoint checks in the replicated state: which nodes check an instance, and what their results mean together.
+
+Source: docs/dev/decisions/endpoints.md.
+"""
+
+from collections.abc import Mapping, Sequence
+from itertools import islice
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from standfast.cluster.health_entries import EndpointsReported
+from standfast.cluster.state import ClusterState, Member, MemberStatus
+from standfast.ids import NodeId, ServiceName
+from standfast.resources.endpoint import Endpoint
+from standfast.services.instance_index import index_endpoints
+from standfast.services.state.record import ServiceRecord, ServiceState
+from standfast.services.state.sorted_records import upsert_record
+from standfast.wire.endpoints import (
+    FAILURES,
+    CheckOutcome,
+    EndpointCheck,
+    EndpointCondition,
+    EndpointResult,
+    EndpointResults,
+    EndpointStatus,
+)
+from standfast.wire.protocol_versions import ENDPOINTS_SINCE
+
+REPORTED_INSTANCES_MAX = 200  # per log entry
+
+
+class EndpointVerdict(Struct, frozen=True):
+    """The condition of an endpoint, and the result of each checking node, the owner first; None if it has none yet."""
+
+    endpoint: Endpoint
+    condition: EndpointCondition
+    results: dict[NodeId, EndpointResult | None]
+
+    @property
+    def failures(self) -> list[EndpointResult]:
+        """The results that show a failure."""
+        return [one for one in self.results.values() if one and one.outcome in FAILURES]
+
+
+def list_checking_members(state: ClusterState, record: ServiceRecord) -> list[Member]:
+    """Return the owner of a started instance, then the possible observers in order; nothing for any other instance."""
+    owner = None if record.owner is None else state.member(record.owner)
+    if owner is None or record.state is not ServiceState.STARTED or state.fence.victim(owner.nodeid):
+        return []
+    drained = {one.nodeid for one in state.drained}
+    others = (one for one in state.members if one is not owner and one.status is MemberStatus.ONLINE)
+    return [owner, *sorted(others, key=lambda one: (one.nodeid in drained, one.nodeid < owner.nodeid))]
+
+
+def judge_outcomes(own: CheckOutcome | None, observed: Sequence[CheckOutcome | None]) -> EndpointCondition:
+    """Return the condition for the outcomes of the owner and of the observers. None is an outstanding result.
+
+    One observer that is served proves that the service works. One that is not served proves nothing by itself.
+    """
+    failures = sum(one in FAILURES for one in observed)
+    if CheckOutcome.PASSED in observed:
+        return EndpointCondition.ANSWERS
+    if own is CheckOutcome.PASSED and failures:
+        return EndpointCondition.LOCAL_ONLY if failures > 1 else EndpointCondition.UNCONFIRMED
+    if own in FAILURES or failures > 1:
+        return EndpointCondition.DOWN
+    if own is None or None in observed:
+        return EndpointCondition.CHECKING
+    return EndpointCondition.ANSWERS if own is CheckOutcome.PASSED else EndpointCondition.UNKNOWN
+
+
+def judge_endpoints(state: ClusterState, record: ServiceRecord) -> list[EndpointVerdict]:
+    """Return the verdict on each endpoint of an instance; nothing unless it is started."""
+    endpoints = index_endpoints(state.config).get(record.name, ())
+    members = list_checking_members(state, record) if endpoints else []
+    verdicts = []
+    for endpoint in endpoints if members else ():
+        results = {m.nodeid: _get_result(m, record, endpoint) for m in members[: 1 + endpoint.observers]}
+        own, *observed = (one.outcome if one else None for one in results.values())
+        verdicts.append(EndpointVerdict(endpoint, judge_outcomes(own, observed), results))
+    return verdicts
+
+
+def build_endpoint_status(
+    state: ClusterState, record: ServiceRecord, verdict: EndpointVerdict
+) -> EndpointStatus:
+    """Return a verdict as the status shows it."""
+    checks = tuple(
+        EndpointCheck(state.name_of(nodeid), one.outcome.value if one else "", one.text if one else "")
+        for nodeid, one in verdict.results.items()
+    )
+    return EndpointStatus(
+        name=verdict.endpoint.name,
+        target=verdict.endpoint.bind_to_node(checks[0].node).target,
+        condition=verdict.condition.value,
+        checks=checks,
+        recoveries=record.endpoint_recoveries if verdict.endpoint.recover else 0,
+    )
+
+
+def list_endpoint_statuses(state: ClusterState, record: ServiceRecord) -> tuple[EndpointStatus, ...]:
+    """Return the status of each endpoint of an instance; nothing unless it is started."""
+    return tuple(build_endpoint_status(state, record, one) for one in judge_endpoints(state, record))
+
+
+def build_endpoint_report(
+    reported: Mapping[ServiceName, EndpointResults], current: Mapping[ServiceName, EndpointResults]
+) -> EndpointsReported:
+    """Return the next report that brings a member's record closer to the node's current results."""
+    names = (name for name in sorted({*reported, *current}) if reported.get(name) != current.get(name))
+    return EndpointsReported(
+        changes={name: current.get(name) for name in islice(names, REPORTED_INSTANCES_MAX)}
+    )
+
+
+def apply_endpoint_report(state: ClusterState, fact: EndpointsReported, member: Member) -> ClusterState:
+    """Update a member's results, and allow further recoveries of the instances that have answered for long enough."""
+    if state.protocol < ENDPOINTS_SINCE:
+        return state
+    results = {name: one for name, one in {**member.endpoints, **fact.changes}.items() if one is not None}
+    members = tuple(replace(one, endpoints=results) if one is member else one for one in state.members)
+    state = replace(state, members=members)
+    for record in map(state.service, sorted(fact.changes)):
+        if record is not None and record.endpoint_recoveries and _is_stable(state, record):
+            state = replace(
+                state, services=upsert_record(state.services, replace(record, endpoint_recoveries=0))
+            )
+    return state
+
+
+def _get_result(member: Member, record: ServiceRecord, endpoint: Endpoint) -> EndpointResult | None:
+    found = member.endpoints.get(record.name) if member.status is MemberStatus.ONLINE else None
+    if found is None or (found.generation, found.definition) != (record.generation, record.definition):
+        return None
+    return found.by_name.get(endpoint.name)
+
+
+def _is_stable(state: ClusterState, record: ServiceRecord) -> bool:
+    verdicts = judge_endpoints(state, record)
+    return bool(verdicts) and all(
+        verdict.condition is EndpointCondition.ANSWERS
+        and all(
+            one.is_lasting for one in verdict.results.values() if one and one.outcome is CheckOutcome.PASSED
+        )
+        for verdict in verdicts
+        if verdict.endpoint.recover
+    )

@@ -1,0 +1,53 @@
+"""Adds the periods in which a service ran, but an endpoint showed that its clients were not served."""
+
+from collections.abc import Iterator, Sequence
+from operator import attrgetter
+
+from msgspec.structs import replace
+
+from standfast.ledger.service_state import DOWN, Interruption, begin_interruption
+from standfast.wire.ledger import ENDPOINT_CHECKED, ENDPOINT_FAILED, LedgerLine
+
+FIRST_CHECK_MS = 1000  # an endpoint that fails this soon after a start has not answered in between
+
+_ENDS = DOWN | {ENDPOINT_CHECKED, "service.starting", "service.forgotten"}
+
+
+def add_endpoint_outages(
+    outages: tuple[Interruption, ...], lines: Sequence[LedgerLine]
+) -> tuple[Interruption, ...]:
+    """Return the outages with those of endpoints, ordered by start time. Adjoining ones become one."""
+    if not (added := list(_iter_endpoint_outages(lines))):
+        return outages
+    merged: list[Interruption] = []
+    for outage in sorted((*outages, *added), key=attrgetter("service", "from_ms")):
+        if merged and _continues(merged[-1], outage):
+            merged[-1] = _join_outages(merged[-1], outage)
+        else:
+            merged.append(outage)
+    return tuple(sorted(merged, key=attrgetter("from_ms", "service")))
+
+
+def _iter_endpoint_outages(lines: Sequence[LedgerLine]) -> Iterator[Interruption]:
+    ongoing: dict[str, Interruption] = {}
+    for line in lines:
+        if line.event == ENDPOINT_FAILED:
+            ongoing.setdefault(line.subject, begin_interruption(line.subject, line, line.node))
+        elif ongoing and line.event in _ENDS and (begun := ongoing.pop(line.subject, None)):
+            yield replace(begun, until_ms=line.at_ms, target=line.node, lines=(begun.first, line))
+    yield from ongoing.values()
+
+
+def _continues(earlier: Interruption, later: Interruption) -> bool:
+    if earlier.service != later.service:
+        return False
+    if later.first.event == ENDPOINT_FAILED:
+        return earlier.until_ms is None or later.from_ms <= earlier.until_ms + FIRST_CHECK_MS
+    overlaps = earlier.until_ms is None or later.from_ms <= earlier.until_ms
+    return overlaps and any(line.event == ENDPOINT_FAILED for line in earlier.lines)
+
+
+def _join_outages(earlier: Interruption, later: Interruption) -> Interruption:
+    last = max(later, earlier, key=lambda one: (one.until_ms is None, one.until_ms or 0))
+    lines = sorted({id(one): one for one in (*earlier.lines, *later.lines)}.values(), key=attrgetter("at_ms"))
+    return replace(earlier, until_ms=last.until_ms, target=last.target, lines=tuple(lines))

@@ -1,0 +1,28 @@
+"""Downtime that only an endpoint shows."""
+
+from standfast.ledger.report import build_report
+from standfast.ledger.tests.small_ledgers import START_MS, started, told
+
+WEB = "service:web"
+FAILED = {"node": "vapp1", "silent_ms": 4000, "text": "endpoint front does not answer"}
+
+
+def list_outages(*events):
+    report = build_report(told(started(0, WEB, "vapp1"), *events), START_MS, START_MS + 100_000)
+    return [(one.ms, one.is_planned, one.why) for one in report.outages]
+
+
+def test_restart_that_does_not_help_is_part_of_one_outage():
+    assert list_outages(
+        (14, "endpoint.failed", WEB, FAILED),
+        (30, "service.recoverable", WEB, {"node": "vapp1"}),
+        started(31, WEB, "vapp1"),
+        (35.2, "endpoint.failed", WEB, FAILED),
+        (60, "endpoint.checked", WEB, {"node": "vapp1"}),
+    ) == [(50_000, False, FAILED["text"])]
+
+
+def test_outage_of_a_frozen_service_is_planned():
+    assert list_outages((14, "endpoint.failed", WEB, FAILED | {"outcome": "planned"})) == [
+        (90_000, True, FAILED["text"])
+    ]

@@ -1,0 +1,102 @@
+"""Checks the endpoints that the cluster state assigns to this node, and reports the results when they change."""
+
+import asyncio
+import time
+from collections.abc import Iterator
+from contextlib import suppress
+
+from standfast.cluster.participant_events import EndpointsChecked
+from standfast.cluster.services.endpoints import list_checking_members
+from standfast.cluster.state import ClusterState
+from standfast.engine.corosync.blocking import call_in_background
+from standfast.ids import ServiceName
+from standfast.node.daemon.runtime import DaemonRuntime
+from standfast.node.daemon.subsystem import Subsystem
+from standfast.node.services.endpoint_monitor import EndpointMonitor, MonitoredEndpoint
+from standfast.resources.endpoint import ENDPOINT, Endpoint
+from standfast.services.instance_index import index_endpoints
+from standfast.services.state.record import ServiceRecord
+from standfast.wire.endpoints import EndpointResults
+
+PAUSE_S = 0.1  # between two updates, so that many changes share a log entry
+PAUSE_PER_CHECK_S = 0.0003  # an update takes longer with more checks
+
+
+class EndpointSubsystem(Subsystem):
+    """Connects the endpoint monitor to the state machine."""
+
+    def __init__(self, runtime: DaemonRuntime) -> None:
+        self._runtime = runtime
+        self._loop = asyncio.get_running_loop()
+        self._changed = asyncio.Event()
+        self._monitor = EndpointMonitor(self._wake_from_thread)
+        self._state: ClusterState | None = None
+        self._checks: dict[
+            tuple[ServiceName, int, Endpoint], MonitoredEndpoint
+        ] = {}  # the number is the generation
+        self._reported: dict[ServiceName, EndpointResults] = {}
+
+    def handle_state_change(self) -> None:
+        """Schedule an update if the state has changed and has, or had, endpoints."""
+        state = self._runtime.get_participant().session.state
+        if state is not self._state:
+            self._state = state
+            if self._checks or (state is not None and index_endpoints(state.config)):
+                self._changed.set()
+
+    async def run(self) -> None:
+        """Follow the state and the results until cancelled. The thread starts with the first endpoint."""
+        await self._changed.wait()
+        call_in_background(self._monitor.run_forever)
+        try:
+            while await self._changed.wait():
+                self._changed.clear()
+                self._update_checks()
+                await asyncio.sleep(PAUSE_S + PAUSE_PER_CHECK_S * len(self._checks))
+        finally:
+            self._monitor.assign(())
+
+    def _wake_from_thread(self) -> None:
+        with suppress(RuntimeError):  # the daemon has ended
+            self._loop.call_soon_threadsafe(self._changed.set)
+
+    def _update_checks(self) -> None:
+        """Begin and end checks as the state requires, and pass changed results to the state machine."""
+        earlier, self._checks = self._checks, {}
+        results: dict[ServiceName, EndpointResults] = {}
+        if (state := self._state) is not None:
+            for record, endpoint in self._iter_assignments(state):
+                key = record.name, record.generation, endpoint
+                check = self._checks[key] = earlier.get(key) or self._create_check(state, record, endpoint)
+                check.is_managed = not record.frozen and state.maintenance is None
+                check.was_recovered = record.endpoint_recoveries > 0
+                if (result := check.result) is not None:
+                    empty = EndpointResults(record.generation, record.definition, {})
+                    results.setdefault(record.name, empty).by_name[endpoint.name] = result
+        if self._checks.keys() != earlier.keys():
+            self._monitor.assign(tuple(self._checks.values()))
+        if results != self._reported:
+            self._reported = results
+            self._runtime.dispatcher.dispatch(EndpointsChecked(results=results))
+
+    def _iter_assignments(self, state: ClusterState) -> Iterator[tuple[ServiceRecord, Endpoint]]:
+        me = self._runtime.setup.me.nodeid
+        for name, endpoints in index_endpoints(state.config).items():
+            if (record := state.service(name)) is not None:
+                nodes = [member.nodeid for member in list_checking_members(state, record)]
+                yield from ((record, one) for one in endpoints if me in nodes[: 1 + one.observers])
+
+    def _create_check(
+        self, state: ClusterState, record: ServiceRecord, endpoint: Endpoint
+    ) -> MonitoredEndpoint:
+        assert record.owner is not None
+        setup, node = self._runtime.setup, state.node(record.owner)
+        if (path := setup.agents.programs[ENDPOINT.type].path) != ENDPOINT.type:
+            endpoint = Endpoint(name=endpoint.name, error=f"{path} replaces the built-in endpoint agent")
+        # A new daemon or observer must not grant the startup_wait of a service that has run for long.
+        running_s = max(0, state.wall_s - record.transition_s - record.start_ms // 1000 - 1)
+        return MonitoredEndpoint(
+            endpoint.bind_to_node((node and node.address) or state.name_of(record.owner)),
+            is_owner=record.owner == setup.me.nodeid,
+            startup_until_s=time.monotonic() + endpoint.startup_wait_s - (0 if record.intent else running_s),
+        )

@@ -1,0 +1,130 @@
+"""Repeats this node's endpoint checks in one background thread, and confirms their results."""
+
+import logging
+import resource
+import threading
+import time
+from collections.abc import Callable, Sequence
+from math import inf
+from zlib import crc32
+
+from msgspec.structs import replace
+
+from standfast.resources.endpoint import Endpoint
+from standfast.this_machine.endpoint_probe import EndpointProber, ProbeResult
+from standfast.wire.endpoints import FAILURES, CheckOutcome, EndpointResult
+
+RETRY_S = 1.0  # from the beginning of a failed check to the one that confirms it
+OBSERVER_LAG_S = 0.3  # so that a dead server does not at first seem to answer locally
+STABLE_AFTER_S = 3600  # an endpoint that has answered for this long may cause a recovery again
+SLOT_S = 0.5  # checks begin in batches, which saves wakeups
+PROBES_MAX = 1024  # at a time
+
+logger = logging.getLogger(__name__)
+
+
+class MonitoredEndpoint:
+    """One endpoint during one run of its service. Times are monotonic seconds.
+
+    The monitor's thread writes `result` and `due_s`; the event loop writes `is_managed` and `was_recovered`.
+    """
+
+    def __init__(self, endpoint: Endpoint, *, is_owner: bool, startup_until_s: float) -> None:
+        self.endpoint = endpoint
+        self.result: EndpointResult | None = None
+        self.due_s = 0.0
+        self.is_managed = True  # its service is neither frozen nor in maintenance
+        self.was_recovered = False
+        self._lag_s = 0.0 if is_owner else OBSERVER_LAG_S
+        self._startup_until_s = startup_until_s
+        self._phase_s = crc32(endpoint.name.encode()) * SLOT_S % endpoint.interval_s
+        self._last: ProbeResult | None = None
+        self._streak_began_s = 0.0  # of the checks that all passed, or all did not
+        self._result_since_s = 0.0
+
+    def record_probe(self, probe: ProbeResult, began_s: float, now_s: float, wall_s: float) -> bool:
+        """Schedule the next check, and return True if `result` has changed. A failure counts when it repeats.
+
+        Checks are aligned to the Unix time `wall_s`, so that all nodes see a change at about the same moment.
+        """
+        before, last, self._last = self.result, self._last, probe
+        is_first = last is None or last.has_passed != probe.has_passed
+        if is_first:
+            self._streak_began_s = began_s
+        if not probe.has_passed and (is_first or (before is None and now_s < self._startup_until_s)):
+            self.due_s = max(now_s, began_s + RETRY_S) + (self._lag_s if is_first else 0)
+            return False
+        self.due_s = now_s + (self._phase_s - wall_s) % self.endpoint.interval_s
+        has_failed = probe.outcome in FAILURES
+        if before is None or (
+            before.outcome is not probe.outcome and not (has_failed and before.outcome in FAILURES)
+        ):
+            delay_ms = int((now_s - self._streak_began_s) * 1000) if has_failed else 0
+            result, self._result_since_s = EndpointResult(probe.outcome, probe.text, delay_ms), now_s
+        elif (
+            probe.text != before.text and probe == last and not self.endpoint.command
+        ):  # whose output may vary
+            result = replace(before, outcome=probe.outcome, text=probe.text)
+        else:
+            result = before
+        if not self.is_managed:
+            self._result_since_s = now_s
+        needed_s = (
+            self.endpoint.recover_after_s if has_failed else STABLE_AFTER_S if self.was_recovered else inf
+        )
+        self.result = replace(
+            result, is_lasting=self.endpoint.recover and now_s - self._result_since_s >= needed_s
+        )
+        return self.result != before
+
+
+class EndpointMonitor:
+    """Checks the endpoints that it is given. `on_change` is called in its thread when a result has changed."""
+
+    def __init__(self, on_change: Callable[[], None]) -> None:
+        self._on_change = on_change
+        self._endpoints: Sequence[MonitoredEndpoint] = ()
+        self._assigned = threading.Event()
+
+    def assign(self, endpoints: Sequence[MonitoredEndpoint]) -> None:
+        """Replace the endpoints to check. Any thread may call this."""
+        self._endpoints = endpoints
+        self._assigned.set()
+
+    def run_forever(self) -> None:
+        """Run the checks. A defect makes all results unknown, and stops neither the checks nor the daemon."""
+        while True:
+            try:
+                self._run_checks()
+            except Exception:
+                logger.exception("endpoint.defect")
+                for one in self._endpoints:
+                    one.result = EndpointResult(CheckOutcome.UNKNOWN, "internal error, see the daemon's log")
+                    one.due_s = time.monotonic() + 60
+                self._on_change()
+
+    def _run_checks(self) -> None:
+        prober: EndpointProber[tuple[MonitoredEndpoint, float]] = EndpointProber()
+        probes_max = min(PROBES_MAX, resource.getrlimit(resource.RLIMIT_NOFILE)[0] // 16)
+        queue: list[MonitoredEndpoint] = []  # the most overdue last
+        next_s = 0.0
+        while True:
+            now_s = time.monotonic()
+            if self._assigned.is_set() or now_s >= next_s:
+                self._assigned.clear()
+                endpoints = self._endpoints
+                queue = sorted((one for one in endpoints if one.due_s <= now_s), key=lambda one: -one.due_s)
+                next_s = min((one.due_s for one in endpoints if one.due_s > now_s), default=inf)
+            while queue and prober.running < probes_max:
+                due = queue.pop()
+                due.due_s = inf
+                prober.start((due, now_s), due.endpoint)
+            finished = prober.collect(min(SLOT_S, next_s - now_s) if prober.running else 0)
+            now_s, wall_s, has_changed = time.monotonic(), time.time(), False
+            for (one, began_s), probe in finished:
+                has_changed |= one.record_probe(probe, began_s, now_s, wall_s)
+                next_s = min(next_s, one.due_s)
+            if has_changed:
+                self._on_change()
+            if not prober.running and not queue:
+                self._assigned.wait(None if next_s == inf else next_s - now_s)
