@@ -126,6 +126,22 @@ groups:
           summary: "No standby could replace the primary of {{ $labels.service }} in cluster {{ $labels.cluster }}"
           description: "Writes are stored on too few nodes, or are blocked. For the cause, run: standfast replica status."
 
+      - alert: StandfastEndpointDown
+        expr: max by (cluster, problem) (standfast_problem{kind="endpoint-failed", severity="down"})
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "A running service of cluster {{ $labels.cluster }} does not serve its clients ({{ $labels.problem }})"
+          description: "Check the server, its back ends and the firewall. For the error that each node gets, run: standfast status."
+
+      - alert: StandfastEndpointAtRisk
+        expr: max by (cluster, problem) (standfast_problem{kind=~"endpoint-.*", severity="danger", planned="false"})
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "An endpoint of cluster {{ $labels.cluster }} fails in part or cannot be checked ({{ $labels.problem }})"
+          description: "Clients may not be served. For the error that each node gets, run: standfast status."
+
       - alert: StandfastServicePartial
         expr: max by (cluster, service) (standfast_service_partial) == 1
         for: 5m

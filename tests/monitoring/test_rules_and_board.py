@@ -92,6 +92,10 @@ FAULTS = {
         {f'standfast_replica_failover{{{WEB},risk="unavailable"}}': "1",
          f'standfast_replica_state{{{WEB},{NODE},state="primary"}}': "1"}, 2, 2, ["ReplicaCannotFailOver"],
     ),
+    "an endpoint is down": ({'standfast_problem{kind="endpoint-failed",severity="down"}': "1"}, 2, 1, ["EndpointDown"]),
+    "an endpoint cannot be checked": (
+        {'standfast_problem{kind="endpoint-uncertain",severity="danger",planned="false"}': "1"}, 2, 2, ["EndpointAtRisk"],
+    ),
     "a guest migrates": (state("migrating"), 2, 9, []),
     "a part has failed": ({f"standfast_service_partial{{{WEB}}}": "1"}, 2, 5, ["ServicePartial"]),
     "a service flaps": ({f'standfast_service_interruptions{{{WEB},window="1h"}}': "3"}, 2, 0, ["ServiceFlaps"]),
