@@ -31,7 +31,9 @@ def find_endpoint_problems(status: Status) -> Iterator[Problem]:
 
 def _build_problem(row: ServiceStatus, endpoint: EndpointStatus) -> Problem:
     service, topic = row.service or row.name, f"endpoint {endpoint.name}"
-    state, cause = endpoint.headline, ": ".join(filter(None, (endpoint.target, endpoint.cause)))
+    state, cause = endpoint.headline, endpoint.cause
+    if endpoint.target not in cause:
+        cause = f"{endpoint.target}: {cause}"
     if not endpoint.has_problem:  # worded alike for all services, so that one node's fault is one notice
         state, cause = "an endpoint answers, but not to every node", endpoint.cause
     elif row.is_copy:
@@ -59,5 +61,5 @@ def _choose_advice(row: ServiceStatus, endpoint: EndpointStatus) -> str:
     else:
         advice, operation = f"check the firewall of {row.owner} and the route from {failing}", "move"
     if endpoint.recoveries:
-        return f"a recovery has not helped: {advice}, then run: standfast service cleanup {name}"
+        return f"it has already been recovered, so {advice}, then run: standfast service cleanup {name}"
     return advice if row.is_copy or row.frozen else f"{advice}, or run: standfast service {operation} {name}"

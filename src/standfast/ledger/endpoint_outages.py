@@ -8,8 +8,6 @@ from msgspec.structs import replace
 from standfast.ledger.service_state import DOWN, Interruption, begin_interruption
 from standfast.wire.ledger import ENDPOINT_CHECKED, ENDPOINT_FAILED, LedgerLine
 
-FIRST_CHECK_MS = 1000  # an endpoint that fails this soon after a start has not answered in between
-
 _ENDS = DOWN | {ENDPOINT_CHECKED, "service.starting", "service.forgotten"}
 
 
@@ -30,21 +28,30 @@ def add_endpoint_outages(
 
 def _iter_endpoint_outages(lines: Sequence[LedgerLine]) -> Iterator[Interruption]:
     ongoing: dict[str, Interruption] = {}
+    started_ms: dict[str, int] = {}  # of the services that have not answered since
     for line in lines:
         if line.event == ENDPOINT_FAILED:
-            ongoing.setdefault(line.subject, begin_interruption(line.subject, line, line.node))
-        elif ongoing and line.event in _ENDS and (begun := ongoing.pop(line.subject, None)):
-            yield replace(begun, until_ms=line.at_ms, target=line.node, lines=(begun.first, line))
+            outage = begin_interruption(line.subject, line, line.node)
+            ongoing.setdefault(
+                line.subject, replace(outage, from_ms=started_ms.get(line.subject, outage.from_ms))
+            )
+        elif line.event == "service.started":
+            started_ms[line.subject] = line.at_ms
+        elif line.event == "config.activated":  # it may add an endpoint to a service that has run for long
+            started_ms.clear()
+        elif line.event in _ENDS:
+            started_ms.pop(line.subject, None)
+            if begun := ongoing.pop(line.subject, None):
+                yield replace(begun, until_ms=line.at_ms, target=line.node, lines=(begun.first, line))
     yield from ongoing.values()
 
 
 def _continues(earlier: Interruption, later: Interruption) -> bool:
-    if earlier.service != later.service:
-        return False
-    if later.first.event == ENDPOINT_FAILED:
-        return earlier.until_ms is None or later.from_ms <= earlier.until_ms + FIRST_CHECK_MS
-    overlaps = earlier.until_ms is None or later.from_ms <= earlier.until_ms
-    return overlaps and any(line.event == ENDPOINT_FAILED for line in earlier.lines)
+    return (
+        earlier.service == later.service
+        and (earlier.until_ms is None or later.from_ms <= earlier.until_ms)
+        and any(line.event == ENDPOINT_FAILED for line in (later.first, *earlier.lines))
+    )
 
 
 def _join_outages(earlier: Interruption, later: Interruption) -> Interruption:

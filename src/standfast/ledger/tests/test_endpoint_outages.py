@@ -8,7 +8,11 @@ FAILED = {"node": "vapp1", "silent_ms": 4000, "text": "endpoint front does not a
 
 
 def list_outages(*events):
-    report = build_report(told(started(0, WEB, "vapp1"), *events), START_MS, START_MS + 100_000)
+    report = build_report(
+        told(started(0, WEB, "vapp1"), (1, "config.activated", "shop", {}), *events),
+        START_MS,
+        START_MS + 100_000,
+    )
     return [(one.ms, one.is_planned, one.why) for one in report.outages]
 
 
@@ -17,7 +21,7 @@ def test_restart_that_does_not_help_is_part_of_one_outage():
         (14, "endpoint.failed", WEB, FAILED),
         (30, "service.recoverable", WEB, {"node": "vapp1"}),
         started(31, WEB, "vapp1"),
-        (35.2, "endpoint.failed", WEB, FAILED),
+        (39, "endpoint.failed", WEB, FAILED),
         (60, "endpoint.checked", WEB, {"node": "vapp1"}),
     ) == [(50_000, False, FAILED["text"])]
 
