@@ -15,7 +15,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from bench.machines.usage import usage
-from tests.corosync.storm_lab import ADDRESS, SERVICE, configuration
+from tests.corosync.storm_lab import ADDRESS, configuration
 from tests.support.daemon_calls import status_at
 from tests.support.waiting import eventually
 
@@ -113,7 +113,7 @@ def measure_detection_s(lab: Lab, phase_s: float) -> float:
 
     def find_web() -> ServiceStatus:
         time.sleep(0.05)
-        return next(row for row in list_services(lab) if row.name == f"service:{SERVICE}")
+        return next(row for row in list_services(lab) if row.endpoints[0].name == "web")
 
     owner, rule = lab.node(find_web().owner or ""), ["sport", "80", "blackhole"]
     time.sleep((phase_s - time.time()) % 2)

@@ -26,10 +26,13 @@ def find_endpoint_problems(status: Status) -> Iterator[Problem]:
         severity = Severity.DANGER if endpoint.has_problem else Severity.HINT
         if endpoint.is_outage and not is_planned and not is_covered:
             severity = Severity.DOWN
-        yield replace(_build_problem(row, endpoint), severity=severity, planned=is_planned)
+        advice = (
+            "repair it before the service is managed again" if is_planned else _choose_advice(row, endpoint)
+        )
+        yield replace(_build_problem(row, endpoint, advice), severity=severity, planned=is_planned)
 
 
-def _build_problem(row: ServiceStatus, endpoint: EndpointStatus) -> Problem:
+def _build_problem(row: ServiceStatus, endpoint: EndpointStatus, advice: str) -> Problem:
     service, topic = row.service or row.name, f"endpoint {endpoint.name}"
     state, cause = endpoint.headline, endpoint.cause
     if endpoint.target not in cause:
@@ -38,7 +41,6 @@ def _build_problem(row: ServiceStatus, endpoint: EndpointStatus) -> Problem:
         state, cause = "an endpoint answers, but not to every node", endpoint.cause
     elif row.is_copy:
         state, topic = f"{state} on {row.owner}", f"{topic} on {row.owner}"
-    advice = _choose_advice(row, endpoint)
     kind = ProblemKind.ENDPOINT_FAILED if endpoint.is_outage else ProblemKind.ENDPOINT_UNCERTAIN
     return replace(
         build_warning(service, WarningFields(state, advice), topic=topic, page="services", kind=kind),
@@ -62,4 +64,4 @@ def _choose_advice(row: ServiceStatus, endpoint: EndpointStatus) -> str:
         advice, operation = f"check the firewall of {row.owner} and the route from {failing}", "move"
     if endpoint.recoveries:
         return f"it has already been recovered, so {advice}, then run: standfast service cleanup {name}"
-    return advice if row.is_copy or row.frozen else f"{advice}, or run: standfast service {operation} {name}"
+    return advice if row.is_copy else f"{advice}, or run: standfast service {operation} {name}"

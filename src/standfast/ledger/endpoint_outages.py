@@ -6,7 +6,7 @@ from operator import attrgetter
 from msgspec.structs import replace
 
 from standfast.ledger.service_state import DOWN, Interruption, begin_interruption
-from standfast.wire.ledger import ENDPOINT_CHECKED, ENDPOINT_FAILED, LedgerLine
+from standfast.wire.ledger import ENDPOINT_CHECKED, ENDPOINT_FAILED, PLANNED, LedgerLine
 
 _ENDS = DOWN | {ENDPOINT_CHECKED, "service.starting", "service.forgotten"}
 
@@ -39,11 +39,21 @@ def _iter_endpoint_outages(lines: Sequence[LedgerLine]) -> Iterator[Interruption
             started_ms[line.subject] = line.at_ms
         elif line.event == "config.activated":  # it may add an endpoint to a service that has run for long
             started_ms.clear()
+        elif line.event == "maintenance.off":
+            ongoing = {name: _end_planned_part(one, line.at_ms) for name, one in ongoing.items()}
+        elif line.event == "service.unfrozen" and line.subject in ongoing:
+            ongoing[line.subject] = _end_planned_part(ongoing[line.subject], line.at_ms)
         elif line.event in _ENDS:
             started_ms.pop(line.subject, None)
             if begun := ongoing.pop(line.subject, None):
-                yield replace(begun, until_ms=line.at_ms, target=line.node, lines=(begun.first, line))
+                yield replace(begun, until_ms=line.at_ms, target=line.node, lines=(*begun.lines, line))
     yield from ongoing.values()
+
+
+def _end_planned_part(outage: Interruption, at_ms: int) -> Interruption:
+    if outage.lines[-1].outcome != PLANNED:
+        return outage
+    return replace(outage, lines=(*outage.lines, replace(outage.first, at_ms=at_ms, silent_ms=0, outcome="")))
 
 
 def _continues(earlier: Interruption, later: Interruption) -> bool:

@@ -26,7 +26,7 @@ from standfast.ledger.sentences import describe_event, describe_failure, get_req
 from standfast.ledger.service_state import FAILURE_EVENTS, Interruption
 from standfast.ledger.storage_periods import StoragePeriod, find_storage_periods
 from standfast.ledger.unknown_time import UNSURE_MS, UnknownPeriod, find_unknown_periods
-from standfast.wire.ledger import DAEMON_STARTED, RENAMED, CauseKind, LedgerLine, Requester
+from standfast.wire.ledger import DAEMON_STARTED, PLANNED, RENAMED, CauseKind, LedgerLine, Requester
 
 
 class Step(Struct, frozen=True):
@@ -340,7 +340,7 @@ def _build_outage(
         request=causes[0].request,
         planned_ms=sum(share.ms for share in shares if share.is_planned),
         restored_ms=restored_ms,
-        is_failure=one.first.event in FAILURE_EVENTS,
+        is_failure=one.first.event in FAILURE_EVENTS and one.first.outcome != PLANNED,
         service=one.service,
         from_ms=one.from_ms,
         until_ms=one.until_ms,

@@ -30,3 +30,8 @@ def test_outage_of_a_frozen_service_is_planned():
     assert list_outages((14, "endpoint.failed", WEB, FAILED | {"outcome": "planned"})) == [
         (90_000, True, FAILED["text"])
     ]
+
+
+def test_outage_that_outlasts_the_freeze_is_not_planned():
+    events = (14, "endpoint.failed", WEB, FAILED | {"outcome": "planned"}), (20, "service.unfrozen", WEB, {})
+    assert list_outages(*events) == [(90_000, False, FAILED["text"])]
