@@ -12,6 +12,8 @@ from standfast.errors import ConfError
 from standfast.monitoring import alert_dispatcher, alert_settings, page_server, snmp_program
 from standfast.monitoring.snmp_objects import ROOT
 from standfast.node.files import name_resolver
+from standfast.resources.endpoint import parse_endpoint
+from standfast.this_machine import endpoint_probe
 
 SETTINGS = b"""[mail]
 host = "mail.example.com"
@@ -32,6 +34,21 @@ def _read_failures(path: Path) -> object:
 
 
 MONITORING_READERS = (
+    Reader(
+        name="the reply of an endpoint",
+        writer="its server",
+        bytes_max=endpoint_probe.REPLY_BYTES_MAX,
+        depth="1",
+        time="its `timeout`",
+        sound=st.just(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nok\r\n0\r\n\r\n"),
+        read=plain(
+            lambda data: endpoint_probe.check_http_reply(
+                parse_endpoint({"url": "http://a", "pattern": "o*k"}), data
+            )
+        ),
+        refuses=(endpoint_probe.ProbeError,),
+        is_cut_before=True,
+    ),
     Reader(
         name="the last known addresses of DNS names",
         writer="an earlier daemon",

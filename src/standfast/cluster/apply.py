@@ -42,9 +42,9 @@ from standfast.cluster.roles.role_state import (
 )
 from standfast.cluster.rollout.rollout_state import RolloutReported, apply_rollout_report
 from standfast.cluster.services.agent_failures import record_agent_failure
-from standfast.cluster.services.readiness import ReadinessReported, apply_readiness_report
 from standfast.cluster.services.endpoint_recovery import withhold_fencing
 from standfast.cluster.services.endpoints import apply_endpoint_report
+from standfast.cluster.services.readiness import ReadinessReported, apply_readiness_report
 from standfast.cluster.services.scheduler_input import build_scheduler_context, has_start_requirements
 from standfast.cluster.state import (
     ClusterState,

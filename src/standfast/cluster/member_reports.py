@@ -8,10 +8,15 @@ from standfast.cluster.health_entries import HealthReported, LinksAndMountsRepor
 from standfast.cluster.participant_events import DlmPhase
 from standfast.cluster.reconciliation import Reconciliation
 from standfast.cluster.replication.releases import reset_newer_protocol_fields
-from standfast.cluster.services.readiness import build_readiness_report
-from standfast.wire.protocol_versions import HEALTH_SINCE, MANAGER_SINCE, READINESS_SINCE, STORAGE_SINCE
 from standfast.cluster.services.endpoints import build_endpoint_report
-from standfast.wire.protocol_versions import ENDPOINTS_SINCE
+from standfast.cluster.services.readiness import build_readiness_report
+from standfast.wire.protocol_versions import (
+    ENDPOINTS_SINCE,
+    HEALTH_SINCE,
+    MANAGER_SINCE,
+    READINESS_SINCE,
+    STORAGE_SINCE,
+)
 
 
 def reconcile_member_record(step: Reconciliation) -> None:

@@ -31,8 +31,8 @@ from standfast.services.state.sorted_records import find_by_name, upsert_record
 from standfast.services.work import tasks
 from standfast.services.work.reconcile import Phase, ServiceWork
 from standfast.wire.control.fencing import AgentRun
-from standfast.wire.readiness import ServiceResult
 from standfast.wire.endpoints import EndpointResults
+from standfast.wire.readiness import ServiceResult
 from standfast.wire.storage import StorageItem
 
 WRITE_RETRY_MS = 5_000  # delay before a failed write is retried

@@ -63,10 +63,11 @@ class ProbeResult(Struct, frozen=True):
 _PASSED = ProbeResult(CheckOutcome.PASSED)
 
 
-class _ProbeError(Exception):
+class ProbeError(Exception):
     """Ends a probe with a result other than PASSED."""
 
     def __init__(self, outcome: CheckOutcome, text: str) -> None:
+        super().__init__(text)
         self.result = ProbeResult(outcome, collapse_to_line(text, TEXT_CHARS_MAX))
 
 
@@ -75,14 +76,14 @@ class _BackgroundCall:
 
     def __init__(self, call: Callable[[], object], cache_s: float) -> None:
         self.value: object = None
-        self.error: _ProbeError | None = _ProbeError(CheckOutcome.UNKNOWN, "the check ended unexpectedly")
+        self.error: ProbeError | None = ProbeError(CheckOutcome.UNKNOWN, "the check ended unexpectedly")
         self.expires_s: float | None = None  # None while the call runs
         _thread.start_new_thread(self._run, (call, cache_s))
 
     def _run(self, call: Callable[[], object], cache_s: float) -> None:
         try:
             self.value, self.error = call(), None
-        except _ProbeError as error:
+        except ProbeError as error:
             self.error = error
         finally:
             self.expires_s = time.monotonic() + (0 if self.error else cache_s)
@@ -153,7 +154,7 @@ class EndpointProber(Generic[_Key]):
             fd, events, deadline_s = next(steps) if is_ready is None else steps.send(is_ready)
         except StopIteration:
             self._finished.append((key, _PASSED))
-        except _ProbeError as error:
+        except ProbeError as error:
             self._finished.append((key, error.result))
         except OSError as error:
             self._finished.append((key, _convert_os_error(error, CheckOutcome.FAILED).result))
@@ -164,7 +165,7 @@ class EndpointProber(Generic[_Key]):
 
     def _probe(self, endpoint: Endpoint) -> _Steps[None]:
         if endpoint.error:
-            raise _ProbeError(CheckOutcome.UNKNOWN, endpoint.error)
+            raise ProbeError(CheckOutcome.UNKNOWN, endpoint.error)
         if (address := endpoint.address) is None:
             yield from self._call(_run_command, (endpoint,), "the command", endpoint.timeout_s + 2, cache_s=0)
             return
@@ -209,25 +210,25 @@ class EndpointProber(Generic[_Key]):
             try:
                 call = self._calls[key] = _BackgroundCall(partial(function, *arguments), cache_s)
             except RuntimeError as error:
-                raise _ProbeError(CheckOutcome.UNKNOWN, str(error)) from error
+                raise ProbeError(CheckOutcome.UNKNOWN, str(error)) from error
         while call.expires_s is None:
             if (now_s := time.monotonic()) >= began_s + limit_s:
-                raise _ProbeError(CheckOutcome.UNKNOWN, f"{what} timed out")
+                raise ProbeError(CheckOutcome.UNKNOWN, f"{what} timed out")
             yield -1, 0, now_s + _THREAD_POLL_S - now_s % _THREAD_POLL_S
         if call.error:
             raise call.error
         return cast(_Value, call.value)
 
 
-def _convert_os_error(error: OSError, outcome: CheckOutcome) -> _ProbeError:
+def _convert_os_error(error: OSError, outcome: CheckOutcome) -> ProbeError:
     if isinstance(error, ssl.SSLCertVerificationError):
-        return _ProbeError(outcome, f"invalid certificate: {error.verify_message}")
+        return ProbeError(outcome, f"invalid certificate: {error.verify_message}")
     if isinstance(error, ssl.SSLError):
-        return _ProbeError(
+        return ProbeError(
             outcome, f"TLS error: {str(error.reason or 'connection closed').lower().replace('_', ' ')}"
         )
     text = (error.strerror or str(error)).lower()
-    return _ProbeError(CheckOutcome.UNKNOWN if error.errno in _LOCAL_SHORTAGES else outcome, text)
+    return ProbeError(CheckOutcome.UNKNOWN if error.errno in _LOCAL_SHORTAGES else outcome, text)
 
 
 @lru_cache(maxsize=4096)
@@ -243,7 +244,7 @@ def _resolve_name(host: str) -> list[str]:
     try:
         found = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
     except (OSError, UnicodeError) as error:
-        raise _ProbeError(CheckOutcome.UNKNOWN, f"the name {host} cannot be resolved") from error
+        raise ProbeError(CheckOutcome.UNKNOWN, f"the name {host} cannot be resolved") from error
     return list(dict.fromkeys(str(one[4][0]) for one in found))
 
 
@@ -258,7 +259,7 @@ def _create_tls_context(ca_file: str | None) -> ssl.SSLContext:
         else:
             context.load_default_certs()
     except OSError as error:
-        raise _ProbeError(CheckOutcome.UNKNOWN, f"{ca_file} is missing or has no certificate") from error
+        raise ProbeError(CheckOutcome.UNKNOWN, f"{ca_file} is missing or has no certificate") from error
     return context
 
 
@@ -307,7 +308,7 @@ def _receive_more(peer: socket.socket, reply: bytearray, deadline_s: float) -> _
     piece = yield from _retry_when_ready(peer, partial(peer.recv, 65536), select.POLLIN, deadline_s)
     reply += piece
     if len(reply) > REPLY_BYTES_MAX:
-        raise _ProbeError(CheckOutcome.FAILED, "the reply is larger than 1 MiB")
+        raise ProbeError(CheckOutcome.FAILED, "the reply is larger than 1 MiB")
     return bool(piece)
 
 
@@ -336,6 +337,11 @@ def _request_page(
             pass
     except OSError as error:  # some servers reset the connection, or keep it open, after a complete reply
         interruption = error
+    check_http_reply(endpoint, bytes(reply), interruption)
+
+
+def check_http_reply(endpoint: Endpoint, reply: bytes, interruption: OSError | None = None) -> None:
+    """Raise ProbeError unless the reply is as expected. If `interruption` has cut it short, raise that instead."""
     data = _INTERIM_RESPONSES.sub(b"", reply, count=1)
     response = HTTPResponse(cast(Any, _ReceivedReply(data)))
     try:
@@ -343,11 +349,11 @@ def _request_page(
         if isinstance(interruption, TimeoutError) and response.length is None and not response.chunked:
             raise interruption
         if not any(low <= response.status <= high for low, high in endpoint.statuses):
-            raise _ProbeError(CheckOutcome.FAILED, f"HTTP status {response.status}")
+            raise ProbeError(CheckOutcome.FAILED, f"HTTP status {response.status}")
         body = response.read()
     except (HTTPException, ValueError, OverflowError) as error:
         text = "the reply is incomplete or not HTTP" if reply else "the connection was closed without a reply"
-        raise interruption or _ProbeError(CheckOutcome.FAILED, text) from error
+        raise interruption or ProbeError(CheckOutcome.FAILED, text) from error
     _require_pattern(endpoint.pattern, body)
 
 
@@ -361,14 +367,14 @@ def _build_request(address: Address, server_name: str) -> bytes:
 
 def _require_pattern(pattern: str, reply: bytes) -> None:
     if pattern and not matches_pattern(pattern, reply):
-        raise _ProbeError(CheckOutcome.FAILED, "the reply does not contain the pattern")
+        raise ProbeError(CheckOutcome.FAILED, "the reply does not contain the pattern")
 
 
 def _run_command(endpoint: Endpoint) -> None:
     """Run the command under timeout(1), which kills its whole process group even if this process has ended."""
     program, began_s, done = endpoint.command[0], time.monotonic(), None
     if not os.access(program, os.X_OK):
-        raise _ProbeError(CheckOutcome.UNKNOWN, f"{program} is missing or not executable")
+        raise ProbeError(CheckOutcome.UNKNOWN, f"{program} is missing or not executable")
     try:
         account = pwd.getpwnam(endpoint.user) if endpoint.user else pwd.getpwuid(os.geteuid())
         options = RunOptions(
@@ -380,13 +386,13 @@ def _run_command(endpoint: Endpoint) -> None:
         with suppress(subprocess.TimeoutExpired):
             done = run_binary_program(words, timeout_s=endpoint.timeout_s + 1, **options)
     except KeyError as error:
-        raise _ProbeError(CheckOutcome.UNKNOWN, f"the user {endpoint.user} does not exist") from error
+        raise ProbeError(CheckOutcome.UNKNOWN, f"the user {endpoint.user} does not exist") from error
     except OutputLimitError as error:
-        raise _ProbeError(CheckOutcome.FAILED, "the command printed more than 1 MiB") from error
+        raise ProbeError(CheckOutcome.FAILED, "the command printed more than 1 MiB") from error
     except OSError as error:
         raise _convert_os_error(error, CheckOutcome.UNKNOWN) from error
     if done is None or (done.returncode and time.monotonic() - began_s >= endpoint.timeout_s):
-        raise _ProbeError(CheckOutcome.FAILED, "the command timed out")
+        raise ProbeError(CheckOutcome.FAILED, "the command timed out")
     if done.returncode:
         redact = make_redactor(find_embedded_secrets(shlex.join(endpoint.command)))
         line = (
@@ -395,5 +401,5 @@ def _run_command(endpoint: Endpoint) -> None:
         outcome = (
             CheckOutcome.UNKNOWN if done.returncode in {126, 127} else CheckOutcome.FAILED
         )  # not executed
-        raise _ProbeError(outcome, f"exit status {done.returncode}{line and ': '}{redact(line)}")
+        raise ProbeError(outcome, f"exit status {done.returncode}{line and ': '}{redact(line)}")
     _require_pattern(endpoint.pattern, done.stdout)
