@@ -45,6 +45,8 @@ def describe_units(variant: str, units: dict[str, str], *, fault: str = "", is_l
 
 ENTRIES = (
     Entry(type="service", serves="true", is_stateless=True, is_long=True),
+    # The daemons check an endpoint. Its agent must not fail a service, even though nothing listens at this port.
+    Entry(type="endpoint", parameters={"tcp": "127.0.0.1:9"}, serves="true", is_stateless=True, is_long=True),
     Entry(
         type="process",
         parameters={"command": "/srv/master", "startup_wait": "1"},
