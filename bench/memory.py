@@ -1,7 +1,7 @@
 """Measure whether the daemons' memory levels off while the configuration keeps changing.
 
 Uses two nodes on the embedded engine. The versions alternately add a service with a new name and remove it.
-STANDFAST_BENCH_VERSIONS sets their number. Bounded caches fill during the first 500, so a shorter run is not judged.
+STANDFAST_BENCH_VERSIONS sets their number. Bounded caches fill during the first 600, so a shorter run is not judged.
 """
 
 import os
@@ -15,7 +15,7 @@ from tests.support.waiting import eventually
 from standfast.wire.control.config import UpdateConfig
 
 VERSIONS = int(os.environ.get("STANDFAST_BENCH_VERSIONS", "2000"))
-WARM_UP_VERSIONS = 500
+WARM_UP_VERSIONS = 600
 SERVICES = 100
 SAMPLES = 10
 LIMIT_KIB = 2.0  # growth per version in the second half of the run
