@@ -1,6 +1,7 @@
 """Converts log entries and replicated states to the form used in a run's log and history."""
 
 from standfast.cluster.entry import Decision, Entry, Hello, Observation
+from standfast.cluster.replication.releases import encode_for_protocol
 from standfast.cluster.state import PROTOCOL_VERSION, ClusterState, digest
 from standfast.devtools.simulation.chronicle import ConfigCommitted, StateAtPosition
 from standfast.ids import NodeId
@@ -19,7 +20,7 @@ def make_state_step(now_ms: int, nodeid: NodeId, state: ClusterState) -> StateAt
             state.document,
             state.config.config_version,
             state.services,
-            state.members,
+            encode_for_protocol(state.members, state.protocol),  # they contain dictionaries
             state.boots,
             state.fence,
             state.requests,
