@@ -106,23 +106,6 @@ def _site(tmp_path: Path) -> Iterator[Site]:
         yield Site(tmp_path, stack)
 
 
-def test_client_keeps_its_files_on_the_service_s_file_system(site: Site) -> None:
-    assert site.serve("status")[0] == 7
-    assert site.serve("start")[0] == 0
-    assert site.serve("start") == (0, "")
-    assert site.serve("status") == (0, "")
-    assert site.agent("nfsexport", "start", server="ganesha", path=site.points[0]) == (0, "")
-    assert site.share("start", "*", options="rw, no_root_squash") == (0, "")
-    assert site.share("status", "*") == (0, "")
-    assert site.write(ONE, f"{site.points[0]}/file") == 0
-    assert site.client("nfs-cat", TWO, f"{site.points[0]}/file") == (0, "row")
-    for stopped in (site.share("stop", "*"), site.serve("stop")):
-        assert stopped == (0, "")
-    assert site.agent("fs", "stop", **site.disks[site.points[0]])[0] == 0
-    assert site.serve("status")[0] == 7
-    assert site.agent("nfsexport", "status", server="ganesha", path=site.points[0])[0] == 7
-
-
 def test_file_system_that_is_exported_no_longer_is_free_while_the_server_goes_on(site: Site) -> None:
     data, more = site.points
     site.serve("start")

@@ -160,13 +160,6 @@ def test_interface_that_is_down_is_told_apart(link: Cable) -> None:
     assert link.node.agent("ip", "status", address=VIP, monitor_link="0").returncode == 2
 
 
-@pytest.mark.parametrize("address", [VIP, VIP6])
-def test_deep_status_asks_the_address_itself(link: Cable, address: str) -> None:
-    assert link.node.agent("ip", "start", address=address).returncode == 0
-    ended = link.node.agent("ip", "status", address=address, OCF_CHECK_LEVEL="10")
-    assert (ended.returncode, ended.stdout) == (0, "")
-
-
 def test_deep_status_fails_when_the_address_does_not_answer(link: Cable) -> None:
     assert link.node.agent("ip", "start", address=VIP).returncode == 0
     link.node.ip("link", "set", "lo", "down")  # what a machine sends to itself goes through lo

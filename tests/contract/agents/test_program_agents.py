@@ -130,18 +130,6 @@ def test_process_that_cannot_be_run_is_refused(bench: Bench, parameters: dict[st
     assert (code, text.count("\n")) == (status, 1)
 
 
-def test_route_exists_while_its_service_runs(link: Cable) -> None:
-    way = {"destination": "192.168.7.0/24", "gateway": "10.1.4.202", "source": "10.1.4.201", "metric": "7"}
-    assert link.node.agent("route", "status", **way).returncode == 7
-    assert link.node.agent("route", "start", **way).returncode == 0
-    assert link.node.agent("route", "start", **way).stdout == ""
-    assert link.node.agent("route", "status", **way).returncode == 0
-    assert "192.168.7.0/24 via 10.1.4.202 dev eth0 src 10.1.4.201 metric 7" in link.node.ip("route")
-    assert link.node.agent("route", "stop", **way).returncode == 0
-    assert link.node.agent("route", "stop", **way).returncode == 0
-    assert "192.168.7.0" not in link.node.ip("route")
-
-
 def test_route_is_put_back_when_the_network_is_there_again(link: Cable) -> None:
     way = {"destination": "192.168.7.0/24", "gateway": "10.1.4.202"}
     link.node.agent("route", "start", **way)

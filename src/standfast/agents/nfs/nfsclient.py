@@ -14,7 +14,7 @@ from typing import TextIO
 
 from standfast.agents import contract
 from standfast.agents.nfs.ganesha import grant_export, has_export_grant, revoke_export
-from standfast.agents.nfs_common import PACKAGE, STATE, build_nfs_agent
+from standfast.agents.nfs_common import PACKAGE, STATE, build_nfs_agent, is_nfs_responding
 from standfast.agents.programs import run_checked
 from standfast.agents.storage.mounts import find_mount_at
 from standfast.resources.ganesha_exports import translate_client, translate_export_options
@@ -112,7 +112,7 @@ def _format_export(target: str, path: str) -> str:
 
 def _status(env: Mapping[str, str], _out: TextIO) -> None:
     target, path = _get_target_and_path(env)
-    if not _is_exported(env):
+    if not _is_exported(env) or (not is_nfs_responding() and _has_state_disk_failed()):
         raise contract.OperationError(contract.Exit.NOT_RUNNING, f"{path} is not exported to {target}")
 
 
