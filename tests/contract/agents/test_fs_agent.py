@@ -383,7 +383,8 @@ def test_users_of_a_bound_folder_are_ended_and_no_others(tmp_path: Path) -> None
 def test_label_is_found_through_udev_if_the_scan_hangs(tmp_path: Path, site: Site) -> None:
     script = f"""mount -t tmpfs none /run; mkdir -p /run/udev/data; touch /run/udev/control
         echo E:ID_FS_LABEL_ENC=known >/run/udev/data/b$(stat -c %Hr:%Lr {site.device})
-        cd {tmp_path}; printf '#!/bin/sh\\nexec sleep 60' >blkid; chmod +x blkid; mount --bind blkid /sbin/blkid"""
+        cd {tmp_path}; printf '#!/bin/sh\\ntest -b "$7" || exec sleep 60; echo $7' >blkid
+        chmod +x blkid; mount --bind blkid /sbin/blkid"""
     subprocess.run(site.view.command("sh", "-ec", script), check=True)
     site.view.given_s = 60
     assert site.fs("start", device="LABEL=known") == (0, f"{site.device} mounted on {site.point}\n")
