@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 from tests.contract.agents.conformance.entry import Entry, Node, Reload, boot_node
+from tests.contract.agents.conformance.kernel_entries import KERNEL_ENTRIES
 from tests.corosync.booted import reason_against
 from tests.support.waiting import eventually
 
@@ -85,6 +86,10 @@ def check_reload(node: Node, entry: Entry, reload: Reload) -> None:
     node.require(entry, "status", max(list_depths(entry)))
     node.run_script(f"{entry.serves}\n{reload.is_changed}\n{reload.repair}")
     assert record.read_text() == main_process
+
+
+def test_every_agent_has_an_entry() -> None:
+    assert {entry.type for entry in (*ENTRIES, *KERNEL_ENTRIES)} == set(DECLARATIONS)
 
 
 def test_every_declared_reload_has_an_entry() -> None:
