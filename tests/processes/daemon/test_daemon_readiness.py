@@ -3,15 +3,19 @@
 import os
 import pty
 import subprocess
+from pathlib import Path
 
 import pytest
 from tests.processes.daemon.rig import rig
 from tests.processes.daemon.test_service_commands import STANDFAST, run
 from tests.support.waiting import eventually
 
+from standfast.wire.control.readiness import CheckReadiness
 from standfast.wire.health import Check, ProblemKind
 
 pytestmark = pytest.mark.timeout(600)
+
+DUMMY = Path("/usr/lib/ocf/resource.d/heartbeat/Dummy")
 
 
 def decline_on_terminal(node, command):
@@ -53,3 +57,19 @@ def test_missing_script_is_named_before_anything_stops():
         assert Check.PROGRAMS not in [one.check for one in node.status().health]
         assert 'did you mean "web"' in run(node, "service check wbe", 1)
         assert node.pid_of("web") == pid
+
+
+@pytest.mark.long
+@pytest.mark.skipif(not DUMMY.exists(), reason="resource-agents is not installed")
+def test_validate_all_runs_only_on_request_and_its_finding_outlasts_other_checks():
+    with rig() as cluster:
+        node, directory = cluster.nodes[0], cluster.folder / "state"
+        resource = f'<ocf.heartbeat.Dummy name="a" state="{directory}/a"/>'
+        cluster.start(cluster.conf(f'<service name="web" autostart="0">{resource}</service>', join_s=120))
+        eventually(lambda: [row.ready for row in node.status().readiness] == [("vapp1", "vapp2")])
+        assert "is not writable" in run(node, "service check", 1)
+        directory.mkdir()
+        node.ask(CheckReadiness(is_for_plan=True))
+        assert len(list_problems(node)) == 2
+        run(node, "service check")
+        assert not list_problems(node)

@@ -85,7 +85,7 @@ def render_plan(file: str, found: Plan) -> Iterator[str]:
         yield from _render_section(
             "Not interrupted:", (", ".join(found.untouched),) if found.untouched else ()
         )
-    yield from _render_section("Not ready:", [one.describe() for one in found.obstacles])
+    yield from _render_section("Not ready:", found.describe_obstacles())
     yield from _render_section("Decisions:", [one.describe() for one in found.decisions])
     yield from _render_section("Manual steps:", found.needs)
 

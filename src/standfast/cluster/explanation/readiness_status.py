@@ -140,7 +140,7 @@ def _build_problem(service: ServiceName, verb: str, finding: NodeFinding, severi
         state=state,
         cause=finding.cause,
         node=finding.node,
-        advice=f"on {finding.node}, {finding.remedy or 'correct this'}",
+        advice=f"on {finding.node}, {finding.remedy or 'correct this'}, and check again",
         remedy=Remedy(RemedyOperation.CHECK_READINESS.value, (service,)),
     )
 
@@ -157,6 +157,6 @@ def _build_notice(service: ServiceName, difference: FileDifference) -> Problem:
         subject=name,
         subjects=(service,),
         state=difference.describe(),
-        advice="copy the file, or make sure that the difference is intended",
+        advice="copy the file, or accept the difference",
         remedy=Remedy(RemedyOperation.ACCEPT_FILES.value, (service,)),
     )

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 
+from standfast.alerting.problem_text import describe_remedy
 from standfast.alerting.status_problems import complete_status
 from standfast.cluster.attributes.values import list_attributes
 from standfast.cluster.explanation.clone_status import add_clone_status
@@ -57,7 +58,7 @@ from standfast.services.state.recovery import list_counted_restarts
 from standfast.wire.control.capacity import CapacityUsage
 from standfast.wire.control.protocol import CloneStatus, NodeStatus, ServiceStatus, Status
 from standfast.wire.control.readiness import ServiceReadiness
-from standfast.wire.health import FencingPhase, FencingProgress, Problem, WarningFields
+from standfast.wire.health import Check, FencingPhase, FencingProgress, Problem, WarningFields
 
 
 def build_cluster_status(
@@ -119,7 +120,8 @@ def build_cluster_status(
     replicas = list_replica_statuses(state) if state is not None and state.replicas else ()
     replica_warnings = list_replica_warnings(replicas) if get_maintenance(session) is None else ()
     worries = (
-        *((one.node, one.line) for one in health),
+        *((one.node, one.line) for one in health if not (readiness and one.check == Check.PROGRAMS)),
+        *((one.subjects[0], f"{one.text}; {describe_remedy(one)}") for one in not_ready),
         *((one.subject, one.problem.text) for one in warnings),
         *replica_warnings,
     )

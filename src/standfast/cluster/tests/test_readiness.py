@@ -56,6 +56,7 @@ def test_status_names_the_service_the_node_and_the_cause_until_it_is_repaired():
     assert list_problems(cluster) == [
         (Severity.DANGER, "web cannot fail over to node2: /etc/init.d/web is missing")
     ]
+    assert read_status(cluster).worries[0].endswith("and check again: standfast service check web")
     report(cluster, 2, READY)
     assert list_problems(cluster) == []
 

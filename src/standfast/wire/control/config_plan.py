@@ -91,3 +91,7 @@ class Plan(Struct, frozen=True, tag="plan", kw_only=True):
     decisions: tuple[DecisionPlan, ...] = ()
     overtaken: bool | None = None
     obstacles: tuple[StartObstacle, ...] = ()
+
+    def describe_obstacles(self) -> list[str]:
+        """Return a line for each start that would fail."""
+        return [one.describe() for one in self.obstacles]

@@ -35,7 +35,8 @@ class FileDifference(Struct, frozen=True, kw_only=True):
 
     def describe(self) -> str:
         """Return a clause that names the file and the nodes."""
-        return f"{self.path} differs between {' and '.join(map(', '.join, self.groups))}"
+        groups = (nodes[0] if len(nodes) == 1 else f"({', '.join(nodes)})" for nodes in self.groups)
+        return f"{self.path} differs between {' and '.join(groups)}"
 
 
 class ServiceReadiness(Struct, frozen=True, kw_only=True):

@@ -87,7 +87,7 @@ class ReadinessSubsystem(Subsystem):
         self._checker = CheckerRunner(build_helper_environment(runtime.setup))
         self._changed = asyncio.Event()
         self._seen: ClusterState | None = None
-        self._needs: tuple[Cluster, ServiceNeeds] | None = None
+        self._needs: tuple[Cluster, ServiceNeeds, int] | None = None  # with the number of known agents
         self._owners: Mapping[str, OwnerReport] = {}
         self._checked: dict[str, _Checked] = {}
         self._results: tuple[ServiceResult, ...] | None = None
@@ -116,6 +116,7 @@ class ReadinessSubsystem(Subsystem):
                 due = {one.name for one in self._results or () if one.readiness is Readiness.NOT_READY}
             if now_s >= all_at_s:
                 all_at_s, due = now_s + INTERVAL_S, set(self._checked)
+                await self._find_missing_agents()
             if (state := self._get_state()) is not None and state.maintenance is None:
                 await self._check_services(due, INTERVAL_S)
             with suppress(TimeoutError):
@@ -144,6 +145,7 @@ class ReadinessSubsystem(Subsystem):
                 replace(one, facts=()) for one in found.values() if one.readiness is Readiness.NOT_READY
             )
             return ReadinessAnswer(not_ready=limit_results(not_ready))
+        await self._find_missing_agents()
         await self._check_services(set(question.services or self._checked), question.timeout_s, question)
         await self._runtime.dispatcher.wait_until_idle()
         return ReadinessAnswer()
@@ -181,7 +183,7 @@ class ReadinessSubsystem(Subsystem):
         """Check the services that are `due` and those whose input has changed, and report the results."""
         if (state := self._get_state()) is None:
             return
-        begun_s, needs = time.monotonic(), await self._load_needs(state, due)
+        begun_s, needs = time.monotonic(), await self._load_needs(state)
         inputs = self._collect_inputs(state, needs)
         chosen = [
             given.service
@@ -212,17 +214,19 @@ class ReadinessSubsystem(Subsystem):
         self._checked = {name: self._checked[name] for name in inputs if name in self._checked}
         self._report_results(after)
 
-    async def _load_needs(self, state: ClusterState, due: Collection[str]) -> ServiceNeeds:
-        """Return what the active services need. Look for missing agents again if their services are `due`."""
-        if self._needs is not None and not self._needs[1].load_failures.keys().isdisjoint(due):
-            self._needs = None
-            await self._services.discovery.rescan_agents(state.document)
-        if self._needs is None or self._needs[0] is not state.config:
-            await self._services.discovery.discover_agents(state.document)
+    async def _find_missing_agents(self) -> None:
+        """Search again for the agents that a service lacks."""
+        if self._needs is not None and self._needs[1].load_failures:
+            await self._services.discovery.rescan_agents(self._runtime.get_participant().session.document)
+
+    async def _load_needs(self, state: ClusterState) -> ServiceNeeds:
+        """Return what the active services need. It changes with the configuration, and when agents are found."""
+        agents = len(self._runtime.setup.agents.programs)
+        if self._needs is None or self._needs[0] is not state.config or self._needs[2] != agents:
             needs = await run_in_thread_if_large_input(
                 state.document, partial(self.collect_needs, state.config)
             )
-            self._needs = state.config, needs
+            self._needs = state.config, needs, agents
         return self._needs[1]
 
     def collect_needs(self, config: Cluster) -> ServiceNeeds:
