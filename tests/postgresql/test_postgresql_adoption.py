@@ -217,6 +217,7 @@ def test_read_address_follows_the_standby_and_falls_back_to_the_primary() -> Non
         assert f"rename it to {DATA}.unused on vapp2" in cluster.run("vapp1", adopt)
         assert (find_server(cluster, ADDRESS), find_server(cluster, READ_ADDRESS)) == ("vapp1|f", "vapp2|t")
         cluster.run("vapp2", f"test -f {DATA}.unused/PG_VERSION")
+        assert f'tcp="{ADDRESS}:5432"' in cluster.run("vapp1", "standfast config show")
         assert "Nothing was changed" in cluster.run("vapp1", adopt)
         assert "different settings" in read_refusal(cluster, f"{ADOPT} --address 10.1.4.152")
 
@@ -269,6 +270,7 @@ def test_repeating_the_command_changes_the_policy_and_adds_health_checks() -> No
         assert "vapp2" in cluster.run("vapp1", waits_for)
         assert cluster.run("vapp1", f"head -1 {DATA}/postmaster.pid") == pid
 
-        assert "restart PostgreSQL on each node" in cluster.run("vapp1", f"{ADOPT} --health-port 8008 --yes")
+        assert "restart PostgreSQL" not in cluster.run("vapp1", f"{ADOPT} --health-port 8008 --yes")
         check = "curl --noproxy '*' -sf http://vapp2:8008/health"
         cluster.wait_for(lambda: cluster.try_run("core", check), "the health check")
+        assert cluster.run("vapp1", f"head -1 {DATA}/postmaster.pid") == pid

@@ -5,6 +5,7 @@ import shlex
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+import pytest
 from tests.manual.pages import read_example
 from tests.processes.agents.ocf_cluster import MARKS, OcfCluster, open_ocf_cluster
 
@@ -111,6 +112,16 @@ def test_two_nodes_survive_switchover_crash_node_loss_and_cold_start() -> None:
             lambda: database.check_health("node2", *paths) == [503, 200, 200, 200], "the health checks"
         )
 
+        reload = "standfast service reload db 2>&1"
+        cluster.run("node1", f"echo 'work_mem = much' >>{CONFIG}/postgresql.conf")
+        assert re.search(
+            r"(?s)node1 failed to reload: .*work_mem.*node2 was not reloaded",
+            cluster.run("node2", f"! {reload}"),
+        )
+        cluster.run("node1", f"sed -i 's/= much/= 7MB/' {CONFIG}/postgresql.conf")
+        assert cluster.run("node2", reload).count("is reloaded") == 2
+        cluster.wait_for(lambda: database.query("node2", "show work_mem") == "7MB", "the new setting")
+
         cluster.run("node1", "standfast move db node2")
         assert database.verify() == "node2"
         database.wait_until_safe("node1")
@@ -160,3 +171,17 @@ def test_running_server_is_adopted_on_three_nodes_and_fails_over() -> None:
         cluster.start("node1")
         database.wait_until_safe("node2", 2)
         database.verify()
+
+
+@pytest.mark.long
+def test_failover_is_not_safe_while_a_firewall_blocks_the_secondary() -> None:
+    with open_database(EXAMPLE, 2) as database:
+        database.cluster.start()
+        database.wait_until_safe("node1")
+        rules = "table inet site { chain input { type filter hook input priority 0; tcp dport 5432 drop; }; }"
+        database.cluster.run("node2", f"nft '{rules}'")
+        database.wait_for_status(
+            "node1", "node2 cannot be promoted now: the primary cannot connect to port 5432"
+        )
+        database.cluster.run("node2", "nft delete table inet site")
+        database.wait_until_safe("node1")

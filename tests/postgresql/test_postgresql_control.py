@@ -252,9 +252,12 @@ def test_full_primary_keeps_no_secondary_out(template: Path) -> None:
             a.synchronize(b)
             assert eventually(lambda: is_healthy(f"http://127.0.0.1:{port}/sync?lag=1MB"))
         assert is_healthy(f"http://127.0.0.1:{port}/replica")
-        b.give_order(source=a.node, may_rebuild=True, is_dropped=True)
-        b.reach(ReplicaState.STREAMING)
+        b.give_order(source=a.node, may_rebuild=True, is_dropped=True, is_unreachable=True)
+        assert "unreachable" in [one.kind for one in b.reach(ReplicaState.STREAMING).conditions]
         assert not is_healthy(f"http://127.0.0.1:{port}/replica")
+        b.parameters["health_port"] = port = str(find_free_port())
+        b.call("reconfig")
+        assert eventually(lambda: is_healthy(f"http://127.0.0.1:{port}/health"))
 
         b.promote()
         a.query("set synchronous_commit = local", "insert into t values (-1)")

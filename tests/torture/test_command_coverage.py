@@ -53,6 +53,7 @@ EXCUSES = {
     "it needs locked services, a non-critical resource or a manual unfencing, which the test does not use": (
         "service unlock, service repair, fence unfence"
     ),
+    "it changes no cluster state, and needs a server that can reload; tests/postgresql runs it": "service reload",
     "it is a fixed sequence of moves and fencing, with its own verdict": "cluster test",
 }
 

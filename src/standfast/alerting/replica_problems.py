@@ -23,6 +23,7 @@ _STATES: dict[str, str] = {
     ConditionKind.REPLAY_PAUSED: "replay is paused on {}",
     ConditionKind.REPLAY_BLOCKED: "replay is blocked on {}",
     ConditionKind.NOT_STREAMING: "the copy on {} does not replicate",
+    ConditionKind.UNREACHABLE: "the copy on {} is unreachable",
     ConditionKind.DISK_FULL: "the copy on {} has no room for a promotion",
     ConditionKind.LAGGING: "the copy on {} does not catch up",
     ConditionKind.REPLACEMENT_UNFINISHED: "the data on {} are being replaced",

@@ -77,6 +77,7 @@ REMOTE_FORMS: tuple[tuple[str, RemoteForm], ...] = (
     ("standfast service enable", RemoteForm(_SERVICE, f"<service> --node {_CHANGE}", dry_run="-n")),
     ("standfast service disable", _SERVICE_OPERATION),
     ("standfast service restart", _SERVICE_OPERATION),
+    ("standfast service reload", RemoteForm(_SERVICE, "<service> --yes --json", dry_run="-n")),
     ("standfast service cleanup", _SERVICE_OPERATION),
     ("standfast service repair", _SERVICE_OPERATION),
     ("standfast service check", RemoteForm(_SERVICE, "<service> --accept --json")),

@@ -127,6 +127,7 @@ SECTIONS: dict[str, tuple[tuple[str, ...], ...]] = {
         ("service enable", "Start a service now and whenever the cluster starts"),
         ("service disable", "Stop a service, and keep it stopped until it is enabled"),
         ("service restart", "Stop a service and start it again; a clone, one copy at a time"),
+        ("service reload", "Make a service's servers reread their files", "standfast.cli.services.reload"),
         ("service move", "Move a service to another node (switchover)", "standfast.cli.services.move"),
         ("service repair", "Start the stopped resources of a running service"),
         ("service cleanup", "Reset the failures of a service, and retry a failed start or stop"),

@@ -53,6 +53,7 @@ class AgentOperation(StrEnum):
     STATUS = "status"
     RECOVER = "recover"
     RECONFIG = "reconfig"
+    RELOAD_SERVER = "reload-server"  # optional: make the server reread its own files
     MIGRATE = "migrate"
     PROMOTE = "promote"
     DEMOTE = "demote"

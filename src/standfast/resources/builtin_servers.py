@@ -9,6 +9,7 @@ from standfast.resources.agent import Parameter
 from standfast.resources.declaration import (
     KILL,
     RELOAD_ACTION,
+    RELOAD_SERVER,
     SERVICE_NAME,
     SHUTDOWN_WAIT,
     AgentDeclaration,
@@ -173,7 +174,15 @@ POSTGRESQL_REPLICA = AgentDeclaration(
         Parameter("seed_rate", "Rate limit of pg_basebackup per second, from 32k to 1024M", reconfig=True),
     ),
     actions=declare_actions(
-        120, 120, (0, 10, 20), (10, 30, 30), promote=3600, demote=120, replicate=20, reconfig=60
+        120,
+        120,
+        (0, 10, 20),
+        (10, 30, 30),
+        promote=3600,
+        demote=120,
+        replicate=20,
+        reconfig=60,
+        **{RELOAD_SERVER: 0},
     ),
     maxinstances=1,
     rules={

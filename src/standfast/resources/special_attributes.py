@@ -16,7 +16,7 @@ from standfast.resources.agent import (
 )
 from standfast.resources.resource import Independence, SpecialAttributes
 
-RUN_ACTIONS = ("start", "stop", "status", "recover", "reconfig", "migrate", "can-spare")
+RUN_ACTIONS = ("start", "stop", "status", "recover", "reconfig", "migrate", "can-spare", "reload-server")
 """The only actions that the daemon runs outside clones."""
 
 CLONE_ACTIONS = ("promote", "demote", "notify", "replicate")

@@ -44,6 +44,7 @@ DEVICE_TRUST_SINCE = 5  # a fence device that has reported a running node as off
 IN_PLACE_SINCE = 5  # a change of auxiliary resources, or of notation only, interrupts no dependent
 PURGE_SINCE = 5  # the store drops old records of deleted attributes
 READINESS_SINCE = 5  # nodes report whether services would start on them
+RELOAD_SINCE = 5  # a node asks another to reload the servers of a service
 CANCELLABLE_STOP_SINCE = 5  # the nodes stay members until a full stop has stopped all services
 REMOVAL_LEAVE_SINCE = 5  # the removal of a node excludes other changes of the membership
 NODE_MAINTENANCE_SINCE = 5  # the cluster enforces the maintenance of a node, and every unfreeze probes first

@@ -38,6 +38,7 @@ class ReplicaOrder(Struct, frozen=True, kw_only=True, omit_defaults=True):
     force: str = ""  # an operator's forced promotion: the data with this `data_id` are no longer UNCONFIRMED
     is_dropped: bool = False  # the primary does not use this standby, whose data may be arbitrarily old
     missing_slots: tuple[str, ...] = ()  # in the primary's report, but not among this copy's `slots`
+    is_unreachable: bool = False  # the primary reports this copy as `unreachable`
 
     # For the primary, from `promote` on. Commits block if `wait_for` has fewer than `wait_count` nodes.
     is_primary: bool = False
@@ -92,6 +93,7 @@ class ConditionKind(StrEnum):
     NOT_STREAMING = "not-streaming"
     LAGGING = "lagging"  # added by the daemon to the report of a standby that is behind and makes no progress
     DISK_FULL = "disk-full"  # of a standby, which could not begin a new timeline
+    UNREACHABLE = "unreachable"  # a standby replicates, but accepts no connection from the primary
     REJECTING = "rejecting"  # connections
     COMMITS_WAITING = "commits-waiting"
     # These come from the journal of a restore, upgrade or declaration, not from an agent.
@@ -132,6 +134,7 @@ class ReplicaReport(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     # Of the primary.
     links: tuple[StandbyLink, ...] = ()
+    unreachable: tuple[str, ...] = ()  # the nodes of `links` to whose port it cannot connect
     # The order's setting is in effect, and `wait_count` of `wait_for` have flushed up to a position that was read
     # afterwards, under this revision.
     has_passed_barrier: bool = False

@@ -38,6 +38,7 @@ def start_test(node):
 def test_every_node_is_fenced_including_the_one_that_started_the_test(cluster):
     node = cluster.owner("web")
     other = cluster.other(node)
+    run(node, "resource add web endpoint name=front command=/bin/true timeout=30 --wait")
     command = start_test(node)
     for victim, survivor in ((other, node), (node, other)):
         eventually(
@@ -60,6 +61,7 @@ def test_every_node_is_fenced_including_the_one_that_started_the_test(cluster):
     (failover,) = steps[-1]["measurements"]
     assert failover["target"] == failover["forecast"]["target"] == other.name
     assert failover["outage_ms"] > 0
+    assert failover["endpoint_ms"] > 0
     assert (node.runs("web"), other.runs("web")) == (True, False)
     assert run(other, "cluster test --result").endswith("back on its original node\n")
     assert not node.status().attributes

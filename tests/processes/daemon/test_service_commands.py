@@ -134,12 +134,14 @@ def test_deleted_service_that_failed_to_stop_is_cleaned_up_and_created_again(clu
 def test_operator_confirms_a_stop_that_cannot_succeed(cluster):
     node = cluster.owner("web")
     other = cluster.other(node)
+    assert 'did you mean "web"' in run(other, "service reload wbe", 1)
     assert "no failed stop" in run(other, "service confirm-stopped web")
     assert 'did you mean "web"' in run(other, "service confirm-stopped wbe", 1)
     for action in ("stop", "status"):
         (node.root / f"service-web.fail-{action}").touch()
     eventually(lambda: (row := other.service("web")).state == "failed" and not row.under_way)
     assert "standfast service confirm-stopped web" in run(other, "status")
+    assert "is not running" in run(other, "service reload web", 1)
     assert "standfast service confirm-stopped web" in run(other, "service cleanup web", 1)
     assert "nothing was changed" in run(other, "service confirm-stopped web", 1)
     assert f"would count as stopped on {node.name}" in run(other, "service confirm-stopped web -n")

@@ -28,6 +28,7 @@ from standfast.agents.adopt.data_disks import (
     plan_storage,
     select_outermost_paths,
 )
+from standfast.agents.adopt.endpoint_proposal import propose_endpoint
 from standfast.agents.adopt.running_server import (
     NODE_LOCAL_DIRECTORIES,
     RunningServer,
@@ -146,6 +147,7 @@ def propose_service(options: AdoptOptions) -> AdoptionPlan:
     placing = _plan_service_storage(name, (*survey.data, *options.data))
     address, address_notes, address_steps = _choose_virtual_ip(options.address, server, survey)
     needs = _collect_requirements(server, survey, placing, (*survey.data, *options.data), address)
+    endpoints, endpoint_notes = propose_endpoint(name, address, server, survey)
     resources = (
         *placing.elements,
         *((ConfElement("ip", {"address": address}),) if address else ()),
@@ -155,6 +157,7 @@ def propose_service(options: AdoptOptions) -> AdoptionPlan:
             {"name": name, **survey.attributes, "__independent_subtree": "1"},
             () if survey.type == "systemd" else (_FREQUENT_CHECK,),
         ),
+        *endpoints,
     )
     return AdoptionPlan(
         format=FORMAT,
@@ -165,6 +168,7 @@ def propose_service(options: AdoptOptions) -> AdoptionPlan:
         notes=(
             *survey.notes,
             *address_notes,
+            *endpoint_notes,
             *placing.notes,
             *_list_unit_warnings(server.unit, survey.type, needs),
         ),

@@ -128,11 +128,17 @@ def list_non_system_libraries(server: RunningServer) -> set[str]:
 
 def list_listen_addresses(server: RunningServer) -> set[str]:
     """Return the server's listen addresses; "*" means all local addresses."""
-    found = set[str]()
+    return {"*" if host in {"0.0.0.0", "::"} else host for _, host, _ in list_listening_sockets(server)}
+
+
+def list_listening_sockets(server: RunningServer) -> set[tuple[str, str, int]]:
+    """Return the protocol, address and port of each socket. The address "*" covers both IPv4 and IPv6."""
+    found = set[tuple[str, str, int]]()
     for line in run_checked(("ss", "--no-header", "-ltunp"), package="iproute2").splitlines():
         if not {int(pid) for pid in re.findall(r"pid=(\d+)", line)}.isdisjoint(server.pids):
-            host = line.split()[4].rpartition(":")[0].partition("%")[0].strip("[]").removeprefix("::ffff:")
-            found.add("*" if host in {"0.0.0.0", "::"} else host)
+            address, _, port = line.split()[4].rpartition(":")
+            host = address.partition("%")[0].strip("[]").removeprefix("::ffff:")
+            found.add((line.split()[0], host, int(port) if port.isdigit() else 0))
     return found
 
 

@@ -16,6 +16,7 @@ from standfast.agents.contract import Exit, OperationError, log_line, time_left_
 from standfast.agents.postgresql import (
     archive,
     config_monitor,
+    config_snapshots,
     layout,
     primary,
     processes,
@@ -27,9 +28,11 @@ from standfast.agents.postgresql import (
 from standfast.agents.postgresql.conditions import DROPPED_MARK, add_service_conditions
 from standfast.agents.postgresql.instance import Instance, switch_user, update_file
 from standfast.agents.postgresql.liveness import check_liveness
+from standfast.agents.postgresql.reachability import add_reachability
 from standfast.agents.servers import server_process
 from standfast.linux.process_table import read_proc_file
 from standfast.linux.waiting import wait_until
+from standfast.resources.declaration import RELOAD_SERVER
 from standfast.wire.control.replicas import get_base_identity
 from standfast.wire.replica_agent import REPORT_PREFIX, ReplicaReport, ReplicaState
 
@@ -123,6 +126,18 @@ def _reconfigure(instance: Instance, out: TextIO) -> None:
         _start_health_server(instance, out)
 
 
+def _reload(instance: Instance, out: TextIO) -> None:
+    """Make the server reread its files if they are valid. A primary then distributes them."""
+    instance.load_state()
+    if not instance.find_postmaster() or processes.is_worker_running(instance, "rebuild"):
+        contract.warn(out, "the copy has no server yet, and reads the files when that starts")
+        return
+    if error := config_snapshots.check_settings(instance) or config_snapshots.check_access_files(instance):
+        raise OperationError(Exit.GENERIC, error)
+    config_monitor.repair_access(instance)
+    settings.signal_reload(instance)
+
+
 def _restart_as_standby(instance: Instance, out: TextIO, *, may_defer: bool = False) -> None:
     processes.stop_server(instance, out, time_left_s(instance.env) / 2)
     instance.refresh_data_id()
@@ -205,7 +220,7 @@ def _replicate(instance: Instance, out: TextIO) -> None:
         report = standby.report_rebuild(instance) if is_rebuilding else _converge(instance, out)
     except (OperationError, OSError) as error:
         report = ReplicaReport(problem=str(error))
-    report = add_service_conditions(instance, report)
+    report = add_reachability(instance, add_service_conditions(instance, report))
     if not is_rebuilding:
         report = archive.maintain_archive(instance, report, out)
     if _start_health_server(instance, out) and not report.problem:
@@ -251,6 +266,7 @@ main = contract.build_agent_entry_point(
     demote=_build_operation(_demote),
     replicate=_build_operation(_replicate),
     reconfig=_build_operation(_reconfigure),
+    **{RELOAD_SERVER: _build_operation(_reload)},
 )
 
 

@@ -18,6 +18,7 @@ class Measurement(Struct, frozen=True, kw_only=True):
     target: str = ""  # where it ran again
     failures: tuple[str, ...] = ()  # what prolonged the outage
     forecast: ServiceForecast | None = None
+    endpoint_ms: int | None = None  # the longest time without an answer; None if no endpoint was checked
 
 
 class Step(Struct, kw_only=True):

@@ -21,7 +21,8 @@ def render_report(record: RunRecord, events: ReportDocument) -> str:
     rows = [row for step in record.steps for row in _build_rows(step)]
     parts.append(render_table("Steps", ("Step", "Result", "Service", "Measured outage", "Forecast"), rows))
     parts.append(
-        "<p class=quiet>Outages are taken from the event log. The forecast is for an unexpected failure, in which "
+        "<p class=quiet>Outages are taken from the event log, and measured at the endpoints by the testing node. "
+        "The forecast is for an unexpected failure, in which "
         "fencing begins only after the node is found to be lost.</p>"
     )
     parts.append(
@@ -61,6 +62,11 @@ def _build_rows(step: Step) -> Iterator[tuple[str, ...]]:
 
 
 def _describe_outage(one: Measurement) -> str:
+    at_endpoint = "" if one.endpoint_ms is None else f"; up to {one.endpoint_ms / 1000:.1f} s at its endpoint"
+    return _describe_logged_outage(one) + at_endpoint
+
+
+def _describe_logged_outage(one: Measurement) -> str:
     if one.outage_ms is None:
         return "none recorded"
     upper = f" to {(one.outage_ms + one.unsure_ms) / 1000:.1f}" if one.unsure_ms >= 100 else ""

@@ -4,7 +4,11 @@ import time
 from collections import Counter
 from collections.abc import Callable, Collection
 from contextlib import suppress
+from functools import partial
 
+from msgspec.structs import replace
+
+from standfast.cli.acceptance.endpoint_watch import PAUSE_S, EndpointWatch
 from standfast.cli.acceptance.record import Measurement, RunRecord, Step
 from standfast.cli.fencing.standfast_fence import fetch_node_fencing, has_rejoined
 from standfast.cli.ledger.ledger_files import read_with_preceding_month
@@ -13,14 +17,17 @@ from standfast.cli.rollout import obstacles
 from standfast.cli.rollout.cluster_client import ANSWER_S_MAX, ClusterClient
 from standfast.cli.services.wait import assess_progress, wait_until_settled
 from standfast.command_line.declaration import Invocation
+from standfast.conf.load import load
 from standfast.errors import StandfastError, UnreachableError
 from standfast.ids import InstanceKind, get_instance_kind
 from standfast.ledger.clone_outages import get_outage_subject
 from standfast.ledger.report import build_report
-from standfast.linux.waiting import wait_for_no_obstacle
+from standfast.linux.waiting import wait_for_no_obstacle, wait_until
+from standfast.operations.config.archive import read_file_or_local_conf
 from standfast.operations.daemon_client import describe_unexpected_response, make_daemon_client
 from standfast.operations.services.selection import resolve_node_name
 from standfast.operations.services.service_operation import fetch_planned_moves
+from standfast.resources.endpoint import list_endpoints
 from standfast.wire.control import protocol as control
 from standfast.wire.control.fencing import Fenced, FenceNode, FenceRecord
 from standfast.wire.control.forecast import Forecasts, GetForecast, ServiceForecast
@@ -99,16 +106,19 @@ class StepRunner:
         """Execute a step and measure the outages that it causes."""
         began_ms = self._here.now_ms()
         forecasts: list[ServiceForecast] = []
+        watch = self._create_endpoint_watch()
         try:
-            if step.service:
-                self._move_service(step.service, step.node, ())
-            else:
-                self._wait_for(lambda: self._find_fence_obstacle(step.node, record), self._args.timeout)
-                forecasts = self._fetch_forecasts(step.node)
-                step.detail = self._fence_node(step.node)
-            self._require_health()
+            with watch.run_checks():
+                if step.service:
+                    self._move_service(step.service, step.node, ())
+                else:
+                    self._wait_for(lambda: self._find_fence_obstacle(step.node, record), self._args.timeout)
+                    forecasts = self._fetch_forecasts(step.node)
+                    step.detail = self._fence_node(step.node)
+                self._require_health()
+                self._require_answers(watch)
         finally:
-            step.measurements = self._measure_outages(began_ms, forecasts)
+            step.measurements = self._measure_outages(began_ms, forecasts, watch)
         if step.service and not self._runs_on(step.service, step.node):
             raise _make_failure(f"it did not stay there; see: standfast why {step.service}")
         for one in step.measurements:
@@ -260,7 +270,18 @@ class StepRunner:
         if not outcome.healthy:
             raise _make_failure("; ".join((*outcome.problems, *outcome.pending)))
 
-    def _measure_outages(self, began_ms: int, forecasts: list[ServiceForecast]) -> tuple[Measurement, ...]:
+    def _create_endpoint_watch(self) -> EndpointWatch:
+        config = load("cluster.conf", read_file_or_local_conf(None, self._args.environ)).cluster
+        return EndpointWatch(list_endpoints(config.rm) if config else {})
+
+    def _require_answers(self, watch: EndpointWatch) -> None:
+        find_obstacle = partial(watch.describe_unanswered, time.monotonic())
+        if not wait_until(lambda: not find_obstacle(), 2 * POLL_S, PAUSE_S):
+            self._wait_for(find_obstacle, watch.answer_s_max)
+
+    def _measure_outages(
+        self, began_ms: int, forecasts: list[ServiceForecast], watch: EndpointWatch
+    ) -> tuple[Measurement, ...]:
         """Return each service's first outage since the step began. A later one is a failback."""
         now_ms = self._here.now_ms()
         lines, _ = read_with_preceding_month(self._here.prefix, began_ms, now_ms)
@@ -277,7 +298,10 @@ class StepRunner:
                 failures=tuple(trouble.text for trouble in one.troubles),
                 forecast=expected.get(one.service),
             )
-        return tuple(found[name] for name in sorted(found))
+        for name in watch.list_interrupted_services():
+            found.setdefault(name, Measurement(service=name, outage_ms=None))
+        gaps_ms = watch.measure_gaps_ms()
+        return tuple(replace(found[name], endpoint_ms=gaps_ms.get(name)) for name in sorted(found))
 
 
 def _collect_placement(status: control.Status) -> dict[str, list[str]]:

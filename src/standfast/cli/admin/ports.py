@@ -1,6 +1,8 @@
 """standfast ports: prints the ports that a cluster needs, as a table or as firewall rules."""
 
+import subprocess
 from collections.abc import Sequence
+from contextlib import suppress
 
 from msgspec import json
 
@@ -9,8 +11,12 @@ from standfast.command_line.declaration import JSON, Argument, Command, Invocati
 from standfast.conf.corosync.ports import Port, Protocol, list_required_ports
 from standfast.conf.load import load
 from standfast.conf.model import Cluster
+from standfast.decoding import UnreadableError
+from standfast.linux.programs import FULL_PATH, run_program
 from standfast.operations.config.archive import read_file_or_local_conf
-from standfast.text import format_table
+from standfast.resources.drbd_config import DrbdConfig, parse_config
+from standfast.resources.workload_ports import list_drbd_resources, list_workload_ports
+from standfast.text import format_table, replace_unprintable
 from standfast.wire.control import monitoring
 from standfast.wire.management.ricci import PORT, STATUS_PORT
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
@@ -58,9 +64,28 @@ def main(args: Invocation) -> int:
     if loaded.cluster is None:
         args.err.write("".join(f"{line}\n" for line in loaded.lines))
         return choose_rhcs_exit_status(loaded)
-    more = (METRICS_PORT,) if args.metrics else ()
+    more = list_workload_ports(loaded.cluster, _read_drbd_config(args, list_drbd_resources(loaded.cluster)))
+    more += (METRICS_PORT,) if args.metrics else ()
     args.out.write(render_ports(loaded.cluster, next(iter(args.given.keys() & _FORMS), ""), more))
     return 0
+
+
+def _read_drbd_config(args: Invocation, names: Sequence[str]) -> dict[str, DrbdConfig]:
+    """Return this machine's DRBD resources if any are in use, and warn of those among `names` that it lacks."""
+    configs = {}
+    if names:
+        with suppress(OSError, subprocess.TimeoutExpired, UnreadableError):
+            path = f"{args.environ.get('PATH') or FULL_PATH}:{FULL_PATH}"
+            configs = parse_config(
+                run_program(("drbdadm", "dump-xml", "all"), timeout_s=5, env={"PATH": path}).stdout
+            )
+    for name in names:
+        if name not in configs:
+            args.print_error(
+                f'the port of DRBD resource "{replace_unprintable(name)}" is unknown here; run standfast cluster ports '
+                "as root on a node that has the resource"
+            )
+    return configs
 
 
 def render_ports(cluster: Cluster, form: str, more: Sequence[Port] = ()) -> str:
@@ -83,7 +108,7 @@ def render_table(ports: Sequence[Port]) -> str:
         ("PORT", "ON", "FROM", "USE"),
         *(
             (
-                f"{port.port}/{port.protocol}",
+                f"{port.numbers}/{port.protocol}",
                 port.host or "every node",
                 port.asked_by or ("the other nodes" if port.host is None else "every node"),
                 port.use,
@@ -110,12 +135,12 @@ def render_nftables(cluster: Cluster, ports: Sequence[Port]) -> str:
         "add table inet filter",
         "add chain inet filter input",
         *(
-            f'insert rule inet filter input {port.protocol} dport {port.port} accept comment "{port.use}"'
+            f'insert rule inet filter input {port.protocol} dport {port.numbers} accept comment "{port.use}"'
             for port in ports
             if port.host is None and not port.asked_by
         ),
         *(
-            f"# {_describe_scope(port)}: {port.protocol} dport {port.port} accept ({port.use})"
+            f"# {_describe_scope(port)}: {port.protocol} dport {port.numbers} accept ({port.use})"
             for port in ports
             if port.host or port.asked_by
         ),
@@ -126,14 +151,16 @@ def render_nftables(cluster: Cluster, ports: Sequence[Port]) -> str:
 def render_firewalld(cluster: Cluster, ports: Sequence[Port]) -> str:
     """Return firewalld commands to run on every node. The rules are permanent and take effect immediately."""
     own = [
-        f"--add-port={port.port}/{port.protocol}" for port in ports if port.host is None and not port.asked_by
+        f"--add-port={port.numbers}/{port.protocol}"
+        for port in ports
+        if port.host is None and not port.asked_by
     ]
     lines = [
         f"# Ports of cluster {cluster.name}, version {cluster.config_version} of cluster.conf; on every node, as root:",
         *(f"firewall-cmd --permanent {option}" for option in own),
         "firewall-cmd --reload",
         *(
-            f"# {_describe_scope(port)} ({port.use}): firewall-cmd --permanent --add-port={port.port}/{port.protocol}"
+            f"# {_describe_scope(port)} ({port.use}): firewall-cmd --permanent --add-port={port.numbers}/{port.protocol}"
             for port in ports
             if port.host or port.asked_by
         ),

@@ -65,7 +65,11 @@ def build_order(state: ClusterState, view: CloneView, me: NodeId) -> ReplicaOrde
     discard = find_discarded_data(replicas, node) if may_rebuild else ""
     if primary := replicas.reports.get(record.primary.node):
         own = replicas.reports[node].report if node in replicas.reports else ReplicaReport()
-        order = replace(order, missing_slots=list_lost_slots(primary.report, [own]))
+        order = replace(
+            order,
+            missing_slots=list_lost_slots(primary.report, [own]),
+            is_unreachable=node in primary.report.unreachable,
+        )
     return replace(order, source=record.primary.node, may_rebuild=may_rebuild, discard=discard)
 
 

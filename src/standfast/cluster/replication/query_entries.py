@@ -6,10 +6,11 @@ from standfast.cluster.replication.ledger_sharing_entries import LedgerSharingEn
 from standfast.ids import Incarnation, NodeId
 from standfast.wire.control.objections import GetObjections, Objections
 from standfast.wire.control.readiness import ReadinessAnswer, ReadinessQuestion
+from standfast.wire.control.reload import ReloadServers, ServersReloaded
 from standfast.wire.storage_inspection import InspectStorage, StorageFacts
 
-PeerQuestion = GetObjections | InspectStorage | ReadinessQuestion
-PeerAnswer = Objections | StorageFacts | ReadinessAnswer
+PeerQuestion = GetObjections | InspectStorage | ReadinessQuestion | ReloadServers
+PeerAnswer = Objections | StorageFacts | ReadinessAnswer | ServersReloaded
 
 
 class PeerAsked(Struct, frozen=True, tag=True, kw_only=True):

@@ -157,6 +157,7 @@ SERVER = '<mysql name="m" {}/>'
     [
         (JOB.format(""), JOB.format("").replace("daily", "hourly"), False),
         (JOB.format(""), "", False),
+        ('<endpoint name="e" tcp="10.0.0.1:80"/>', "", False),
         ('<hook ref="shared"/>', "", False),
         (SERVER.format(""), SERVER.format('config_file="/etc/my.cnf"'), False),
         (SERVER.format('mistyped="1"'), SERVER.format(""), False),

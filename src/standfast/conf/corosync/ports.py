@@ -5,7 +5,7 @@ Source: corosync-qdevice(8).
 
 from enum import StrEnum
 
-from msgspec import Struct
+from msgspec import UNSET, Struct, UnsetType
 
 from standfast.conf.model import Cluster
 from standfast.conf.storage import dlm_model
@@ -30,6 +30,12 @@ class Port(Struct, frozen=True, kw_only=True):
     host: str | None = None
     asked_by: str = ""
     use: str
+    last_port: int | UnsetType = UNSET  # of a range
+
+    @property
+    def numbers(self) -> str:
+        """The port or range, as firewalls write it."""
+        return str(self.port) if self.last_port is UNSET else f"{self.port}-{self.last_port}"
 
 
 def list_link_ports(cluster: Cluster) -> tuple[int, ...]:

@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 
 from standfast.conf.edit.constraint_edits import ConstraintSpec, add_constraint
+from standfast.conf.edit.endpoint_edits import add_tcp_endpoint
 from standfast.conf.edit.named_edits import Settings
 from standfast.conf.edit.resource_edits import ResourceSpec
 from standfast.conf.edit.service_edits import create_service
@@ -41,3 +42,8 @@ def add_addresses(document: Document, name: str, address: str | None, read_addre
         for kind, settings in _RULES[service.removeprefix(f"{name}-")]:
             document = add_constraint(document, ConstraintSpec(service, kind, (name,), settings))
     return document
+
+
+def add_endpoint(document: Document, name: str, address: str, port: str) -> Document:
+    """Add an endpoint to the virtual IP that follows the primary of the database `name`."""
+    return add_tcp_endpoint(document, f"{name}-ip", address, port or "5432")

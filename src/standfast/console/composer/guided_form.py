@@ -30,6 +30,8 @@ class GuidedForm(Struct, frozen=True, kw_only=True):
     build_fields: Callable[[Document], tuple[Field, ...]]
     validate: Callable[[Document, FormSubmission], Iterable[FieldMessage]]
     apply: Callable[[Document, FormSubmission], Document]
+    # Follows `apply` if the cluster supports endpoints.
+    add_endpoint: Callable[[Document, FormSubmission], Document] | None = None
 
 
 def build_nodes_field(document: Document, about: str) -> Field:

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from standfast.conf.edit import postgresql_edits
 from standfast.conf.edit.domain_edits import list_domains
 from standfast.conf.edit.element_paths import get_display_name
+from standfast.conf.edit.endpoint_edits import add_tcp_endpoint
 from standfast.conf.edit.resource_edits import ResourceSpec, add_resource
 from standfast.conf.edit.service_edits import create_service, list_services, require_service
 from standfast.conf.edit.storage_edits import add_mount, enable_feature
@@ -30,6 +31,15 @@ _ADDRESS = Field(
     about="An unused address in one of the nodes' networks; it moves with the service",
     example="192.0.2.50",
     is_required=True,
+)
+ENDPOINT_PORT = Field(
+    name="endpoint_port",
+    label="TCP port to check",
+    about="The nodes connect to it as clients do. Omit it for MySQL and MariaDB, which block hosts that never log in",
+    example="80",
+    is_number=True,
+    least=1,
+    most=65535,
 )
 _RECOVERY = Field(
     name="recovery",
@@ -114,6 +124,12 @@ def _create_ip_service(document: Document, typed: FormSubmission, *programs: Res
     return create_service(document, name, typed.select("domain", "recovery"), resources)
 
 
+def _add_endpoint(document: Document, typed: FormSubmission, port: str = "") -> Document:
+    return add_tcp_endpoint(
+        document, typed.get("name"), typed.get("address"), port or typed.get(ENDPOINT_PORT.name)
+    )
+
+
 def _create_nfs_service(document: Document, typed: FormSubmission) -> Document:
     """Add an NFS service. The virtual IP is outside the file system, so that it starts after the exports."""
     name = typed.get("name")
@@ -178,6 +194,7 @@ _UNIT = GuidedForm(
         _NAME,
         _ADDRESS,
         Field(name="unit", label="systemd unit", example="nginx.service", is_required=True),
+        ENDPOINT_PORT,
         *_build_placement_fields(document),
         *_OPTIONAL_STORAGE,
     ),
@@ -185,6 +202,7 @@ _UNIT = GuidedForm(
     apply=lambda document, typed: _create_ip_service(
         document, typed, ResourceSpec("systemd", typed.select("name", "unit"))
     ),
+    add_endpoint=_add_endpoint,
 )
 _PROCESS = GuidedForm(
     key="process",
@@ -202,6 +220,7 @@ _PROCESS = GuidedForm(
             is_required=True,
         ),
         Field(name="user", label="Run as user", default="root"),
+        ENDPOINT_PORT,
         *_build_placement_fields(document),
         Field(name="directory", label="Working directory", default="/", is_rare=True),
         *_OPTIONAL_STORAGE,
@@ -213,6 +232,7 @@ _PROCESS = GuidedForm(
         typed,
         ResourceSpec("process", typed.select("name", "command", "user", "directory", "environment")),
     ),
+    add_endpoint=_add_endpoint,
 )
 _NFS = GuidedForm(
     key="nfs",
@@ -246,6 +266,7 @@ _NFS = GuidedForm(
     ),
     validate=_validate_nfs_service,
     apply=_create_nfs_service,
+    add_endpoint=lambda document, typed: _add_endpoint(document, typed, "2049"),
 )
 _POSTGRESQL = GuidedForm(
     key="postgresql",
@@ -292,6 +313,9 @@ _POSTGRESQL = GuidedForm(
     ),
     validate=_validate_database,
     apply=_create_database,
+    add_endpoint=lambda document, typed: postgresql_edits.add_endpoint(
+        document, typed.get("name"), typed.get("address"), typed.get("port")
+    ),
 )
 _GFS2 = GuidedForm(
     key="gfs2",

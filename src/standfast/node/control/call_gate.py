@@ -20,6 +20,7 @@ from standfast.node.control.peer_credentials import (
 from standfast.wire.control.config import UpdateRejected
 from standfast.wire.control.fencing import Fenced
 from standfast.wire.control.protocol import Answer, Call, Failure, Progress, ServiceOperationResult
+from standfast.wire.control.reload import ServersReloaded
 from standfast.wire.control.rollout import RolloutStatus
 from standfast.wire.ledger import CALL_FAILED, CALL_RECEIVED, LedgerLine, Requester
 from standfast.wire.operations import RESULTS, Code
@@ -130,6 +131,8 @@ def _describe_failure(answer: Answer) -> str:
             return answer.text
         case ServiceOperationResult() if answer.code not in (Code.SUCCESS, Code.WARNING):
             return answer.text or RESULTS[answer.code]
+        case ServersReloaded():
+            return answer.error
         case UpdateRejected():  # its findings can quote the file, and every user may read the event log
             return f"the configuration was rejected ({answer.reason})"
         case Fenced() if answer.result != "success":

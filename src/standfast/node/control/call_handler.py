@@ -62,6 +62,7 @@ from standfast.wire.control.maintenance import ChangeMaintenance, ChangeNodeMain
 from standfast.wire.control.monitoring import GetMonitoring
 from standfast.wire.control.objections import GetObjections
 from standfast.wire.control.readiness import CheckReadiness
+from standfast.wire.control.reload import ReloadServers
 from standfast.wire.control.replicas import ChangeReplica
 from standfast.wire.control.rollout import BeginRollout, ChangeRollout, GetRollout
 from standfast.wire.control.support import GatherSupport
@@ -174,7 +175,7 @@ class CallHandler:
                 self.membership.change_membership(call, reply)
             case GetFencing() | FenceNode() | CheckFencing() | ConfirmFenced():
                 self._fencing.handle_call(call, reply, self._build_and_submit)
-            case GetObjections() | InspectStorage() | CheckReadiness():
+            case GetObjections() | InspectStorage() | CheckReadiness() | ReloadServers():
                 self._ask_nodes(call, reply)
             case GatherSupport():
                 self._support.handle_call(call, reply)
@@ -235,7 +236,9 @@ class CallHandler:
                 return control.Failure(code="request-failed", text=text)
         return answer
 
-    def _ask_nodes(self, call: GetObjections | InspectStorage | CheckReadiness, reply: ReplyCallback) -> None:
+    def _ask_nodes(
+        self, call: GetObjections | InspectStorage | CheckReadiness | ReloadServers, reply: ReplyCallback
+    ) -> None:
         if isinstance(call, CheckReadiness):
             self._readiness.handle_call(call, reply)
         elif (nodeid := self._context.resolve_node(call.nodename, reply)) is not None:

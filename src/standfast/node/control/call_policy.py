@@ -33,6 +33,7 @@ from standfast.wire.control.maintenance import ChangeMaintenance, ChangeNodeMain
 from standfast.wire.control.monitoring import GetMonitoring
 from standfast.wire.control.objections import GetObjections
 from standfast.wire.control.readiness import CheckReadiness
+from standfast.wire.control.reload import ReloadServers
 from standfast.wire.control.replicas import ACTION_VERBS, ChangeReplica
 from standfast.wire.control.support import GatherSupport
 from standfast.wire.control.why_not_elsewhere import GetAlternativeNodes
@@ -74,6 +75,13 @@ def _list_service_changes(call: control.OperateService, context: CallContext) ->
     text = f"{call.operation} {call.service}{f' to {call.target}' if call.target else ''}"
     previous = _describe_instances(call.service, context.session.state)
     yield Change(call.service, text, previous, call.operation, call.target or "")
+
+
+def _list_reload(call: ReloadServers, context: CallContext) -> Iterator[Change]:
+    if not call.plan:
+        yield Change(
+            call.service, f"reload {call.service}", _describe_instances(call.service, context.session.state)
+        )
 
 
 def _describe_instances(service: str, state: ClusterState | None) -> str:
@@ -299,6 +307,7 @@ CALL_POLICIES: Mapping[type, CallPolicy] = {
     control.PlanOperations: CallPolicy(_SERVICES, None),
     control.OperateService: CallPolicy(_SERVICES, _list_service_changes),
     control.OperatePermanently: CallPolicy(_SERVICES, _list_service_changes),
+    ReloadServers: CallPolicy(_SERVICES, _list_reload),
     control.PlanAttributes: CallPolicy(_ALL, None),
     config.CheckConfig: CallPolicy(_ALL, None),
     config.GetChanges: CallPolicy(_ALL, None),

@@ -15,11 +15,12 @@ from standfast.node.control.control_socket import ReplyCallback
 from standfast.node.control.storage_inspector import StorageInspector
 from standfast.wire.control.objections import NODE_S_MAX, GetObjections, Objection, Objections
 from standfast.wire.control.readiness import ANSWER_MARGIN_S, ReadinessAnswer, ReadinessQuestion
+from standfast.wire.control.reload import RELOAD_NODE_S_MAX, ReloadServers, ServersReloaded
 from standfast.wire.storage_inspection import StorageFacts
 
 
 class PeerQuestionHandler:
-    """Serves GetObjections, InspectStorage and readiness checks, for local commands and for other nodes."""
+    """Serves GetObjections, InspectStorage, reloads and readiness checks, for local commands and for other nodes."""
 
     def __init__(
         self,
@@ -27,12 +28,15 @@ class PeerQuestionHandler:
         send: Callable[[Entry], object],
         collect_objections: Callable[[], Awaitable[tuple[Objection, ...]]],
         check_readiness: Callable[[ReadinessQuestion], Awaitable[ReadinessAnswer]],
+        reload_servers: Callable[[ReloadServers], Awaitable[ServersReloaded]],
+        *,
         tasks: asyncio.TaskGroup,
     ) -> None:
         self._get_participant = get_participant
         self._send = send
         self._collect_objections = collect_objections
         self._check_readiness = check_readiness
+        self._reload_servers = reload_servers
         self._inspector = StorageInspector()
         self._tasks = tasks
         self._numbers = count(1)
@@ -50,11 +54,9 @@ class PeerQuestionHandler:
         else:
             number = f"{me.nodeid}.{me.incarnation}.{next(self._numbers)}"
             self._waiting[number] = reply
-            wait_s = (
-                question.timeout_s + ANSWER_MARGIN_S
-                if isinstance(question, ReadinessQuestion)
-                else NODE_S_MAX
-            )
+            wait_s = RELOAD_NODE_S_MAX if isinstance(question, ReloadServers) else NODE_S_MAX
+            if isinstance(question, ReadinessQuestion):
+                wait_s = question.timeout_s + ANSWER_MARGIN_S
             asyncio.get_running_loop().call_later(wait_s, self._deliver_answer, number, silent)
             self._send(PeerAsked(id=number, nodeid=nodeid, question=question))
 
@@ -78,6 +80,8 @@ class PeerQuestionHandler:
             reply(Objections(objections))
         elif isinstance(question, ReadinessQuestion):
             reply(await self._check_readiness(question))
+        elif isinstance(question, ReloadServers):
+            reply(await self._reload_servers(question))
         else:
             reply(await self._inspector.inspect(question))
 
@@ -101,6 +105,15 @@ def _build_substitute_answers(question: PeerQuestion, name: str) -> tuple[PeerAn
     if isinstance(question, GetObjections):
         text = f"{name} did not report within {NODE_S_MAX:.0f} s whether it can be taken down safely"
         return Objections(), Objections((Objection("", text),))
+    if isinstance(question, ReloadServers):
+        return (
+            ServersReloaded(
+                error="the node is offline, or another is not upgraded yet; see: standfast cluster version"
+            ),
+            ServersReloaded(
+                error="the node did not respond, so the outcome is unknown; see: standfast status"
+            ),
+        )
     return (
         StorageFacts(
             problems=("it is offline, or a member is not upgraded yet; see: standfast cluster version",)

@@ -85,6 +85,7 @@ from standfast.node.files.log import set_debug_logging
 from standfast.node.files.recorder import Record
 from standfast.node.services.gate import AgentCallGate
 from standfast.node.services.objections import collect_shutdown_blockers
+from standfast.node.services.reload import reload_servers
 from standfast.node.stall_detection import StallDetector
 from standfast.wire.control.daemon import DaemonReport
 from standfast.wire.control.locks import LockSummary
@@ -170,7 +171,8 @@ class Daemon:
             runtime.send,
             lambda: collect_shutdown_blockers(self._service_manager),
             self._readiness.answer_question,
-            tasks,
+            lambda call: reload_servers(self._service_manager, runtime.get_participant(), call),
+            tasks=tasks,
         )
         readiness = ReadinessHandler(runtime.get_participant, peers, self._readiness.collect_needs, tasks)
         self._dispatcher.step_listeners.append(peers.handle_event)

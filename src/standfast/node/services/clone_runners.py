@@ -12,17 +12,18 @@ from standfast.cluster.participant_events import CheckFailed, NotifyEnded
 from standfast.conf.policy_model import Role
 from standfast.conf.resource_identity import Identifier
 from standfast.ids import ServiceName
+from standfast.node.agents.executor import AgentOutcome
 from standfast.node.agents.replica_report import parse_replica_report
 from standfast.node.services.runner import ServiceRunner
 from standfast.node.services.runner_context import RunnerContext
 from standfast.node.services.status_monitor import ROUND_GRACE_S
 from standfast.node.services.trees import LoadTree, StoredTree, TreePhase
-from standfast.node.services.walker import WalkResult
+from standfast.node.services.walker import WalkContext, WalkResult
 from standfast.resources.agent_call import FAILED_PROMOTED, PROMOTED, AgentOperation
 from standfast.resources.delta import Delta
 from standfast.resources.resource import ResourceNode
 from standfast.resources.roles import begin_clone_walk, list_promotable
-from standfast.resources.walk import Walk, WalkKind, WalkTransition, make_step
+from standfast.resources.walk import RunAgent, Walk, WalkKind, WalkTransition, make_step
 from standfast.services.clones.clone_plan import CloneAction, ClonePlan
 from standfast.services.work.tasks import NotifyCopy
 from standfast.wire.replica_agent import ReplicaOrder, ReplicaReport
@@ -50,6 +51,7 @@ class CopyRunner(ServiceRunner):
         self, primary: ServiceName, plan: ClonePlan | None, cancel: asyncio.Future[None]
     ) -> tuple[bool, str]:
         """Promote the copy for the instance `primary`. After a failure it counts as promoted until it is demoted."""
+        self._cancel_side_calls()
         async with self._lock, self._monitor.pause(CHECK_GRACE_S, cancel):
             root = self.tree.root
             if root is None or self.tree.phase is not TreePhase.STARTED:
@@ -121,6 +123,11 @@ class CopyRunner(ServiceRunner):
             outcome = await self._context.walker.query(context, steps[0].call)
             self._notifications.remove(cancel)
             return None if outcome is None or outcome.cancelled else parse_replica_report(outcome)
+
+    async def run_side_call(self, context: WalkContext, call: RunAgent) -> AgentOutcome | None:
+        """Run an agent between the copy's other calls. A role change cancels it."""
+        async with self._lock:
+            return await super().run_side_call(context, call)
 
     def cancel_replicate(self) -> None:
         """Terminate `replicate`, if it is running."""
@@ -241,6 +248,7 @@ class CopyRunner(ServiceRunner):
         self._context.dispatch(NotifyEnded(self.service, task.key))
 
     def _cancel_notifications(self) -> None:
+        self._cancel_side_calls()
         for cancel in self._notifications:
             if not cancel.done():
                 cancel.set_result(None)

@@ -5,7 +5,8 @@ The cluster's reconciliation requests the operations. Each start and each stop p
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Collection
+from collections.abc import Awaitable, Callable, Collection, Iterator
+from contextlib import contextmanager
 from typing import TypeVar
 
 from msgspec.structs import replace
@@ -14,6 +15,7 @@ from standfast.cluster.explanation.state_change_text import STOP_WARNING
 from standfast.cluster.participant_events import CheckFailed, DefinitionLoaded, WorkDelayed, WorkEnded
 from standfast.conf.resource_identity import Identifier
 from standfast.ids import ServiceName
+from standfast.node.agents.executor import AgentOutcome
 from standfast.node.files.debug_lock import is_debug_lock_held
 from standfast.node.services.disk_space_wait import DiskSpaceWait
 from standfast.node.services.partial_recovery import SubtreeRecovery
@@ -39,6 +41,7 @@ from standfast.resources.delta import (
 )
 from standfast.resources.resource import ResourceNode, iter_subtree
 from standfast.resources.walk import (
+    RunAgent,
     WalkKind,
     WalkTransition,
     begin_probe_walk,
@@ -81,6 +84,7 @@ class ServiceRunner:
         self._work: asyncio.Task[None] | None = None
         self._plan: ClonePlan | None = None  # the change of a clone that the current start or stop is part of
         self._awaited: list[asyncio.Future[None]] = []  # what the next operation waits for
+        self._side_calls: asyncio.Future[None] | None = None  # cancels the calls of `permit_side_calls`
         self._recovery = SubtreeRecovery(service, self.walk, context.record_event)
         self._space_wait = DiskSpaceWait(
             service, self.walk, context.walker.resource_warnings.find_full_disk_warning, context.record_event
@@ -175,6 +179,33 @@ class ServiceRunner:
         """Cancel the current operation and terminate its running agent."""
         if not self._cancel.done():
             self._cancel.set_result(None)
+        self._cancel_side_calls()
+
+    @contextmanager
+    def permit_side_calls(self, limit_s: float) -> Iterator[WalkContext | None]:
+        """Yield the context for agent calls that start and stop nothing, or None if the service is busy or not running.
+
+        The calls are cancelled after `limit_s`, and as soon as an operation begins.
+        """
+        root, is_busy = self.tree.root, self._work is not None or self._side_calls is not None
+        if root is None or is_busy or self.tree.phase is not TreePhase.STARTED:
+            yield None
+            return
+        self._side_calls = self._loop.create_future()
+        timer = self._loop.call_later(limit_s, self._cancel_side_calls)
+        try:
+            yield self._make_walk_context(root, self._side_calls)
+        finally:
+            timer.cancel()
+            self._side_calls = None
+
+    async def run_side_call(self, context: WalkContext, call: RunAgent) -> AgentOutcome | None:
+        """Run an agent in a context from `permit_side_calls`. Return None if it was cancelled before it began."""
+        return await self._context.walker.query(context, call)
+
+    def _cancel_side_calls(self) -> None:
+        if self._side_calls is not None and not self._side_calls.done():
+            self._side_calls.set_result(None)
 
     async def adopt(self, *, is_frozen: bool = False) -> tuple[bool | None, str]:
         """Take over the tree that an earlier daemon left, without starting anything; `resume_checks` must follow.
@@ -339,6 +370,7 @@ class ServiceRunner:
         keeps_running: bool = False,
     ) -> None:
         assert self._work is None, f"{self.service} has an operation in progress"
+        self._cancel_side_calls()
         self._cancel = self._loop.create_future()
         self._work = self._context.tasks.create_task(self._run_operation(work, is_start, keeps_running))
 

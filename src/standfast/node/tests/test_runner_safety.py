@@ -228,3 +228,16 @@ def test_removed_hook_and_mistyped_job_leave_the_service_running(tmp_path):
         assert not (tmp_path / "paused").exists()
 
     run_on_host(tmp_path, scenario)
+
+
+def test_side_calls_exclude_each_other_and_yield_to_a_stop(tmp_path):
+    async def scenario(host):
+        host.configure('<part name="db"/>')
+        await host.run_task(A, "start")
+        runner = host.services.get_runner(A)
+        with runner.permit_side_calls(600) as first, runner.permit_side_calls(600) as second:
+            assert (first.cancel.done(), second) == (False, None)
+            assert (await host.run_task(A, "stop")).ok
+            assert first.cancel.done()
+
+    run_on_host(tmp_path, scenario)

@@ -14,6 +14,7 @@ from standfast.conf.edit.resource_edits import list_resources, set_resource
 from standfast.conf.edit.service_edits import clone_service, list_services
 from standfast.conf.syntax.document import Document
 from standfast.errors import StandfastError
+from standfast.linux.tcp_ports import find_connection_errors
 from standfast.operations.cluster.context import (
     ClusterContext,
     ClusterPlan,
@@ -28,6 +29,7 @@ from standfast.operations.config.change import ChangeConfig, ConfigChange, Edit
 from standfast.operations.daemon_client import ANSWER_S_MAX
 from standfast.wire.control.config import GetPlan
 from standfast.wire.control.config_plan import Plan
+from standfast.wire.protocol_versions import ENDPOINTS_SINCE, IN_PLACE_SINCE
 from standfast.wire.steps.postgresql_steps import (
     CheckPostgresqlTarget,
     InspectPostgresql,
@@ -143,13 +145,23 @@ def _plan_handover(context: ClusterContext, request: AdoptPostgresql, nodes: tup
     if request.replication == "strict" and not is_strict_later:
         settings["replication"] = "strict"
 
+    has_endpoints = fetch_service_status(context).protocol >= ENDPOINTS_SINCE
+
     def edit(document: Document) -> Document:
         document = _add_clone(document, request.name, server, nodes, password)
-        return _apply_options(request, clone_service(document, request.name, settings))
+        document = _apply_options(request, clone_service(document, request.name, settings))
+        if request.address and has_endpoints:
+            return postgresql_edits.add_endpoint(document, request.name, request.address, str(server.port))
+        return document
 
     change = _validate_edit(context, edit)
     for warning in (*server.warnings, *takeover.warnings):
         context.reporter.warn(warning)
+    for node, error in sorted(find_connection_errors(replicas, server.port).items()):
+        if not isinstance(error, ConnectionRefusedError):  # no server needs to listen there yet
+            context.reporter.warn(
+                f"port {server.port} on {node} cannot be reached; open it in that node's firewall"
+            )
     if (patroni := server.setup.patroni) and not request.health_port:
         context.reporter.warn(
             f"Patroni's REST API stops; if a load balancer checks it, add --health-port {patroni.rest_port or 'PORT'}"
@@ -231,9 +243,11 @@ def _plan_update(context: ClusterContext, request: AdoptPostgresql, nodes: tuple
         return clone_service(_apply_options(request, document), request.name, {"replication": "strict"})
 
     change = _validate_edit(context, edit_with_policy if request.replication == "strict" else edit)
-    changes = change.changes
-    if request.health_port and not any(
-        one.element.get("health_port") == request.health_port for one in resources
+    changes, protocol = change.changes, fetch_service_status(context).protocol
+    if (
+        request.health_port
+        and protocol < IN_PLACE_SINCE
+        and not any(one.element.get("health_port") == request.health_port for one in resources)
     ):
         changes += ("restart PostgreSQL on each node in turn, which interrupts its clients",)
     is_strict = request.replication == "strict"

@@ -1,5 +1,6 @@
 """Follows a new replicated clone until its standbys are in sync."""
 
+import math
 import time
 from collections.abc import Sequence
 
@@ -13,6 +14,7 @@ from standfast.wire.replica_agent import ReplicaState
 from standfast.wire.replica_stalls import describe_stall, list_lagging_secondaries, measure_progress
 
 STALL_S_MAX = 300.0  # longest wait without a change, unless a seed is running
+UNREACHABLE_S_MAX = 12.0  # by then, the status shows an unreachable standby
 PROBLEM_GRACE_S = 10.0  # a secondary cannot log in until the new primary has created the replication role
 _BAR_WIDTH = 20
 
@@ -36,6 +38,7 @@ def wait_for_standbys(
         "The cluster continues even if you interrupt this command; see: standfast replica status"
     )
     shown, changed_at, first_problem_at = set[str](), time.monotonic(), dict[str, float]()
+    reached_at = changed_at
     while time.monotonic() - changed_at < STALL_S_MAX:
         status = fetch_status(context)
         started = {one.name for one in status.services or () if one.state == "started"}
@@ -56,11 +59,24 @@ def wait_for_standbys(
                 before, measured[copy.node] = measured.get(copy.node), measure_progress(copy, status.protocol)
                 if _is_seeding(copy) or measured[copy.node] not in (None, before):
                     changed_at = time.monotonic()
+            unreachable = [node for copy in clone.copies if copy.report for node in copy.report.unreachable]
+            if not unreachable:
+                reached_at = time.monotonic()
+            elif time.monotonic() - reached_at >= UNREACHABLE_S_MAX:
+                context.reporter.warn(
+                    f"the primary cannot connect to the copy on {', '.join(unreachable)}; open its port in the "
+                    "firewall there; see: standfast cluster ports"
+                )
+                reached_at = math.inf  # the warning is given once
             states = {copy.report and copy.report.state for copy in clone.copies if copy.node not in absent}
             is_protected = clone.failover is not FailoverRisk.UNAVAILABLE and ReplicaState.STREAMING in states
             if (
                 has_dependents
-                and (is_protected or absent or len(clone.copies) == 1)
+                and (
+                    reached_at == math.inf
+                    if unreachable
+                    else is_protected or absent or len(clone.copies) == 1
+                )
                 and states - {ReplicaState.STREAMING} == {ReplicaState.PRIMARY}
             ):
                 return

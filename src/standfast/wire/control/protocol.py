@@ -27,6 +27,7 @@ from standfast.wire.control.maintenance import (
 from standfast.wire.control.monitoring import GetMonitoring, Monitoring
 from standfast.wire.control.objections import GetObjections, Objection, Objections
 from standfast.wire.control.readiness import CheckReadiness, ReadinessAnswer, ServiceReadiness
+from standfast.wire.control.reload import ReloadServers, ServersReloaded
 from standfast.wire.control.replicas import ChangeReplica, ReplicaStatus
 from standfast.wire.control.rollout import RolloutCall, RolloutStatus
 from standfast.wire.control.support import ClusterSupportData, GatherSupport
@@ -206,6 +207,7 @@ OperatorCall = (
     | GetObjections
     | InspectStorage
     | CheckReadiness
+    | ReloadServers
     | GatherSupport
     | RolloutCall
     | FenceCall
@@ -504,6 +506,7 @@ Answer = (
     | AlternativeNodes
     | ClusterSupportData
     | Objections
+    | ServersReloaded
     | StorageFacts
     | ReadinessAnswer
     | RolloutStatus

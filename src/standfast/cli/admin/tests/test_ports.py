@@ -78,3 +78,39 @@ def test_help_is_printed() -> None:
 def test_port_of_the_metrics_is_there_only_for_who_asks(valid: str, form: tuple[str, ...]) -> None:
     without, asked = run_ports(*form, valid)[1], run_ports("--metrics", *form, valid)[1]
     assert ("16852" in without, "16852" in asked, asked[:4]) == (False, True, without[:4])
+
+
+@pytest.mark.parametrize(
+    ("resource", "rule"),
+    [
+        ('<postgresql-replica name="p" port="5433"/>', "input tcp dport 5433 accept"),
+        (
+            '<postgresql-replica name="p" port="x" health_port="8008"/>',
+            "# For load balancers: tcp dport 8008",
+        ),
+        ('<vm name="v"/>', "input tcp dport 49152-49215 accept"),
+        ('<vm name="v" migration_uri="qemu://%s/system"/>', "input tcp dport 16514 accept"),
+        ('<vm name="v" migration_uri="qemu+ssh://root@%s:2222/system"/>', "input tcp dport 2222 accept"),
+        ('<nfsserver name="n" statdport="662"/>', "# For NFSv3 clients: udp dport 662"),
+        ('<iscsi-export name="i" portal="10.0.0.1"/>', "input tcp dport 3260 accept"),
+        (
+            '<ip address="10.0.0.1/24"/><endpoint name="e" url="https://10.0.0.1/"/>',
+            "input tcp dport 443 accept",
+        ),
+        ('<endpoint name="e" tcp="shop.example:81"/>', "# On shop.example: tcp dport 81"),
+        ('<drbd name="d" resource="r0"/>', "input tcp dport 7789 accept"),
+        ('<drbd name="d" resource="r1"/>', 'the port of DRBD resource "r1" is unknown here'),
+    ],
+)
+def test_ports_of_workloads_are_listed(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, resource: str, rule: str
+) -> None:
+    file, drbdadm = tmp_path / "cluster.conf", tmp_path / "drbdadm"
+    file.write_text(VALID.replace("</cluster>", f'<rm><service name="s">{resource}</service></rm></cluster>'))
+    dump = '<config><resource name="r0"><host name="a"><address port="7789"/></host></resource></config>'
+    drbdadm.write_text(f"#!/bin/sh\necho '{dump}'\n")
+    drbdadm.chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path))
+    status, out, err = run_ports("--nftables", str(file))
+    assert status == 0, err
+    assert rule in out + err

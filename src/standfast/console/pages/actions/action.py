@@ -88,7 +88,7 @@ def build_preview(arguments: tuple[str, ...]) -> tuple[str, ...]:
     ):
         return ()
     command = join(arguments[:3])
-    has_json_plan = command.startswith(_JSON_PLANS) and not command.endswith(" confirm-stopped")
+    has_json_plan = command.startswith(_JSON_PLANS) and not command.endswith((" confirm-stopped", " reload"))
     return (*dry_run, "--json") if has_json_plan and "--json" not in dry_run else dry_run
 
 

@@ -18,7 +18,13 @@ from standfast.ids import InstanceKind, get_instance_kind
 from standfast.wire.bans import list_bans
 from standfast.wire.control.protocol import CloneStatus, ServiceStatus
 from standfast.wire.health import CauseKind, ServiceCondition
-from standfast.wire.protocol_versions import BULK_SINCE, CLEANUP_SINCE, CONFIRMED_STOP_SINCE, PERMANENT_SINCE
+from standfast.wire.protocol_versions import (
+    BULK_SINCE,
+    CLEANUP_SINCE,
+    CONFIRMED_STOP_SINCE,
+    PERMANENT_SINCE,
+    RELOAD_SINCE,
+)
 
 RETRY = "Retry"
 RUNNING = frozenset({"started", "starting"})
@@ -42,6 +48,7 @@ def list_service_actions(
     """Return what can be done with a service now, the most likely first."""
     actions = (
         *list_state_actions(cluster, service, values.get("target", "")),
+        *_iter_reload_action(cluster, service),
         *_iter_failure_actions(cluster, service),
         *_iter_ban_actions(cluster, service, values),
     )
@@ -164,6 +171,23 @@ def _iter_service_actions(cluster: ClusterPicture, service: ServiceStatus, targe
                 "It is not recovered after a failure until you unfreeze it.",
             ),
             is_grave=True,
+        )
+
+
+def _iter_reload_action(cluster: ClusterPicture, service: ServiceStatus) -> Iterator[Action]:
+    is_guest = get_instance_kind(service.name) is InstanceKind.VM
+    if (
+        service.state == "started"
+        and not (service.frozen or is_guest)
+        and supports_protocol(cluster, RELOAD_SINCE)
+    ):
+        yield Action(
+            key="reload",
+            name=service.name,
+            verb="Reload",
+            title=f"Reload the servers of {label_service(service.name)}",
+            arguments=("standfast", "service", "reload", service.name),
+            notes=("Each server rereads the configuration files on its node. Nothing is stopped.",),
         )
 
 

@@ -19,7 +19,7 @@ from standfast.console.composer.fields import (
 from standfast.console.composer.guided_form import GuidedForm
 from standfast.console.composer.service_copy import KEY as DUPLICATE
 from standfast.console.composer.service_copy import build_copy_form
-from standfast.console.composer.service_templates import SERVICE_TEMPLATES
+from standfast.console.composer.service_templates import ENDPOINT_PORT, SERVICE_TEMPLATES
 from standfast.console.config.drafts import Draft
 from standfast.console.http_errors import NotFoundError
 from standfast.console.pages.editor.editing import (
@@ -33,7 +33,9 @@ from standfast.console.pages.editor.editing import (
     save_edit,
 )
 from standfast.console.pages.editor.form_submission import parse_submission, redirect_after_edit, try_edit
+from standfast.console.pages.page_rendering import get_requested_cluster
 from standfast.console.web.request_context import RequestContext
+from standfast.wire.protocol_versions import ENDPOINTS_SINCE
 
 _FORMS = {form.key: form for form in SERVICE_TEMPLATES}
 _SECTIONS = {CONSTRAINT: CONSTRAINTS, "gfs2": SETTINGS}  # the page that shows the result, if not the services
@@ -46,7 +48,7 @@ async def show_guided_form(visit: RequestContext) -> Response:
         return render_editor_page(
             visit, "composer/templates.html", SERVICES, draft, templates=SERVICE_TEMPLATES
         )
-    form = _get_form(draft.document, query)
+    form = _get_form(visit, draft.document, query)
     fields = [
         replace(field, value=query.get("service", "").removeprefix("service:"))
         if field.name == "service" and not field.value
@@ -60,7 +62,7 @@ async def submit_guided_form(visit: RequestContext) -> Response:
     """Apply a guided form to the draft, or show it again as entered if it is invalid."""
     draft, submitted = await load_draft(visit), await visit.read_form()
     form, document, entered = (
-        _get_form(draft.document, submitted),
+        _get_form(visit, draft.document, submitted),
         draft.document,
         parse_submission(submitted),
     )
@@ -88,7 +90,7 @@ async def submit_guided_form(visit: RequestContext) -> Response:
     return await redirect_after_edit(visit, build_editor_url(visit, _SECTIONS.get(form.key, SERVICES)))
 
 
-def _get_form(document: Document, fields: Mapping[str, str]) -> GuidedForm:
+def _get_form(visit: RequestContext, document: Document, fields: Mapping[str, str]) -> GuidedForm:
     key = fields.get("form", "")
     if key == DUPLICATE:
         return build_copy_form(document, fields.get("at") or fields.get("service", ""))
@@ -96,7 +98,16 @@ def _get_form(document: Document, fields: Mapping[str, str]) -> GuidedForm:
         return build_constraint_form(document, fields.get("at", ""))
     if key not in _FORMS:
         raise NotFoundError(f'there is no form "{key}"', code="address-unknown")
-    return _FORMS[key]
+    form = _FORMS[key]
+    if (add_endpoint := form.add_endpoint) is None:
+        return form
+    status = get_requested_cluster(visit).status
+    if status is not None and status.protocol >= ENDPOINTS_SINCE:
+        return replace(form, apply=lambda edited, typed: add_endpoint(form.apply(edited, typed), typed))
+    return replace(
+        form,
+        build_fields=lambda edited: tuple(one for one in form.build_fields(edited) if one != ENDPOINT_PORT),
+    )
 
 
 def _render_form(

@@ -193,3 +193,13 @@ def test_confirmation_of_a_stop_has_no_internal_name(tmp_path, name, label):
     answer_with(visitor, "standfast service confirm-stopped", f"{name} would count as stopped on vapp3\n")
     page = look(visitor, f"{ONE}/do/confirm-stopped?name=service:db")
     assert texts(page, "output") == [f"{label} would count as stopped on vapp3"]
+
+
+def test_reload_is_confirmed_with_the_plan_of_its_command(tmp_path):
+    visitor = visit(
+        tmp_path, replace(HEALTHY, protocol=5, services=(service("service:web", "started", "vapp1"),))
+    )
+    answer_with(visitor, "standfast service reload", "nginx:web on vapp1 would be reloaded\n")
+    assert texts(look(visitor, f"{ONE}/do/reload?name=service:web"), "output") == [
+        "nginx:web on vapp1 would be reloaded"
+    ]

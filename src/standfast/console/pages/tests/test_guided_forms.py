@@ -10,7 +10,7 @@ from standfast.console.composer.constraint_form import build_constraint_form
 from standfast.console.composer.guided_form import GuidedForm
 from standfast.console.composer.service_templates import SERVICE_TEMPLATES
 from standfast.console.config.drafts import parse_draft_text
-from standfast.console.pages.tests.example_clusters import ALL, NOW_MS
+from standfast.console.pages.tests.example_clusters import ALL, NOW_MS, change_status
 from standfast.console.pages.tests.visitor import Visitor
 from standfast.this_machine.parameter_rules import find_invalid_values
 
@@ -238,3 +238,16 @@ def test_fence_test_reports_an_unreachable_node_and_saves_nothing(visitor: Visit
     results = [cell.text_content() for cell in html.fromstring(text).xpath("//*[@data-test-result]")]
     assert [result[:10] for result in results] == ["", "Not tested", ""]
     assert visitor.console.drafts.get("votus", "jo") is None
+
+
+@pytest.mark.parametrize(("protocol", "expected"), [(4, []), (5, ["10.1.4.150:80", "10.1.4.151:80"])])
+def test_service_and_its_duplicate_get_endpoints_if_all_members_support_them(
+    tmp_path: Path, protocol: int, expected: list[str]
+) -> None:
+    visitor = Visitor(tmp_path, (change_status(ALL[0], protocol=protocol),), NOW_MS)
+    assert ("a:endpoint_port" in visitor.get(f"{HERE}/new?form=unit")[1]) == bool(expected)
+    values = {"name": "shop", "address": "10.1.4.150/24", "unit": "a.service", "endpoint_port": "80"}
+    assert submit(visitor, "new", values, form="unit")[0] == 303
+    values = {"name": "copy", "0/address": "10.1.4.151", "1/unit": "b.service", "2/name": "other"}
+    assert submit(visitor, "new", values, form="duplicate", at="shop")[0] == 303
+    assert read_draft(visitor).xpath("//endpoint/@tcp") == expected

@@ -19,6 +19,7 @@ from standfast.wire.control import config, daemon, fencing, locks, rollout
 from standfast.wire.control import protocol as control
 from standfast.wire.control.full_stop import CancelFullStop
 from standfast.wire.control.maintenance import ChangeMaintenance, ChangeNodeMaintenance, MaintenanceAction
+from standfast.wire.control.reload import ReloadServers
 from standfast.wire.control.replicas import ChangeReplica, ReplicaAction
 from standfast.wire.ledger import LedgerLine
 from standfast.wire.operations import Operation
@@ -40,6 +41,7 @@ CHANGES = [
     (config.UpdateConfig(CONF), "change cluster.conf"),
     (config.Reconfigure(CONF), "change cluster.conf with a stop of the cluster"),
     (config.ReconfigureInMaintenance(CONF), "change cluster.conf with a stop of the cluster"),
+    (ReloadServers(service="service:web", nodename="b"), "reload service:web"),
     (config.StopCluster(), "stop the cluster"),
     (CancelFullStop(), "cancel the stop of the cluster"),
     (control.BeginDebugStart(ServiceName("service:web")), "debug-start service:web on a"),
@@ -126,7 +128,7 @@ def test_repeated_stop_of_rgmanager_is_recorded_once():
 def test_only_service_operations_are_open_to_the_service_group(call, level):
     gate = Gate()
     gate.call(call, level)
-    is_allowed = level is AccessLevel.SERVICES and isinstance(call, control.OperateService)
+    is_allowed = level is AccessLevel.SERVICES and isinstance(call, control.OperateService | ReloadServers)
     assert [getattr(one, "code", "") for one in gate.answers] == ["" if is_allowed else "permission-denied"]
     assert bool(gate.lines) == is_allowed
 

@@ -1,0 +1,62 @@
+"""standfast service reload: makes the servers of a service reread their configuration files."""
+
+from collections.abc import Sequence
+
+from msgspec import json
+
+from standfast.cli.service_state import qualify_service_name
+from standfast.cli.services.operation_runner import CHANGE_NOTHING, NEVER_ASKS, run_operation
+from standfast.command_line.declaration import JSON, Argument, Command, Invocation
+from standfast.ids import ServiceName
+from standfast.operations.services.reload import InstanceReload, ReloadService
+from standfast.text import replace_unprintable
+from standfast.wire.control.reload import ReloadOutcome
+
+_VERBS = {
+    ReloadOutcome.PLANNED: "would be reloaded",
+    ReloadOutcome.RELOADED: "is reloaded",
+    ReloadOutcome.UNSUPPORTED: "does not support a reload",
+    ReloadOutcome.FAILED: "failed to reload",
+}
+
+
+@Command(
+    "standfast service reload",
+    Argument("<service>", "A service, a whole clone, or a copy such as copy:web@node1"),
+    CHANGE_NOTHING,
+    NEVER_ASKS,
+    JSON,
+    description="Each server rereads the files on the node that runs it. Nothing is stopped, and a failed reload causes "
+    "no recovery. The copies of a clone are reloaded one at a time, up to the first failure.",
+    exit_status="0 if a server was reloaded and none failed; otherwise 1.",
+)
+def _reload_service(args: Invocation) -> int:
+    return run_operation(
+        args,
+        ReloadService(ServiceName(qualify_service_name(args.service))),
+        show_plan=lambda args, plan: _show_reloads(args, plan, plan) if args.dry_run else 0,
+        show_result=_show_reloads,
+    )
+
+
+def _show_reloads(args: Invocation, plan: Sequence[InstanceReload], results: Sequence[InstanceReload]) -> int:
+    last, skipped = results[-1], [one.service for one in plan[len(results) :]]
+    error = last.error and f"{last.service} on {last.node}: {last.error}"
+    resources = [(result.node, one) for result in results for one in result.resources]
+    if args.json:
+        changed = any(one.outcome in (ReloadOutcome.PLANNED, ReloadOutcome.RELOADED) for _, one in resources)
+        failure = {"error": error, "code": "request-failed"} if error else {}
+        args.print_line(
+            json.encode({"changed": changed, "instances": results, "skipped": skipped, **failure}).decode()
+        )
+    else:
+        lines = [
+            f"{one.resource} on {node} {_VERBS[one.outcome]}{one.text and ': '}{one.text}"
+            for node, one in resources
+        ]
+        for line in (*lines, *(f"{name} was not reloaded" for name in skipped)):
+            args.print_line(replace_unprintable(line))
+    if error:
+        args.out.flush()
+        args.print_error(replace_unprintable(error))
+    return int(bool(error))

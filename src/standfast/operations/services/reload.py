@@ -1,0 +1,87 @@
+"""Makes the servers of a service reread their configuration files, wherever the service runs."""
+
+from msgspec import Struct
+
+from standfast.conf.instances import get_configured_name, is_primary
+from standfast.errors import StandfastError
+from standfast.ids import ServiceName
+from standfast.operations.daemon_client import extract_status, make_mismatch_error
+from standfast.operations.operation import Context
+from standfast.operations.services.selection import find_unfreeze_command, require_services, select_services
+from standfast.operations.services.service_operation import STATUS_S_MAX
+from standfast.wire.control.protocol import Failure, GetStatus
+from standfast.wire.control.reload import (
+    RELOAD_CALL_S_MAX,
+    ReloadOutcome,
+    ReloadServers,
+    ResourceReload,
+    ServersReloaded,
+)
+from standfast.wire.protocol_versions import RELOAD_SINCE
+
+
+class InstanceReload(Struct, frozen=True):
+    """The planned or actual reload of a service or a copy. `error` is "" unless it was refused or has failed."""
+
+    service: ServiceName
+    node: str
+    resources: tuple[ResourceReload, ...]
+    error: str
+
+
+class ReloadService(Struct, frozen=True):
+    """Reload a service, one copy, or the running copies of a clone one at a time."""
+
+    service: ServiceName
+
+    def plan(self, context: Context) -> tuple[InstanceReload, ...]:
+        """Return what would be reloaded. A primary is first, since it may distribute its files. Raises StandfastError."""
+        status = extract_status(context.ask(GetStatus(), timeout_s=STATUS_S_MAX))
+        if status.services is None:
+            raise StandfastError(status.unavailable, code="request-failed")
+        if status.protocol < RELOAD_SINCE:
+            text = "a node runs an earlier release, which cannot reload a service; see: standfast cluster version"
+            raise StandfastError(text, code="upgrade-needed")
+        require_services(status, [self.service])
+        owners = {row.owner for row in select_services(status, [self.service]) if row.state == "started"}
+        rows = select_services(status, [get_configured_name(self.service)])
+        plan = []
+        for row in sorted(rows, key=lambda row: row.role != "primary"):
+            if row.owner is None or row.owner not in owners or is_primary(row.name):
+                continue
+            if row.frozen and status.maintenance is None:
+                text = f"{row.name} is frozen; first run: {find_unfreeze_command(status, row.name)}"
+                raise StandfastError(text, code="request-failed")
+            plan.append(
+                _request_reload(context, ReloadServers(service=row.name, nodename=row.owner, plan=True))
+            )
+            if plan[-1].error:
+                raise StandfastError(f"{row.name} on {row.owner}: {plan[-1].error}", code="request-failed")
+        if not plan:
+            raise StandfastError(
+                f"{self.service} is not running; see: standfast status", code="request-failed"
+            )
+        return tuple(plan)
+
+    def execute(self, context: Context, plan: tuple[InstanceReload, ...]) -> tuple[InstanceReload, ...]:
+        """Reload the instances up to the first failure, so that a bad file reaches no further copy."""
+        results = []
+        for step in plan:
+            context.reporter.report(f"Reloading {step.service} on {step.node}")
+            results.append(_request_reload(context, ReloadServers(service=step.service, nodename=step.node)))
+            if results[-1].error:
+                break
+        return tuple(results)
+
+
+def _request_reload(context: Context, call: ReloadServers) -> InstanceReload:
+    answer = context.ask(call, timeout_s=RELOAD_CALL_S_MAX)
+    if isinstance(answer, Failure):
+        raise StandfastError(answer.text, code=answer.code)
+    if not isinstance(answer, ServersReloaded):
+        raise make_mismatch_error(answer)
+    error = answer.error
+    if not error and all(one.outcome is ReloadOutcome.UNSUPPORTED for one in answer.resources):
+        name = get_configured_name(call.service).removeprefix("service:")
+        error = f"none of its resources can be reloaded; restart it with: standfast service restart {name}"
+    return InstanceReload(call.service, call.nodename, answer.resources, error)
