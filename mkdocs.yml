@@ -59,6 +59,7 @@ nav:
       - reference/commands.md
       - reference/cluster-conf.md
       - reference/agents.md
+      - reference/readiness-checks.md
       - reference/errors.md
       - reference/metrics.md
       - reference/rest-api.md

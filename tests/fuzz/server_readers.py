@@ -4,7 +4,9 @@ from hypothesis import strategies as st
 from tests.fuzz.reader import Reader
 from tests.fuzz.reading import plain
 
+from standfast.agents.readiness.config_files import find_values
 from standfast.agents.servers.redis_persistence import CONFIG_BYTES_MAX, parse_directives
+from standfast.linux.files import FILE_BYTES_MAX
 from standfast.this_machine.own_configuration import TABLE_BYTES_MAX, parse_fstab_format
 from standfast.this_machine.process_settings import ENVIRONMENT_BYTES_MAX, parse_environment_file
 
@@ -25,6 +27,15 @@ SERVER_READERS = (
         depth="–",
         sound=st.just(b'dir "/srv/a b"\nappendonly yes\n# comment\ninclude /etc/redis/*.conf\n'),
         read=plain(lambda data: list(parse_directives(data.decode(errors="replace")))),
+        is_cut_before=True,
+    ),
+    Reader(
+        name="a server's configuration, for readiness",
+        writer="an administrator",
+        bytes_max=FILE_BYTES_MAX,
+        depth="–",
+        sound=st.just(b"# comment\nInclude \"a b\"\ninclude = 'c'\n  include d/*.conf;\n"),
+        read=plain(lambda data: find_values(data.decode(errors="replace"), "include")),
         is_cut_before=True,
     ),
     Reader(

@@ -21,6 +21,7 @@ from standfast.agents.readiness.config_files import (
 )
 from standfast.agents.readiness.inspection import Inspection
 from standfast.agents.readiness.programs import require_installed, require_program, run_query
+from standfast.agents.servers.listen_addresses import choose_listen_hosts
 from standfast.agents.servers.nginx_conf import parse_directives
 from standfast.agents.servers.unit_environment import read_shell_exports
 from standfast.linux.programs import FULL_PATH
@@ -90,7 +91,8 @@ def _check_apache_settings(check: Inspection, config: ConfigFiles, dump: str) ->
                 )
         for place in find_values(text.lower().partition("<if")[0], "Listen"):
             address, _, port = place.rpartition(":")
-            check.require_port(port, "" if address in {"*", _ALL_IPV4, "[::]"} else address.strip("[]"))
+            for host in choose_listen_hosts(address.strip("[]*"), check.addresses):
+                check.require_port(port, host)
 
 
 def _record_presence(check: Inspection, directory: str) -> None:
@@ -230,7 +232,8 @@ def check_tomcat(check: Inspection) -> None:
         require_program(check, path, account)
     try:
         for connector in ElementTree.fromstring(os.fsencode(text)).iter("Connector"):
-            check.require_port(connector.get("port", ""), connector.get("address", ""))
+            for host in choose_listen_hosts(connector.get("address", ""), check.addresses):
+                check.require_port(connector.get("port", ""), host)
     except ElementTree.ParseError as error:
         check.report_fault(f"{main} is not valid: {error}", "correct it")
 

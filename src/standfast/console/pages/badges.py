@@ -24,6 +24,7 @@ from standfast.wire.control.fencing import Proof
 from standfast.wire.control.protocol import NodeStatus, ServiceStatus
 from standfast.wire.health import CauseKind, NodeCondition, Problem, ServiceCondition, Severity
 from standfast.wire.management.ricci import Daemon
+from standfast.wire.readiness import Readiness
 from standfast.wire.storage import Condition
 
 SILENT_MS = 6_000  # older data is shown as stale
@@ -43,6 +44,12 @@ class BadgeCount(Struct, frozen=True):
     number: int
 
 
+READINESS_BADGES = {
+    Readiness.READY: Badge("good", "Ready"),
+    Readiness.NOT_READY: Badge("bad", "Not ready"),
+    Readiness.UNKNOWN: Badge("unknown", "Unknown"),
+    None: Badge("off", "Not eligible"),
+}
 SEVERITIES = {
     Severity.DOWN: Badge("bad", "Down"),
     Severity.DANGER: Badge("warn", "At risk"),

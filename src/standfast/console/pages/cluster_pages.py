@@ -10,7 +10,7 @@ from standfast.conf.instances import get_configured_name
 from standfast.console.cluster_picture import ClusterPicture, NodePicture
 from standfast.console.http_errors import NodeError, NotFoundError
 from standfast.console.pages.actions.consequences import build_plan_effects
-from standfast.console.pages.badges import SILENT_MS, get_service_badge
+from standfast.console.pages.badges import READINESS_BADGES, SILENT_MS, get_service_badge
 from standfast.console.pages.cached_queries import get_config_outline, get_node_forecast
 from standfast.console.pages.config_outline import ConfigOutline
 from standfast.console.pages.diagram import build_diagram
@@ -106,6 +106,24 @@ def show_services(visit: RequestContext, layout: str) -> Response:
         order=order,
         parameters={**wanted.parameters, "sort": "" if order == DEFAULT_SORT else order},
         states=Counter(entry.badge.word for entry in sort_services(entries)),
+    )
+
+
+def show_readiness(visit: RequestContext, layout: str) -> Response:
+    """Show whether each service would start on each node. Services that need attention come first."""
+    status = get_requested_cluster(visit).status
+    rows = sorted(
+        status.readiness if status else (),
+        key=lambda row: (not row.not_ready, all(file.is_accepted for file in row.differences)),
+    )
+    return _render_cluster_page(
+        visit,
+        "readiness.html",
+        layout,
+        "Services",
+        page=select_page(rows, visit.request.query_params.get("page", ""), PAGE_SIZE),
+        hosts={one.name: one.nodes for one in summarize_services(status)} if status else {},
+        badges=READINESS_BADGES,
     )
 
 

@@ -50,6 +50,7 @@ _FOLLOWED = (  # pages with live updates
     (ONE, Right.VIEW, cluster_pages.show_overview),
     (f"{ONE}/services", Right.VIEW, cluster_pages.show_services),
     (f"{ONE}/services/{{service}}", Right.VIEW, cluster_pages.show_service),
+    (f"{ONE}/readiness", Right.VIEW, cluster_pages.show_readiness),
     (f"{ONE}/nodes", Right.VIEW, cluster_pages.show_nodes),
     (f"{ONE}/nodes/{{node}}", Right.VIEW, cluster_pages.show_node),
     (f"{ONE}/constraints", Right.VIEW, constraint_pages.show_constraints),

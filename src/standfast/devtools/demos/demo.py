@@ -115,6 +115,8 @@ class DemoSteps:
         self._add_service()
         with ProberSession(self._lab) as probing:
             self._show_service_operations(probing)
+            if self._isolated:  # otherwise the nodes share the script
+                self._show_readiness()
             self._power_on(self._kill_owner(probing))
             if self._corosync:
                 self._enable_power_probe()
@@ -203,6 +205,19 @@ class DemoSteps:
             else:
                 probe = probing.wait_for_failure(since_ms=since_ms, within_s=WAIT_S)
                 self._narrator.print_note(f"A client's HTTP request fails, as expected: {probe.failure}")
+
+    def _show_readiness(self) -> None:
+        owner = self._find_service_owner()
+        assert owner is not None
+        active, idle = self._nodes[owner], self._nodes[self._get_peer(owner)]
+        script = self._lab.httpd_init_script
+        self._narrator.print_heading(f"Find in advance that a failover to {idle.name} would fail")
+        self._narrator.run(idle, "mv", script, f"{script}.old")
+        self._narrator.print_note("The nodes would notice within two minutes. This command checks at once.")
+        self._narrator.run(active, "standfast", "service", "check", expect=1)
+        self._narrator.run(active, "standfast", "status", expect=None)
+        self._narrator.run(idle, "mv", f"{script}.old", script)
+        self._narrator.run(active, "standfast", "service", "check")
 
     def _enable_power_probe(self) -> None:
         self._narrator.print_heading("Turn on the power probe")
