@@ -11,7 +11,8 @@ from msgspec.structs import replace
 
 from standfast.wire.control.protocol import CloneStatus, NodeStatus, ServiceStatus, Status
 from standfast.wire.control.status_rows import describe_running_copies, group_instances
-from standfast.wire.health import Cause, CauseKind, FencingPhase, NodeCondition, ServiceCondition
+from standfast.wire.health import IMPAIRING, Cause, CauseKind, FencingPhase, NodeCondition, ServiceCondition
+from standfast.wire.legacy.warnings import decode_warning
 from standfast.wire.node_maintenance import list_nodes_in_maintenance
 
 _BY_STATE = {
@@ -39,8 +40,18 @@ _CLONE_CONDITIONS = (
 def add_conditions(status: Status) -> Status:
     """Return the status with the condition of each node and row, and without lost nodes among the running copies."""
     in_maintenance = list_nodes_in_maintenance(status)
+    impairments = {
+        one.node: decode_warning(one, status.storage).problem
+        for one in reversed(status.health)
+        if one.check in IMPAIRING
+    }
     nodes = tuple(
-        replace(node, condition=_find_node_condition(node, in_maintenance).value) for node in status.nodes
+        replace(
+            node,
+            condition=_find_node_condition(node, in_maintenance).value,
+            impairment=impairments.get(node.name, ""),
+        )
+        for node in status.nodes
     )
     if status.services is None:
         return replace(status, nodes=nodes)

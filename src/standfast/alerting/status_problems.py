@@ -27,6 +27,7 @@ from standfast.wire.control.maintenance import MAINTENANCE_NOTE
 from standfast.wire.control.protocol import NodeState, NodeStatus, Status
 from standfast.wire.health import (
     ADVISORY,
+    IMPAIRING,
     Check,
     FencingPhase,
     HealthWarning,
@@ -127,6 +128,8 @@ def _convert_health_warning(warning: HealthWarning, status: Status) -> Problem:
         severity = Severity.DOWN if item.is_unusable and item.kind in DATA_KINDS else Severity.DANGER
         about, page, kind = item.title, "storage", ProblemKind.STORAGE
     problem = build_warning(warning.node, fields, topic="health", page=page, kind=kind, severity=severity)
+    if warning.check in IMPAIRING:
+        problem = replace(problem, risk="an impaired node is the last choice for starting services")
     return replace(problem, text=warning.line, about=about, key=f"health:{about}", node=warning.node)
 
 

@@ -18,7 +18,10 @@ class Check(StrEnum):
     LINK = "link"
     HEALTHCHECK = "healthcheck"
     MANAGER = "rgmanager"
+    AGENTS = "agents"
     DISK_FAILURE = "disk-failure"
+    DISK_SLOW = "disk-slow"
+    CLOCK = "clock"
     STORAGE = "storage"
     DISK_SPACE = "disk-space"
     SHARED_ROOT = "shared-root"
@@ -36,6 +39,16 @@ class Check(StrEnum):
 
 ADVISORY = frozenset({Check.NAMES, Check.PACEMAKER_COMMANDS, Check.RESTART})
 """Checks whose warnings are displayed but do not send an alert."""
+
+IMPAIRING = frozenset(
+    {
+        Check.AGENTS,
+        Check.DISK_FAILURE,
+        Check.DISK_SLOW,
+        Check.CLOCK,
+    }
+)
+"""Checks whose warnings make their node impaired, and thus the last choice for new work."""
 
 
 class WarningFields(Struct, frozen=True, omit_defaults=True):

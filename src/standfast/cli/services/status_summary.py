@@ -165,6 +165,8 @@ def _list_nodes(status: Status) -> list[NodeStatus]:
 def _list_node_notes(node: NodeStatus, status: Status, style: SummaryStyle) -> Iterator[str]:
     if node.local:
         yield "this node"
+    if node.impairment:
+        yield "impaired"
     if node.estranged:
         yield "not in cluster.conf"
     if node.condition == NodeCondition.ONLINE and status.quorate and not node.manager:

@@ -11,6 +11,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.cluster.attributes.values import build_placement_attributes
+from standfast.cluster.impairment import index_impairments
 from standfast.cluster.maintenance.freeze_requests import list_scheduler_requests
 from standfast.cluster.replicas.replica_set import ReplicaSet
 from standfast.cluster.services.readiness import index_obstacles
@@ -36,7 +37,7 @@ from standfast.services.scheduler.scheduler_context import SchedulerContext
 from standfast.services.state.sorted_records import find_incremental_changes
 from standfast.wire.attributes import NodeAttribute
 from standfast.wire.bans import BAN_PREFIX
-from standfast.wire.protocol_versions import UNIT_PLACEMENT_SINCE
+from standfast.wire.protocol_versions import READINESS_SINCE, UNIT_PLACEMENT_SINCE
 
 _nodeid = attrgetter("nodeid")
 
@@ -160,6 +161,7 @@ def _build_base_context(state: ClusterState, now_ms: int, context: PlacementCont
             without_manager=without_manager,
             places=None,
             obstacles=index_obstacles(state),
+            impaired=index_impairments(state) if state.protocol >= READINESS_SINCE else {},
             unchecked=tuple([m.nodeid for m in state.members if m.awaits_readiness]),
             places_units=state.protocol >= UNIT_PLACEMENT_SINCE,
         ),

@@ -87,6 +87,7 @@ class CopySet:
         return (
             has_failed,
             len(verdict.not_ready),
+            verdict.is_impaired,
             rank_node(verdict),
             copy.home is None,
             copy.last_owner is None,
@@ -162,7 +163,7 @@ class CopySet:
 
 def rank_node(verdict: NodeVerdict) -> tuple[object, ...]:
     """Return a key that orders nodes by the configured preferences alone; lower is better."""
-    return replace(verdict, not_ready=()).sort_key[:-2]  # without load and node ID
+    return replace(verdict, not_ready=(), is_impaired=False).sort_key[:-2]  # without load and node ID
 
 
 def _is_counted(copy: ServiceRecord) -> bool:

@@ -244,7 +244,7 @@ def _explain_failback(record: ServiceRecord, spare: ServiceRecord, copies: CopyS
         return NO_REASON
     placement = copies.context.placement
     here, there = copies.evaluate(record), copies.evaluate(spare)
-    if there.not_ready:
+    if there.is_last_resort:
         return NO_REASON
     node, domain = placement.names[there.nodeid], placement.domains.get(copies.service.domain or "")
     if spare.home is not None and rank_node(there) <= rank_node(here):

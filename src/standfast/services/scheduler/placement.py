@@ -73,6 +73,7 @@ class PlacementContext(Struct, frozen=True):
     places_units: bool = True  # False while a member's release cannot record failed and awaited nodes
     obstacles: Mapping[ServiceName, Mapping[NodeId, str]] = {}  # why an instance is not ready on a node
     unchecked: tuple[NodeId, ...] = ()  # nodes whose first readiness check is due
+    impaired: Mapping[NodeId, str] = {}  # the cause for each impaired node
 
 
 def cache_placement_counts(context: PlacementContext) -> PlacementContext:
@@ -129,6 +130,12 @@ class NodeVerdict(Struct, frozen=True):
     load: int = 0  # the number of other services on the node
     fit: Fit = Fit()
     not_ready: tuple[ServiceName, ...] = ()  # the service and its followers, if their start would fail there
+    is_impaired: bool = False
+
+    @property
+    def is_last_resort(self) -> bool:
+        """Whether the node is not ready or is impaired, so that no running service should move to it."""
+        return self.is_impaired or bool(self.not_ready)
 
     @property
     def reason(self) -> PlacementReason:
@@ -145,7 +152,7 @@ class NodeVerdict(Struct, frozen=True):
         return Score.ILLEGAL if is_refused else self.domain_reason.score
 
     @property
-    def sort_key(self) -> tuple[int, int, bool, int, int, int, tuple[Rank, ...], bool, int, NodeId]:
+    def sort_key(self) -> tuple[int, int, bool, int, bool, int, int, tuple[Rank, ...], bool, int, NodeId]:
         """The key that ranks eligible nodes, best first. `explain_ranking` has a sentence for each part."""
         fit = self.fit
         return (
@@ -153,6 +160,7 @@ class NodeVerdict(Struct, frozen=True):
             len(fit.stranded),
             fit.displaces,
             len(self.not_ready),
+            self.is_impaired,
             -self.domain_reason.score,
             self.priority,
             fit.preferences,
@@ -187,6 +195,8 @@ def evaluate_nodes(
         if copy_node is not None and context.names.get(nodeid) != copy_node:
             reason = PlacementReason.OTHER_COPY
         verdicts.append(NodeVerdict(nodeid, reason, conflicts > 0, priorities.get(nodeid, 0), load))
+    if context.impaired:
+        verdicts = [replace(v, is_impaired=v.nodeid in context.impaired) for v in verdicts]
     if context.obstacles:
         verdicts = _add_readiness(service.name, verdicts, context)
     if not is_constrained(service.name, context):
@@ -227,9 +237,9 @@ def _add_readiness(
 
 
 def explain_not_ready(verdict: NodeVerdict, context: PlacementContext) -> str:
-    """Return which start would fail on the node and why, or ""."""
+    """Return which start would fail on the node and why, or else why the node is impaired, or ""."""
     if not verdict.not_ready:
-        return ""
+        return f"the node is impaired: {context.impaired[verdict.nodeid]}" if verdict.is_impaired else ""
     name = verdict.not_ready[0]
     return f"{name} cannot start there: {context.obstacles[name][verdict.nodeid]}"
 
@@ -332,7 +342,7 @@ def rank_candidate_nodes(
 ) -> tuple[NodeId, ...]:
     """Return the nodes that may start the service now, best first."""
     verdicts = evaluate_nodes(service, record, context, (n for n in context.online if n not in excluding))
-    if get_counts(context).rules.units or service.name in context.obstacles:
+    if get_counts(context).rules.units or service.name in context.obstacles or context.impaired:
         return tuple(key[-1] for key in sorted([v.sort_key for v in verdicts if v.score]))
     ranks = [(-score, v.priority, v.load, v.nodeid) for v in verdicts if (score := v.score) > Score.ILLEGAL]
     return tuple(rank[-1] for rank in sorted(ranks))
@@ -382,7 +392,7 @@ def list_harmless_moves(here: NodeVerdict, others: Iterable[NodeVerdict]) -> lis
         v
         for v in others
         if v.score
-        and not (v.not_ready or v.fit.displaces or v.fit.is_early or v.fit.loses_follower(here.fit))
+        and not (v.is_last_resort or v.fit.displaces or v.fit.is_early or v.fit.loses_follower(here.fit))
     )
     return sorted(usable, key=lambda verdict: verdict.sort_key)
 
@@ -440,7 +450,10 @@ def explain_ranking(
 ) -> str:
     """Return the constraint that ranks one eligible node below another, or "" if something else decides."""
     fit, best = worse.fit, better.fit
-    if worse.score and len(worse.not_ready) > len(better.not_ready):
+    if worse.score and (len(worse.not_ready), worse.is_impaired) > (
+        len(better.not_ready),
+        better.is_impaired,
+    ):
         return explain_not_ready(worse, context)
     if fit.refusal is not None or fit == best:
         return ""

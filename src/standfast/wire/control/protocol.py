@@ -279,6 +279,7 @@ class NodeStatus(Struct, frozen=True, kw_only=True):
     fencing: FencingProgress | None = None  # of a victim
     was_fenced: bool = False  # it is offline because it was fenced
     in_rollout: bool = False  # a rollout is updating it
+    impairment: str = ""  # why the node is impaired, if it is
     warnings: tuple[str, ...] = ()  # of the local node, about its connections; `note` includes them
     warning_fields: tuple[WarningFields, ...] = ()  # one for each of `warnings`
     note_summary: str = ""  # what `note` says first, without a remedy; "" for a victim
