@@ -80,6 +80,14 @@ def test_persistent_fault_interrupts_as_part_of_a_command_but_not_at_a_retry() -
         run_step(judge, attempt)
 
 
+def test_service_that_failed_while_it_had_room_displaces_once_on_each_node() -> None:
+    attempt = "stop app a, rejected-start batch a, start app a"
+    judge = run_step(create_judge("batch"), "rejected-start batch b")
+    run_step(judge, attempt)
+    with pytest.raises(Violation, match="interrupted again: app"):
+        run_step(judge, attempt)
+
+
 def test_loop_of_interruptions_is_found_before_the_cluster_settles() -> None:
     attempt = "stop app a, rejected-start batch a, start app a,"
     run_step(create_judge("batch"), attempt * 3, "start batch a")

@@ -35,6 +35,7 @@ class Step:
     healthy: frozenset[Instance] = frozenset()  # at the beginning
     crashed: set[str] = field(default_factory=set)  # services
     failed: set[str] = field(default_factory=set)  # services whose agent has reported an error
+    failed_starts: set[Instance] = field(default_factory=set)
     seen: Counter[Planned] = field(default_factory=Counter)  # starts, fencing, and stops of healthy instances
 
 
@@ -50,9 +51,13 @@ class PlanJudge(CloneJudge):
         self.pinned: set[str] = set()  # leaders whose follower has a bad definition
         self._fence_reasons: dict[str, str] = {}  # by node: the service whose failure there calls for fencing
         self.has_fenced: set[str] = set()  # persistent faults that have caused a fencing
+        self._has_displaced: set[Instance] = (
+            set()
+        )  # persistent faults, and where they have stopped another service
 
     def begin_step(self, text: str) -> Step:
         self.has_fenced &= self.persistent
+        self._has_displaced = {one for one in self._has_displaced if one[0] in self.persistent}
         self.step = Step(text, healthy=frozenset(self._list_healthy()))
         return self.step
 
@@ -107,8 +112,9 @@ class PlanJudge(CloneJudge):
         step = self.step
         touched = {one.service for one in step.planned} | step.disturbed | step.crashed
         touched |= list_affected(touched, self.policies)
-        # A persistent fault also shows itself when a timer repeats a start. That must harm no other service.
+        # A persistent fault also shows itself when a timer repeats a start. That must harm no other service again.
         causes = step.failed if step.lost else step.failed - (self.persistent - touched)
+        causes = causes | self._record_displacements()
         explained = step.unforeseen | step.disturbed | list_affected(causes | step.disturbed, self.policies)
         retrying = self.persistent | step.recovering
         retrying |= list_affected(retrying, self.policies)
@@ -123,6 +129,26 @@ class PlanJudge(CloneJudge):
                 is_retry = one.service in list_affected(step.failed, self.policies)
                 kind = "interrupted again" if is_retry else "needless interruption"
                 raise Violation(f"{kind}: {one.service} was stopped on {one.node} after {step.text}")
+
+    def _record_displacements(self) -> set[str]:
+        """Record where failing services have displaced others, and return those that did so only on new nodes.
+
+        A service that has failed only where it had room gets one attempt on each node, because it may be repaired.
+        """
+        stops = [one for one in self.step.seen if one.action == STOP and one not in self.step.planned]
+        attempts = {
+            (service, node)
+            for service, node in self.step.failed_starts
+            if any(one.node == node and self._competes(service, one.service) for one in stops)
+        }
+        repeated = {service for service, _ in attempts & self._has_displaced}
+        self._has_displaced |= attempts
+        return {service for service, _ in attempts} - repeated
+
+    def _competes(self, service: str, other: str) -> bool:
+        """Return True if two different services both demand capacity."""
+        demanding = {name for one in self.policies for name, rules in one.services.items() if rules.demand}
+        return service != other and {service, other} <= demanding
 
     def _match_action(self, planned: Planned, seen: Planned) -> bool:
         is_copy = any(
@@ -149,6 +175,7 @@ class PlanJudge(CloneJudge):
     def _note_failure(self, service: str, node: str, operation: str) -> None:
         self.step.failed.add(service)
         self.step.crashed |= set() if operation else {service}
+        self.step.failed_starts |= {(service, node)} if operation == "start" else set()
         self.monitored.clear()
         options = [policy.services[service].options for policy in self.policies if service in policy.services]
         fences_on_failure = any('on_fail="fence"' in one for one in options)
