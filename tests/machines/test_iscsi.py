@@ -5,6 +5,7 @@ from collections.abc import Iterator
 
 import pytest
 from tests.machines.conftest import boot_storage_lab
+from tests.machines.test_drbd_replica import allow_ssh
 
 from standfast.devtools.emulated.storage_lab import StorageLab, build_cluster_conf
 
@@ -117,6 +118,22 @@ def test_gfs2_on_the_own_export_survives_cluster_stops(lab: StorageLab) -> None:
 
     one.shell("fsck.gfs2 -n /dev/disk/shared0; mount -o lockproto=lock_nolock /dev/disk/shared0 /mnt")
     assert one.shell("cat /mnt/vapp*").split() == ["vapp1"] * 3 + ["vapp2"] * 4
+
+
+def test_full_stop_unmounts_gfs2_before_it_stops_the_export(lab: StorageLab) -> None:
+    one, two = lab.machines
+    one.shell("mkfs.gfs2 -O -t VMCluster:data -j 2 /dev/disk/shared0")
+    allow_ssh(one, two)
+    start_daemons(lab, IMPORT + EXPORT + GFS2)
+    for machine in lab.machines:
+        machine.wait_until(MOUNTED)
+    lab.shell_on_all("hostname >/srv/data/$(hostname)")
+
+    one.shell("standfast cluster stop --yes", timeout_s=400)
+
+    lab.shell_on_all(f"! ({MOUNTED}) && ! ({SERVING})")
+    one.shell("fsck.gfs2 -n /dev/disk/shared0; mount -o lockproto=lock_nolock /dev/disk/shared0 /mnt")
+    assert one.shell("cat /mnt/vapp*").split() == ["vapp1", "vapp2"]
 
 
 @pytest.mark.parametrize("lab", [1], indirect=True)

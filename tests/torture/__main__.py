@@ -34,6 +34,7 @@ KINDS = {
     "clones": "use clones, primaries, constraints and node attributes",
     "commands": "run the administration commands, compare their plans with what happens, and disturb them",
     "disks": "use fence disks and a quorum disk, and make them fail or hang",
+    "endpoints": "keep a running web server from serving, and compare the status with what a client gets",
     "postgresql": "use replicated PostgreSQL and a client that writes numbered rows",
     "probe": "turn the power probe on, and cut the power more often",
 }
@@ -81,7 +82,7 @@ class Campaign:
 
         kind = self._options.kind
         _print_lines(f"seed {seed}: {Variant.from_seed(seed, kind)}")
-        console = kind != "commands"  # those commands unpair and remove nodes
+        console = kind not in ("commands", "endpoints")  # the commands unpair and remove nodes
         with open_trial(
             seed, self._counts, self.interrupt, echo, kind, parent=parent, console=console
         ) as trial:

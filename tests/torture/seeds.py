@@ -20,6 +20,8 @@ from tests.torture.clones.policy import CloneWorkload
 from tests.torture.commands import rounds as command_rounds
 from tests.torture.commands.model import CommandWorkload
 from tests.torture.commands.trial import CommandTrial
+from tests.torture.endpoints import operations as endpoint_operations
+from tests.torture.endpoints.trial import EndpointTrial, EndpointWorkload
 from tests.torture.judge import Violation
 from tests.torture.nodes import boot_nodes
 from tests.torture.operations import NODE_FAULTS, WEIGHTS, apply_operation, cut_power, slow_down_servers
@@ -105,6 +107,8 @@ def _get_kind(variant: Variant) -> Kind:
             database_operations.run_round,
             database_trial.await_recovery,
         )
+    if variant.endpoints:
+        return Kind(EndpointWorkload, EndpointTrial, EndpointTrial.await_start, endpoint_operations.run_round)
     if variant.commands:
         return Kind(CommandWorkload, CommandTrial, CommandTrial.await_start, command_rounds.run_round)
     if variant.clones:
@@ -139,7 +143,8 @@ def run_rounds(
     for number in range(1, rounds + 1):
         trial.log(f"round {number}")
         kind.run_round(trial, seed, number)
-        check_statements(trial)
+        if not trial.workload.variant.endpoints:  # its rounds compare the status with the client's results
+            check_statements(trial)
         if number % LOST_NODE_INTERVAL == 0 and kind.await_recovery:
             check_statements_before_fencing(trial, Random(f"{seed}/{number}/lost"))
             kind.await_recovery(trial)

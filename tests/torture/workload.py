@@ -37,6 +37,8 @@ class Variant(NamedTuple):
     replication: str = ""  # the initial policy of a PostgreSQL cluster
     fence_action: str = "reboot"
     power_probe: bool = False
+    endpoints: bool = False
+    recover: bool = False  # a lasting failure of the endpoint is a failure of its service
 
     @classmethod
     def from_seed(cls, seed: int, kind: str = "") -> "Variant":
@@ -49,6 +51,8 @@ class Variant(NamedTuple):
             return cls(nodes, bool(seed & 2), False, clones=True)
         if kind == "commands":
             return cls(nodes, False, False, clones=True, commands=True)
+        if kind == "endpoints":
+            return cls(nodes, False, False, endpoints=True, recover=bool(seed & 2))
         if kind == "probe":
             return cls(nodes, False, False, fence_action="off" if seed & 2 else "reboot", power_probe=True)
         if kind == "disks":
@@ -69,6 +73,8 @@ class Variant(NamedTuple):
             return f"{len(self.nodes)} nodes, policy {self.replication}, fence action {self.fence_action}"
         if self.disks:
             return f"{len(self.nodes)} nodes, fence disks: {self.fence_disks}, quorum disks: {self.quorum_disk:d}"
+        if self.endpoints:
+            return f"{len(self.nodes)} nodes, an endpoint with recover={self.recover:d}"
         if self.power_probe:
             return f"{len(self.nodes)} nodes, power probe, fence action {self.fence_action}"
         init = "systemd and cgroup v2" if self.systemd else "no systemd or cgroups"
