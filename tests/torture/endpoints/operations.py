@@ -49,6 +49,8 @@ def _disturb_cluster(trial: EndpointTrial, rng: Random) -> int:
         case "kill":
             trial.log(f"kill the daemon of {node}")
             trial.nodes.kill_daemon(node)
+            trial.watch(REPORT_S, until=lambda: not trial.nodes.find_daemon(node))
+            trial.start_node(node)  # the lab has no systemd to do that
         case "restart all":
             for one in trial.names:
                 trial.start_command(f"daemon {one}", one, "standfast node restart-daemon")
