@@ -90,6 +90,17 @@ def test_check_has_nothing_against_the_services(shop: Shop) -> None:
     assert [finding for finding in before if finding["line"] >= CONF.count("\n") - 1] == []
 
 
+def test_proposed_endpoints_answer(shop: Shop) -> None:
+    proposed = {word for word, found in shop.found.items() if "<endpoint" in found["service"]}
+    assert shop.found.keys() - proposed == {"mariadb"}
+
+    def list_answering() -> set[str]:
+        rows = json.loads(shop.first.run("standfast", "status", "--json").stdout)["services"]
+        return {one["name"] for row in rows for one in row["endpoints"] if one["condition"] == "answers"}
+
+    eventually(lambda: list_answering() == {f"{word}-endpoint" for word in proposed}, within_s=WAIT_S)
+
+
 def await_watch(shop: Shop, machine: BootedMachine, server: Server) -> None:
     """The watch knows the server as it runs now. It knows more runs than there were starts: `nginx -t` listens, too."""
     main = int(main_process(machine, server))
