@@ -21,6 +21,7 @@ from tests.simulation.breakages import SOURCE, Breakage, breakages, broken_tree
 from tests.torture.breakages import TORTURE_BREAKAGES
 from tests.torture.commands.strikes import STRIKES
 from tests.torture.commands.trial import PARTS
+from tests.torture.hosts.operations import FAULTS
 from tests.torture.judge import Violation
 from tests.torture.postgresql.workload import find_bindir
 from tests.torture.seeds import open_trial, run_rounds
@@ -35,6 +36,7 @@ KINDS = {
     "commands": "run the administration commands, compare their plans with what happens, and disturb them",
     "disks": "use fence disks and a quorum disk, and make them fail or hang",
     "endpoints": "keep a running web server from serving, and compare the status with what a client gets",
+    "hosts": "impair the disk, processes, network or clock of one node, and check that no other node suffers",
     "postgresql": "use replicated PostgreSQL and a client that writes numbered rows",
     "probe": "turn the power probe on, and cut the power more often",
 }
@@ -82,7 +84,7 @@ class Campaign:
 
         kind = self._options.kind
         _print_lines(f"seed {seed}: {Variant.from_seed(seed, kind)}")
-        console = kind not in ("commands", "endpoints")  # the commands unpair and remove nodes
+        console = kind not in ("commands", "endpoints", "hosts")  # the commands unpair and remove nodes
         with open_trial(
             seed, self._counts, self.interrupt, echo, kind, parent=parent, console=console
         ) as trial:
@@ -195,12 +197,14 @@ def _parse_options() -> argparse.Namespace:
     add_kind = parser.add_mutually_exclusive_group().add_argument
     for kind, text in KINDS.items():
         add_kind(f"--{kind}", action="store_const", dest="kind", const=kind, default="", help=text)
-    add("--only", choices=PARTS, help="with --commands: run only this part of each round")
+    add(
+        "--only", choices=(*PARTS, *FAULTS), help="run only this part of --commands, or this fault of --hosts"
+    )
     add("--plant", type=_find_breakage, metavar="NAME", help="run with this bug of breakages.toml")
     add("--verbose", action="store_true", help="print the sequence as it happens")
     options = parser.parse_args()
-    if options.only and options.kind != "commands":
-        parser.error("--only needs --commands")
+    if options.only and options.kind != (needed := "commands" if options.only in PARTS else "hosts"):
+        parser.error(f"--only {options.only} needs --{needed}")
     options.minutes = options.minutes or (math.inf if options.seeds else 10)
     return options
 

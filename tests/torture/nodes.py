@@ -6,12 +6,14 @@ import signal
 import socket
 import struct
 import subprocess
+import sys
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from subprocess import CompletedProcess
 
+from msgspec.structs import replace
 from tests.console.browser import Browser, signed_in
 from tests.corosync.booted import BootedMachine, some_machines
 from tests.corosync.power_strip import power_strip
@@ -23,6 +25,7 @@ from standfast.devtools.simulation.config.structural_edits import Services
 from standfast.lab.client_protocol import DiskState
 from standfast.lab.cluster import Lab, LabOptions
 from standfast.lab.console import start_console
+from standfast.lab.layout import COROSYNC_DAEMON
 from standfast.wire.control.protocol import Status
 
 COMMAND_TIMEOUT_S = 120.0
@@ -181,6 +184,9 @@ def boot_nodes(
         config = workload.write_configuration(1, services, directory / "power.sock")
         disks = len(workload.variant.disks)
         options = LabOptions(directory=directory, config=config, corosync=True, disks=disks, agents=console)
+        if workload.variant.hosts:
+            daemon = (sys.executable, "-P", f"{workload.directory}/impairable-daemon", *COROSYNC_DAEMON[2:])
+            options = replace(options, daemon=daemon, disks=len(workload.variant.nodes))
         with Lab.up(options) as lab:
             nodes = LabNodes(lab)
             nodes.initialize_disks(workload.variant)

@@ -22,6 +22,8 @@ from tests.torture.commands.model import CommandWorkload
 from tests.torture.commands.trial import CommandTrial
 from tests.torture.endpoints import operations as endpoint_operations
 from tests.torture.endpoints.trial import EndpointTrial, EndpointWorkload
+from tests.torture.hosts import operations as host_operations
+from tests.torture.hosts.trial import HostTrial, HostWorkload
 from tests.torture.judge import Violation
 from tests.torture.nodes import boot_nodes
 from tests.torture.operations import NODE_FAULTS, WEIGHTS, apply_operation, cut_power, slow_down_servers
@@ -109,6 +111,8 @@ def _get_kind(variant: Variant) -> Kind:
         )
     if variant.endpoints:
         return Kind(EndpointWorkload, EndpointTrial, EndpointTrial.await_start, endpoint_operations.run_round)
+    if variant.hosts:
+        return Kind(HostWorkload, HostTrial, HostTrial.await_start, host_operations.run_round)
     if variant.commands:
         return Kind(CommandWorkload, CommandTrial, CommandTrial.await_start, command_rounds.run_round)
     if variant.clones:
@@ -143,7 +147,7 @@ def run_rounds(
     for number in range(1, rounds + 1):
         trial.log(f"round {number}")
         kind.run_round(trial, seed, number)
-        if not trial.workload.variant.endpoints:  # its rounds compare the status with the client's results
+        if not isinstance(trial, EndpointTrial | HostTrial):  # their rounds check the status themselves
             check_statements(trial)
         if number % LOST_NODE_INTERVAL == 0 and kind.await_recovery:
             check_statements_before_fencing(trial, Random(f"{seed}/{number}/lost"))

@@ -37,6 +37,7 @@ class Variant(NamedTuple):
     replication: str = ""  # the initial policy of a PostgreSQL cluster
     fence_action: str = "reboot"
     power_probe: bool = False
+    hosts: bool = False
     endpoints: bool = False
     recover: bool = False  # a lasting failure of the endpoint is a failure of its service
 
@@ -53,6 +54,8 @@ class Variant(NamedTuple):
             return cls(nodes, False, False, clones=True, commands=True)
         if kind == "endpoints":
             return cls(nodes, False, False, endpoints=True, recover=bool(seed & 2))
+        if kind == "hosts":
+            return cls(("vapp1", "vapp2", "vapp3"), False, False, hosts=True)
         if kind == "probe":
             return cls(nodes, False, False, fence_action="off" if seed & 2 else "reboot", power_probe=True)
         if kind == "disks":
@@ -75,6 +78,8 @@ class Variant(NamedTuple):
             return f"{len(self.nodes)} nodes, fence disks: {self.fence_disks}, quorum disks: {self.quorum_disk:d}"
         if self.endpoints:
             return f"{len(self.nodes)} nodes, an endpoint with recover={self.recover:d}"
+        if self.hosts:
+            return "3 nodes, of which one at a time is impaired"
         if self.power_probe:
             return f"{len(self.nodes)} nodes, power probe, fence action {self.fence_action}"
         init = "systemd and cgroup v2" if self.systemd else "no systemd or cgroups"
