@@ -4,6 +4,7 @@ A fixture never sees its test's exception, so a failure report also has the logs
 """
 
 import os
+import re
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, suppress
 from pathlib import Path
@@ -15,10 +16,15 @@ _readers: list[Callable[[], dict[str, str]]] = []
 
 @contextmanager
 def report_logs(read: Callable[[], dict[str, str]]) -> Iterator[None]:
-    """Show the logs that `read` returns by name, if the block raises or a test fails while it is open."""
+    """Show the logs that `read` returns by name, if the block raises or a test fails while it is open.
+
+    A defect that a daemon has caught and logged fails the test.
+    """
     _readers.append(read)
     try:
         yield
+        defective = [name for name, text in read().items() if re.search(r"ERROR \w+\.defect\b", text)]
+        assert not defective, f"a daemon has survived an internal error: {defective}"
     except BaseException as error:
         if "PYTEST_CURRENT_TEST" not in os.environ:  # the torture test or a benchmark
             for name, text in read().items():

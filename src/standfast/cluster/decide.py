@@ -54,6 +54,7 @@ from standfast.conf.model import Cluster
 from standfast.conf.syntax.values import read_flag
 from standfast.fencing import domain as fencing
 from standfast.ids import NodeId, ServiceName
+from standfast.services.defects import SCHEDULING, DefectBoundary
 from standfast.services.identity_cache import cache_by_identity
 from standfast.services.instance_index import index_instances
 from standfast.services.scheduler import coordinator_decisions
@@ -127,7 +128,6 @@ def decide(
     if state.halt is not None and (step := propose_halt_step(state)):
         return (step,)
     some_leave = any(map(_is_leaving, state.members))
-    context = (services or update_context_cache(state, now_ms)).situation
     proposals: list[Proposal] = [
         *_declare_overdue_nodes_victims(state, view, now_ms),
         *(() if view.synced == view.members else _refuse_or_evict_nodes(state, view)),
@@ -137,12 +137,16 @@ def decide(
         *(_propose_vote_removals(state) if some_leave else ()),
         *propose_fence_on_failed_stop(state),
         *propose_distribution_end(state, now_ms),
-        *(propose_undrain_for_outage(state, context) or coordinator_decisions.decide_services(context)),
     ]
-    if proposals and is_offer_pending(state):
-        proposals = [proposal for proposal in proposals if not isinstance(proposal, Start)]
-    if not proposals:
-        proposals += propose_endpoint_recovery(state, context)
+    with DefectBoundary(SCHEDULING):
+        context = (services or update_context_cache(state, now_ms)).situation
+        proposals += propose_undrain_for_outage(state, context) or coordinator_decisions.decide_services(
+            context
+        )
+        if proposals and is_offer_pending(state):
+            proposals = [proposal for proposal in proposals if not isinstance(proposal, Start)]
+        if not proposals:
+            proposals += propose_endpoint_recovery(state, context)
     if not proposals and fencing.has_unstarted_retry_delay(state.fence):
         proposals.append(Tick(because=ReasonCode.FENCE_RETRY_DELAY()))
     if not proposals and (due_ms := find_next_recovery_ms(state)) is not None and due_ms <= now_ms:

@@ -13,7 +13,7 @@ from standfast.ledger.last_alive import LastAliveIndex, ServiceEndTime
 from standfast.ledger.line_fields import get_reason, get_request
 from standfast.ledger.sentences import describe_root_cause
 from standfast.ledger.service_state import UP, Interruption
-from standfast.wire.ledger import DAEMON_STARTED, NODE_REMOVED, LedgerLine, RequestKind
+from standfast.wire.ledger import DAEMON_STARTED, INTERNAL_ERROR, NODE_REMOVED, LedgerLine, RequestKind
 from standfast.wire.reasons import ReasonCode
 
 UNWATCHED_MS = 10_000  # a shorter absence fits between two status checks
@@ -107,11 +107,23 @@ def _build_absence(
         why = str(get_reason(chain[0]))
     if first.event == DAEMON_STARTED and not first.unsure_ms:
         why = "its daemon was not running"
+    if _has_crashed(first.subject, from_ms, until_ms, lines):
+        why = "its daemon exited with an internal error"
     is_planned = first.event == "member.lost" and get_reason(first).code is ReasonCode.FENCE_DRILL
     is_planned |= first.event == "member.left"
     if request := _find_restart_request(first, from_ms, until_ms, lines):
         why, is_planned = describe_root_cause((request,)), True
     return Absence(node=first.subject, from_ms=from_ms, until_ms=until_ms, why=why, is_planned=is_planned)
+
+
+def _has_crashed(node: str, from_ms: int, until_ms: int | None, lines: Sequence[LedgerLine]) -> bool:
+    """Return True if an absence began with an internal error of the node's daemon."""
+    last_ms = from_ms + REACTION_MS if until_ms is None else min(until_ms, from_ms + REACTION_MS)
+    start, end = (bisect_left(lines, ms, key=attrgetter("at_ms")) for ms in (from_ms, last_ms))
+    return any(
+        (one.event, one.subject, one.detail) == ("daemon.ended", node, INTERNAL_ERROR)
+        for one in lines[start:end]
+    )
 
 
 def _find_restart_request(

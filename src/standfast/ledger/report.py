@@ -198,6 +198,7 @@ def build_report(lines: Sequence[LedgerLine], since_ms: int, until_ms: int, serv
     end_ms = max(until_ms, lines[-1].at_ms) if lines else until_ms
     away = tuple(one for one in find_absences(lines, since_ms, end_ms, told) if one.from_ms <= until_ms)
     unknown = find_unknown_periods(lines, outages, away, since_ms, until_ms)
+    nodes = set() if service else {one.node for one in away}  # a daemon's crash loop may have been folded
     fencings, blackouts = _list_fencings(lines, since_ms), _list_quorum_losses(lines, since_ms)
     if service:
         away = tuple(_narrow_absence(one, service) for one in away)
@@ -226,7 +227,9 @@ def build_report(lines: Sequence[LedgerLine], since_ms: int, until_ms: int, serv
             Step(line.at_ms, describe_event(line)) for line in recent if line.event in _LOCK_LOSSES
         ),
         storage=find_storage_periods(lines, since_ms, until_ms),
-        unknown=tuple(one for one in unknown if get_outage_subject(one.service) in listed),
+        unknown=tuple(
+            one for one in unknown if get_outage_subject(one.service) in listed or one.service in nodes
+        ),
         configs=configs,
         deeds=actions,
     )

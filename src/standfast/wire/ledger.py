@@ -41,6 +41,7 @@ WAIT_BEGAN = "wait.began"  # a stopped service cannot start; `cause` is the node
 WAIT_ENDED = "wait.ended"  # that obstacle is gone; `cause` is what removed it
 RENAMED = "service.renamed"  # the service replaces `source`, which had the same resources
 NODE_REMOVED = "config.node-removed"  # a new cluster.conf no longer has this node
+INTERNAL_ERROR = "internal error"  # the `detail` of a daemon.ended line after a crash
 FOLDED = "failures.folded"  # replaces the events of a service that kept failing for the next `took_ms`
 CLONE_RESIZED = "clone.resized"  # a new cluster.conf asks for `wanted` copies
 

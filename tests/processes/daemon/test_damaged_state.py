@@ -79,6 +79,7 @@ def test_damaged_store_is_set_aside_and_repaired_from_the_peer() -> None:
             lambda: all(b'"disabled"' in file.read_bytes() for file in (paths.store, paths.store_mirror))
         )
         assert b"disabmed" in (paths.state_dir / "store.json.damaged").read_bytes()
+        eventually(lambda: "store.json was damaged" in str(cluster.nodes[1].status()))
         assert count_starts(cluster, "old") == 1
 
 

@@ -49,6 +49,7 @@ from standfast.fencing.device_checks import filter_current_reports
 from standfast.ids import NodeId
 from standfast.services.clones.copy_set import CopySet
 from standfast.services.clones.rolling_change import explain_stalled_change
+from standfast.services.defects import DefectBoundary
 from standfast.services.scheduler.claims import NO_USAGE
 from standfast.services.scheduler.placement import get_counts
 from standfast.services.scheduler.scheduler_context import SchedulerContext
@@ -94,25 +95,28 @@ def build_cluster_status(
     readiness: tuple[ServiceReadiness, ...] = ()
     not_ready: list[Problem] = []
     if state is not None and not unavailable:
-        now_ms = state.now_ms + max(0, time_s - state.wall_s) * 1000
-        context = build_scheduler_context(state, now_ms)
-        fail_counts = {one.service: one.times for one in state.fail_counts}
-        defaults = list_autostart_defaults(state)
-        services = tuple(
-            _build_service_status(
-                record,
-                state,
-                context,
-                node.transition_times.get(record.name),
-                default=defaults.get(record.name),
-                fail_count=fail_counts.get(record.name, 0),
+        with DefectBoundary("explaining the services"):
+            now_ms = state.now_ms + max(0, time_s - state.wall_s) * 1000
+            context = build_scheduler_context(state, now_ms)
+            fail_counts = {one.service: one.times for one in state.fail_counts}
+            defaults = list_autostart_defaults(state)
+            services = tuple(
+                _build_service_status(
+                    record,
+                    state,
+                    context,
+                    node.transition_times.get(record.name),
+                    default=defaults.get(record.name),
+                    fail_count=fail_counts.get(record.name, 0),
+                )
+                for record in state.services
             )
-            for record in state.services
-        )
-        readiness = list_service_readiness(state, context.placement)
-        not_ready += list_readiness_problems(state, readiness, context.placement)
-        capacity = _list_capacity_usage(config, context)
-        services, clones = add_clone_status(services, context.placement)
+            readiness = list_service_readiness(state, context.placement)
+            not_ready += list_readiness_problems(state, readiness, context.placement)
+            capacity = _list_capacity_usage(config, context)
+            services, clones = add_clone_status(services, context.placement)
+        if services is None:
+            services = tuple(_build_unexplained_status(record, state) for record in state.services)
     required = Requirement(0) if state is None else find_required_feature_level(state)
     health = list_health_warnings(node)
     devices = [] if state is None else _list_fence_alarms(state, time_s)
@@ -161,6 +165,21 @@ def build_cluster_status(
         add_local_facts(status),
         (*devices, *(one.problem for one in warnings), *not_ready),
         build_fence_report(node, (), time_s),
+    )
+
+
+def _build_unexplained_status(record: ServiceRecord, state: ClusterState) -> ServiceStatus:
+    """Return the part of a service's status that does not depend on the scheduler."""
+    return ServiceStatus(
+        name=record.name,
+        state=record.state.value,
+        owner=None if record.owner is None else state.name_of(record.owner),
+        last_owner=None if record.last_owner is None else state.name_of(record.last_owner),
+        restarts=record.restarts,
+        transition_s=record.transition_s,
+        frozen=record.frozen,
+        partial=record.is_partial,
+        under_way=record.intent is not None,
     )
 
 

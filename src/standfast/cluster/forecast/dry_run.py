@@ -37,6 +37,7 @@ from standfast.fencing.domain import StartAttempt
 from standfast.ids import NodeId, ServiceName
 from standfast.resources.delta import remove_resources
 from standfast.services.clones.promotion_score import index_score_attributes
+from standfast.services.defects import SCHEDULING, DefectBoundary
 from standfast.services.scheduler.coordinator_decisions import MIN_BATCH_SIZE
 from standfast.services.scheduler.targets import is_stuck
 from standfast.services.state.proposal import KeepPlacement, ServiceFact, Start
@@ -245,7 +246,9 @@ class DryRunCluster:
             return ()
         synced = tuple(sorted(self.works))
         view = CoordinatorView(view_id=self._view_id, members=synced, hosts=synced, synced=synced, hellos=())
-        self._services = update_context_cache(self.state, self.now_ms, self._services)
+        cached, self._services = self._services, None
+        with DefectBoundary(SCHEDULING):
+            self._services = update_context_cache(self.state, self.now_ms, cached)
         proposals = decide(self.state, view, synced[0], self.now_ms, self._services)
         if not is_reconciled and not _has_only_placements(proposals):
             return ()  # a stop would cancel the starts of dependents that the nodes have not begun yet

@@ -15,6 +15,7 @@ from standfast.cluster.replication.replica import (
 )
 from standfast.cluster.replication.view_opening import create_founding_snapshot, create_open_entry_on_timeout
 from standfast.cluster.services.scheduler_input import update_context_cache
+from standfast.services.defects import SCHEDULING, DefectBoundary
 
 
 def run_coordinator_step(session: Session, local_ms: int, wall_s: int) -> tuple[Session, tuple[Entry, ...]]:
@@ -46,11 +47,10 @@ def _coordinate(session: Session, local_ms: int, wall_s: int) -> tuple[Session, 
     )
     entries: list[Entry] = []
     if not session.deciding:
-        services = (
-            update_context_cache(state, now_ms, session.services)
-            if has_epoch_begun(session)
-            else session.services
-        )
+        services = None if has_epoch_begun(session) else session.services
+        if has_epoch_begun(session):
+            with DefectBoundary(SCHEDULING):
+                services = update_context_cache(state, now_ms, session.services)
         session = replace(session, services=services)
         proposals = policy.decide(state, coordinator_view, session.me.nodeid, now_ms, services)
         if proposals:

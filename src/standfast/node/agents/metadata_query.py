@@ -60,8 +60,11 @@ class MetadataQuery:
         self, files: Sequence[Path], *, root: Path | None = None
     ) -> list[AgentMetadata | None]:
         """Return the metadata of each file, or None for a file that is not an agent. `root` is their OCF_ROOT."""
-        with ThreadPoolExecutor(_AT_ONCE) as pool:
-            found = list(pool.map(lambda file: self._query_agent(file, root or file.parent), files))
+        try:
+            with ThreadPoolExecutor(_AT_ONCE) as pool:
+                found = list(pool.map(lambda file: self._query_agent(file, root or file.parent), files))
+        except RuntimeError:  # no thread is available
+            found = [self._query_agent(file, root or file.parent) for file in files]
         self._save_cache()
         return found
 

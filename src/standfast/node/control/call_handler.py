@@ -25,6 +25,7 @@ from standfast.node.control.call_answers import (
 from standfast.node.control.call_policy import CALL_POLICIES
 from standfast.node.control.config_handler import ConfigHandler
 from standfast.node.control.control_socket import ReplyCallback
+from standfast.node.control.defect_answers import compute_answer
 from standfast.node.control.fence_handler import FenceHandler
 from standfast.node.control.forecaster import Forecaster
 from standfast.node.control.handler_context import DaemonContext, HandlerContext
@@ -129,7 +130,7 @@ class CallHandler:
             case control.AwaitStatus():
                 self.status_watch.handle_call(call, reply)
             case GetDaemon():
-                reply(self._daemon.build_doctor_report())
+                reply(compute_answer(self._daemon.build_doctor_report))
             case GetForecast(nodename=nodename):
                 count = self._daemon.get_qdevice_votes()
                 self._forecaster.handle_call(
@@ -140,7 +141,7 @@ class CallHandler:
             case control.GetHistory(last=last):
                 reply(control.History(self._history.list_last(last)))
             case GetAlternativeNodes(service=service):
-                reply(self._services.list_alternative_nodes(service))
+                reply(compute_answer(self._services.list_alternative_nodes, service))
             case control.OperateService() | control.PlanOperation():
                 self._services.operate_service(call, reply)
             case GetConfig():

@@ -28,6 +28,7 @@ from standfast.node.agreed_timers import adapt_config_to_oldest_release, get_eff
 from standfast.node.control.config_archive import ConfigArchiveReader
 from standfast.node.control.config_plan import list_missing_journals, plan_config_update
 from standfast.node.control.control_socket import ReplyCallback
+from standfast.node.control.defect_answers import compute_answer
 from standfast.node.control.operator_requests import SubmitRequest
 from standfast.node.control.readiness_handler import ReadinessHandler
 from standfast.node.corosync.live_reload import CorosyncReloader
@@ -206,14 +207,19 @@ class ConfigHandler:
             )
             return
         plan = await asyncio.to_thread(
-            plan_config_update,
-            state,
-            document,
-            cluster,
-            self._build_forest,
-            nodeid=self._me,
-            on_corosync=self._reloader is not None,
+            lambda: compute_answer(
+                plan_config_update,
+                state,
+                document,
+                cluster,
+                self._build_forest,
+                nodeid=self._me,
+                on_corosync=self._reloader is not None,
+            )
         )
+        if isinstance(plan, Failure):
+            reply(plan)
+            return
         objection = self._check_live_update(cluster)
         if objection is not None:
             overtaken = plan.overtaken or objection.reason == "not-newer"

@@ -27,6 +27,7 @@ from standfast.fencing.device_trust import EvidenceKind, build_evidence, list_wr
 from standfast.fencing.watchdog_wait import add_watchdog_arguments, is_being_fenced
 from standfast.ids import Incarnation, NodeId
 from standfast.node.control.control_socket import ReplyCallback
+from standfast.node.control.defect_answers import compute_answer
 from standfast.node.control.node_lookup import build_unknown_node_failure, find_node
 from standfast.node.control.operator_requests import SubmitRequest
 from standfast.node.control.status_line import is_active_member
@@ -82,7 +83,7 @@ class FenceHandler:
         """Handle a call, possibly replying later."""
         match call:
             case fencing.GetFencing():
-                reply(self._build_report())
+                reply(compute_answer(self._build_report))
             case fencing.FenceNode():
                 self._tasks.create_task(self._fence(call, reply, submit))
             case fencing.CheckFencing():

@@ -23,6 +23,7 @@ from standfast.conf.corosync.timers import compute_detection_delay
 from standfast.engine.votequorum_info import VoteCount
 from standfast.node.agreed_timers import get_effective_config
 from standfast.node.control.control_socket import ReplyCallback
+from standfast.node.control.defect_answers import compute_answer
 from standfast.node.control.node_lookup import build_unknown_node_failure, find_node
 from standfast.services.state.proposal import ServiceRequest
 from standfast.wire.control.maintenance import MAINTENANCE_NOTE
@@ -66,13 +67,13 @@ class Forecaster:
         now = replace(state, now_ms=now_ms)
         if count is not None and not count.device_votes:
             now = simulate_quorum_device_loss(now, node.session.me.nodeid)
-        reply(await asyncio.to_thread(_forecast_node_failures, now, nodename, engine))
+        reply(await asyncio.to_thread(lambda: compute_answer(_forecast_node_failures, now, nodename, engine)))
 
     def predict_maintenance_end(self, state: ClusterState, reply: ReplyCallback) -> None:
         """Reply with the plan for leaving maintenance mode."""
 
         async def plan() -> None:
-            reply(await asyncio.to_thread(plan_maintenance_end, state))
+            reply(await asyncio.to_thread(lambda: compute_answer(plan_maintenance_end, state)))
 
         self._tasks.create_task(plan())
 
@@ -105,7 +106,11 @@ class Forecaster:
             text = "this node has no quorum, or is not synced; nothing can be planned"
             reply(Failure(code="not-quorate", text=text))
             return
-        then(await asyncio.to_thread(compute, state))
+        plan = await asyncio.to_thread(lambda: compute_answer(compute, state))
+        if isinstance(plan, Failure):
+            reply(plan)
+        else:
+            then(plan)
 
 
 def _forecast_node_failures(state: ClusterState, nodename: str | None, engine: str) -> Answer:

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from standfast.linux.file_replacement import remove_file, replace_file
 from standfast.node.event_loop_yielding import compute_aligned_delay_s
+from standfast.services.defects import DefectBoundary
 from standfast.wire.control.protocol import Status, encode_answer
 
 PAUSE_S = 2.0  # base interval between updates, and so the precision of the file's age
@@ -31,7 +32,8 @@ class LastStatusFile:
     async def run(self) -> None:
         """Update the status file periodically until cancelled."""
         while True:
-            self._write()
+            with DefectBoundary("building the status"):
+                self._write()
             services = len((self._written and self._written.services) or ())
             await asyncio.sleep(
                 compute_aligned_delay_s(PAUSE_S * min(1 + services // SERVICES_PER_PAUSE, PAUSES_MAX))

@@ -42,11 +42,8 @@ class LinkStatisticsHandler:
             self._links = ()
             session = self._get_participant().session
             others = {n.nodeid: n.name for n in session.config.nodes if n.nodeid != session.me.nodeid}
-            with suppress(RuntimeError):  # no thread is available, so the answer omits the links
-                call_in_background(
-                    partial(self._query_links, loop, others, len(list_link_ports(session.config)))
-                )
-                self._is_querying = True
+            call_in_background(partial(self._query_links, loop, others, len(list_link_ports(session.config))))
+            self._is_querying = True
 
     def _query_links(self, loop: asyncio.AbstractEventLoop, others: Mapping[NodeId, str], count: int) -> None:
         """Query corosync's link statistics. Runs in a background thread."""

@@ -12,7 +12,8 @@ from msgspec import Struct, json
 from msgspec.structs import replace
 
 from standfast.node.control.control_socket import ReplyCallback
-from standfast.wire.control.protocol import AwaitStatus, GetStatus, Status, StatusUpdate
+from standfast.node.control.defect_answers import compute_answer
+from standfast.wire.control.protocol import AwaitStatus, Failure, GetStatus, Status, StatusUpdate
 
 WITHIN_S_MAX = 30.0  # maximum duration of a long poll
 WAITING_MAX = 64  # beyond this number of clients, the oldest one is answered early
@@ -47,17 +48,17 @@ class StatusLongPollHandler:
     def handle_status_call(self, call: GetStatus, reply: ReplyCallback) -> None:
         """Reply with the status, after a membership change in progress unless the local view is requested."""
         if call.local:
-            reply(self._status())
+            reply(compute_answer(self._status))
         else:
-            self._run_after_view_change(lambda: reply(self._status()))
+            self._run_after_view_change(lambda: reply(compute_answer(self._status)))
 
     def handle_call(self, call: AwaitStatus, reply: ReplyCallback) -> None:
         """Reply as soon as the status differs from the one that the client knows, or its timeout expires."""
         self._run_after_view_change(lambda: self._answer_or_enqueue(call, reply))
 
     def _answer_or_enqueue(self, call: AwaitStatus, reply: ReplyCallback) -> None:
-        news = self._build_hashed_status()
-        if news.mark != call.known or not call.within_s > 0:
+        news = compute_answer(self._build_hashed_status)
+        if isinstance(news, Failure) or news.mark != call.known or not call.within_s > 0:
             reply(news)
             return
         if len(self._waiting) >= WAITING_MAX:
@@ -104,11 +105,11 @@ class StatusLongPollHandler:
         self._timer = None
         loop = asyncio.get_running_loop()
         began_s = loop.time()
-        news, now_s = self._build_hashed_status(), loop.time()
+        news, now_s = compute_answer(self._build_hashed_status), loop.time()
         self._took_s = now_s - began_s
         waiting, self._waiting = self._waiting, deque()
         for one in waiting:
-            if one.known_digest != news.mark or one.until_s <= now_s:
+            if isinstance(news, Failure) or one.known_digest != news.mark or one.until_s <= now_s:
                 one.reply(news)
             else:
                 self._waiting.append(one)

@@ -11,10 +11,10 @@ import hmac
 import os
 import re
 import socket
-import threading
 import time
 from collections.abc import Collection
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from queue import Empty, SimpleQueue
 
@@ -22,6 +22,7 @@ from msgspec import Struct, json
 
 from standfast.conf.corosync.corosync_nodes import NODE_BLOCK
 from standfast.decoding import UnreadableError, from_json
+from standfast.engine.corosync.blocking import call_in_background
 from standfast.errors import RefusedError
 from standfast.linux.files import read_file
 
@@ -144,7 +145,7 @@ def query_node_lists(
                 pending -= 1
 
     for peer in peers:
-        threading.Thread(target=ask, args=peer, daemon=True).start()
+        call_in_background(partial(ask, *peer))
     await_replies(deadline)
     if unreached:
         await_replies(deadline + extension_s)

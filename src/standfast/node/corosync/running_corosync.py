@@ -17,6 +17,7 @@ from typing import TypeVar
 from msgspec import Struct
 
 from standfast.conf.model import Cluster, ClusterNode
+from standfast.engine.corosync.blocking import call_in_background
 from standfast.engine.corosync.corosync_library import CorosyncError
 from standfast.engine.corosync.corosync_settings import read_cmap, reload_configuration
 from standfast.errors import EngineError
@@ -130,10 +131,12 @@ def call_corosync_with_timeout(call: Callable[[], T], limit_s: float = ANSWER_S_
             results.append(call())
         except (CorosyncError, EngineError) as failure:
             failures.append(failure)
+        finally:
+            done.set()
 
-    thread = threading.Thread(target=run, name="corosync call", daemon=True)  # abandoned if it hangs
-    thread.start()
-    thread.join(limit_s)
+    done = threading.Event()
+    call_in_background(run)  # abandoned if it hangs
+    done.wait(limit_s)
     if results:
         return results[0]
     if failures and isinstance(failures[0], EngineError):

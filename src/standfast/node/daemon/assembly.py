@@ -81,12 +81,14 @@ from standfast.node.descriptor_reserve import DescriptorReserve
 from standfast.node.fencing.devices import FenceOperationResult
 from standfast.node.files.addressbook import NodeAddressCache
 from standfast.node.files.event_history import NodeHistory
+from standfast.node.files.incidents import IncidentWarnings
 from standfast.node.files.log import set_debug_logging
 from standfast.node.files.recorder import Record
 from standfast.node.services.gate import AgentCallGate
 from standfast.node.services.objections import collect_shutdown_blockers
 from standfast.node.services.reload import reload_servers
 from standfast.node.stall_detection import StallDetector
+from standfast.services.defects import DefectBoundary
 from standfast.wire.control.daemon import DaemonReport
 from standfast.wire.control.locks import LockSummary
 from standfast.wire.control.protocol import Answer, Failure, SwitchManager
@@ -107,6 +109,7 @@ class Daemon:
         corosync: CorosyncEngine | None,
         *,
         history: NodeHistory,
+        incidents: IncidentWarnings,
         record: Record,
         listener: socket.socket,
         tasks: asyncio.TaskGroup,
@@ -128,7 +131,7 @@ class Daemon:
             self._handle_state_change,
             record,
         )
-        self._history = history
+        self._history, self._incidents = history, incidents
         self._sender = EngineSender(engine)
         self._runtime = runtime = DaemonRuntime(
             setup, self._dispatcher, self._sender, history, tasks, self._request_exit
@@ -291,6 +294,7 @@ class Daemon:
             corosync=self._corosync,
             boot_copy=self._config.boot_copy,
             drift=self._config.drift,
+            incidents=self._incidents,
             readiness=self._readiness,
             list_attribute_warnings=self._attributes.list_warnings,
             list_watcher_items=self._self_fencing.list_storage_items,
@@ -471,7 +475,8 @@ class Daemon:
 
     def _publish_status_line(self) -> None:
         if self._watchdog_keeper.notifier.is_enabled:
-            self._watchdog_keeper.notifier.send_status(format_status_line(self._dispatcher.participant))
+            with DefectBoundary("building the status"):
+                self._watchdog_keeper.notifier.send_status(format_status_line(self._dispatcher.participant))
 
     def _tick_state_machine(self) -> int:
         """Send a tick to the state machine and return its total number of steps."""

@@ -78,6 +78,7 @@ class EffectExecutor:
         self._call_handler = handler
         self._tasks = runtime.tasks
         self._dispatch = runtime.dispatcher.dispatch
+        self._discard_lock = asyncio.Lock()
         self._store_lock = asyncio.Lock()
         self._store_error = ""
         self._write_failures = FailureStreak()  # consecutive failures to write cluster.conf
@@ -96,7 +97,7 @@ class EffectExecutor:
             case participant_effects.StageConfig(request=request, document=document):
                 self._tasks.create_task(self._stage_config(request, document))
             case participant_effects.DropStagedConfig():
-                self._discard_staged_config()
+                self._tasks.create_task(self._discard_staged_config())
             case participant_effects.WriteConfig(version=version, document=document):
                 self._tasks.create_task(self._write_config(version, document))
             case participant_effects.PersistEpoch(epoch=epoch):
@@ -153,7 +154,10 @@ class EffectExecutor:
         if isinstance(cluster, str):
             text = cluster
         else:  # write cluster.conf and corosync.conf concurrently
-            staged = self._tasks.create_task(asyncio.to_thread(stage_config, path, document, self._nodename))
+            async with self._discard_lock:  # an earlier removal must not hit the new files
+                staged = self._tasks.create_task(
+                    asyncio.to_thread(stage_config, path, document, self._nodename)
+                )
             corosync_error = "" if self._reloader is None else await self._reloader.stage_config(cluster)
             staging_error = await staged
             text = corosync_error or staging_error
@@ -161,7 +165,7 @@ class EffectExecutor:
             if not text and (state := self._get_participant().session.state) is not None:
                 await warm_config_caches(state, request, self._services.service_manager.definitions, until_s)
         if text:
-            self._discard_staged_config()
+            await self._discard_staged_config()
             self._runtime.record_event("config.not-stored", text)
         self._dispatch(participant_events.StagingFinished(request=request, ok=not text, text=text))
 
@@ -187,7 +191,11 @@ class EffectExecutor:
             f"{'; '.join(answer.findings) or answer.reason}; it is kept as {kept}"
         )
 
-    def _discard_staged_config(self) -> None:
+    async def _discard_staged_config(self) -> None:
+        async with self._discard_lock:
+            await asyncio.to_thread(self._remove_staged_files)
+
+    def _remove_staged_files(self) -> None:
         remove_staged_config(self._paths.cluster_conf, self._nodename)
         if self._reloader is not None:
             self._reloader.discard_staged()
@@ -199,7 +207,7 @@ class EffectExecutor:
             text = await asyncio.to_thread(write_config, path, document, version, self._nodename)
         self._write_failures = self._write_failures.add_attempt(text, read_boottime_ms())
         if not text:
-            self._discard_staged_config()
+            await self._discard_staged_config()
             self._runtime.record_event("config.written", f"version {version}")
         elif message := self._write_failures.log_message:
             self._runtime.record_event("config.not-written", message)

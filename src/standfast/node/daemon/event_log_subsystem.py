@@ -10,6 +10,7 @@ from standfast.node.files.liveness_file import LivenessWriter, read_last_livenes
 from standfast.node.ledger.clock_steps import ClockStepCorrector
 from standfast.node.ledger.event_log_sync import EventLogSync
 from standfast.node.ledger.event_log_writer import LINKS_LOST, EventLogWriter, describe_lost_members
+from standfast.services.defects import DefectBoundary
 
 
 class EventLogSubsystem:
@@ -46,12 +47,14 @@ class EventLogSubsystem:
         if event == "daemon.ended":
             self._liveness_writer.record_shutdown()
             self._clock_steps.correct_lines()
-        self.writer.record_history_entry(event, subject, text, unsure_ms, detail)
+        with DefectBoundary("recording an event"):
+            self.writer.record_history_entry(event, subject, text, unsure_ms, detail)
 
     def _handle_step(self, before: Participant, event: Event, after: Participant) -> None:
         if isinstance(event, EntryDelivered) and isinstance(event.entry, LedgerSharingEntry):
             self.sync.handle_message(event.sender, event.entry)
         if isinstance(event, ViewChanged) and (text := describe_lost_members(before.session, after.session)):
             self._runtime.record_event(LINKS_LOST, text)
-        self.writer.record_step(before, event, after)
+        with DefectBoundary("recording an event"):
+            self.writer.record_step(before, event, after)
         self.sync.handle_state_change()

@@ -13,6 +13,7 @@ from standfast.node.daemon.runtime import DaemonRuntime
 from standfast.node.daemon.subsystem import Subsystem
 from standfast.node.files.rgmanager_log_lines import RgmanagerLog
 from standfast.node.services.event_scripts import EventScriptRunner
+from standfast.services.defects import DefectBoundary
 
 logger = logging.getLogger(__name__)
 
@@ -49,7 +50,8 @@ class OperatorSubsystem(Subsystem):
             self._runtime.get_participant().session.state, self._runtime.setup.config
         )
         self._scripts.queue_matching_scripts()
-        self._rgmanager_log.log_changes()
+        with DefectBoundary("recording an event"):
+            self._rgmanager_log.log_changes()
         self.manager_switch.start_if_old_release_present()
         self._status_watch.handle_state_change()
 

@@ -29,11 +29,13 @@ from standfast.conf.fencing.fence_effects import needs_sbd_daemon
 from standfast.conf.fencing.self_fencing import find_plan
 from standfast.engine.contract import Engine
 from standfast.engine.corosync import corosync as corosync_engine
+from standfast.engine.corosync.blocking import start_spare_threads
 from standfast.engine.corosync.corosync import CorosyncEngine
 from standfast.engine.solo import SoloEngine
 from standfast.errors import ConfError, RefusedError, StandfastError
 from standfast.fencing.sbd import SBD_REQUIRED
 from standfast.linux.fence_disk_io import describe_running_sbd
+from standfast.linux.file_replacement import replace_file
 from standfast.membership.votes import build_vote_table
 from standfast.node.agents.memory_privilege import reset_inherited_process_state
 from standfast.node.control.control_socket import open_control_socket
@@ -47,7 +49,9 @@ from standfast.node.daemon.startup_inputs import StartupInputs, load_startup_inp
 from standfast.node.daemon.watchdog_keeper import WatchdogKeeper, refuse_start_if_reset_due
 from standfast.node.fencing.watcher_client import WatcherClient
 from standfast.node.files.event_history import NodeHistory
-from standfast.node.files.log import FailureStreak, configure_logging, print_daemon_message
+from standfast.node.files.incidents import CRASHED, DEFECT_FILE, IncidentWarnings, describe_exception
+from standfast.node.files.log import FailureStreak, QueuedStream, configure_logging, print_daemon_message
+from standfast.node.files.log_queue import FILE_QUEUE, STDERR_QUEUE, flush_logs
 from standfast.node.files.node_paths import NodePaths, build_node_paths
 from standfast.node.files.recorder import Recorder
 from standfast.node.stall_detection import (
@@ -67,8 +71,10 @@ from standfast.node.watchdog import (
     open_watchdog_device,
 )
 from standfast.resources.agent_call import AGENT_DIRECTORY
+from standfast.services.defects import DefectBoundary
 from standfast.this_machine.node_settings import find_name_override, find_setting
 from standfast.this_machine.watchdog_module import load_watchdog_module
+from standfast.wire.ledger import INTERNAL_ERROR
 from standfast.wire.paths import PREFIX_VARIABLE
 
 # The same timeout as for a first start. Source: sd_notify(3), EXTEND_TIMEOUT_USEC, which also applies to WatchdogSec=.
@@ -107,7 +113,12 @@ def main(
     open_watchdog: Callable[[Path], Watchdog] = open_watchdog_device,
 ) -> int:
     """Run the daemon and return its ExitStatus. A restart re-executes the process and does not return."""
-    return dispatch_command("standfastd", argv, sys.stdout, sys.stderr, environ, open_watchdog=open_watchdog)
+    try:
+        return dispatch_command(
+            "standfastd", argv, sys.stdout, sys.stderr, environ, open_watchdog=open_watchdog
+        )
+    finally:
+        flush_logs()
 
 
 @Command(
@@ -175,9 +186,7 @@ def _start_daemon(options: Invocation, open_watchdog: Callable[[Path], Watchdog]
                 "the daemon is out of memory; its services are left running for the next daemon"
             )
             return exits.ExitStatus.FAILURE
-        _report_unexpected_exception(
-            build_node_paths(environ.get(PREFIX_VARIABLE, "")), traceback.format_exc()
-        )
+        _report_unexpected_exception(build_node_paths(environ.get(PREFIX_VARIABLE, "")), failure)
         return exits.ExitStatus.FAILURE
     return _exit_or_restart(exit_reason, environ)
 
@@ -240,6 +249,12 @@ async def _run_with_watchdog(
     except asyncio.CancelledError:
         history.add("daemon.signalled", setup.me.name, "exiting before joining the cluster")
         return exits.Told(at_once=needs_daemon)
+    except ExceptionGroup as failure:
+        if not _is_out_of_memory(failure):
+            with DefectBoundary("recording an event"):
+                text = f"internal error ({describe_exception(failure)})"
+                history.add("daemon.ended", setup.me.name, text, detail=INTERNAL_ERROR)
+        raise
     finally:
         keeper.close()
 
@@ -300,6 +315,11 @@ async def run_daemon(
 
     `token_ms` sets the threshold for stall detection. It is None for the solo engine, which needs none.
     """
+    start_spare_threads()
+    FILE_QUEUE.start()
+    STDERR_QUEUE.start()
+    incidents = IncidentWarnings(setup.paths.state_dir)
+    DefectBoundary.reporter = incidents.report_defect
     listener = open_control_socket(setup.paths.control_socket)
     loop = asyncio.get_running_loop()
     ended: asyncio.Future[exits.ExitReason] = loop.create_future()
@@ -316,6 +336,7 @@ async def run_daemon(
                 keeper,
                 engine if isinstance(engine, CorosyncEngine) else None,
                 history=history,
+                incidents=incidents,
                 record=recorder.record_event,
                 listener=listener,
                 tasks=tasks,
@@ -417,7 +438,7 @@ def _reexecute() -> NoReturn:
     arguments = list(sys.orig_argv)
     if "--foreground" not in arguments:
         arguments.append("--foreground")  # already daemonized
-    sys.stderr.flush()
+    flush_logs()
     os.execv(sys.executable, arguments)
 
 
@@ -427,15 +448,21 @@ def _is_out_of_memory(failure: Exception) -> bool:
     return isinstance(failure, MemoryError)
 
 
-def _report_unexpected_exception(paths: NodePaths, trace: str) -> None:
+def _report_unexpected_exception(paths: NodePaths, failure: Exception) -> None:
     """Save the traceback of an unexpected exception in defect.log and print a one-line error."""
-    file = paths.state_dir / "defect.log"
-    try:
-        file.write_text(trace)
-    except OSError:
-        sys.stderr.write(trace)
-    if not sys.stderr.isatty():
-        sys.stderr.write(trace)
+    file, trace = paths.state_dir / DEFECT_FILE, "".join(traceback.format_exception(failure))
+    stderr, is_terminal = QueuedStream(sys.stderr), sys.stderr.isatty()
+
+    def save_trace() -> None:
+        try:
+            replace_file(file, f"{CRASHED} ({describe_exception(failure)})\n{trace}".encode(errors="replace"))
+        except OSError:
+            if is_terminal:
+                stderr.write(trace)
+
+    FILE_QUEUE.submit(save_trace)
+    if not is_terminal:
+        stderr.write(trace)
     print_daemon_message(
         f"it exited with an internal error, described in {file}; its services are left running"
     )

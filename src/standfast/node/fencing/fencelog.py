@@ -1,6 +1,7 @@
 """The fencing history on this node's disk. Every node stores all fencings, because diskless nodes lose their logs."""
 
 import logging
+from functools import partial
 from pathlib import Path
 
 from msgspec import json
@@ -15,6 +16,7 @@ from standfast.fencing.record import Fencing
 from standfast.ids import NodeId
 from standfast.linux.file_replacement import replace_file
 from standfast.linux.files import read_file_tail
+from standfast.node.files.log_queue import FILE_QUEUE
 from standfast.wire.control.fencing import FenceRecord
 from standfast.wire.reasons import ReasonCode
 
@@ -75,14 +77,19 @@ class FenceLog:
         if len(self._records) > RECORDS_MAX:
             del self._records[next(iter(self._records))]
         self._lines += 1
+        is_compacted = self._lines > 2 * RECORDS_MAX
+        if is_compacted:
+            self._lines = len(self._records)
+        data = b"".join(json.encode(one) + b"\n" for one in (self.records if is_compacted else (record,)))
+        FILE_QUEUE.submit(partial(self._write, data, is_compacted=is_compacted), len(data))
+
+    def _write(self, data: bytes, *, is_compacted: bool) -> None:
         try:
-            if self._lines > 2 * RECORDS_MAX:
-                data = b"".join(json.encode(one) + b"\n" for one in self._records.values())
+            if is_compacted:
                 replace_file(self._path, data, mode=0o644)
-                self._lines = len(self._records)
             else:
                 with self._path.open("ab") as file:
-                    file.write(json.encode(record) + b"\n")
+                    file.write(data)
         except OSError as failure:
             logger.warning(
                 "fence-history.not-written", extra={"file": str(self._path), "reason": failure.strerror}

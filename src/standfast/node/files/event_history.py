@@ -4,6 +4,7 @@ import logging
 import time
 from collections import deque
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
 from msgspec import json
@@ -11,6 +12,7 @@ from msgspec.structs import replace
 
 from standfast.decoding import UnreadableError, collapse_to_line, from_json
 from standfast.linux.files import read_file_tail
+from standfast.node.files.log_queue import FILE_QUEUE
 from standfast.wire.control.protocol import HistoryLine
 
 LINES_MAX = 2000  # events retained; all fit into one reply to a command
@@ -84,15 +86,7 @@ class NodeHistory:
         self.count += 1
         level = LEVELS.get(event, logging.INFO)
         logger.log(level, event, extra={"subject": subject, **({"text": text} if text else {})})
-        try:
-            self._write(json.encode(line) + b"\n")
-        except OSError as failure:
-            if not self._is_failing:
-                fields = {"file": str(self._path), "reason": failure.strerror}
-                logger.warning("history.not-written", extra=fields)
-            self._is_failing = True
-        else:
-            self._is_failing = False
+        FILE_QUEUE.submit(partial(self._store_line, line), len(text))
         for listener in self.listeners:
             listener(line)
         if self.on_entry is not None:
@@ -105,6 +99,17 @@ class NodeHistory:
     def list_since(self, count: int) -> tuple[HistoryLine, ...]:
         """Return the events added since `self.count` had the value `count`."""
         return self.list_last(self.count - count)
+
+    def _store_line(self, line: HistoryLine) -> None:
+        try:
+            self._write(json.encode(line) + b"\n")
+        except OSError as failure:
+            if not self._is_failing:
+                fields = {"file": str(self._path), "reason": failure.strerror}
+                logger.warning("history.not-written", extra=fields)
+            self._is_failing = True
+        else:
+            self._is_failing = False
 
     def _write(self, data: bytes) -> None:
         with self._path.open("ab") as file:

@@ -3,6 +3,7 @@
 import logging
 from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import suppress
+from functools import partial
 from itertools import groupby
 from pathlib import Path
 
@@ -12,6 +13,7 @@ from standfast.ledger.last_states import find_last_states
 from standfast.ledger.repeated_failures import fold_repeated_failures
 from standfast.linux.file_replacement import remove_file, replace_file
 from standfast.linux.files import read_file
+from standfast.node.files.log_queue import FILE_QUEUE
 from standfast.wire.ledger import (
     DAY_MS,
     GAP_FILE,
@@ -50,9 +52,13 @@ class EventLogFiles:
         """Append lines to the event log. If writing fails, the lines are lost and one warning is logged."""
         if self.on_add is not None:
             self.on_add(lines)
+        for day, group in groupby(lines, key=lambda line: line.at_ms // DAY_MS):
+            data = b"".join(map(encode_line, group))
+            FILE_QUEUE.submit(partial(self._append, day, data), len(data))
+
+    def _append(self, day: int, data: bytes) -> None:
         try:
-            for day, group in groupby(lines, key=lambda line: line.at_ms // DAY_MS):
-                self._write(day, b"".join(encode_line(line) for line in group))
+            self._write(day, data)
         except OSError as failure:
             if not self._is_failing:
                 fields = {"folder": str(self._directory), "reason": failure.strerror}
@@ -63,6 +69,9 @@ class EventLogFiles:
 
     def remove(self, lines: Collection[LedgerLine]) -> None:
         """Remove lines that this daemon has added, from the files that can be rewritten."""
+        FILE_QUEUE.submit(partial(self._remove_lines, lines))
+
+    def _remove_lines(self, lines: Collection[LedgerLine]) -> None:
         days, texts = {line.at_ms // DAY_MS for line in lines}, set(map(encode_line, lines))
         for day, number in select_log_files(self._list_file_names()):
             if day in days:
@@ -86,6 +95,7 @@ class EventLogFiles:
 
     def read_newest(self, since_ms: int, until_ms: int, bytes_max: int) -> tuple[list[LedgerLine], bool]:
         """Return the newest lines of the period that fit into `bytes_max`, oldest first, and whether older ones remain."""
+        FILE_QUEUE.flush()
         found: list[LedgerLine] = []
         remaining_bytes = bytes_max
         days = sorted(
@@ -121,6 +131,9 @@ class EventLogFiles:
 
     def set_missing_period(self, gap: Gap | None) -> None:
         """Store or clear the missing period, in a file that is also readable without the daemon."""
+        FILE_QUEUE.submit(partial(self._write_gap, gap))
+
+    def _write_gap(self, gap: Gap | None) -> None:
         path = self._directory / GAP_FILE
         if gap is None:
             remove_file(path)
@@ -152,7 +165,7 @@ class EventLogFiles:
     def _prune_old_files(self) -> None:
         """Fold crash loops, and then remove the oldest files, until a new file fits within LEDGER_BYTES_MAX.
 
-        One call folds about PART_BYTES_MAX, because it blocks the event loop.
+        One call folds about PART_BYTES_MAX, because it delays other writes.
         """
         self._is_pruning = False
         sizes = [

@@ -8,6 +8,7 @@ import logging
 import os
 import time
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
 from msgspec import json
@@ -22,6 +23,7 @@ from standfast.decoding import UnreadableError
 from standfast.linux.file_replacement import open_descriptor
 from standfast.linux.files import read_typed_json
 from standfast.node.event_loop_yielding import compute_aligned_delay_s
+from standfast.node.files.log_queue import FILE_QUEUE
 from standfast.wire.ledger import HEARTBEAT_FILE
 
 SYNC_EVERY = HEARTBEATS_LOST_MS // HEARTBEAT_INTERVAL_MS
@@ -49,6 +51,7 @@ class LivenessWriter:
     async def run(self, on_tick: Callable[[], None] = lambda: None) -> None:
         """Write a liveness record and call `on_tick` periodically, until `record_shutdown` is called."""
         number = 0
+        await asyncio.to_thread(FILE_QUEUE.flush)  # the event log creates the directory
         while not self._has_ended:
             await asyncio.to_thread(self._write, is_synced=number % SYNC_EVERY == 0)
             number += 1
@@ -58,7 +61,7 @@ class LivenessWriter:
     def record_shutdown(self) -> None:
         """Record a clean shutdown, after which the timestamp says nothing about the machine's power."""
         self._has_ended = True
-        self._write(is_synced=False)
+        FILE_QUEUE.submit(partial(self._write, is_synced=False))
 
     def _write(self, *, is_synced: bool) -> None:
         """Overwrite the liveness record. A failure only makes the event log less precise."""

@@ -2,11 +2,16 @@
 
 import json
 import logging
+import os
 import re
 import sys
+from contextlib import suppress
+from functools import partial
 from typing import Self, TextIO
 
 from msgspec import Struct
+
+from standfast.node.files.log_queue import STDERR_QUEUE
 
 VALUE_CHARACTERS_MAX = 2000  # longer values are truncated
 
@@ -14,9 +19,31 @@ _STANDARD_FIELDS = frozenset({*vars(logging.makeLogRecord({})), "message", "asct
 _PLAIN = re.compile(r"[\w./:@%+,-]+")
 
 
+class QueuedStream:
+    """Writes to standard error through the log queue, once that is started."""
+
+    def __init__(self, stream: TextIO) -> None:
+        self._stream = stream
+
+    def write(self, text: str) -> None:
+        """Write or queue a text."""
+        if STDERR_QUEUE.is_started:
+            STDERR_QUEUE.submit(partial(self._write_unbuffered, text), len(text))
+        else:
+            self._stream.write(text)
+            self._stream.flush()
+
+    def _write_unbuffered(self, text: str) -> None:
+        """Bypass the stream's buffer, whose lock Python needs in order to exit."""
+        data = text.encode(errors="backslashreplace")
+        with suppress(OSError):  # the terminal of a daemon in the background may be gone
+            while data:
+                data = data[os.write(self._stream.fileno(), data) :]
+
+
 def configure_logging(stream: TextIO) -> None:
     """Send all log records of this process to the stream."""
-    handler = logging.StreamHandler(stream)
+    handler = logging.StreamHandler(QueuedStream(stream))
     handler.setFormatter(EventFormatter())
     logging.basicConfig(level=logging.INFO, handlers=[handler], force=True)
     logging.raiseExceptions = False  # a closed log stream must not stop the daemon
@@ -48,8 +75,7 @@ class EventFormatter(logging.Formatter):
 
 def print_daemon_message(text: str) -> None:
     """Print a one-line message on standard error, for the user who started the daemon."""
-    sys.stderr.write(f"standfastd: {text}\n")
-    sys.stderr.flush()
+    QueuedStream(sys.stderr).write(f"standfastd: {text}\n")
 
 
 def _format_value(value: object) -> str:

@@ -3,7 +3,7 @@
 Only the coordinator runs the scheduler.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from heapq import merge
 from itertools import groupby
 from operator import attrgetter
@@ -23,6 +23,7 @@ from standfast.services.clones.requests import (
     refuse_partial_freeze,
 )
 from standfast.services.clones.rolling_change import is_change_pending, propose_change
+from standfast.services.defects import DefectBoundary
 from standfast.services.dependencies import Dependency, iter_dependencies, iter_providers
 from standfast.services.scheduler.enforcement import (
     Enforcer,
@@ -63,6 +64,7 @@ from standfast.services.scheduler.scheduler_context import PendingServiceIndex, 
 from standfast.services.scheduler.start_order import find_awaited_start
 from standfast.services.state.failed_stop import is_failed_stop_resolved, recover_failed_stop
 from standfast.services.state.proposal import (
+    Answer,
     FinishOperation,
     ForgetService,
     Migrate,
@@ -109,50 +111,69 @@ def decide_services(context: SchedulerContext) -> tuple[ServiceProposal, ...]:
     if not context.overview.open and not context.requests and enforcer is None:
         return ()
     proposals: list[ServiceProposal] = []
-    records, services = context.placement.places.records, context.placement.services
+    records = context.placement.places.records
     batch_size = max(MIN_BATCH_SIZE, len(records) // DECISIONS_MAX)
     requests = tuple(request for request in context.requests if not is_clone_request(request, context))
     if len(requests) < len(context.requests):
         proposals.extend(decide_clone_requests(context, decide_next_step))
     asked = {request.service for request in requests if request.service in records}
     for name in _iter_pending_services(context.overview, asked, enforcer):
-        record, service = records[name], services.get(name)
-        head = _find_next_request(record, requests)
-        proposal = decide_next_step(record, service, head, context)
-        if isinstance(proposal, Migrate) and not _has_free_migration_slot(record, proposal, context):
-            continue
-        if isinstance(proposal, Start) and find_awaited_start(proposal, context, decide_next_step):
-            continue
-        if (
-            isinstance(proposal, Start)
-            and is_guest(record.name)
-            and record.probed_generation != record.generation
-        ):
-            proposal = ProbeNodes(
-                service=record.name,
-                generation=record.generation,
-                nodes=tuple(sorted(context.reachable - context.leaving)),
-                because=ReasonCode.MAY_RUN_UNMANAGED(),
-            )
-        if isinstance(proposal, Migrate) or (
-            isinstance(proposal, Start) and not _is_restart_in_place(proposal)
-        ):
-            # A placement chosen while a node is about to rejoin is evaluated again once that node is back.
-            missed = list_missed_nodes(record, services[name], proposal, context.placement)
-            proposal = replace(proposal, seen=record.evaluate - int(context.returning), awaited_nodes=missed)
-        if enforcer is not None:
-            steps, context = enforcer.review(record, proposal, context)
-            proposals += steps
-        elif proposal is not None:
-            proposals.append(proposal)
-            if isinstance(proposal, Start | Migrate) or (
-                isinstance(proposal, Stop) and get_drain_target(proposal.intent)
-            ):
-                context = _count_proposed_placement(context, proposal)
+        head, steps = _find_next_request(records[name], requests), None
+        with DefectBoundary(f"scheduling {name}"):
+            steps, context = _decide_and_review(records[name], head, enforcer, context)
+        proposals += _decide_after_defect(records[name], head, context) if steps is None else steps
         if len(proposals) >= batch_size:
             break
     proposals.extend(reject_unknown_services(requests, records))
     return tuple(proposals)
+
+
+def _decide_and_review(
+    record: ServiceRecord, head: ServiceRequest | None, enforcer: Enforcer | None, context: SchedulerContext
+) -> tuple[Sequence[ServiceProposal], SchedulerContext]:
+    """Return the proposals for one service, and the context in which they are counted."""
+    name, services = record.name, context.placement.services
+    proposal = decide_next_step(record, services.get(name), head, context)
+    if isinstance(proposal, Migrate) and not _has_free_migration_slot(record, proposal, context):
+        return (), context
+    if isinstance(proposal, Start) and find_awaited_start(proposal, context, decide_next_step):
+        return (), context
+    if (
+        isinstance(proposal, Start)
+        and is_guest(record.name)
+        and record.probed_generation != record.generation
+    ):
+        proposal = ProbeNodes(
+            service=record.name,
+            generation=record.generation,
+            nodes=tuple(sorted(context.reachable - context.leaving)),
+            because=ReasonCode.MAY_RUN_UNMANAGED(),
+        )
+    if isinstance(proposal, Migrate) or (isinstance(proposal, Start) and not _is_restart_in_place(proposal)):
+        # A placement chosen while a node is about to rejoin is evaluated again once that node is back.
+        missed = list_missed_nodes(record, services[name], proposal, context.placement)
+        proposal = replace(proposal, seen=record.evaluate - int(context.returning), awaited_nodes=missed)
+    if enforcer is not None:
+        return enforcer.review(record, proposal, context)
+    if isinstance(proposal, Start | Migrate) or (
+        isinstance(proposal, Stop) and get_drain_target(proposal.intent)
+    ):
+        context = _count_proposed_placement(context, proposal)
+    return () if proposal is None else (proposal,), context
+
+
+def _decide_after_defect(
+    record: ServiceRecord, head: ServiceRequest | None, context: SchedulerContext
+) -> tuple[ServiceProposal, ...]:
+    """Fail the requests for a service that cannot be scheduled. Its removal proceeds without placement rules."""
+    if head is not None:
+        because = ReasonCode.TEXT(text="an internal error prevents its scheduling; see: standfast status")
+        return (Answer(request=head.id, code=Code.FAIL, text=because, because=because),)
+    if record.name not in context.placement.services and record.debug_node is None:
+        with DefectBoundary(f"scheduling {record.name}"):
+            step = _decide_instance(record, None, None, context)
+            return () if step is None else (step,)
+    return ()
 
 
 def _iter_pending_services(

@@ -28,6 +28,7 @@ from standfast.node.event_loop_yielding import compute_aligned_delay_s
 from standfast.node.files.addressbook import NodeAddressCache
 from standfast.node.files.boot_server_copy import BootServerConfigSync
 from standfast.node.files.event_history import NodeHistory
+from standfast.node.files.incidents import IncidentWarnings
 from standfast.node.services.resource_warnings import ResourceWarnings, combine_warnings
 from standfast.node.stall_detection import StallDetector, read_boottime_ms
 from standfast.wire.health import ADVISORY, STALL_MS_MIN, STALLED, Check, WarningFields
@@ -102,7 +103,7 @@ def _build_remark(service: ServiceName, text: str, fields: WarningFields, check:
 
 
 def _strip_numbers_from_warning(warning: Remark) -> Remark:
-    if warning.service or warning.check == Check.DISK_SPACE:
+    if warning.service or warning.check in (Check.DISK_SPACE, Check.LOG_LOSS):
         return Remark(warning.service, re.sub(r"\d+", "", warning.text), warning.check)
     return warning
 
@@ -160,6 +161,7 @@ class HealthSubsystem(Subsystem):
         corosync: CorosyncSubsystem | None,
         boot_copy: BootServerConfigSync,
         drift: ConfigDriftMonitor,
+        incidents: IncidentWarnings,
         readiness: ReadinessSubsystem,
         list_attribute_warnings: WarningSource,
         addresses: NodeAddressCache,
@@ -175,6 +177,7 @@ class HealthSubsystem(Subsystem):
         self._corosync = corosync
         self._boot_copy = boot_copy
         self._drift = drift
+        self._incidents = incidents
         self._readiness = readiness
         self._list_attribute_warnings = list_attribute_warnings
         self._root = SharedRootWatch(read_mount_table())
@@ -199,13 +202,10 @@ class HealthSubsystem(Subsystem):
             self._disks.databases = map_database_directories(self._build_probe_context().cluster)
             self._storage_items = (*self._list_watcher_items(), *self._storage.list_items(time.monotonic()))
             self._watch.report_changes()
-            if not self._disks.is_writing:  # recording a hung disk on that disk would hang the daemon
-                self._history.record_warnings(self._list_warnings())
-                self._history.record_storage(self._storage_items)
-                if self._corosync is not None:
-                    self._history.record_stall(
-                        self._stall_detector.take_longest_stall_ms(), read_boottime_ms()
-                    )
+            self._history.record_warnings(self._list_warnings())
+            self._history.record_storage(self._storage_items)
+            if self._corosync is not None:
+                self._history.record_stall(self._stall_detector.take_longest_stall_ms(), read_boottime_ms())
             await asyncio.sleep(compute_aligned_delay_s(INTERVAL_S))
 
     def _list_warnings(self) -> Iterator[tuple[Check, WarningFields | None]]:
@@ -216,6 +216,7 @@ class HealthSubsystem(Subsystem):
         yield from self._readiness.list_warnings()
         yield from self._list_attribute_warnings()
         yield from list_storage_warnings(self._storage_items)
+        yield from self._incidents.list_warnings()
         yield Check.SHARED_ROOT, self._root.get_warning(read_boottime_ms())
         yield Check.CONFIG_STORAGE, self._boot_copy.warning
         yield Check.DNS, self._addresses.warning

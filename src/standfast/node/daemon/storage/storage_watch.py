@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterable, Iterator
 from msgspec.structs import replace
 
 from standfast.decoding import collapse_to_line
+from standfast.engine.corosync.blocking import call_in_background
 from standfast.node.daemon.health.health_probes import ProbeContext
 from standfast.wire.health import Check, WarningFields
 from standfast.wire.storage import Condition, StorageItem, StorageKind
@@ -81,7 +82,7 @@ class _ProbeThread:
         self._returned_s = time.monotonic()
 
     def start(self) -> None:
-        threading.Thread(target=self._run, name=f"storage-{self._kind}", daemon=True).start()
+        call_in_background(self._run)
 
     def _run(self) -> None:
         while not self.stopped.is_set():

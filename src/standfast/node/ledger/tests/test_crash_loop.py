@@ -67,3 +67,13 @@ def test_loop_that_exceeds_the_size_limit_erases_no_earlier_event(tmp_path):
         ledger.add([replace(line, id=f"1.1.{number}.0", words="x" * (LEDGER_BYTES_MAX // 2000))])
     assert ledger.read(0, START_MS + 99_000) == night()
     assert sum(file.stat().st_size for file in tmp_path.iterdir()) <= LEDGER_BYTES_MAX
+
+
+def test_crash_loop_of_a_daemon_is_folded_around_an_audit_event():
+    cycle = ("daemon.started", "member.online", "daemon.ended", "member.away")
+    loop = [(at_s + n, event, "vapp2", {}) for at_s in range(0, 400, 10) for n, event in enumerate(cycle)]
+    folded = fold_lines(told(*loop[:80], (195, "operator.called", "vapp2", {}), *loop[80:]))
+    half = [*cycle, FOLDED, *cycle]
+    assert [line.event for line in folded] == [*half, "operator.called", *half]
+    report = build_report(folded, START_MS, START_MS + DAY_MS)
+    assert any("its daemon was restarted 18 more times" in one.why for one in report.unknown)
