@@ -28,6 +28,7 @@ nav:
       - operate/services.md
       - operate/placement.md
       - operate/readiness.md
+      - operate/impaired-nodes.md
       - operate/clones.md
       - operate/fencing.md
       - operate/quorum.md

@@ -97,6 +97,10 @@ def _assess_row(row: ServiceStatus, lost: frozenset[str], *, is_managed: bool) -
             return replace(row, condition=ServiceCondition.UNKNOWN.value, cause=cause)
         cause = Cause(kind=CauseKind.FENCING.value, text=f"{node} must be fenced first", node=node)
         return replace(row, condition=ServiceCondition.WAITING.value, cause=cause, planned=False)
+    if is_caused_by(row, CauseKind.UNCHECKED):
+        return replace(row, condition=ServiceCondition.UNKNOWN.value)
+    if is_caused_by(row, CauseKind.IMPAIRMENT) and not row.idle:
+        return replace(row, condition=ServiceCondition.WAITING.value, planned=False)
     if condition := _BY_STATE.get(row.state):
         return replace(row, condition=condition.value)
     if row.state not in ("stopped", "recovering"):  # a state of a later release
@@ -148,6 +152,10 @@ def _assess_clone(
         if not row.idle and row.condition not in (ServiceCondition.RUNNING, ServiceCondition.DISABLED)
     ]
     planned = bool(missing) and all(row.planned for row in missing)
+    unchecked = {row.owner: row.cause for row in instances if is_caused_by(row, CauseKind.UNCHECKED)}
+    serving = clone.primaries if clone.primaries_wanted else clone.copies
+    if serving and all(node in unchecked for node in serving):
+        return replace(clone, condition=ServiceCondition.UNKNOWN.value, cause=unchecked[serving[0]])
     if clone.copies and (clone.primaries or not clone.primaries_wanted):
         return replace(clone, condition=ServiceCondition.RUNNING.value, planned=planned)
     deciding = [row for row in instances if row.is_copy != bool(clone.copies)]

@@ -14,6 +14,7 @@ from standfast.cluster.entry import Hello, Joiner
 from standfast.cluster.forecast.fence_forecast import forecast_fencing
 from standfast.cluster.forecast.redundancy import would_keep_quorum
 from standfast.cluster.full_stop import propose_halt_step
+from standfast.cluster.impairment import list_blocked_moves
 from standfast.cluster.leaving import (
     describe_drain_obstacle,
     describe_frozen_service,
@@ -45,7 +46,11 @@ from standfast.cluster.replicas.availability import find_missing_successor
 from standfast.cluster.replication.feature_level import find_required_feature_level
 from standfast.cluster.rollout.rollout_drain import propose_undrain_for_outage
 from standfast.cluster.services.endpoint_recovery import propose_endpoint_recovery
-from standfast.cluster.services.scheduler_input import SchedulerContextCache, update_context_cache
+from standfast.cluster.services.scheduler_input import (
+    SchedulerContextCache,
+    build_scheduler_context,
+    update_context_cache,
+)
 from standfast.cluster.state import ClusterState, MemberStatus
 from standfast.cluster.store.fencing_limit import find_caused_fencing, find_next_recovery_ms
 from standfast.cluster.vote_requests import decide_vote_request
@@ -58,6 +63,7 @@ from standfast.services.defects import SCHEDULING, DefectBoundary
 from standfast.services.identity_cache import cache_by_identity
 from standfast.services.instance_index import index_instances
 from standfast.services.scheduler import coordinator_decisions
+from standfast.services.scheduler.placement import rank_candidate_nodes
 from standfast.services.state.on_fail import (
     is_fenced_on_failed_stop,
     is_left_untouched,
@@ -66,7 +72,7 @@ from standfast.services.state.on_fail import (
 from standfast.services.state.proposal import Answer, ServiceRequest, Start, Stop
 from standfast.services.state.record import ServiceState
 from standfast.wire.operations import Code
-from standfast.wire.protocol_versions import CANCELLABLE_STOP_SINCE, NEGOTIATION_SINCE
+from standfast.wire.protocol_versions import CANCELLABLE_STOP_SINCE, IMPAIRMENT_SINCE, NEGOTIATION_SINCE
 from standfast.wire.reasons import Reason, ReasonCode
 
 _is_leaving = attrgetter("leaving")
@@ -82,6 +88,7 @@ class CoordinatorView(Struct, frozen=True, kw_only=True):
     hosts: tuple[NodeId, ...]
     synced: tuple[NodeId, ...]
     hellos: tuple[Hello, ...]
+    hung: tuple[NodeId, ...] = ()  # as in View
 
 
 def decide(
@@ -105,7 +112,10 @@ def decide(
     if state.begun_view != view.view_id:
         return (
             BeginEpoch(
-                synced=view.synced, hosts=view.hosts, because=ReasonCode.NEW_VIEW(number=view.view_id)
+                synced=view.synced,
+                hosts=view.hosts,
+                hung=view.hung if state.protocol >= IMPAIRMENT_SINCE else (),
+                because=ReasonCode.NEW_VIEW(number=view.view_id),
             ),
         )
     if (protocol := choose_protocol(state, view)) != state.protocol:
@@ -135,7 +145,7 @@ def decide(
         *_decide_cluster_requests(state, view, now_ms),
         *(_cancel_blocked_leaves(state) if some_leave else ()),
         *(_propose_vote_removals(state) if some_leave else ()),
-        *propose_fence_on_failed_stop(state),
+        *(propose_fence_on_failed_stop(state) or _propose_fence_on_blocked_move(state)),
         *propose_distribution_end(state, now_ms),
     ]
     with DefectBoundary(SCHEDULING):
@@ -422,6 +432,30 @@ def propose_fence_on_failed_stop(state: ClusterState) -> tuple[Kill | Stop, ...]
         if is_left_untouched(record, member.nodeid) and member.status is MemberStatus.ONLINE:
             why = f"it has already had {caused.node} fenced" if caused else "its node cannot be fenced"
             return (recover_without_fencing(record, member.nodeid, why),)
+    return ()
+
+
+def _propose_fence_on_blocked_move(state: ClusterState) -> tuple[Kill, ...]:
+    """Return the decision to fence a node that cannot run the stop of a service which a healthy node could take over.
+
+    A node with a frozen service is spared, because an operator is working on it.
+    """
+    for member in state.members:
+        if not member.remarks or not (blocked := list_blocked_moves(state, member)):
+            continue
+        if state.protocol < IMPAIRMENT_SINCE or state.locked or any(m.killed for m in state.members):
+            return ()
+        is_spared = any(one.frozen and one.owner == member.nodeid for one in state.services)
+        if is_spared or not _can_be_fenced(state, member.nodeid):
+            continue
+        placement = build_scheduler_context(state, state.now_ms).placement
+        for record in blocked:
+            service, unfit = placement.services.get(record.name), (member.nodeid, *placement.impaired)
+            if service and rank_candidate_nodes(service, record, placement, excluding=unfit):
+                because = ReasonCode.TEXT(text=f"it could not run agents, which blocked {record.name}")
+                return (
+                    Kill(request="", nodeid=member.nodeid, incarnation=member.incarnation, because=because),
+                )
     return ()
 
 

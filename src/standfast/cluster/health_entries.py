@@ -16,7 +16,7 @@ class Remark(Struct, frozen=True, omit_defaults=True):
 
     service: ServiceName
     text: str
-    check: str = ""  # a value of wire.health.Check, for a warning about the node
+    check: str = ""  # a value of wire.health.Check for the node, or of OverdueAction for a service
     fields: WarningFields | None = None  # None before protocol 4
 
 

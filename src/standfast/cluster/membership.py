@@ -44,7 +44,7 @@ from standfast.services.state.handover import mark_joining_node_handovers
 from standfast.services.state.record import Flag, ServiceRecord, ServiceState, add_possible_host, is_guest
 from standfast.wire import protocol_versions
 from standfast.wire.control.fencing import AgentRun
-from standfast.wire.reasons import Reason, ReasonCode
+from standfast.wire.reasons import DAEMON_HUNG, Reason, ReasonCode
 
 
 def begin_epoch(state: ClusterState, begin: BeginEpoch, by: NodeId, view_id: int) -> ClusterState:
@@ -64,7 +64,9 @@ def begin_epoch(state: ClusterState, begin: BeginEpoch, by: NodeId, view_id: int
         elif member.nodeid in begin.hosts:
             state = _mark_member_away(state, member)
         else:
-            state = mark_member_lost(state, member, ReasonCode.UNRESPONSIVE())
+            state = mark_member_lost(
+                state, member, DAEMON_HUNG if member.nodeid in begin.hung else ReasonCode.UNRESPONSIVE()
+            )
     # A node present in a new view was not powered off, whatever a fence device reported, unless it has rebooted.
     domain = fencing.revoke_restart_grace(state.fence, begin.hosts)
     cuts = mark_seen_after_fencing(drop_completed_requests(domain.cuts, begin.synced), begin.hosts)

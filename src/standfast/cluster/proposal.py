@@ -8,11 +8,12 @@ from standfast.services.state.proposal import ServiceProposal
 from standfast.wire.reasons import NO_REASON, Reason
 
 
-class BeginEpoch(Struct, frozen=True, tag=True, kw_only=True):
+class BeginEpoch(Struct, frozen=True, tag=True, kw_only=True, omit_defaults=True):
     """Begin an epoch in a quorate view. `synced` lists the nodes that have the state, and `hosts` the reachable machines."""
 
     synced: tuple[NodeId, ...]
     hosts: tuple[NodeId, ...]
+    hung: tuple[NodeId, ...] = ()  # as in View
     because: Reason
 
 

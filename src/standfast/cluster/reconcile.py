@@ -20,6 +20,7 @@ from standfast.cluster.entry import (
     Request,
 )
 from standfast.cluster.fencing.fence_work import reconcile_fencing
+from standfast.cluster.impairment import may_restart_in_place
 from standfast.cluster.locks.facts import LockUseReported
 from standfast.cluster.maintenance.survey_work import reconcile_survey
 from standfast.cluster.member_reports import reconcile_member_record
@@ -388,6 +389,7 @@ def _reconcile_services(
     """Return the tasks and reports for the services that need reconciliation.
 
     A start requires quorum, a durable epoch, and a record that names no other node on which the service may run.
+    For a failure that this daemon has seen, `may_restart_in_place` can waive the epoch.
     """
     me, unsettled = member.nodeid, services.list_unreconciled()
     due: list[ServiceTask] = []
@@ -403,7 +405,10 @@ def _reconcile_services(
         may_start = (
             may_begin and record is not None and get_migration_target(record) is not None
         )  # also from a node that leaves
-        if may_begin and not may_start and record is not None and record.is_held_only_by(me):
+        is_allowed = may_begin or (
+            allowed.may_act and bool(work.stopped_failure) and may_restart_in_place(record, state)
+        )
+        if is_allowed and not may_start and record is not None and record.is_held_only_by(me):
             must_wait = handovers.must_wait(record)
             may_start = not must_wait and not member.leaving
             if protocol >= EXCLUSION_SINCE and (must_wait or work.trimmed_for):

@@ -25,7 +25,7 @@ from standfast.ledger.service_state import (
 )
 from standfast.wire import ledger
 from standfast.wire.reason_encoding import encode_reason
-from standfast.wire.reasons import ReasonCode
+from standfast.wire.reasons import DAEMON_HUNG, ReasonCode
 
 MISSED_MS = 10_000  # maximum time until a node failure is detected and logged
 RECOVERY_MS_MIN = 200  # a service that resumed for less than this has not recovered
@@ -253,7 +253,7 @@ class _OutageTracker:
         """Apply a node event: a loss, a return, or the node's report about itself."""
         if line.event == "member.lost":
             self._log.record_node_loss(line)
-        if line.event == "member.lost" and get_reason(line).code is ReasonCode.UNRESPONSIVE:
+        if line.event == "member.lost" and get_reason(line) in (ReasonCode.UNRESPONSIVE(), DAEMON_HUNG):
             asleep_ms = self._woke.silent_ms if self._woke and line.at_ms - self._woke.at_ms < SOON_MS else 0
             end_ms = line.at_ms - line.silent_ms
             away_ms = self._unwatched.get(line.subject)  # its daemon may have been down earlier

@@ -25,7 +25,7 @@ class Departure(Struct, frozen=True):
     reason: DepartureReason
 
 
-class View(Struct, frozen=True, tag=True, kw_only=True):
+class View(Struct, frozen=True, tag=True, kw_only=True, omit_defaults=True):
     """The daemons that are connected to each other from this point in the message order.
 
     `view_id` is the same on all members, grows on each node, and is never used twice in the life of an engine.
@@ -40,3 +40,4 @@ class View(Struct, frozen=True, tag=True, kw_only=True):
     joined: tuple[NodeId, ...]
     left: tuple[Departure, ...]
     hosts: tuple[NodeId, ...]
+    hung: tuple[NodeId, ...] = ()  # reachable machines that are not in `hosts` because their daemon is silent

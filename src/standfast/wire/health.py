@@ -54,6 +54,13 @@ IMPAIRING = frozenset(
 """Checks whose warnings make their node impaired, and thus the last choice for new work."""
 
 
+class OverdueAction(StrEnum):
+    """The labels of warnings about an agent call of a service."""
+
+    MONITOR = "monitor-overdue"  # it has not answered
+    STOP = "stop-overdue"  # the node has long lacked the resources to run it
+
+
 class WarningFields(Struct, frozen=True, omit_defaults=True):
     """What a warning says, as the check that found it describes it."""
 
@@ -94,7 +101,7 @@ class ServiceCondition(StrEnum):
     DISABLED = "disabled"
     FAILED = "failed"  # it could not be stopped, or is blocked
     WAITING = "waiting"  # for fencing, a dependency or its first probe
-    UNKNOWN = "unknown"  # there is no quorum, or its node is absent during maintenance
+    UNKNOWN = "unknown"  # there is no quorum, it cannot be checked, or its node is absent during maintenance
 
 
 class NodeCondition(StrEnum):
@@ -115,6 +122,8 @@ class CauseKind(StrEnum):
     PROBE = "probe"  # a node has not reported whether the service runs there; `node` is set if it is overdue
     DEPENDENCY = "dependency"  # `service` must run first
     STARTUP = "startup"  # it has never run, and other services are still starting
+    IMPAIRMENT = "impairment"  # `node` is impaired, and blocks its start, stop or probe
+    UNCHECKED = "unchecked"  # it was started on `node`, but its monitor cannot run or does not answer
     OTHER = "other"
 
 

@@ -43,6 +43,7 @@ ENDPOINTS_SINCE = 5  # nodes check endpoints and report the results
 DEVICE_TRUST_SINCE = 5  # a fence device that has reported a running node as off confirms no fencing
 IN_PLACE_SINCE = 5  # a change of auxiliary resources, or of notation only, interrupts no dependent
 PURGE_SINCE = 5  # the store drops old records of deleted attributes
+IMPAIRMENT_SINCE = 5  # nodes compare their clocks, name a hung daemon, and avoid impaired nodes
 READINESS_SINCE = 5  # nodes report whether services would start on them
 RELOAD_SINCE = 5  # a node asks another to reload the servers of a service
 CANCELLABLE_STOP_SINCE = 5  # the nodes stay members until a full stop has stopped all services

@@ -331,4 +331,5 @@ class ReasonCode(Enum):
     TEXT = "{text}"
 
 
+DAEMON_HUNG = ReasonCode.TEXT(text="its daemon does not answer, although its corosync does")
 NO_REASON = ReasonCode.TEXT(text="")

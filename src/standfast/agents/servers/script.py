@@ -7,6 +7,7 @@ open, and a pipe that nobody reads any more would kill it.
 import errno
 import math
 import os
+import signal
 import stat
 import subprocess
 from collections.abc import Mapping
@@ -75,6 +76,8 @@ def _run_action(env: Mapping[str, str], out: TextIO, operation: str) -> None:
         begins_at = output.seek(0, os.SEEK_END)
         try:
             status = _run_script((file, operation), environment, output, group)
+            if operation == "status" and status == -signal.SIGKILL:  # as by the OOM killer
+                status = _run_script((file, operation), environment, output, group)
         except OSError as error:
             raise _build_exec_error(file, error) from None
         if status == 0:

@@ -143,7 +143,7 @@ def _render_nodes(status: Status, services: Sequence[ServiceSummary], style: Sum
     counts = Counter(
         node
         for one in services
-        if one.is_clone or one.condition == ServiceCondition.RUNNING
+        if one.is_clone or one.condition in (ServiceCondition.RUNNING, ServiceCondition.UNKNOWN)
         for node in one.nodes
     )
     rows = [
@@ -198,7 +198,7 @@ def _rate_urgency(service: ServiceSummary) -> int:
     """Return how urgently a service needs attention, or 0 if nothing is remarkable about it."""
     tests = (
         service.condition == ServiceCondition.FAILED,
-        service.condition in (ServiceCondition.STOPPED, ServiceCondition.WAITING),
+        service.condition in (ServiceCondition.STOPPED, ServiceCondition.WAITING, ServiceCondition.UNKNOWN),
         any(one.condition != EndpointCondition.ANSWERS for one in service.endpoints),
         service.degraded or service.condition in (ServiceCondition.STARTING, ServiceCondition.STOPPING),
         service.frozen or bool(service.bans),
@@ -223,6 +223,7 @@ def _list_service_notes(service: ServiceSummary, time_s: int) -> Iterator[str]:
     if service.condition == ServiceCondition.WAITING and (cause := service.cause):
         awaited = {
             CauseKind.FENCING.value: f"the fencing of {cause.node}",
+            CauseKind.IMPAIRMENT.value: f"the impaired node {cause.node}",
             CauseKind.PROBE.value: "the first probe",
             CauseKind.STARTUP.value: "other services",
         }

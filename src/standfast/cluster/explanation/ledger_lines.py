@@ -39,7 +39,7 @@ from standfast.wire.ledger import Cause, CauseKind, LedgerLine, RejectedNode
 from standfast.wire.operations import Code
 from standfast.wire.protocol_versions import EVENT_FIELDS_SINCE
 from standfast.wire.reason_encoding import encode_reason
-from standfast.wire.reasons import Reason, ReasonCode
+from standfast.wire.reasons import DAEMON_HUNG, Reason, ReasonCode
 
 _SUCCESS_CODES = frozenset({Code.SUCCESS, Code.WARNING})
 _RUNNING = (ServiceState.STARTED, ServiceState.MIGRATING)
@@ -272,7 +272,7 @@ def _build_change_line(
         return _add_fencing_details(line, applied)
     if change.event == "member.lost":
         # There is no detection delay if only the daemon was missing and its host stayed reachable.
-        is_silent = change.reason.code is ReasonCode.UNRESPONSIVE
+        is_silent = change.reason in (ReasonCode.UNRESPONSIVE(), DAEMON_HUNG)
         line = replace(line, silent_ms=late.ms, unsure_ms=late.unsure_ms) if is_silent else line
         return replace(line, cause=_find_request_cause(Kill, applied))
     if change.event == "member.away":  # the host may have rebooted before its loss was detected

@@ -3,6 +3,7 @@
 from msgspec.structs import replace
 
 from standfast.alerting.legacy_failures import find_failure_cause
+from standfast.cluster.impairment import find_impairment_cause
 from standfast.cluster.state import ClusterState, is_vacating
 from standfast.conf.instances import is_copy, is_primary, make_primary_name
 from standfast.services.clones.primaries import find_promotion_obstacle
@@ -55,6 +56,8 @@ def find_service_cause(
     record: ServiceRecord, state: ClusterState, context: SchedulerContext, because: str
 ) -> Cause | None:
     """Return what keeps a service from running now, or None if it runs. `because` is from `explain_service_state`."""
+    if impairment := find_impairment_cause(record, state):
+        return impairment
     if record.state is ServiceState.STARTED and not record.is_partial:
         return None
     is_vacant = record.state in (ServiceState.STOPPED, ServiceState.RECOVERING) and not record.parked

@@ -4,6 +4,7 @@ from itertools import islice
 
 from standfast.cluster.explanation.order_waits import describe_order_wait
 from standfast.cluster.explanation.service_cause import convert_reason_to_cause
+from standfast.cluster.impairment import describe_possible_delay, find_impairment_cause
 from standfast.cluster.roles.role_state import find_barrier
 from standfast.cluster.state import ClusterState
 from standfast.cluster.store.fencing_limit import find_caused_fencing
@@ -123,6 +124,8 @@ def assess_service_state(
         return Explanation(f"it {handover.text}", has_blocker=True)
     if record.owner in context.victims and record.state is not ServiceState.FAILED:
         return Explanation(f"{state.name_of(record.owner)} is lost and must be fenced first")
+    if impairment := find_impairment_cause(record, state):
+        return Explanation(impairment.text, has_blocker=True)
     if (role_wait := _assess_role_wait(record, state, context)).text:
         return role_wait
     if record.is_partial and record.state is ServiceState.STARTED:
@@ -159,6 +162,8 @@ def assess_service_state(
     )
     because = str(record.because)
     text = f"{because}; {wait.text}" if wait.text and wait.text != because else because
+    if delay := describe_possible_delay(record, state):
+        return Explanation(f"{text}; {delay}", has_blocker=True)
     return Explanation(text, wait.has_blocker)
 
 

@@ -253,13 +253,13 @@ def _describe_repeated_failure(fail_count: FailCount, state: ClusterState, time_
 
 
 def _list_store_and_peer_warnings(state: ClusterState, me: NodeId) -> Iterator[Problem]:
-    """Yield store errors and warnings about other nodes' services. Local services carry theirs in `ServiceStatus`."""
+    """Yield store errors and warnings about services, except those of local agents, which are in `ServiceStatus`."""
     for member in state.members:
         if member.store_error:
             warning = WarningFields(f"operators' decisions cannot be stored: {member.store_error}")
             yield build_warning(state.name_of(member.nodeid), warning, topic="store")
         for remark in member.remarks:
-            if remark.service and member.nodeid != me:
+            if remark.service and (member.nodeid != me or remark.check):
                 yield build_remark_problem(remark.service, remark.text, remark.fields)
 
 

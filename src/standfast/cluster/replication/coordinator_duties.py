@@ -42,6 +42,7 @@ def _coordinate(session: Session, local_ms: int, wall_s: int) -> tuple[Session, 
         view_id=view.view_id,
         members=view.members,
         hosts=view.hosts,
+        hung=view.hung,
         synced=session.synced,
         hellos=tuple([h for h in session.hellos if h.cluster == session.me.cluster]),
     )

@@ -24,6 +24,8 @@ from standfast.cluster.replicas.replica_state import update_replica_sets
 from standfast.cluster.replication.feature_level import find_stored_feature_level
 from standfast.cluster.replication.ledger_sharing_entries import LedgerPage, LedgerRequested
 from standfast.cluster.replication.query_entries import (
+    ClockReported,
+    ClockRequested,
     LeaseGranted,
     LeaseRequested,
     PeerAnswered,
@@ -120,6 +122,8 @@ def on_message(session: Session, sender: NodeId, entry: Entry, local_ms: int) ->
             | PeerAnswered()
             | LeaseRequested()
             | LeaseGranted()
+            | ClockRequested()
+            | ClockReported()
         ):
             return session  # these entries do not change the state
         case _:

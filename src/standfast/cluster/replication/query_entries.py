@@ -1,4 +1,4 @@
-"""Log entries that query other nodes for objections, readiness, disks, leases or support data, and change no state."""
+"""Log entries that query other nodes, as for objections, readiness, disks, leases or clocks, and change no state."""
 
 from msgspec import Struct
 
@@ -59,6 +59,30 @@ class LeaseGranted(Struct, frozen=True, tag=True, kw_only=True):
     sent_ms: int
 
 
+class ClockRequested(Struct, frozen=True, tag=True, kw_only=True):
+    """Node `nodeid` asks all others for their time. `sent_ms` is on its boot clock."""
+
+    nodeid: NodeId
+    sent_ms: int
+
+
+class ClockReported(Struct, frozen=True, tag=True, kw_only=True):
+    """The Unix time of node `name` when it read the request."""
+
+    request: ClockRequested
+    name: str
+    wall_ms: int
+
+
 SupportEntry = SupportRequested | SupportPage
-StatelessEntry = LedgerSharingEntry | SupportEntry | PeerAsked | PeerAnswered | LeaseRequested | LeaseGranted
+StatelessEntry = (
+    LedgerSharingEntry
+    | SupportEntry
+    | PeerAsked
+    | PeerAnswered
+    | LeaseRequested
+    | LeaseGranted
+    | ClockRequested
+    | ClockReported
+)
 """All query and answer entries, which do not change the replicated state."""

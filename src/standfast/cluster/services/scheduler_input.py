@@ -37,7 +37,7 @@ from standfast.services.scheduler.scheduler_context import SchedulerContext
 from standfast.services.state.sorted_records import find_incremental_changes
 from standfast.wire.attributes import NodeAttribute
 from standfast.wire.bans import BAN_PREFIX
-from standfast.wire.protocol_versions import READINESS_SINCE, UNIT_PLACEMENT_SINCE
+from standfast.wire.protocol_versions import IMPAIRMENT_SINCE, UNIT_PLACEMENT_SINCE
 
 _nodeid = attrgetter("nodeid")
 
@@ -161,7 +161,7 @@ def _build_base_context(state: ClusterState, now_ms: int, context: PlacementCont
             without_manager=without_manager,
             places=None,
             obstacles=index_obstacles(state),
-            impaired=index_impairments(state) if state.protocol >= READINESS_SINCE else {},
+            impaired=index_impairments(state) if state.protocol >= IMPAIRMENT_SINCE else {},
             unchecked=tuple([m.nodeid for m in state.members if m.awaits_readiness]),
             places_units=state.protocol >= UNIT_PLACEMENT_SINCE,
         ),

@@ -1,5 +1,6 @@
 """The one rule for calling an agent with `start` or `recover`."""
 
+from standfast.cluster.impairment import may_restart_in_place
 from standfast.cluster.maintenance.requests import forbids_starts
 from standfast.cluster.participant import Participant, compute_permission
 from standfast.cluster.participant_events import DlmPhase
@@ -15,7 +16,9 @@ _RUNNABLE = frozenset({ServiceState.STARTING, ServiceState.STARTED})
 def may_start_resources(node: Participant, service: ServiceName) -> bool:
     """Return True if this node is the quorate owner of a service that is to run, and no other node may be running it."""
     state, me = node.session.state, node.session.me
-    if state is None or node.ended or not compute_permission(node).may_act or not is_epoch_durable(state):
+    if state is None or node.ended or not compute_permission(node).may_act:
+        return False
+    if not is_epoch_durable(state) and not may_restart_in_place(state.service(service), state):
         return False
     if forbids_starts(state) or awaits_record(state, service, me.nodeid):
         return False

@@ -6,7 +6,8 @@ from standfast.cluster.health_entries import Remark
 from standfast.cluster.participant_events import HealthChecked
 from standfast.cluster.tests.constrained_cluster import ConstrainedCluster
 from standfast.cluster.tests.test_readiness import FOLLOWER, WEB, read_status
-from standfast.wire.health import Check, WarningFields
+from standfast.wire.control.quorum_loss import describe_quorum_loss
+from standfast.wire.health import Check, OverdueAction, Severity, WarningFields
 
 
 def warn(cluster, node, check=Check.DISK_FAILURE, service=""):
@@ -43,3 +44,56 @@ def test_preference_passes_over_an_impaired_node():
     cluster.tell("ask -r service:web by=1 on=2")
     assert cluster.placed == {"web": 2, "app": 3}
     assert "the node is impaired: it is sick" in cluster.explain_nodes("service:app")
+
+
+@pytest.mark.parametrize("node", [1, 3])
+@pytest.mark.parametrize("remark", [(Check.AGENTS, ""), (OverdueAction.MONITOR, "service:web")])
+def test_service_that_cannot_be_checked_is_unknown(node, remark):
+    cluster = ConstrainedCluster(WEB)
+    cluster.tell(f"ask -r service:web by=1 on={node}")
+    warn(cluster, node, *remark)
+    status = read_status(cluster)
+    assert [(one.state, one.condition) for one in status.services] == [("started", "unknown")]
+    assert [one.state for one in status.problems if one.severity < Severity.HINT] == ["it is sick"]
+
+
+def test_wait_names_the_impaired_node():
+    cluster = ConstrainedCluster(WEB)
+    warn(cluster, 3, Check.AGENTS)
+    cluster.tell("agents by hand", "ask -r service:web by=1")
+    assert cluster.explain("service:web") == "it waits for node3, which is impaired: it is sick"
+    warn(cluster, 3, Check.DISK_SLOW)
+    assert cluster.explain("service:web").endswith("; node3 is impaired: it is sick")
+
+
+@pytest.mark.parametrize(
+    ("command", "impaired", "is_fenced"),
+    [
+        ("ask -r service:web by=1", [], True),
+        ("drain 3 by=1", [1], True),
+        ("ask -r service:web by=1", [1, 2], False),
+        ("ask -d service:web by=1", [], False),
+    ],
+)
+def test_node_that_blocks_a_move_is_fenced_only_for_a_healthy_one(command, impaired, is_fenced):
+    cluster = ConstrainedCluster(WEB)
+    for node in impaired:
+        warn(cluster, node, Check.CLOCK)
+    cluster.tell("agents by hand", command)
+    warn(cluster, 3, OverdueAction.STOP, "service:web")
+    assert bool(cluster.state.fence.history) == is_fenced
+    assert cluster.state.service("service:web").owner == (2 if is_fenced else 3)
+
+
+def test_failed_disk_and_absent_node_allow_only_a_restart_in_place():
+    cluster = ConstrainedCluster(WEB, '<service name="app"/>')
+    assert describe_quorum_loss(read_status(cluster)) == ""
+    warn(cluster, 2)
+    assert "the disk of node2 has failed" in describe_quorum_loss(read_status(cluster))
+    cluster.tell("disk 2 by hand", "dies 3", "stored 2 epoch failed", "check service:app failed")
+    assert cluster.placed == {"app": 1}
+    app, web = read_status(cluster).services
+    assert (app.condition, app.restarts, web.condition) == ("running", 1, "waiting")
+    assert web.because.startswith("it waits for node2, which is impaired")
+    cluster.tell("boots 3")
+    assert set(cluster.placed) == {"app", "web"}

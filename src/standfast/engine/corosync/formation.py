@@ -280,7 +280,8 @@ class ViewFormation:
         self.outbox.reset_for_resend()
         for view in views[:-1]:
             self._deliver_event(view)  # already over, so quorum is not evaluated for it
-        self.view = views[-1]
+        hung = self._compatible_nodes.intersection(self._hosts).difference(begin.hosts)
+        self.view = replace(views[-1], hung=tuple(sorted(hung)))
         self._deliver_event(self.view)
 
     def _handle_fragment(self, sender: NodeId, part: group_frames.MessageFragment) -> None:

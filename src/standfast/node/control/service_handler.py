@@ -5,6 +5,7 @@ import time
 
 from standfast.cluster.explanation.service_reason import explain_failed_request
 from standfast.cluster.explanation.why_not_elsewhere import explain_other_nodes
+from standfast.cluster.impairment import index_impairments
 from standfast.cluster.maintenance.requests import describe_wait
 from standfast.cluster.maintenance.withdrawal import ends_with_command
 from standfast.cluster.participant import compute_permission
@@ -66,6 +67,12 @@ class ServiceHandler:
             self._forecaster.predict_service_moves(request, reply, reply)
             return
         began_at = self._context.history.count
+        if (state := self._context.get_participant().session.state) and (
+            record := state.service(request.service)
+        ):
+            for nodeid, problem in index_impairments(state).items():
+                if nodeid in (record.owner, request.target):
+                    reply(control.Progress(f"warning: {state.name_of(nodeid)} is impaired: {problem}"))
 
         def settle(outcome: Outcome) -> None:
             self._context.send_stop_warnings(reply, began_at, call.service)

@@ -25,6 +25,7 @@ from standfast.linux.distribution import suggest_install
 from standfast.linux.file_replacement import replace_file, replace_file_durably
 from standfast.linux.files import read_file
 from standfast.linux.programs import FULL_PATH
+from standfast.linux.shortage import SHORTAGE_REMEDY, probe_shortage
 from standfast.node.files.name_resolver import Resolution, get_resolver
 
 CONF = Path("/etc/corosync/corosync.conf")
@@ -114,6 +115,8 @@ def resolve_addresses(cluster: Cluster, where: str) -> Mapping[NodeId, tuple[str
         for name in list_link_names(node)
         if not resolved[name].addresses
     ]
+    if problems and (shortage := probe_shortage()):
+        problems = [f"{where}: the node names cannot be resolved ({shortage}); {SHORTAGE_REMEDY}"]
     if problems:
         raise ConfError("\n".join(problems), code="name-unresolved")
     return {

@@ -23,6 +23,7 @@ from standfast.engine.corosync.blocking import call_in_thread_with_timeout
 from standfast.engine.corosync.corosync_library import CorosyncError
 from standfast.errors import StandfastError
 from standfast.ids import NodeId
+from standfast.linux.shortage import SHORTAGE_REMEDY, probe_shortage
 from standfast.node.agreed_timers import get_effective_config
 from standfast.node.corosync.active_key import record_and_check_active_key
 from standfast.node.corosync.corosync_conf import CorosyncConfWriter
@@ -142,6 +143,8 @@ class CorosyncReloader:
         try:
             await call_in_thread_with_timeout(act, PREPARE_S_MAX)
         except TimeoutError:
+            if shortage := probe_shortage():
+                return f"corosync.conf was not written ({shortage}); {SHORTAGE_REMEDY}"
             return (
                 f"corosync.conf was not written within {PREPARE_S_MAX:.0f} s: name resolution or the disk "
                 "is hanging; add the node names to /etc/hosts"

@@ -296,6 +296,7 @@ class Daemon:
             drift=self._config.drift,
             incidents=self._incidents,
             readiness=self._readiness,
+            send=self._runtime.send,
             list_attribute_warnings=self._attributes.list_warnings,
             list_watcher_items=self._self_fencing.list_storage_items,
             addresses=self._addresses,

@@ -9,6 +9,7 @@ from collections.abc import Callable, Collection
 from msgspec.structs import replace
 
 from standfast.ids import ServiceName
+from standfast.node.services.agent_delays import AgentDelays
 from standfast.resources.agent_call import DEGRADED, RUNNING_PROMOTED, AgentOperation
 from standfast.resources.ocf_agents import PREFIX
 from standfast.resources.resource import ResourceKey
@@ -25,6 +26,7 @@ class ResourceWarnings:
     """The current agent warnings for the resources on this node."""
 
     def __init__(self) -> None:
+        self.delays = AgentDelays()
         self._degraded: dict[tuple[ServiceName, ResourceKey], tuple[WarningFields, ...]] = {}
         self._start_warnings: dict[tuple[ServiceName, ResourceKey], tuple[WarningFields, ...]] = {}
         self._full: dict[tuple[ServiceName, ResourceKey], str] = {}

@@ -50,13 +50,14 @@ from standfast.wire.agent_calls import (
     ADDRESSES_VARIABLE,
     DEADLINE_VARIABLE,
     PRECAUTION_VARIABLE,
+    SHORTAGES,
 )
 from standfast.wire.ledger import PART_DOWN
 from standfast.wire.paths import PREFIX_VARIABLE, quote_file_name
 from standfast.wire.replica_agent import ORDER_VARIABLE, ReplicaOrder
 
-TRIES_MAX = 2  # attempts for an agent that is lost when the fork server dies
-# how long an agent is retried while the machine lacks memory, processes or descriptors
+TRIES_MAX = 2  # attempts for an agent that is lost when the fork server dies, and for a check that is killed
+# how long a start or a change is retried while the machine lacks memory, processes or descriptors
 SHORTAGE_S_MAX = 120.0
 SHORTAGE_PAUSE_S = 1.0  # delay between these retries
 SHORTAGE = "not enough memory, processes or file descriptors to run agents; retrying"
@@ -65,6 +66,7 @@ SLOW_S = 30.0  # an agent that runs longer is logged, to show what the service i
 OCF_TMP_VARIABLE = "HA_RSCTMP"  # state directory of OCF agents under /run; their default may not exist
 
 _STARTING = frozenset({agent_call.AgentOperation.START, agent_call.AgentOperation.RECOVER})
+_STOPPING = frozenset({agent_call.AgentOperation.STOP, agent_call.AgentOperation.DEMOTE})
 
 _DECISIVE = frozenset({FailureHandling.FAILED, FailureHandling.RECOVERED})
 """The kinds of failure that explain why a whole service has failed."""
@@ -183,7 +185,9 @@ class ResourceTreeWalker:
         succeed. For example, a mount completes when its disk returns.
         """
         if stepped[0].purpose is not WalkKind.STOP:
-            return await self._walk(context, stepped)
+            walked = await self._walk(context, stepped)
+            self.resource_warnings.delays.end_check(context.service)
+            return walked
         while True:
             hung = await self._find_hung_agents(context)
             walked = await self._walk(context, stepped)
@@ -214,16 +218,19 @@ class ResourceTreeWalker:
         return None
 
     async def _find_hung_agents(self, context: WalkContext) -> list[str]:
-        """Describe the service's agents that hang in the kernel. Read errors are retried for up to `shortage_s_max`."""
+        """Describe the service's agents that hang in the kernel.
+
+        Read errors are retried while a shortage lasts, and otherwise for up to `shortage_s_max`.
+        """
         until_s = self._loop.time() + self._shortage_s_max
         while True:
             try:
                 return self._executor.hung.describe_for_service(context.service)
             except OSError as failure:
-                reason = f"{failure.filename}: {failure.strerror}"
-            if self._loop.time() >= until_s or context.cancel.done():
+                reason, is_short = f"{failure.filename}: {failure.strerror}", failure.errno in SHORTAGES
+            if (self._loop.time() >= until_s and not is_short) or context.cancel.done():
                 return [f"an unidentified process ({reason})"]
-            await self._wait_after_shortage(context, reason)
+            await self._wait_after_shortage(context, reason, is_stop=is_short)
 
     async def _walk(self, context: WalkContext, stepped: WalkTransition) -> WalkResult:
         walk, effects = stepped
@@ -336,16 +343,22 @@ class ResourceTreeWalker:
         return not is_initial and has_never_started(history, errors, initial)
 
     async def _call_with_retries(self, context: WalkContext, call: RunAgent) -> AgentOutcome | None:
-        """Run one agent, retrying if the result says nothing about the resource. Return None if cancelled beforehand."""
+        """Run one agent, retrying if the result says nothing about the resource. Return None if cancelled beforehand.
+
+        A check or a stop waits as long as a shortage lasts: its failure would restart or block a healthy service.
+        """
         node = find_resource(context.root, call.key)
         assert node is not None, f"{call.key} is not in the tree"
         until_s = self._loop.time() + self._shortage_s_max
+        is_check, is_stop = call.operation is agent_call.AgentOperation.STATUS, call.operation in _STOPPING
         lost = 0
         while (outcome := await self._run_when_permitted(context, node, call)) is not None:
-            lost += outcome.is_lost
-            if outcome.lacks_resources and self._loop.time() < until_s:
-                await self._wait_after_shortage(context, extract_last_line(outcome.output))
-            elif not outcome.is_lost or lost == TRIES_MAX:
+            is_killed = outcome.exit_code is None and not (outcome.timed_out or outcome.cancelled)
+            is_lost = outcome.is_lost or (is_check and is_killed)
+            lost += is_lost
+            if outcome.lacks_resources and (is_check or is_stop or self._loop.time() < until_s):
+                await self._wait_after_shortage(context, extract_last_line(outcome.output), is_stop=is_stop)
+            elif not is_lost or lost == TRIES_MAX:
                 return self._tolerate_harmless_failure(node, call, outcome)
         return None
 
@@ -396,20 +409,27 @@ class ResourceTreeWalker:
             if tracker.is_used_by_others(node):
                 return AgentOutcome(exit_code=0)
             order = structs.replace(order, environment=(*order.environment, (PRECAUTION_VARIABLE, "1")))
+        is_monitor = call.operation is agent_call.AgentOperation.STATUS and not context.is_search
+        if is_monitor:
+            self.resource_warnings.delays.begin_check(context.service, node, call, self._loop.time())
         slow = self._loop.call_later(self._slow_s, self._log_slow_agent, context, call)
         try:
             outcome = await self._executor.run(order, context.cancel)
         finally:
             slow.cancel()
+        if is_monitor and not outcome.timed_out:
+            self.resource_warnings.delays.end_check(context.service)
         return structs.replace(
             outcome, output=redact_agent_output(outcome.output, node.parameters, node.type)
         )
 
-    async def _wait_after_shortage(self, context: WalkContext, reason: str) -> None:
+    async def _wait_after_shortage(self, context: WalkContext, reason: str, *, is_stop: bool) -> None:
         """Wait before retrying after a shortage.
 
         All services share one rate-limited warning, since the cause is node-wide.
         """
+        stopping = context.service if is_stop else None
+        self.resource_warnings.delays.record_shortage(reason, self._loop.time(), stopping)
         now_ms = int(self._loop.time() * 1000)
         is_new = now_ms - self._shortage.now_ms > self._shortage_s_max * 1000
         self._shortage = (FailureStreak() if is_new else self._shortage).add_attempt(SHORTAGE, now_ms)

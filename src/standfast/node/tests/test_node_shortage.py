@@ -6,16 +6,31 @@ import os
 import resource
 import subprocess
 import sys
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
+from standfast.conf.load import load
+from standfast.errors import ConfError
+from standfast.ids import ServiceName
 from standfast.node.agents.executor import AgentCommand
-from standfast.node.tests.small_node import Node, on_node
+from standfast.node.corosync.corosync_process import resolve_addresses
+from standfast.node.services.agent_delays import AgentDelays
+from standfast.node.tests.small_node import CONF, Node, on_node
+from standfast.resources.agent import Action
+from standfast.resources.agent_call import AgentOperation
 from standfast.resources.checks import build_probe_schedule
-from standfast.resources.walk import WalkTransition, begin_start_walk, begin_status_walk, begin_stop_walk
+from standfast.resources.walk import (
+    WalkTransition,
+    begin_start_walk,
+    begin_status_walk,
+    begin_stop_walk,
+    make_step,
+)
 
 # A program in whose process the kernel has no descriptor for pidfd_open(2), number 434 on every machine: seccomp(2).
 NO_PIDFD = """
@@ -90,15 +105,75 @@ def test_agent_that_cannot_be_run_for_want_of_descriptors_is_run_when_there_are_
         assert (tmp_path / "calls").read_text() == f"start\n{operation}\n"
         assert "agent.failed" not in caplog.messages
 
+    on_node(tmp_path, work, shortage_s_max=0)
+
+
+@pytest.mark.parametrize("victim", ["$$", "$PPID"])
+@pytest.mark.parametrize("kills", [1, 2])
+def test_killed_check_is_repeated_once(tmp_path: Path, victim: str, kills: int) -> None:
+    async def work(node: Node) -> None:
+        node.script(f"echo >>calls; [ $(wc -l <calls) -gt {kills} ] || kill -9 {victim}")
+        assert (await node.walk(walk_of(node, "status"))).ok == (kills == 1)
+        assert (tmp_path / "calls").read_text() == "\n\n"
+
     on_node(tmp_path, work)
 
 
-def test_agent_that_cannot_be_run_for_too_long_has_failed(tmp_path: Path) -> None:
+def test_check_is_overdue_until_it_answers_unless_it_is_declared_slow(tmp_path: Path) -> None:
+    async def work(node: Node) -> None:
+        os.mkfifo(tmp_path / "answer")
+        node.script("read line <answer")
+        delays, began_s = node.walker.resource_warnings.delays, time.monotonic()
+        walking = node.tasks.create_task(node.walk(walk_of(node, "status")))
+        await node.told.get()
+        assert not list(delays.list_overdue(began_s + 14))
+        ((service, _, warning),) = delays.list_overdue(time.monotonic() + 15)
+        assert warning.problem == 'the monitor of script "disk" has not answered for more than 15 s'
+        await asyncio.to_thread((tmp_path / "answer").write_text, "\n")
+        assert (await walking).ok
+        assert not list(delays.list_overdue(began_s + 1000))
+
+        slow = replace(node.tree("web"), actions=(Action(name="status", timeout_s=90, timeout_written=True),))
+        for now_s in (0, 90):  # the repetition after a timeout does not begin anew
+            delays.begin_check(service, slow, make_step(slow, AgentOperation.STATUS).call, now_s)
+        assert [len(list(delays.list_overdue(now_s))) for now_s in (89, 91)] == [0, 1]
+
+    on_node(tmp_path, work)
+
+
+@pytest.mark.parametrize(
+    ("attempts", "now_s", "expected"),
+    [
+        (range(2), 2, (False, 0)),
+        (range(4), 4, (True, 0)),
+        (range(121), 121, (True, 1)),
+        (range(121), 130, (False, 0)),
+        (range(0, 201, 10), 200, (False, 0)),
+    ],
+)
+def test_only_an_unbroken_shortage_is_reported(
+    attempts: range, now_s: int, expected: tuple[bool, int]
+) -> None:
+    delays = AgentDelays()
+    for at_s in attempts:
+        delays.record_shortage("no memory", at_s, ServiceName("service:web"))
+    assert (delays.describe_shortage(now_s) is not None, len(list(delays.list_overdue(now_s)))) == expected
+
+
+def test_lookup_without_descriptors_names_the_shortage() -> None:
+    cluster = load("cluster.conf", CONF.format(file="/a").encode()).cluster
+    assert cluster is not None
+    "a".encode("idna")  # loads the codec
+    with pytest.raises(ConfError, match=r"\(Too many open files\); free memory"), no_descriptors():
+        resolve_addresses(cluster, "cluster.conf")
+
+
+def test_start_that_cannot_be_run_for_too_long_has_failed(tmp_path: Path) -> None:
     async def work(node: Node) -> None:
         node.script("exit 0")
         assert (await node.walk(begin_start_walk(node.tree("web")))).ok
         with no_descriptors():
-            walked = await node.walk(walk_of(node, "status"))
+            walked = await node.walk(begin_start_walk(node.tree("web")))
         assert (walked.ok, "Too many open files" in walked.text) == (False, True)
 
     on_node(tmp_path, work, shortage_s_max=0)

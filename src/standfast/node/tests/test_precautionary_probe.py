@@ -36,9 +36,13 @@ def test_resource_that_the_probe_finds_stopped_is_not_stopped(tmp_path):
     assert record_calls(tmp_path, "exit 7", "initialize") == ["monitor.0"]
 
 
-@pytest.mark.parametrize("monitor", [*(f"exit {code}" for code in (0, 1, 5, 6, 8, 190)), "kill -9 $$"])
+@pytest.mark.parametrize("monitor", [f"exit {code}" for code in (0, 1, 5, 6, 8, 190)])
 def test_any_other_result_leads_to_the_stop(tmp_path, monitor):
     assert record_calls(tmp_path, monitor, "initialize") == ["monitor.0", "stop.0"]
+
+
+def test_probe_that_is_killed_twice_leads_to_the_stop(tmp_path):
+    assert record_calls(tmp_path, "kill -9 $$", "initialize") == ["monitor.0", "monitor.0", "stop.0"]
 
 
 def test_probe_that_times_out_leads_to_the_stop(tmp_path):

@@ -1,14 +1,35 @@
 """Predicts from a status whether the other members keep quorum when this node leaves."""
 
 from standfast.wire.control.protocol import NodeState, NodeStatus, Status
+from standfast.wire.health import Check
 
 
 def describe_quorum_loss(status: Status) -> str:
-    """Return a warning if the remaining members lose quorum when this node leaves; "" otherwise."""
+    """Return a warning if the remaining members lose quorum, or can start nothing, when this node leaves; "" otherwise."""
     names = ", ".join(node.name for node in list_remaining_members(status))
-    if status.maintenance is not None or not (names and status.quorate and leaving_breaks_quorum(status)):
+    if status.maintenance is not None or not (names and status.quorate):
         return ""
+    if not leaving_breaks_quorum(status):
+        return _describe_blocked_starts(status)
     return f"warning: without this node, {names} will lose quorum and stop all services; to restore it: standfast node start"
+
+
+def _describe_blocked_starts(status: Status) -> str:
+    """Return a warning if too few remaining members could store the new membership. With a tiebreaker, none need to."""
+    election, remaining = status.election, list_remaining_members(status)
+    if election is None or election.two_node or election.device_votes_expected:
+        return ""
+    failed = {one.node for one in status.health if one.check == Check.DISK_FAILURE}
+    names = ", ".join(node.name for node in remaining if node.name in failed)
+    if (
+        not names
+        or sum(node.membership.votes for node in remaining if node.name not in failed) >= election.quorum
+    ):
+        return ""
+    return (
+        f"warning: without this node, no service can start or fail over, because the disk of {names} has failed; "
+        "to restore that: standfast node start"
+    )
 
 
 def list_remaining_members(status: Status) -> list[NodeStatus]:

@@ -15,6 +15,7 @@ from standfast.wire.paths import Paths
 
 _TMPFS_OPTIONS = "mode=0750,size=64m"  # a crash dumps corosync's 8 MB black box there
 INTERVAL_S = 10.0
+SLOW_S = 4  # a disk is slow if two test writes in a row take longer
 _REMEDY = "check the kernel log (dmesg), then put the node in standby and repair its disk"
 
 logger = logging.getLogger(__name__)
@@ -31,6 +32,8 @@ class DiskHealthMonitor:
         self._disks: tuple[disk_space.FilesystemUsage, ...] = ()
         self.databases: Mapping[str, str] = {}  # names by data directory; replaced, never changed
         self._pending: tuple[Path, float] | None = None  # the write in progress, and when it began
+        self._slow: set[Path] = set()  # the directories whose last write was slow
+        self._confirmed_slow: frozenset[Path] = frozenset()  # and the one before it, too
 
     @property
     def is_writing(self) -> bool:
@@ -47,12 +50,27 @@ class DiskHealthMonitor:
     def run_once(self) -> None:
         """Test each directory, and protect corosync if its directory has failed."""
         for directory in self._errors:
-            self._pending = directory, time.monotonic()
-            self._errors[directory] = disk_space.probe_write(directory)
-        self._pending = None
+            self._test_write(directory)
+            if directory in self._slow - self._confirmed_slow:
+                self._test_write(directory)
         if self._errors.get(disk_space.COROSYNC_STATE_DIR):
             move_state_to_memory(disk_space.COROSYNC_STATE_DIR)
         self._disks = disk_space.measure_disk_usage(self._paths, self.databases)
+
+    def _test_write(self, directory: Path) -> None:
+        began_s = time.monotonic()
+        self._pending = directory, began_s
+        self._errors[directory] = disk_space.probe_write(directory)
+        self.record_write_time(directory, time.monotonic() - began_s)
+
+    def record_write_time(self, directory: Path, duration_s: float) -> None:
+        """Record that a test write has ended."""
+        if duration_s >= SLOW_S and directory in self._slow:
+            self._confirmed_slow |= {directory}
+        else:
+            self._confirmed_slow -= {directory}
+        self._pending = None
+        (self._slow.add if duration_s >= SLOW_S else self._slow.discard)(directory)
 
     def list_warnings(self, now_s: float) -> Iterator[tuple[Check, WarningFields]]:
         """Yield the latest results without blocking. `now_s` is monotonic time."""
@@ -60,8 +78,14 @@ class DiskHealthMonitor:
         failed = next((pair for pair in self._errors.items() if pair[1]), None)
         if pending is not None and now_s - pending[1] >= disk_space.HUNG_S:
             failed = pending[0], f"a write has been hanging for more than {disk_space.HUNG_S} s"
+        slow = self._confirmed_slow
+        if pending is not None and pending[0] in self._slow and now_s - pending[1] >= SLOW_S:
+            slow |= {pending[0]}
         if failed is not None:
             yield Check.DISK_FAILURE, WarningFields(f"{failed[0]} is not writable: {failed[1]}", _REMEDY)
+        elif slow:
+            problem = f"writes to {min(slow)} take more than {SLOW_S} s, which delays changes of the cluster"
+            yield Check.DISK_SLOW, WarningFields(problem, "reduce the load on that disk, or repair it")
         yield from (
             (Check.DISK_SPACE, _describe_low_space(disk)) for disk in self._disks if disk.is_nearly_full
         )

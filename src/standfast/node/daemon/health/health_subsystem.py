@@ -7,13 +7,16 @@ from collections.abc import Callable, Iterable, Iterator
 
 from msgspec.structs import replace
 
+from standfast.cluster.entry import Entry
 from standfast.cluster.health_entries import Remark
 from standfast.cluster.participant_events import Event, HealthChecked
 from standfast.conf.checks.replication_checks import map_database_directories
 from standfast.decoding import collapse_to_line
 from standfast.engine.corosync.blocking import call_in_background
 from standfast.ids import ServiceName
+from standfast.linux.shortage import probe_shortage
 from standfast.node.daemon.corosync_subsystem import CorosyncSubsystem
+from standfast.node.daemon.health.clock_watch import ClockWatch
 from standfast.node.daemon.health.disk_watch import DiskHealthMonitor
 from standfast.node.daemon.health.drift_watch import ConfigDriftMonitor
 from standfast.node.daemon.health.health_probes import ProbeContext, ProbeRunner, create_probes
@@ -37,6 +40,7 @@ from standfast.wire.paths import paths_under
 from standfast.wire.storage import EVENT_PREFIX, Condition, StorageItem
 
 INTERVAL_S = 2.0
+SHORTAGE_PROBE_S = 10.0
 _UNRECORDED = ADVISORY | {
     Check.LINK,
     Check.HEALTHCHECK,
@@ -85,6 +89,10 @@ class WarningReporter:
         warnings = [
             *(_build_remark(ServiceName(""), fields.text, fields, check.value) for check, fields in found),
             *(
+                _build_remark(name, fields.text, fields, action.value)
+                for name, action, fields in self._warnings.delays.list_overdue(time.monotonic())
+            ),
+            *(
                 _build_remark(name, *combine_warnings(warnings))
                 for name, warnings in sorted(self._warnings.get_warnings().items())
             ),
@@ -103,7 +111,7 @@ def _build_remark(service: ServiceName, text: str, fields: WarningFields, check:
 
 
 def _strip_numbers_from_warning(warning: Remark) -> Remark:
-    if warning.service or warning.check in (Check.DISK_SPACE, Check.LOG_LOSS):
+    if warning.service or warning.check in (Check.DISK_SPACE, Check.CLOCK, Check.LOG_LOSS):
         return Remark(warning.service, re.sub(r"\d+", "", warning.text), warning.check)
     return warning
 
@@ -168,7 +176,12 @@ class HealthSubsystem(Subsystem):
         stall_detector: StallDetector,
         list_watcher_items: Callable[[], Iterable[StorageItem]],
         history: NodeHistory,
+        send: Callable[[Entry], object],
     ) -> None:
+        self._delays = warnings.delays
+        self._shortage_probe_due_s = 0.0
+        self._clock = ClockWatch(send)
+        dispatcher.step_listeners.append(lambda _, event, after: self._clock.handle_event(event, after))
         self._addresses = addresses
         self._stall_detector = stall_detector
         self._history = HealthEventRecorder(history, setup.me.name)
@@ -201,12 +214,23 @@ class HealthSubsystem(Subsystem):
             self._storage.follow_configuration()
             self._disks.databases = map_database_directories(self._build_probe_context().cluster)
             self._storage_items = (*self._list_watcher_items(), *self._storage.list_items(time.monotonic()))
+            self._probe_shortage(time.monotonic())
+            self._clock.compare_if_due(self._dispatcher.participant)
             self._watch.report_changes()
             self._history.record_warnings(self._list_warnings())
             self._history.record_storage(self._storage_items)
             if self._corosync is not None:
                 self._history.record_stall(self._stall_detector.take_longest_stall_ms(), read_boottime_ms())
             await asyncio.sleep(compute_aligned_delay_s(INTERVAL_S))
+
+    def _probe_shortage(self, now_s: float) -> None:
+        """Detect a shortage even while no agent is due. A failed probe is repeated at every call."""
+        if now_s < self._shortage_probe_due_s:
+            return
+        if reason := probe_shortage():
+            self._delays.record_shortage(reason, now_s)
+        else:
+            self._shortage_probe_due_s = now_s + SHORTAGE_PROBE_S
 
     def _list_warnings(self) -> Iterator[tuple[Check, WarningFields | None]]:
         if self._corosync is not None:
@@ -219,6 +243,8 @@ class HealthSubsystem(Subsystem):
         yield from self._incidents.list_warnings()
         yield Check.SHARED_ROOT, self._root.get_warning(read_boottime_ms())
         yield Check.CONFIG_STORAGE, self._boot_copy.warning
+        yield Check.AGENTS, self._delays.describe_shortage(time.monotonic())
+        yield Check.CLOCK, self._clock.warning
         yield Check.DNS, self._addresses.warning
         yield Check.CONFIG_DRIFT, self._drift.warning
 
