@@ -16,6 +16,8 @@ class Check(StrEnum):
 
     QUORUM_DEVICE = "quorum-device"
     LINK = "link"
+    NETWORK = "network"
+    NETWORK_PATH = "network-path"
     HEALTHCHECK = "healthcheck"
     MANAGER = "rgmanager"
     AGENTS = "agents"
@@ -45,6 +47,7 @@ ADVISORY = frozenset({Check.NAMES, Check.PACEMAKER_COMMANDS, Check.RESTART})
 
 IMPAIRING = frozenset(
     {
+        Check.NETWORK,
         Check.AGENTS,
         Check.DISK_FAILURE,
         Check.DISK_SLOW,

@@ -38,6 +38,7 @@ def build_expected_cmap(cluster: Cluster, addresses: Addresses) -> dict[str, Val
         ("consensus", totem.consensus_ms),
     )
     wanted: dict[str, Value] = {f"totem.{name}": value for name, value in (*timers, *totem.settings)}
+    wanted.pop("totem.knet_mtu", None)  # the daemon lowers it while a path drops large packets
     if totem.token_coefficient_ms == 0 or len(cluster.nodes) <= 2:
         wanted[TOKEN_KEY] = cluster.token_ms
     links = max((len(node.altnames) for node in cluster.nodes), default=0) + 1

@@ -10,7 +10,7 @@ from msgspec import Struct, structs
 
 from standfast.conf.corosync.ports import list_link_ports
 from standfast.conf.corosync.quorum import compute_expected_votes, compute_quorum
-from standfast.conf.corosync.timers import tune_timers
+from standfast.conf.corosync.timers import list_link_settings, tune_timers
 from standfast.conf.host_names import list_link_names
 from standfast.conf.messaging import QuorumDevice, Totem
 from standfast.conf.messaging_build import add_token_hold_default
@@ -98,6 +98,7 @@ def is_quorum_disk_switch(old: Cluster, new: Cluster) -> bool:
 
 
 def _find_changes(old: Cluster, new: Cluster) -> Iterator[Change]:
+    configured_links_differ = old.messaging.totem.links != new.messaging.totem.links
     old, new = tune_timers(old), tune_timers(new)
     if old.name != new.name:
         yield _make_full_stop_change(f"the cluster's name {old.name} becomes {new.name}")
@@ -107,6 +108,9 @@ def _find_changes(old: Cluster, new: Cluster) -> Iterator[Change]:
     else:
         yield _describe_two_node_change(old, new)
     yield from _find_link_changes(old, new)
+    tuned_links = zip(list_link_settings(old), list_link_settings(new), strict=False)
+    if configured_links_differ or any(before != after for before, after in tuned_links):
+        yield Change(ReloadRequirement.LIVE, "link settings change", LIVE)
     yield from _find_dlm_changes(old, new)
     yield from _find_timer_changes(old, new)
     yield from _find_quorum_option_changes(old, new)
@@ -222,8 +226,6 @@ def _find_link_changes(old: Cluster, new: Cluster) -> Iterator[Change]:
     if old.messaging.totem.link_mode != new.messaging.totem.link_mode:
         modes = f"{old.messaging.totem.link_mode} becomes {new.messaging.totem.link_mode}"
         yield Change(ReloadRequirement.RESTART, f"link mode {modes}", RESTART)
-    if old.messaging.totem.links != new.messaging.totem.links:
-        yield Change(ReloadRequirement.LIVE, "link settings change", LIVE)
 
 
 def _find_dlm_changes(old: Cluster, new: Cluster) -> Iterator[Change]:

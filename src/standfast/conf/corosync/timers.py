@@ -44,9 +44,13 @@ def tune_timers(cluster: Cluster) -> Cluster:
     """
     totem, links = cluster.messaging.totem, list_link_settings(cluster)
     is_tunable = totem.is_tunable and cluster.messaging.disk is None  # its lease outlasts the timers anyway
-    if not is_tunable and not cluster.fence_daemon.power_probe:
-        return cluster
-    links = tuple(map(_ping_quickly, links))
+    # With the interval that corosync derives from the token, one lost ping can take a link down for seconds.
+    links = tuple(
+        link
+        if (link.ping_timeout_ms or link.pong_count) and not cluster.fence_daemon.power_probe
+        else _ping_quickly(link)
+        for link in links
+    )
     if is_tunable:
         token_ms = TUNED_ONE_LINK_TOKEN_MS if len(links) == 1 else TUNED_LINKS_TOKEN_MS
         settings = (("hold", HOLD_MS), *totem.settings)
@@ -70,7 +74,7 @@ def _ping_quickly(link: LinkSettings) -> LinkSettings:
 
 
 def forbid_tuning(cluster: Cluster) -> Cluster:
-    """Return the configuration with the timers that the third release gives corosync."""
+    """Return the configuration with the timeouts that the third release gives corosync."""
     totem = cluster.messaging.totem
     if not totem.is_tunable:
         return cluster

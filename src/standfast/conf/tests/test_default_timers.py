@@ -1,6 +1,7 @@
 """corosync's timers: defaults, explicit values, earlier releases and the quorum device."""
 
 import pytest
+from msgspec.structs import replace
 
 from standfast.conf.corosync.corosync_conf import render_corosync_conf
 from standfast.conf.corosync.release_defaults import (
@@ -11,8 +12,10 @@ from standfast.conf.corosync.release_defaults import (
 from standfast.conf.corosync.timers import (
     compute_detection_delay,
     compute_effective_token_ms,
+    compute_ping_timers,
     compute_stall_tolerance_ms,
     forbid_tuning,
+    list_link_settings,
     tune_timers,
 )
 from standfast.conf.load import load
@@ -29,6 +32,28 @@ def read(settings="", nodes=2, links=1):
     return load("f", text.encode())
 
 
+def compute_tolerance_with_derived_pings_ms(cluster):
+    """Return the stall tolerance with corosync's own ping interval, which an explicit pong count preserves."""
+    links = tuple(replace(link, pong_count=2) for link in list_link_settings(cluster))
+    messaging = replace(cluster.messaging, totem=replace(cluster.messaging.totem, links=links))
+    return compute_stall_tolerance_ms(replace(cluster, messaging=messaging))
+
+
+@pytest.mark.parametrize(("nodes", "links"), [(2, 1), (3, 1), (3, 2)])
+@pytest.mark.parametrize("token_ms", [1000, 6000, 30_000])
+def test_links_are_pinged_quickly_with_any_token(nodes, links, token_ms):
+    tuned = tune_timers(read(f'<totem token="{token_ms}"/>', nodes, links).cluster)
+    timers = [compute_ping_timers(token_ms, link) for link in list_link_settings(tuned)]
+    assert [(one.interval_ms, one.timeout_ms) for one in timers] == [(150, token_ms // 2)] * links
+    assert tune_timers(tuned) == tuned
+
+
+@pytest.mark.parametrize("setting", ['ping_interval="400"', 'ping_timeout="900"', 'pong_count="5"'])
+def test_link_with_a_ping_setting_is_not_tuned(setting):
+    cluster = read(f'<totem token="6000"><interface knet_{setting}/></totem>').cluster
+    assert tune_timers(cluster) == cluster
+
+
 def detection_ms(cluster):
     late = compute_detection_delay(cluster)
     return late.ms + late.unsure_ms
@@ -41,7 +66,7 @@ def test_defaults_detect_a_failure_sooner_and_tolerate_the_same_stalls(links, ex
     old = apply_second_release_defaults(new, root)
 
     assert (detection_ms(old), detection_ms(new)) == (6600, expected_ms)
-    assert 4300 < compute_stall_tolerance_ms(old) <= compute_stall_tolerance_ms(new) < 4600
+    assert 4300 < compute_tolerance_with_derived_pings_ms(old) <= compute_stall_tolerance_ms(new) < 4600
     assert apply_current_defaults(old, root) == new
     assert (convert_to_second_release_defaults(old, root), convert_to_second_release_defaults(new, root)) == (
         old,
@@ -56,7 +81,7 @@ def test_larger_clusters_detect_a_failure_sooner_and_tolerate_the_same_stalls(no
     old = forbid_tuning(new)
 
     assert detection_ms(new) < 0.81 * detection_ms(old)
-    assert compute_stall_tolerance_ms(new) > compute_stall_tolerance_ms(old)
+    assert compute_stall_tolerance_ms(new) > compute_tolerance_with_derived_pings_ms(old)
     assert compute_effective_token_ms(new) == compute_effective_token_ms(old)  # for the daemon's own waits
     assert tune_timers(tune_timers(new)) == tune_timers(new)
 
@@ -75,7 +100,9 @@ def test_larger_clusters_detect_a_failure_sooner_and_tolerate_the_same_stalls(no
 )
 def test_explicit_timers_keep_their_values(settings, nodes):
     loaded = read(settings, nodes)
-    assert tune_timers(loaded.cluster) == loaded.cluster
+    tuned, totem = tune_timers(loaded.cluster), loaded.cluster.messaging.totem
+    assert tuned.token_ms == loaded.cluster.token_ms
+    assert replace(tuned.messaging.totem, links=totem.links) == totem
     assert loaded.cluster.messaging.totem.consensus_ms is None
     assert apply_second_release_defaults(loaded.cluster, loaded.document.root) == loaded.cluster
 

@@ -68,9 +68,12 @@ class CmapConnection:
         values = ((key, _read_cmap_key(self._library, self._handle, key)) for key in keys)
         return {key: value for key, value in values if value is not None}
 
-    def write(self, key: str, value: str | bytes) -> None:
-        """Store a string, or a single byte as an unsigned number."""
-        data, kind = (value.encode(), _STRING) if isinstance(value, str) else (value, _UINT8)
+    def write(self, key: str, value: str | bytes | int) -> None:
+        """Store a string, a single byte as an 8-bit number, or an integer as a 32-bit number."""
+        if isinstance(value, int):
+            data, kind = bytes(ctypes.c_uint32(value)), _UINT32
+        else:
+            data, kind = (value.encode(), _STRING) if isinstance(value, str) else (value, _UINT8)
         number = self._library.cmap_set(self._handle, key.encode(), data, c_size_t(len(data)), c_int(kind))
         check_return_code("cmap_set", number)
 
@@ -120,6 +123,7 @@ _INTEGERS: dict[int, Any] = {
     8: ctypes.c_uint64,
 }
 _UINT8 = 2
+_UINT32 = 6
 _STRING = 11
 _CANCEL_WAIT = "quorum.cancel_wait_for_all"
 _REGARDLESS = 1  # corosync_cfg_shutdown_flags_t: no program can object
@@ -145,8 +149,8 @@ def cancel_wait_for_all() -> None:
     write_cmap(_CANCEL_WAIT, b"\1")
 
 
-def write_cmap(key: str, value: str | bytes) -> None:
-    """Store a string or a single byte in corosync's map. Can block; raises CorosyncError."""
+def write_cmap(key: str, value: str | bytes | int) -> None:
+    """Store a value in corosync's map. Can block; raises CorosyncError."""
     with closing(CmapConnection(SETTINGS)) as connection:
         connection.write(key, value)
 

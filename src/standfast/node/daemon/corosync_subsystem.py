@@ -14,6 +14,7 @@ from standfast.node.corosync.knet_links import (
     describe_reachability,
 )
 from standfast.node.corosync.live_reload import CorosyncReloader
+from standfast.node.corosync.path_monitor import PathMonitor
 from standfast.node.corosync.removal_monitor import RemovalMonitor
 from standfast.node.daemon.exit_reason import GaveWay, Refused
 from standfast.node.daemon.quorum_disk_subsystem import QuorumDiskSubsystem
@@ -53,6 +54,7 @@ class CorosyncSubsystem(Subsystem):
         self._links = RedundantLinkMonitor(
             me.nodeid, lambda: participant().session.config, runtime.record_event
         )
+        self._paths = PathMonitor(me.nodeid, lambda: participant().session.config)
         self._reachability = PeerReachabilityMonitor(
             me.nodeid,
             lambda: participant().session.config,
@@ -70,7 +72,14 @@ class CorosyncSubsystem(Subsystem):
     async def run(self) -> None:
         """Update corosync's configuration and monitor its links until cancelled."""
         async with asyncio.TaskGroup() as tasks:
-            for part in (self.reloader, self._reachability, self._removal, self._links, self._quorum_disk):
+            for part in (
+                self.reloader,
+                self._reachability,
+                self._removal,
+                self._links,
+                self._paths,
+                self._quorum_disk,
+            ):
                 tasks.create_task(part.run())
 
     def handle_state_change(self) -> None:
@@ -92,6 +101,7 @@ class CorosyncSubsystem(Subsystem):
     def list_warnings(self) -> Iterator[tuple[Check, WarningFields]]:
         """Yield the health warnings about links and the quorum device."""
         yield from ((Check.LINK, warning) for warning in self._links.warnings)
+        yield from self._paths.warnings
         device, count = self._get_participant().session.config.messaging.device, self.get_qdevice_votes()
         if device is None or count is None or count.device_votes:
             self._device_voted_ms = read_boottime_ms()

@@ -227,7 +227,7 @@ def test_summary_may_contain_a_colon() -> None:
 
 
 def test_hardest_change_comes_first() -> None:
-    new = replace(totem(link_mode=LinkMode.ACTIVE, cipher="aes128"), token_ms=1)
+    new = replace(totem(link_mode=LinkMode.ACTIVE, cipher="aes128"), token_ms=8000)
     assert [change.effect for change in list_corosync_changes(TRIO, new)] == [
         ReloadRequirement.STOP,
         ReloadRequirement.RESTART,
