@@ -46,6 +46,14 @@ _EMBEDDED = tuple(
         ("-P", rf"(\bipmitool{_LATER}(?-i:-P)\s*)({_WORD})"),
         ("-a", rf"(\bredis-cli{_LATER}-a\s+)({_WORD})"),
         ("-u", rf"(\bcurl{_LATER}(?:-u|--user)\s+[^\s:]*:)({_WORD})"),
+        ("-w", rf"(\bldap(?:search|whoami|compare){_LATER}(?-i:-w)\s*)({_WORD})"),
+        ("%", rf"""(\bsmbclient{_LATER}(?:(?-i:-U)\s*|--user[=\s])[^\s%]{{0,200}}%)({_WORD})"""),
+        (
+            ":",
+            r"""(\s(?:(?-i:-H)|--header)[=\s]?(?:["']|&quot;)?[\w-]{0,40}(?:key|token|secret):\s*)([^\s"']+)""",
+        ),
+        ("?", r"""([?&;](?:auth|jwt|pwd?|sig|signature|token)=)([^\s&;#"']+)"""),
+        ("@", r"(https?://)([\w.~%+=-]{16,}|\*{4})(?=:?@)"),  # a token in place of a user name, or its mask
     )
 )
 """Secrets inside a value. Group 1 precedes the secret, group 2 is the secret; a value without the hint cannot match."""

@@ -142,7 +142,7 @@ def check_secrets(elements: Sequence[Element]) -> Iterator[Finding]:
                     "I78",
                     f"{element.name}/@{name} contains a masked password ({HIDDEN}); {_UNMASK}",
                 )
-            elif any(embedded):
+            elif any(embedded) and (element.name, name) != ("endpoint", "url"):  # used only by the daemon
                 yield warning(
                     element.locate_attribute(name),
                     "I72",

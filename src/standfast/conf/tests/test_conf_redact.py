@@ -134,6 +134,12 @@ def test_findings_do_not_quote_secrets() -> None:
         ("/usr/bin/redis-cli -a {} ping", "b0gus"),
         ("/usr/bin/curl -u app:{} host", "b0gus"),
         ("/usr/bin/curl -H 'Authorization: Bearer {}' host", "b0gus"),
+        ("/usr/bin/curl -H 'X-Api-Key: {}' host", "b0gus"),
+        ("/usr/bin/ldapsearch -x -w {} -b dc=shop", "b0gus"),
+        ("/usr/bin/smbclient -L host -U app%{} -g", "b0gus"),
+        ("https://host/?full=1&auth={}&page=2", "b0gus"),
+        ("https://host/?token={}", "987654321"),
+        ("https://{}@host/", "b0gus-b0gus-b0gus"),
     ],
 )
 def test_embedded_secret_is_masked_everywhere(template: str, secret: str) -> None:
@@ -158,7 +164,14 @@ def test_embedded_secret_is_masked_everywhere(template: str, secret: str) -> Non
         "/usr/bin/psql --no-password shop",
         "/bin/app --password --verbose",
         "http://host:8080/a@b ssh://git@host:22",
+        "/usr/bin/curl -H 'Host: shop' https://deploy@host/?author=me",
+        "/usr/bin/ldapsearch -W -b dc=shop",
     ],
 )
 def test_value_without_a_secret_is_shown(value: str) -> None:
     assert redact_value(value) == value
+
+
+def test_password_in_the_url_of_an_endpoint_causes_no_warning() -> None:
+    document = parse("f", b'<endpoint url="http://app:b0gus@host/"/>')
+    assert [one.code for one in check_secrets([document.root, redact_document(document).root])] == ["I78"]
