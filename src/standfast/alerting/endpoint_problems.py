@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from standfast.alerting.problem_builder import build_warning, shorten_service_name
 from standfast.wire.control.protocol import ServiceStatus, Status
-from standfast.wire.endpoints import EndpointCondition, EndpointStatus
+from standfast.wire.endpoints import INVALID_CERTIFICATE, EndpointCondition, EndpointStatus
 from standfast.wire.health import Problem, ProblemKind, Severity, WarningFields
 
 
@@ -58,6 +58,11 @@ def _choose_advice(row: ServiceStatus, endpoint: EndpointStatus) -> str:
         return f"check the network and the client programs of {failing}"
     if endpoint.condition == EndpointCondition.UNKNOWN:
         return f"fix the cause, or change the check with: standfast resource set {name} {quote(endpoint.name)} ..."
+    if all(check.text.startswith(INVALID_CERTIFICATE) for check in endpoint.checks if check.text):
+        return (
+            "replace the certificate, or name its issuer and host with: "
+            f"standfast resource set {name} {quote(endpoint.name)} ca_file=FILE server_name=NAME"
+        )
     if endpoint.condition == EndpointCondition.DOWN:
         advice, operation = f"check the server on {row.owner} and what it depends on", "restart"
     else:

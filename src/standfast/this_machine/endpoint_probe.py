@@ -32,7 +32,7 @@ from standfast.conf.redact_output import make_redactor
 from standfast.decoding import collapse_to_line
 from standfast.linux.programs import FULL_PATH, OutputLimitError, RunOptions, run_binary_program
 from standfast.resources.endpoint import Address, Endpoint
-from standfast.wire.endpoints import CheckOutcome
+from standfast.wire.endpoints import INVALID_CERTIFICATE, CheckOutcome
 
 REPLY_BYTES_MAX = 1024 * 1024
 TEXT_CHARS_MAX = 160
@@ -222,7 +222,7 @@ class EndpointProber(Generic[_Key]):
 
 def _convert_os_error(error: OSError, outcome: CheckOutcome) -> ProbeError:
     if isinstance(error, ssl.SSLCertVerificationError):
-        return ProbeError(outcome, f"invalid certificate: {error.verify_message}")
+        return ProbeError(outcome, f"{INVALID_CERTIFICATE}: {error.verify_message.rstrip('.')}")
     if isinstance(error, ssl.SSLError):
         return ProbeError(
             outcome, f"TLS error: {str(error.reason or 'connection closed').lower().replace('_', ' ')}"

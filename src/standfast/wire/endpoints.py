@@ -14,6 +14,7 @@ class CheckOutcome(StrEnum):
     UNKNOWN = "unknown"  # this node could not perform the check
 
 
+INVALID_CERTIFICATE = "invalid certificate"  # begins the text of such a failure
 FAILURES = frozenset({CheckOutcome.UNREACHABLE, CheckOutcome.FAILED})
 
 
@@ -75,6 +76,11 @@ class EndpointStatus(Struct, frozen=True, kw_only=True):
     def is_outage(self) -> bool:
         """Whether clients are known not to be served."""
         return self.condition in (EndpointCondition.DOWN, EndpointCondition.LOCAL_ONLY)
+
+    @property
+    def is_pending(self) -> bool:
+        """Whether the checks have not reached a verdict yet."""
+        return self.condition == EndpointCondition.CHECKING
 
     @property
     def has_problem(self) -> bool:

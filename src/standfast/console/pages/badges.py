@@ -130,6 +130,8 @@ def get_service_badge(service: ServiceSummary | ServiceStatus) -> Badge:
     if outages := [one.is_outage for one in service.endpoints if one.has_problem]:
         tone = "bad" if sum(outages) == len(service.endpoints) and not service.frozen else "warn"
         condition += ", not answering" if any(outages) else ", unverified"
+    elif tone == "good" and any(one.is_pending for one in service.endpoints):
+        tone, condition = "busy", f"{condition}, no answer yet"
     return Badge(tone, ", ".join((condition, *marks)))
 
 
@@ -182,6 +184,12 @@ def is_silent(node: NodePicture, now_ms: int) -> bool:
     return 0 < node.heard_ms < now_ms - SILENT_MS
 
 
+def has_pending_endpoint(cluster: ClusterPicture) -> bool:
+    """Whether a running service of the cluster has an endpoint that has not answered yet."""
+    rows = cluster.status.services if cluster.status else None
+    return any(one.is_pending for row in rows or () for one in row.endpoints)
+
+
 def get_cluster_badge(cluster: ClusterPicture, now_ms: int) -> Badge:
     """Return a cluster's badge, which reflects its worst problem."""
     if cluster.status is None:
@@ -193,7 +201,10 @@ def get_cluster_badge(cluster: ClusterPicture, now_ms: int) -> Badge:
         return Badge("bad", "No quorum")
     worst = cluster.problems[0].severity if cluster.problems else Severity.HINT
     if worst is Severity.HINT:
-        return Badge("hint", "Maintenance") if cluster.status.maintenance else Badge("good", "Healthy")
+        managed = (
+            Badge("busy", "In transition") if has_pending_endpoint(cluster) else Badge("good", "Healthy")
+        )
+        return Badge("hint", "Maintenance") if cluster.status.maintenance else managed
     if worst is Severity.DANGER:
         return SEVERITIES[worst]
     running, enabled = count_running_services(summarize_services(cluster.status))

@@ -151,7 +151,7 @@ def summarize_health(clusters: Iterable[ClusterPicture]) -> str:
     paused = sum(one.status is not None and one.status.maintenance is not None for one in known)
     if paused:
         return "Maintenance" if paused == len(known) else f"{_pluralize(paused, 'cluster')} in maintenance"
-    return "Healthy"
+    return "In transition" if any(map(badges.has_pending_endpoint, known)) else "Healthy"
 
 
 def summarize_cluster_sizes(clusters: Iterable[ClusterPicture]) -> str:
