@@ -232,3 +232,27 @@ def test_no_second_node_goes_out_and_none_that_quorum_needs(cluster: Rig) -> Non
     finally:
         vapp3.start()
         cluster.wait_online(vapp3)
+
+
+@pytest.mark.parametrize(
+    ("broken", "nodes"),
+    [pytest.param(["vapp1"], [], marks=pytest.mark.long), ([], ["vapp2"])],
+    ids=["away", "back"],
+)
+def test_endpoint_that_fails_after_a_move_stops_the_rollout(broken: list[str], nodes: list[str]) -> None:
+    with rig("vapp1", "vapp2") as cluster:
+        first, marks = cluster.nodes[0], cluster.folder / "marks"
+        marks.mkdir()
+        for name in broken:
+            (marks / name).touch()
+        endpoints = (
+            '<endpoint name="failed-before" command="/bin/false" startup_wait="0"/>'
+            f'<endpoint name="front" command="/usr/bin/test ! -e {marks}/{{node}}" startup_wait="0"/>'
+        )
+        service = cluster.service("web", attributes='autostart="0"')
+        cluster.start(cluster.conf(service.replace("</service>", f"{endpoints}</service>")))
+        first.ask(OperateService(operation=Operation.ENABLE, service="service:web", target="vapp2"))
+        done = rollout(first, "--settle", "0", "--", "/bin/sh", "-c", f"touch {marks}/$STANDFAST_NODE")
+        assert done.returncode == 1, done.stdout
+        assert "service:web: endpoint front does not answer" in done.stdout
+        assert ([path.name for path in marks.iterdir()], drained(cluster)) == (broken + nodes, [])

@@ -13,6 +13,7 @@ from standfast.wire.control.maintenance import MAINTENANCE_NOTE
 from standfast.wire.control.protocol import Moves, NodeState, NodeStatus, Status
 from standfast.wire.control.replicas import CopyStatus, ReplicaStatus
 from standfast.wire.control.rollout import RolloutOrder, RolloutStatus
+from standfast.wire.endpoints import EndpointStatus
 from standfast.wire.health import Check
 from standfast.wire.replica_agent import ConditionKind
 from standfast.wire.replica_slots import describe_lost_slots
@@ -175,3 +176,13 @@ def describe_missing_services(
         is_short = running[get_group(one.name)] < (1 if is_drained else needed[get_group(one.name)])
         if is_short and one.name in wanted and one.state not in {"started", "disabled"}:
             yield f"{one.name} is {one.state}: {one.because}"
+
+
+def find_unanswered_endpoints(status: Status) -> dict[tuple[str, str], EndpointStatus]:
+    """Return the endpoints that fail or have not answered yet, by service and name. Frozen services are left out."""
+    return {
+        (row.name, one.name): one
+        for row in status.services or ()
+        for one in row.endpoints
+        if not row.frozen and (one.is_pending or one.has_problem)
+    }

@@ -7,7 +7,7 @@ point.
 import io
 import subprocess
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from typing import assert_never
 
@@ -30,7 +30,7 @@ from standfast.errors import StandfastError, UnreachableError
 from standfast.linux.waiting import pause
 from standfast.this_machine.dlm_state import DlmFiles
 from standfast.wire.control.objections import Objection
-from standfast.wire.control.protocol import Move
+from standfast.wire.control.protocol import Move, Status
 from standfast.wire.control.rollout import (
     LINE_CHARS_MAX,
     ChangeRollout,
@@ -46,6 +46,7 @@ PAUSE_S = 0.3  # polling interval
 OBJECTION_PAUSE_S = 2.0  # before resources that need this node are asked again
 SHOW_S = 3.0  # interval between reports of the command's output
 ALONE_S_MAX = 120.0  # exit after this long without a daemon; the next daemon restarts the worker
+ENDPOINT_GRACE_S_MIN = 5.0  # an endpoint may fail briefly because a service behind it has moved
 MOVES_NAMED = 5
 RENEWAL_RATIO = 0.25  # after this share of its timeout, a step begins again if a secondary has made progress
 
@@ -65,6 +66,7 @@ class NodeRolloutRunner:
         self._step: tuple[str, int] | None = None  # the last step seen; a new one resets the fields below
         self._moves: tuple[Move, ...] | None = None
         self._healthy_since_s: float | None = None
+        self._failing_since_s: float | None = None  # of the endpoints that this step waits for
         self._is_rebooting = False
         self._has_asked_again = False
         self._began_s = 0.0
@@ -95,7 +97,7 @@ class NodeRolloutRunner:
     def _run_phase(self, rollout: Rollout) -> None:
         if self._step != (rollout.order.id, rollout.step):
             self._step = (rollout.order.id, rollout.step)
-            self._moves, self._healthy_since_s = None, None
+            self._moves = self._healthy_since_s = self._failing_since_s = None
             self._is_rebooting = self._has_asked_again = False
             self._began_s, self._progress = time.monotonic(), {}
         note = turn_checkpoint.read_checkpoint(self._path)
@@ -125,11 +127,17 @@ class NodeRolloutRunner:
         if found := obstacles.describe_service_in_transition(status):
             self._report_waiting(rollout, found)
             return
+        unanswered = obstacles.find_unanswered_endpoints(status)
+        if pending := [f"{name}: {one.headline}" for (name, _), one in unanswered.items() if one.is_pending]:
+            self._report_waiting(rollout, pending[0])
+            return
         if not (self._check_no_drain_obstacle(rollout) and self._check_no_shutdown_blockers(rollout)):
             return
         failed = machine.list_failed_units() if self._has_systemd else ()
         unfinished = machine.list_half_installed_packages() if self._has_systemd else ()
-        note = replace(note, failed_units=failed, unfinished_packages=unfinished)
+        note = replace(
+            note, failed_endpoints=tuple(unanswered), failed_units=failed, unfinished_packages=unfinished
+        )
         turn_checkpoint.write_checkpoint(
             self._path, replace(note, running=obstacles.list_running_services(status))
         )
@@ -154,12 +162,15 @@ class NodeRolloutRunner:
             self._report_waiting(rollout, found)
             return
         expected = {name for name in note.running if not obstacles.may_stop(name, rollout.order)}
-        if found := next(
-            obstacles.describe_missing_services(status, expected, is_drained=True), ""
-        ) or self._cluster.explain_why_node_is_needed(self._name, rollout.order):
+        failure = (
+            next(obstacles.describe_missing_services(status, expected, is_drained=True), "")
+            or self._cluster.explain_why_node_is_needed(self._name, rollout.order)
+            or self._check_endpoints(rollout, status, expected, note)
+        )
+        if failure:
             self._cluster.drain(self._name, drained=False)
-            self._stop(rollout, f"{found}; the node accepts services again", RolloutPhase.WAITING)
-        elif not self._check_no_shutdown_blockers(rollout):
+            self._stop(rollout, f"{failure}; the node accepts services again", RolloutPhase.WAITING)
+        elif failure is None or not self._check_no_shutdown_blockers(rollout):
             return
         elif rollout.order.unit:
             self._advance(rollout, RolloutPhase.RUNNING, f"{rollout.order.unit} may run")
@@ -280,8 +291,37 @@ class NodeRolloutRunner:
             self._stop(rollout, found)
         elif astray:
             self._stop(rollout, f"{astray[0]} did not return to this node; see: standfast why {astray[0]}")
-        else:
+        elif failure := self._check_endpoints(rollout, status, expected, note):
+            self._stop(rollout, f"{failure}; see: standfast status")
+        elif failure is not None:
             self._advance(rollout, RolloutPhase.DONE, "done")
+
+    def _check_endpoints(
+        self,
+        rollout: Rollout,
+        status: Status,
+        services: Collection[str],
+        note: turn_checkpoint.TurnCheckpoint,
+    ) -> str | None:
+        """Describe a lasting failure of these services' endpoints that began during the turn, or return "".
+
+        While that is undecided, report what the rollout waits for and return None.
+        """
+        awaited = {
+            f"{service}: {one.description}": one
+            for (service, name), one in obstacles.find_unanswered_endpoints(status).items()
+            if service in services and (service, name) not in note.failed_endpoints
+        }
+        if not (failure := next((text for text, one in awaited.items() if one.has_problem), "")):
+            self._failing_since_s = None
+        elif self._failing_since_s is None:
+            self._failing_since_s = time.monotonic()
+        elif time.monotonic() - self._failing_since_s >= max(rollout.order.settle_s, ENDPOINT_GRACE_S_MIN):
+            return failure
+        if not awaited:
+            return ""
+        self._report_waiting(rollout, failure or next(iter(awaited)))
+        return None
 
     def _is_drained(self) -> bool:
         return any(node.local and node.drained for node in self._cluster.fetch_status().nodes)

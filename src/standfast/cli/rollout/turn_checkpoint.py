@@ -14,7 +14,7 @@ NOTE_BYTES_MAX = 4 * 1024 * 1024  # the names of 10,000 services fit
 class TurnCheckpoint(Struct, frozen=True, kw_only=True):
     """The checkpoint of this node's turn in rollout `id`.
 
-    `running` lists the services that ran before the turn, and the next two fields list what had already failed
+    `running` lists the services that ran before the turn, and the next three fields list what had already failed
     then. `step` is the step in which the command started, and `pid` is its process during boot `boot`. `status` is
     its exit status, negative if a signal killed it.
     """
@@ -22,6 +22,7 @@ class TurnCheckpoint(Struct, frozen=True, kw_only=True):
     id: str
     unit: str = ""  # the systemd unit that runs instead of a command
     running: tuple[str, ...] = ()
+    failed_endpoints: tuple[tuple[str, str], ...] = ()  # service and endpoint
     failed_units: tuple[str, ...] = ()
     unfinished_packages: tuple[str, ...] = ()
     step: int | None = None
