@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 
 from standfast.cluster.participant_events import EndpointsChecked
-from standfast.cluster.services.endpoints import list_checking_members
+from standfast.cluster.services.endpoints import is_in_restart_loop, list_checking_members
 from standfast.cluster.state import ClusterState
 from standfast.engine.corosync.blocking import call_in_background
 from standfast.ids import ServiceName
@@ -99,4 +99,5 @@ class EndpointSubsystem(Subsystem):
             endpoint.bind_to_node((node and node.address) or state.name_of(record.owner)),
             is_owner=record.owner == setup.me.nodeid,
             startup_until_s=time.monotonic() + endpoint.startup_wait_s - (0 if record.intent else running_s),
+            is_in_restart_loop=is_in_restart_loop(state, record),
         )

@@ -29,7 +29,10 @@ class MonitoredEndpoint:
     The monitor's thread writes `result` and `due_s`; the event loop writes `is_managed` and `was_recovered`.
     """
 
-    def __init__(self, endpoint: Endpoint, *, is_owner: bool, startup_until_s: float) -> None:
+    def __init__(
+        self, endpoint: Endpoint, *, is_owner: bool, startup_until_s: float, is_in_restart_loop: bool = False
+    ) -> None:
+        """In a restart loop, the startup period delays only the recovery, because no run may outlast it."""
         self.endpoint = endpoint
         self.result: EndpointResult | None = None
         self.due_s = 0.0
@@ -37,6 +40,7 @@ class MonitoredEndpoint:
         self.was_recovered = False
         self._lag_s = 0.0 if is_owner else OBSERVER_LAG_S
         self._startup_until_s = startup_until_s
+        self._quiet_until_s = -inf if is_in_restart_loop else startup_until_s
         self._phase_s = crc32(endpoint.name.encode()) * SLOT_S % endpoint.interval_s
         self._last: ProbeResult | None = None
         self._streak_began_s = 0.0  # of the checks that all passed, or all did not
@@ -51,7 +55,7 @@ class MonitoredEndpoint:
         is_first = last is None or last.has_passed != probe.has_passed
         if is_first:
             self._streak_began_s = began_s
-        if not probe.has_passed and (is_first or (before is None and now_s < self._startup_until_s)):
+        if not probe.has_passed and (is_first or (before is None and now_s < self._quiet_until_s)):
             self.due_s = max(now_s, began_s + RETRY_S) + (self._lag_s if is_first else 0)
             return False
         self.due_s = now_s + (self._phase_s - wall_s) % self.endpoint.interval_s
@@ -60,7 +64,8 @@ class MonitoredEndpoint:
             before.outcome is not probe.outcome and not (has_failed and before.outcome in FAILURES)
         ):
             delay_ms = int((now_s - self._streak_began_s) * 1000) if has_failed else 0
-            result, self._result_since_s = EndpointResult(probe.outcome, probe.text, delay_ms), now_s
+            result = EndpointResult(probe.outcome, probe.text, delay_ms)
+            self._result_since_s = max(now_s, self._startup_until_s) if before is None else now_s
         elif (
             probe.text != before.text and probe == last and not self.endpoint.command
         ):  # whose output may vary
