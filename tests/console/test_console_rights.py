@@ -105,6 +105,12 @@ def test_role_runs_exactly_its_commands(role: str, admin: Browser, data: Path) -
     assert ran == ROLES[role].get_cluster_rights("votus") & COMMANDS.keys()
 
 
+def test_only_a_role_that_may_configure_defines_an_endpoint(role: str, admin: Browser, data: Path) -> None:
+    command = ("standfast", "resource", "add", "web", "endpoint", "name=front", "command=/bin/true")
+    answer = log_in(admin, data, role).call("/api/clusters/votus/run", arguments=command)
+    assert answer.status == (200 if Right.CONFIG in ROLES[role].get_cluster_rights("votus") else 403)
+
+
 def create_token(admin: Browser, grants: Grants | None) -> Browser:
     """Return a client that authenticates with a new token of the administrator."""
     client = admin.another()

@@ -76,6 +76,11 @@ def test_user_outside_the_groups_is_told_which_group_to_join(cluster: Rig) -> No
     assert "standfast-services" in run_as(cluster, OTHERS, "config show", 1)
 
 
+def test_operator_cannot_define_an_endpoint(cluster: Rig) -> None:
+    line = "resource add web endpoint name=front command=/bin/true --yes"
+    assert "group standfast" in run_as(cluster, OPERATORS, line, 1)
+
+
 def test_operator_can_neither_edit_nor_test_a_guess(cluster: Rig) -> None:
     assert "group standfast" in run_as(cluster, OPERATORS, "service set web max_restarts=3 -n", 1)
     assert "group standfast" in run_as(cluster, OPERATORS, "config rollback -n 1", 1)
