@@ -24,6 +24,7 @@ from standfast.ledger.service_state import FAILURE_EVENTS, STATES, Interruption
 from standfast.ledger.unknown_time import UNSURE_MS
 from standfast.wire.ledger import (
     DAEMON_STARTED,
+    ENDPOINT_FAILED,
     PLANNED,
     RENAMED,
     WAIT_BEGAN,
@@ -227,6 +228,8 @@ def _is_fault(line: LedgerLine) -> bool:
 
 
 def _describe_fault(line: LedgerLine) -> str:
+    if line.event == ENDPOINT_FAILED:
+        return f"after it failed on {line.node}: {line.text}"
     if line.event == "service.failed":
         return f"waiting for an operator after {describe_failure(line)}"
     if line.event in FAILURE_EVENTS:

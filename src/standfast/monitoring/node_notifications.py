@@ -34,7 +34,7 @@ from standfast.monitoring.history_metrics import is_node_fenced_event
 from standfast.wire.control.monitoring import Link
 from standfast.wire.control.protocol import Status
 from standfast.wire.health import Place, Problem, ProblemKind, Severity
-from standfast.wire.ledger import LedgerLine
+from standfast.wire.ledger import ENDPOINT_CHECKED, ENDPOINT_FAILED, LedgerLine
 
 EVENTS_BACK_MS = 3600 * 1000  # older events are not reported
 EVENTS_MAX = 200  # each event costs a scan of the event log, so only the newest are reported
@@ -141,7 +141,8 @@ def _iter_unplanned_outages(lines: Sequence[LedgerLine], since_ms: int) -> Itera
         cause = next((share.why for share in shares if not share.is_planned), None)
         if cause is None or chain[0].id in repeated:
             continue
-        node = one.target if latest[one.service] is one else ""
+        kept_running = all(line.event in (ENDPOINT_FAILED, ENDPOINT_CHECKED) for line in one.lines)
+        node = one.target if latest[one.service] is one and not kept_running else ""
         yield Occurrence(
             key=f"{one.service} {one.lines[-1].id}",
             subject=one.service,
