@@ -225,9 +225,17 @@ groups:
           summary: "{{ $labels.kind }} {{ $labels.name }} of cluster {{ $labels.cluster }} has a problem"
           description: "The cluster may not survive the next failure. Run: standfast storage status for the nodes and the cause."
 
+      - alert: StandfastServiceNotReady
+        expr: max by (cluster, problem) (standfast_problem{kind="service-not-ready", severity="danger", planned="false"})
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "A service of cluster {{ $labels.cluster }} would not start on a node ({{ $labels.problem }})"
+          description: "A failover to that node would fail. For the cause and the fix, run: standfast service check."
+
       - alert: StandfastNodeDegraded
-        # Links, storage and the quorum device have their own rules.
-        expr: max by (cluster, node, check) (standfast_health_warnings{check!~"link|storage|quorum-device|names|restart"}) > 0
+        # Links, storage and the quorum device have their own rules. So has readiness, once all members are upgraded.
+        expr: max by (cluster, node, check) (standfast_health_warnings{check!~"link|storage|quorum-device|names|restart"} unless (standfast_health_warnings{check="programs"} and on (cluster) standfast_problem{kind="service-not-ready"})) > 0
         for: 2m
         labels: {severity: warning}
         annotations:

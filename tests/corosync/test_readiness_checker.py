@@ -15,7 +15,11 @@ from tests.support import podman_host
 from tests.support.readiness_checks import build_request, build_service, run_checker, summarize
 from tests.support.waiting import eventually
 
-from standfast.wire.readiness import FactKind, Listener, ServiceResult
+from standfast.cluster.tests.constrained_cluster import EMPTY_NODES, load_config
+from standfast.node.agents.installed_agents import add_ocf_agents, find_agents
+from standfast.node.services.readiness_inputs import collect_service_needs
+from standfast.resources.tree import build_trees
+from standfast.wire.readiness import FactKind, Listener, ServiceResult, ServiceToCheck
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
 
@@ -36,14 +40,16 @@ STOCK_UNITS = (
 # What the manual tells its reader to provide. Software that this machine lacks is an empty program.
 PREPARATION = r"""
 ip address add 10.1.4.2/24 dev eth0
-mkdir -p /srv/pages /srv/web /t
-for file in /etc/init.d/reports /usr/local/bin/reports /usr/local/sbin/ipvsadm /usr/local/sbin/iscsiadm; do
+mkdir -p /srv/pages /srv/web /t /etc/guests
+echo '<domain type="qemu"><name>guest1</name></domain>' >/etc/guests/guest1.xml
+for file in /etc/init.d/reports /etc/init.d/httpd /usr/local/bin/reports /usr/local/sbin/ipvsadm /usr/local/sbin/iscsiadm; do
   cp /bin/true $file
 done
 printf '#!/bin/sh\necho "<config><resource name=\\"r0\\"/></config>"\n' >/usr/local/sbin/drbdadm
 chmod +x /usr/local/sbin/drbdadm
 for name in php-fpm php8.2-fpm; do printf '[Service]\nExecStart=/bin/sleep 1d\n' >/etc/systemd/system/$name.service; done
-mkfs.ext4 -q -L orders /dev/disk0; mkfs.ext4 -q -L files /dev/disk1; vgcreate -q data /dev/disk2
+mkfs.ext4 -q -L orders /dev/disk0; mkfs.ext4 -q -L files /dev/disk1; mkfs.ext4 -q -L data /dev/disk5
+vgcreate -q data /dev/disk2
 for name in a b; do
   openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=$name -keyout /t/$name.key -out /t/$name.crt
 done
@@ -53,6 +59,7 @@ unit() { name=$1; shift; printf '%s\n' '[Service]' "$@" >/etc/systemd/system/$na
 program() { printf "$1" >@; chmod +x @; }
 apache() { printf '%s\n' 'Include apache2.conf' "$@" >@; }
 nginx() { echo "events {} http { server { listen 81; $1 } }" >@; }
+database() { install -d -o $1 -m $2 @; echo 15 >@/PG_VERSION; touch @/c; }
 guest() { echo "<domain type='qemu'><name>one</name><devices>$1</devices></domain>" >@; }
 """
 TLS = "'LoadModule ssl_module /usr/lib/apache2/modules/mod_ssl.so' 'SSLCertificateFile /t/a.crt'"
@@ -109,7 +116,7 @@ CASES = (
         "ready",
     ),
     ("unit i ExecStart=true User=gone DynamicUser=yes [Unit] Wants=a.service", "systemd unit=i", "ready"),
-    ("apache Nonsense", "apache config_file=@", "not-ready: @ is not valid: .*line 2 of @.*"),
+    ("apache Nonsense", "apache config_file=@", "not-ready: @ is not valid: the server rejects line 2"),
     ("apache 'ErrorLog /gone/log'", "apache config_file=@", "not-ready: .*/gone.*"),
     ("apache 'ErrorLog /srv/files/logs/log'", f"{DISK} apache config_file=@", "unknown: .*/srv/files"),
     ("apache 'DocumentRoot /srv/files/www'", f"{DISK} apache config_file=@", "unknown: .*/srv/files"),
@@ -122,7 +129,7 @@ CASES = (
     (
         "nginx 'nonsense;'",
         "nginx config_file=@",
-        'not-ready: @ is not valid: unknown directive "nonsense" in @:1',
+        "not-ready: @ is not valid: the server rejects line 1",
     ),
     ("nginx 'access_log /gone/log;'", "nginx config_file=@", "not-ready: /gone is missing"),
     (
@@ -134,12 +141,20 @@ CASES = (
     (
         r"printf '[mysqld]\nnonsense=1\n' >@",
         "mariadb config_file=@",
-        'not-ready: .* rejects the option "nonsense"',
+        "not-ready: .* rejects the option in line 2 of @",
     ),
     (r"printf '[mysqld]\nserver_audit_logging=1\n' >@", "mariadb config_file=@", "unknown: .* plugin .*"),
-    ("echo 'nonsense = 1' >@", "postgres-8 config_file=@", "not-ready: @ is not valid: unrecognized .*"),
-    ("echo 'nonsense;' >@", "named config_file=@", "not-ready: @ is not valid: .*"),
-    ("echo nonsense >@", "openldap config_file=@", r"not-ready: @ is not valid: \D.*"),
+    (
+        "echo 'nonsense = 1' >@",
+        "postgres-8 config_file=@",
+        "not-ready: @ is not valid: the server rejects line 1",
+    ),
+    ("database postgres 750", "postgres-8 config_file=@/c", "ready"),
+    ("database postgres 777", "postgres-8 config_file=@/c", "not-ready: PostgreSQL rejects the mode of @"),
+    ("database root 755", "postgres-8 config_file=@/c", 'not-ready: user "postgres" does not own @'),
+    ("""echo "data_directory='/t'" >@""", "postgres-8 config_file=@", "not-ready: /t contains no database"),
+    ("echo 'nonsense;' >@", "named config_file=@", "not-ready: @ is not valid: the server rejects line 1"),
+    ("echo nonsense >@", "openldap config_file=@", "not-ready: @ is not valid: the server rejects line 1"),
     ("echo '[global' >@", "samba config_file=@", "not-ready: @ is not valid"),
     (
         "echo 'requirepass a b' >@",
@@ -200,7 +215,7 @@ def _node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[BootedMachine]:
         node.install_free()
         node.power_on()
         eventually(lambda: node.unit("basic.target", "ActiveState") == "active", what="it has booted")
-        for index in range(5):
+        for index in range(6):
             (image := tmp_path_factory.mktemp("disk") / "image").touch()
             os.truncate(image, 16 * 2**20)
             words = ("losetup", "--find", "--show", *(["--read-only"] * (index == 3)), str(image))
@@ -229,7 +244,28 @@ def list_manual_services() -> list[str]:
                 services.setdefault((page, created or extended), []).append(
                     text.replace("$admin", "/usr/bin/psql")
                 )
+        for name, text in re.findall(r"(?m)^(?:\$ )?standfast service create vm:(\S+)(.*)", read_page(page)):
+            services[page, f"vm:{name}"] = [f"vm name={name} hypervisor_uri=test:///default {text}"]
     return sorted({" --resource ".join(texts) for texts in services.values()})
+
+
+def list_manual_xml_services() -> Iterator[ServiceToCheck]:
+    """Yield the services of each XML example. Dummy replaces the OCF agents."""
+    agents = add_ocf_agents(find_agents(()), '<ocf.heartbeat.Dummy name="a"/>')
+    for page in list_pages():
+        for block in re.findall(r"(?ms)^```xml\n(.*?)^```", read_page(page)):
+            if not re.search("<(service|vm) ", block):
+                continue
+            text = re.sub(r"(?s).*<rm>|</rm>.*", "", block)
+            text = re.sub(r"(</?)ocf\.[\w.-]+", r"\1ocf.heartbeat.Dummy", text)
+            for name in {*re.findall(r'service="(\w+)"', text)} - {
+                *re.findall(r'<service name="(\w+)"', text)
+            }:
+                text += f'<clone primaries="1"><service name="{name}"/></clone>'
+            config = load_config(text.replace("vapp", "node"), EMPTY_NODES).cluster
+            needs = collect_service_needs(config, build_trees(config.rm, agents.metadata), agents.programs)
+            assert not needs.load_failures
+            yield from needs.services.values()
 
 
 def test_stock_servers_are_ready_and_their_check_changes_no_file(node):
@@ -248,6 +284,10 @@ def test_no_example_of_the_manual_raises_an_alarm(node):
     texts = list_manual_services()
     results = [*map(summarize, check(node, *texts).values())]
     assert len(results) > 12
+    assert any(text.startswith("vm ") for text in texts)
+    services = [replace(one, name=str(n)) for n, one in enumerate(list_manual_xml_services())]
+    assert len(services) > 15
+    results += map(summarize, run_checker(build_request(*services), node.within).values())
     assert [one for one in results if one.startswith("not-ready") or "the check" in one] == []
 
 
@@ -263,6 +303,41 @@ def test_each_fault_is_reported_with_its_cause(node):
     found = [(text, summarize(results[str(n)]), expected) for n, (_, text, expected) in enumerate(cases)]
     wrong = [f"{text}: {result}" for text, result, expected in found if not re.fullmatch(expected, result)]
     assert not wrong, "\n".join(wrong)
+    assert "nonsense" not in repr(results).lower(), "rejected text may be a password"
+
+
+def test_owner_checks_the_addresses_and_devices_of_a_proposal(node):
+    node.must("mount", "-m", "-t", "tmpfs", "old", "/t/replaced")
+    texts = (
+        "ip address=192.0.2.1",
+        "fs device=/dev/gone mountpoint=/t/new",
+        "fs device=/dev/disk0 mountpoint=/t/replaced",
+    )
+    request = build_request(*(replace(build_service(text, text), is_active_here=True) for text in texts))
+    results = run_checker(replace(request, is_proposal=True), node.within)
+    assert [results[text].readiness for text in texts] == ["not-ready", "not-ready", "ready"]
+
+
+def test_check_activates_no_daemon_through_its_socket(node):
+    sockets = {"docker": "/run/docker.sock", "libvirtd-ro": "/run/libvirt/libvirt-sock-ro"}
+    node.write("/usr/local/bin/docker", "#!/bin/sh\ncurl --unix-socket /run/docker.sock localhost\n", 0o755)
+    disk = '<devices><disk><source file="/gone"/></disk></devices>'
+    node.write("/etc/libvirt/qemu/one.xml", f'<domain type="qemu"><name>one</name>{disk}</domain>')
+    with ExitStack() as units:
+        for name, path in sockets.items():
+            node.write(
+                f"/etc/systemd/system/{name}.socket", f"[Socket]\nListenStream={path}\nRemoveOnStop=yes\n"
+            )
+            node.write(f"/etc/systemd/system/{name}.service", "[Service]\nExecStart=touch /t/activated\n")
+            node.must("systemctl", "start", f"{name}.socket")
+            units.callback(node.must, "systemctl", "stop", f"{name}.socket")
+        results = check(node, "docker image=shop run_opts=--network=shop", "vm", "vm name=two")
+    assert not node.seen("/t/activated").exists()
+    assert sorted(map(summarize, results.values())) == [
+        "not-ready: /etc/libvirt/qemu/two.xml is missing",
+        "not-ready: /gone is missing",
+        "unknown: the image cannot be checked without starting Docker",
+    ]
 
 
 def test_facts_cover_included_files_and_the_ids_of_users_on_shared_storage(node):

@@ -18,6 +18,7 @@ ALERTS = re.findall(r"- alert: Standfast(\w+)", RULES.read_text())
 WEB, NODE = 'service="service:web"', 'node="vapp1"'
 LINK = 'node="vapp1",peer="vapp2",link='
 COPY = 'service="copy:web@vapp1"'
+PROGRAMS = {f'standfast_health_warnings{{{NODE},check="programs"}}': "1"}
 WELL = {
     "up{}": "1",
     "standfast_daemon_up{}": "1",
@@ -106,6 +107,14 @@ FAULTS = {
     "both links are down": ({f'standfast_link_connected{{{LINK}"{n}"}}': "0" for n in "01"}, 2, 9, []),
     "the quorum device is down": ({"standfast_quorum_device_votes{}": "0"}, 1, 2, ["QuorumDeviceDown"]),
     "the key was replaced": ({f'standfast_health_warnings{{{NODE},check="key"}}': "1"}, 2, 2, ["NodeDegraded"]),
+    "a node is not ready": (
+        {**PROGRAMS, 'standfast_problem{kind="service-not-ready",severity="danger",planned="false"}': "1"},
+        2, 2, ["ServiceNotReady"],
+    ),
+    "a node in standby is not ready": (
+        {**PROGRAMS, 'standfast_problem{kind="service-not-ready",severity="hint",planned="false"}': "1"}, 2, 2, [],
+    ),
+    "an earlier release lacks a program": (PROGRAMS, 2, 2, ["NodeDegraded"]),
     "a restart is due": ({f'standfast_health_warnings{{{NODE},check="restart"}}': "1"}, 2, 240, ["MaintenanceDue"]),
     "a mount is blocked": (storage("gfs2", "blocked"), 2, 1, ["StorageUnavailable"]),
     "a fence disk has failed": (storage("fence-disk", "failed"), 2, 2, ["StorageDegraded"]),

@@ -61,6 +61,7 @@ class CheckRequest(Struct, frozen=True, kw_only=True):
     path: str  # the agents' search path for programs
     prefix: str = ""  # the node's STANDFAST_PREFIX
     mount_points: tuple[str, ...] = ()  # the `mountpoint` of every resource in cluster.conf
+    is_proposal: bool = False  # the definitions are not active yet, so no monitor has checked them
     runs_validate_all: bool = False  # of agents that are not built in; only on an operator's request
     service_timeout_s: float = 20.0  # a service whose check takes longer is unknown
     batch_timeout_s: float = 90.0  # services that are not checked by then are unknown

@@ -10,6 +10,7 @@ from tests.processes.daemon.rig import rig
 from tests.processes.daemon.test_service_commands import STANDFAST, run
 from tests.support.waiting import eventually
 
+from standfast.node.daemon.health.readiness_subsystem import INTERVAL_S
 from standfast.wire.control.readiness import CheckReadiness
 from standfast.wire.health import Check, ProblemKind
 
@@ -57,6 +58,19 @@ def test_missing_script_is_named_before_anything_stops():
         assert Check.PROGRAMS not in [one.check for one in node.status().health]
         assert 'did you mean "web"' in run(node, "service check wbe", 1)
         assert node.pid_of("web") == pid
+
+
+def test_end_of_maintenance_checks_before_the_next_interval():
+    with rig() as cluster:
+        cluster.start(cluster.conf(cluster.service("web"), rm='status_poll_interval="600"', join_s=120))
+        node = cluster.owner("web")
+        (program := cluster.folder / "job").symlink_to("/bin/sleep")
+        run(node, f"service create job autostart=0 --resource process name=job command={program}")
+        eventually(lambda: [row.ready for row in node.status().readiness] == [("vapp1", "vapp2")] * 2)
+        run(node, "cluster maintenance on")
+        program.unlink()
+        run(node, "cluster maintenance off --yes")
+        eventually(lambda: len(list_problems(node)) == 2, within_s=INTERVAL_S / 3)
 
 
 @pytest.mark.long

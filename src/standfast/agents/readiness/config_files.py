@@ -3,6 +3,8 @@
 import glob
 import os
 import re
+import shlex
+from collections.abc import Sequence
 from pathlib import Path
 
 from msgspec import Struct
@@ -13,9 +15,11 @@ FILES_MAX = 2000  # of one configuration
 
 _GENERATED_CERTIFICATES = frozenset(("ssl-cert-snakeoil.pem", "localhost.crt"))  # each node has its own
 _PATH = re.compile(r"""(?<![\w.])/[^\s"'`;:,()]+""")
-_LOG_PREFIX = re.compile(
-    r"^[\d/: .TZ-]{16,}(\w+ \[\d+\] )?|\[(emerg|ERROR)\] (\d+#\d+: )?|^[\da-f.]{8,} (0x\w+ )?", re.MULTILINE
+_LOCATIONS = (
+    re.compile(r"line (?P<line>\d+) of (?P<file>/[^\s:]++)"),
+    re.compile(r"""(?<![^\s"'])(?P<file>/[^\s"':]++)(?::|["':]? (?:at )?line:? )(?P<line>\d+)"""),
 )
+_MISSING_FILE = re.compile("no such file|does not exist|file not found", re.IGNORECASE)
 
 
 class ConfigFiles(Struct):
@@ -67,17 +71,36 @@ def read_config_files(
     return config
 
 
-def report_invalid_config(check: Inspection, path: str, output: str, context: str = "") -> None:
-    """Record a failed syntax check. It is inconclusive if `output` or `context` names a path that appears later."""
+def report_invalid_config(
+    check: Inspection, path: str, output: str, command: Sequence[str], context: str = ""
+) -> None:
+    """Record a failed syntax check. It is inconclusive if `output` or `context` names a path that appears later.
+
+    Servers quote the text that they reject, and every user can read the status. The finding therefore has only the
+    location of the error, and a `command` that prints the message.
+    """
     named = [name.rstrip(".") for name in _PATH.findall(f"{output} {context}")]
     if any(map(check.defer_if_mounted, named)):
         return
     missing = [name for name in named if not os.access(name, os.F_OK)]
-    cause = f"{path} is not valid: {_LOG_PREFIX.sub('', output).strip()}"
+    cause = f"{path} is not valid{_describe_error_location(path, output, missing)}"
     if any(name.startswith(("/run/", "/var/run/")) or check.find_path_provider(name) for name in missing):
         check.report_unknown(cause)
     else:
-        check.report_fault(cause, "correct it")
+        check.report_fault(cause, f"correct what this reports: {shlex.join(command)}")
+
+
+def _describe_error_location(main: str, output: str, missing: list[str]) -> str:
+    """Return a suffix that names the missing file or the rejected line, or ""."""
+    if missing and _MISSING_FILE.search(output):
+        return f": {missing[0]} is missing"
+    found = [
+        one for pattern in _LOCATIONS for one in pattern.finditer(output) if os.access(one["file"], os.F_OK)
+    ]
+    if not found:
+        return ""
+    file, line = found[-1].group("file", "line")  # Apache names the including files first
+    return f": the server rejects line {line}" + ("" if file == main else f" of {file}")
 
 
 def _read_certificate(check: Inspection, path: str, account: Account) -> bool:

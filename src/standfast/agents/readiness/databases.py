@@ -1,6 +1,7 @@
 """Checks MariaDB, MySQL, PostgreSQL and Redis without opening their data."""
 
 import os
+import pwd
 import re
 import shlex
 import tempfile
@@ -43,7 +44,7 @@ def check_mysql(check: Inspection) -> None:
         return
     done = run_query((program, f"--defaults-file={main}", "--print-defaults"))
     if done.returncode:
-        report_invalid_config(check, main, done.stderr)
+        report_invalid_config(check, main, done.stderr, done.args)
         return
     words = (
         *f" {done.stdout.partition(':')[2].strip()}".split(" --"),
@@ -60,10 +61,12 @@ def check_mysql(check: Inspection) -> None:
         configured = "" if check.addresses else settings.get("bind-address", "")
         check.require_port(settings.get("port", "3306"), check.get("listen_address") or configured)
     if program.endswith("mariadbd"):
-        _check_mariadb_options(check, program, main, options)
+        _check_mariadb_options(check, program, main, options, config)
 
 
-def _check_mariadb_options(check: Inspection, program: str, main: str, options: list[str]) -> None:
+def _check_mariadb_options(
+    check: Inspection, program: str, main: str, options: list[str], config: ConfigFiles
+) -> None:
     """Let MariaDB parse its options for `--help`, with an empty data directory in place of the real one."""
     with tempfile.TemporaryDirectory(prefix="standfast-check-") as empty:
         harmless = (
@@ -76,12 +79,25 @@ def _check_mariadb_options(check: Inspection, program: str, main: str, options: 
     if not (error := _MARIADB_ERROR.search(done.stderr)):
         return
     name = error[1] or error[2]
+    place = _locate_option(config, name)
     directory = re.search(r"^plugin-dir +(/.*)", done.stdout, re.MULTILINE)
     plugins = [file.stem.removeprefix("ha_") for file in Path(directory[1]).glob("*.so")] if directory else []
     if error[1] and any(re.split("[-_]", name)[0] in plugin.split("_") for plugin in plugins):
-        check.report_unknown(f'the option "{name}" may belong to a plugin that the database loads')
+        check.report_unknown(f"{place} may belong to a plugin that the database loads")
     else:
-        check.report_fault(f'{main} is not valid: MariaDB rejects the option "{name}"', "correct it")
+        check.report_fault(f"{main} is not valid: MariaDB rejects {place}", "correct it")
+
+
+def _locate_option(config: ConfigFiles, name: str) -> str:
+    """Describe an option by its line. Its name is not shown, because it may be a misplaced password."""
+    pattern = re.compile(rf"\s*{re.sub('[-_]', '[-_]', name)}(?![\w-])")
+    places = (
+        f"the option in line {number} of {path}"
+        for path, text in config.texts.items()
+        for number, line in enumerate(text.split("\n"), 1)
+        if pattern.match(line)
+    )
+    return next(places, "one of its options")
 
 
 def check_postgres(check: Inspection) -> None:
@@ -94,7 +110,8 @@ def check_postgres(check: Inspection) -> None:
     program = _require_postgres(check, (config.find_values("data_directory") or [directory])[-1], main)
     if not program or not config.is_complete or account is None:
         return
-    options = (*shlex.split(check.get("postmaster_options")), "-D", directory, "-c", f"config_file={main}")
+    location = ("-D", directory, "-c", f"config_file={main}")
+    options = (*shlex.split(check.get("postmaster_options")), *location)
 
     def query(name: str) -> str:
         return run_query((program, "-C", name, *options), account).stdout.strip()
@@ -105,15 +122,31 @@ def check_postgres(check: Inspection) -> None:
                 check,
                 main,
                 re.sub(r"(?m)^.*skipping missing.*|^.*?(LOG|FATAL): +|, near token.*", "", done.stderr),
+                ("runuser", "-u", account.pw_name, "--", program, "-C", "port", *location),
             )
         return
     check.require_port(done.stdout.strip(), "" if check.addresses else "127.0.0.1")
-    if config.find_values("data_directory"):
-        check.require_data_directory(query("data_directory"), account)
+    if config.find_values("data_directory") or Path(directory, "PG_VERSION").exists():
+        _require_postgres_data(check, query("data_directory"), account)
     if config.find_values("hba_file"):
         check.read_config(query("hba_file"), account)
     if query("ssl") == "on" and (certificate := query("ssl_cert_file")).startswith("/"):
         require_certificate(check, certificate, query("ssl_key_file"), account)
+
+
+def _require_postgres_data(check: Inspection, path: str, account: pwd.struct_passwd) -> None:
+    """Check the owner and mode of a data directory, which `postgres -C` does not."""
+    if not check.require_directory(path):
+        return
+    status, quoted, user = Path(path).stat(), shlex.quote(path), account.pw_name
+    if not Path(path, "PG_VERSION").exists():
+        check.report_fault(f"{path} contains no database", "mount or restore it", check.find_provider())
+    elif status.st_uid != account.pw_uid:
+        check.report_fault(f'user "{user}" does not own {path}', f"run: chown -R {user} {quoted}")
+    elif status.st_mode & 0o027:
+        check.report_fault(f"PostgreSQL rejects the mode of {path}", f"run: chmod 700 {quoted}")
+    else:
+        check.require_data_directory(path, account)
 
 
 def check_postgresql_replica(check: Inspection) -> None:

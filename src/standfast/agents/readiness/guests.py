@@ -2,6 +2,7 @@
 
 import re
 import shlex
+import shutil
 from itertools import pairwise
 from pathlib import Path
 from xml.etree import ElementTree
@@ -14,6 +15,10 @@ from standfast.agents.readiness.servers import require_server_program
 from standfast.agents.readiness.storage import DEVICE_PROVIDERS
 
 _BUILTIN_NETWORKS = frozenset(("bridge", "default", "host", "none", "pasta", "private", "slirp4netns"))
+_LIBVIRT_SOCKETS = tuple(
+    f"{name}-ro.socket" for name in ("libvirtd", "virtqemud", "virtxend", "virtnetworkd")
+)
+_QEMU_DEFINITIONS = "/etc/libvirt/qemu"
 
 
 def check_container(check: Inspection) -> None:
@@ -22,7 +27,10 @@ def check_container(check: Inspection) -> None:
     if not require_server_program(check, engine):
         return
     options = [*pairwise(words), *(word.partition("=")[::2] for word in words)]
-    if "--rootfs" not in words:
+    is_inactive = engine == "docker" and check.batch.look_up(_would_activate_daemon, "docker.socket")
+    if is_inactive:
+        check.report_unknown("the image cannot be checked without starting Docker")
+    elif "--rootfs" not in words:
         _require_image(check, engine, check.get("image"), may_pull=("--pull", "never") not in options)
     for option, value in options:
         source, colon, _ = value.partition(":")
@@ -42,10 +50,17 @@ def check_container(check: Inspection) -> None:
             option in {"--net", "--network"}
             and re.fullmatch(r"\w[\w.-]*", value)
             and value not in _BUILTIN_NETWORKS
+            and not is_inactive
         ):
             done = check.batch.look_up(run_query, (engine, "network", "inspect", value))
             if re.search("not found|no such network", done.stderr, re.IGNORECASE):
                 check.report_fault(f'{engine} has no network "{value}"', "create it", check.find_provider())
+
+
+def _would_activate_daemon(*sockets: str) -> bool:
+    """Return whether a connection to one of these socket units would make systemd start its daemon."""
+    words = ("systemctl", "show", "--value", "--property=SubState", *sockets)
+    return bool(shutil.which("systemctl")) and "listening" in run_query(words).stdout.split()
 
 
 def _require_image(check: Inspection, engine: str, image: str, *, may_pull: bool) -> None:
@@ -89,6 +104,10 @@ def check_virtual_machine(check: Inspection) -> None:
     if check.get("xmlfile") and not check.require_file(check.get("xmlfile")):
         return
     env, name = check.build_agent_environment(), check.resource.name
+    uri = build_virsh_command(env)[-1]
+    if uri.endswith(":///system") and check.batch.look_up(_would_activate_daemon, *_LIBVIRT_SOCKETS):
+        _check_guest_without_libvirt(check, find_definition_file(env), uri)
+        return
     networks = check.batch.look_up(run_query, build_virsh_command(env, "--readonly", "net-list", "--name"))
     if "failed to connect to the hypervisor" in networks.stderr:
         check.report_fault("libvirt does not answer", "see: systemctl status libvirtd", check.find_provider())
@@ -103,13 +122,28 @@ def check_virtual_machine(check: Inspection) -> None:
             )
             return
         definition = done.stdout
+    _check_definition(check, definition, None if networks.returncode else networks.stdout.splitlines())
+
+
+def _check_guest_without_libvirt(check: Inspection, file: str, uri: str) -> None:
+    """Check a guest from its own definition file, or else from the one that libvirt has stored."""
+    if not file and not uri.startswith("qemu"):
+        check.report_unknown("the guest cannot be checked without starting libvirt")
+        return
+    file = file or f"{_QEMU_DEFINITIONS}/{check.resource.name}.xml"
+    if check.require_path(file, "define the guest with: virsh define"):
+        _check_definition(check, Path(file).read_text(errors="replace"), None)
+
+
+def _check_definition(check: Inspection, definition: str, networks: list[str] | None) -> None:
+    """Check a guest's XML. `networks` are libvirt's active networks, if they are known."""
     try:
         domain = ElementTree.fromstring(definition)
     except ElementTree.ParseError:
-        check.report_unknown(f'libvirt does not show the definition of "{name}"')
+        check.report_unknown(f'libvirt does not show the definition of "{check.resource.name}"')
         return
     if domain.get("type") in {"kvm", "qemu"}:
-        _check_guest_devices(check, domain, None if networks.returncode else networks.stdout.splitlines())
+        _check_guest_devices(check, domain, networks)
 
 
 def _check_guest_devices(check: Inspection, domain: ElementTree.Element, networks: list[str] | None) -> None:
@@ -128,7 +162,9 @@ def _check_guest_devices(check: Inspection, domain: ElementTree.Element, network
             check.report_fault(f"{path} is missing", "connect or mount the guest's storage", provider)
     for source in domain.iterfind("devices/interface/source"):
         if network := source.get("network"):
-            if networks is not None and network not in map(str.strip, networks):
+            if networks is None:
+                check.report_unknown(f'the network "{network}" cannot be checked while libvirt is inactive')
+            elif network not in map(str.strip, networks):
                 remedy = f"run: virsh net-start {shlex.quote(network)}"
                 check.report_fault(
                     f'the libvirt network "{network}" is not active', remedy, check.find_provider()

@@ -66,7 +66,9 @@ def check_apache(check: Inspection) -> None:
         lines = (
             "".join(config.texts.get(file, "").split("\n")[int(at) - 1 : int(at)]) for at, file in places
         )
-        report_invalid_config(check, main, output, " ".join(lines))
+        report_invalid_config(
+            check, main, output, ("apachectl", "-t", "-d", root, "-f", main), " ".join(lines)
+        )
         return
     for directory in re.findall(r"DocumentRoot \[(.+)\] does not exist", done.stderr):
         check.defer_if_mounted(directory)
@@ -121,7 +123,9 @@ def check_nginx(check: Inspection) -> None:
     if not (error := re.search(r"\[emerg\].*", output)):
         check.report_unknown(f"this version of nginx cannot check {main} without writing its log")
     elif _END_DIRECTIVE not in error[0]:
-        report_invalid_config(check, main, error[0].partition(" (SSL:")[0])
+        report_invalid_config(
+            check, main, re.sub(r":calling .*|:fopen\(.*", "", error[0]), (program, "-t", "-c", main)
+        )
     dump = "".join(f"# configuration file {path}:\n{text}\n" for path, text in config.texts.items())
     for one in parse_directives(dump):
         if not one.values or "$" in (value := one.values[0]) or {"map", "geo", "types"} & {*one.within}:
@@ -154,7 +158,9 @@ def check_named(check: Inspection) -> None:
         return
     program = require_installed(check, "bind9-utils", "named-checkconf")
     if program and (done := run_query((program, main), cwd=base)).returncode:
-        report_invalid_config(check, main, re.sub(r" near '.*", "", done.stdout + done.stderr))
+        report_invalid_config(
+            check, main, re.sub(r" near '.*", "", done.stdout + done.stderr), (program, main)
+        )
 
 
 def check_openldap(check: Inspection) -> None:
@@ -194,7 +200,8 @@ def _check_slapd_syntax(check: Inspection, program: str, main: str, config: Conf
         source = ("-F" if Path(main).is_dir() else "-f", root + os.path.normpath(f"/./{main}"))
         done = run_query((program, "-T", "dn", *source, "cn=check"))
     if done.returncode:
-        report_invalid_config(check, main, re.sub(r".*checksum error.*", "", done.stderr.replace(root, "")))
+        output = re.sub(r".*checksum error.*", "", done.stderr.replace(root, ""))
+        report_invalid_config(check, main, output, ("slaptest", "-u", source[0], main))
 
 
 def check_samba(check: Inspection) -> None:

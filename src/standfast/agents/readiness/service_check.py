@@ -59,7 +59,7 @@ IDLE_NODE_CHECKS: Mapping[str, Check] = {
     "route": network.check_route,
     "vm": guests.check_virtual_machine,
 }
-"""The checks that the owner leaves to the agents' monitors."""
+"""The checks that the owner leaves to the agents' monitors, except in the plan of an edit."""
 
 TYPES_WITHOUT_CHECK = frozenset(("endpoint", "hook", "service", "systemd"))
 """The types that need nothing besides their `unit`, or whose failure does not prevent a start."""
@@ -109,5 +109,5 @@ def _check_builtin_resource(check: Inspection) -> None:
         units.check_unit(check)
     if kind in SOFTWARE_CHECKS:
         SOFTWARE_CHECKS[kind](check)
-    elif kind in IDLE_NODE_CHECKS and not check.service.is_active_here:
+    elif kind in IDLE_NODE_CHECKS and (check.batch.request.is_proposal or not check.service.is_active_here):
         IDLE_NODE_CHECKS[kind](check)

@@ -177,7 +177,8 @@ def _check_mount_point(check: Inspection) -> Mount | None:
 
 
 def _report_occupied(check: Inspection, mount: Mount) -> None:
-    check.report_fault(f"{mount.source} is mounted on {mount.point}", f"run: umount {mount.point}")
+    if not check.service.is_active_here:  # on the owner, an edit unmounts the old resource first
+        check.report_fault(f"{mount.source} is mounted on {mount.point}", f"run: umount {mount.point}")
 
 
 def _require_file_system_support(check: Inspection, kind: str) -> None:

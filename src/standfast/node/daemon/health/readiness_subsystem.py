@@ -87,6 +87,7 @@ class ReadinessSubsystem(Subsystem):
         self._checker = CheckerRunner(build_helper_environment(runtime.setup))
         self._changed = asyncio.Event()
         self._seen: ClusterState | None = None
+        self._was_in_maintenance = False
         self._needs: tuple[Cluster, ServiceNeeds, int] | None = None  # with the number of known agents
         self._owners: Mapping[str, OwnerReport] = {}
         self._checked: dict[str, _Checked] = {}
@@ -101,6 +102,7 @@ class ReadinessSubsystem(Subsystem):
         """Wake the loop if the replicated state has changed."""
         if (state := self._runtime.get_participant().session.state) is not self._seen:
             self._seen = state
+            self._was_in_maintenance |= state is not None and state.maintenance is not None
             self._changed.set()
 
     async def run(self) -> None:
@@ -111,6 +113,9 @@ class ReadinessSubsystem(Subsystem):
             await self._wait_until_settled()
             self._changed.clear()
             now_s, due = time.monotonic(), set[str]()
+            if self._was_in_maintenance and (state := self._get_state()) and state.maintenance is None:
+                # Results that the work has outdated must be replaced before they raise an alert.
+                self._was_in_maintenance, all_at_s = False, now_s
             if now_s >= retry_at_s:
                 retry_at_s = now_s + RETRY_S
                 due = {one.name for one in self._results or () if one.readiness is Readiness.NOT_READY}
@@ -138,9 +143,8 @@ class ReadinessSubsystem(Subsystem):
         if isinstance(question, CheckProposedServices):
             programs = self._runtime.setup.agents.programs
             services = [localize_agents(one, programs) for one in question.services]
-            found = await self._checker.run(
-                self._build_request(services, question.mount_points, question.timeout_s)
-            )
+            request = self._build_request(services, question.mount_points, question.timeout_s)
+            found = await self._checker.run(replace(request, is_proposal=True))
             not_ready = (
                 replace(one, facts=()) for one in found.values() if one.readiness is Readiness.NOT_READY
             )
