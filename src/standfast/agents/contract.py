@@ -1,7 +1,7 @@
 """The common interface of the built-in resource agents: exit codes, parameters, errors and the entry point.
 
 Every agent keeps this contract, which tests/contract/agents/conformance checks:
-- Started means that the deepest monitor has passed once. `perform_operation` runs a deep monitor after the start, and
+- Started means that the deepest monitor has passed once. `perform_operation` runs that monitor after the start, and
   repeats it while it raises NotReadyError.
 - A probe gets the monitor's configured timeout: see `get_probe_timeout_s`.
 - Stopped means that no process or mount remains: see `program_stop`. A stop needs neither a failed disk nor a stopped
@@ -43,6 +43,8 @@ PROBE_S_MIN = 5.0  # the least time that a probe waits for an answer
 
 _READY_PAUSE_S = 0.25  # between the monitors of a resource that is still starting
 _KILL_DELAY_S = 2.0  # how long after its deadline the daemon may kill an agent
+# `script` waits for its status itself. The monitor of `lvs` would withdraw the real servers that start after it.
+_WITHOUT_START_MONITOR = frozenset(("script", "lvs"))
 _KEY = "OCF_RESKEY_"
 _Result = TypeVar("_Result")
 
@@ -132,7 +134,7 @@ def perform_operation(
     try:
         if (checked := _drop_invalid_parameters(agent, operation, env, out)) is not None:
             chosen(checked, out)
-            if operation == "start":
+            if operation == "start" and agent not in _WITHOUT_START_MONITOR:
                 _await_deep_monitor(agent, operations["status"], checked)
     except OperationError as error:
         log_line(out, f"{get_instance_name(env)}: {error}")
@@ -141,20 +143,18 @@ def perform_operation(
 
 
 def get_start_depth(agent: str, env: Mapping[str, str]) -> int:
-    """Return the depth of the deepest enabled monitor, which a start must pass."""
-    declared = max((one.depth for one in BUILTIN_AGENTS[agent].actions if one.name == "status"), default=0)
+    """Return the depth of the deepest enabled monitor, which a start must pass, or -1 if there is none."""
+    declared = max((one.depth for one in BUILTIN_AGENTS[agent].actions if one.name == "status"), default=-1)
     return min(declared, int(env.get(START_DEPTH_VARIABLE) or declared))
 
 
 def _await_deep_monitor(agent: str, monitor: Operation, env: Mapping[str, str]) -> None:
     """Run the deepest enabled monitor of a resource that has just started. Raises OperationError unless it passes.
 
-    Only NotReadyError is waited out, because any other failure should lead to a failover at once. A monitor of depth 0
-    is not run: it checks what the start itself has established. Neither is that of a promotable resource, whose result
-    depends on a role that is assigned later.
+    Only NotReadyError is waited out, because any other failure should lead to a failover at once.
     """
     depth = get_start_depth(agent, env)
-    if depth == 0 or BUILTIN_AGENTS[agent].is_promotable:
+    if depth < 0:
         return
     limit_s = time_left_s(env)
     # The earlier deadline leaves time to report a probe that hangs.
@@ -169,6 +169,11 @@ def _await_deep_monitor(agent: str, monitor: Operation, env: Mapping[str, str]) 
         )
     except NotReadyError as error:
         raise OperationError(Exit.GENERIC, f"not ready within its start.timeout: {error}") from error
+    except OperationError as error:
+        if error.status is Exit.NOT_RUNNING:
+            raise OperationError(Exit.GENERIC, str(error)) from error
+        if error.status is not Exit.RUNNING_PRIMARY:
+            raise
 
 
 def _drop_invalid_parameters(

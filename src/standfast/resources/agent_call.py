@@ -134,7 +134,7 @@ def _limit_start_depth(node: ResourceNode) -> Arguments:
     """Return the variable that keeps a start from waiting for a disabled monitor, if the resource has one."""
     checks = [action for action in node.actions if action.name == AgentOperation.STATUS]
     enabled = [action.depth for action in checks if action.interval_s]
-    return () if len(enabled) == len(checks) else ((START_DEPTH_VARIABLE, str(max(enabled, default=0))),)
+    return () if len(enabled) == len(checks) else ((START_DEPTH_VARIABLE, str(max(enabled, default=-1))),)
 
 
 def count_other_instances(

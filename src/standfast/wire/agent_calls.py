@@ -48,7 +48,7 @@ DEADLINE_VARIABLE = "STANDFAST_DEADLINE"  # when the agent is killed, in monoton
 PRECAUTION_VARIABLE = "STANDFAST_PRECAUTION"
 """Set to 1 for the stop of a resource that the cluster has not started, or tried to start, on this node."""
 START_DEPTH_VARIABLE = "STANDFAST_START_DEPTH"
-"""For the start of a resource with a disabled monitor: the depth of its deepest enabled one, or 0."""
+"""For the start of a resource with a disabled monitor: the depth of its deepest enabled one, or -1."""
 TARGET_VARIABLE = "STANDFAST_TARGET"  # gives a resource agent the node to migrate to
 UNIT_UP = frozenset(("active", "reloading", "refreshing"))  # states of a running systemd unit
 CHECKS = frozenset(("status", "monitor", "can-spare"))  # operations that change nothing

@@ -31,6 +31,8 @@ cd %s
 kill -9 "$(cat orphan)"
 while kill -0 "$(cat orphan)" 2>/dev/null; do :; done
 """
+# Its status fails twice, and then runs the commands in the file "third".
+LATE = SERVER.replace("status) ", "status) echo >>checks; [ $(wc -l <checks) -gt 2 ] || exit 3; . ./third; ")
 
 
 class Script:
@@ -42,7 +44,7 @@ class Script:
         self.file.write_text(text % folder)
         self.file.chmod(0o755)
 
-    def run(self, operation: str) -> int:
+    def run(self, operation: str, **variables: str) -> int:
         """Run one operation of the agent."""
         env = {
             "OCF_RESKEY_file": str(self.file),
@@ -50,7 +52,7 @@ class Script:
             "STANDFAST_PREFIX": str(self.folder),
         }
         program = [sys.executable, "-m", "standfast.agents.servers.script", operation]
-        return subprocess.run(program, env=env, timeout=RUN_S_MAX, check=False).returncode
+        return subprocess.run(program, env=env | variables, timeout=RUN_S_MAX, check=False).returncode
 
     def pid(self, name: str) -> int:
         """The process that the script calls so."""
@@ -97,3 +99,37 @@ def test_nothing_is_noted_after_a_stop(server: Script) -> None:
 
 def test_script_may_wait_until_a_process_without_parent_is_gone(tmp_path: Path) -> None:
     assert Script(tmp_path, WAITS).run("start") == 0
+
+
+@pytest.mark.parametrize(
+    ("third", "variables", "exit_code", "is_checked"),
+    [
+        pytest.param("", {}, 0, True, id="ready"),
+        pytest.param("kill -9 $(cat main worker); exit 3", {}, 1, True, id="crashed"),
+        pytest.param("sleep 1000", {"OCF_RESKEY_RGMANAGER_meta_timeout": "3"}, 0, True, id="never-ready"),
+        pytest.param("", {"STANDFAST_START_DEPTH": "-1"}, 0, False, id="unmonitored"),
+    ],
+)
+def test_start_waits_for_status(
+    tmp_path: Path, third: str, variables: dict[str, str], exit_code: int, *, is_checked: bool
+) -> None:
+    late = Script(tmp_path, LATE)
+    (tmp_path / "third").write_text(f"touch checked; {third}")
+    assert (late.run("start", **variables), late.run("stop")) == (exit_code, 0)
+    assert (tmp_path / "checked").exists() == is_checked
+
+
+def test_lost_script_is_stopped_by_its_copy(tmp_path: Path) -> None:
+    lost = Script(tmp_path, f'{SERVER}echo "$0 $1" >last\n')
+    assert lost.run("start") == 0
+    lost.file.unlink()
+    assert (lost.run("stop"), lost.run("stop")) == (0, 5)
+    assert (tmp_path / "last").read_text() == f"{lost.file} stop\n"
+    assert not is_alive(lost.pid("main"))
+
+
+def test_script_that_uses_its_own_directory_is_not_run_from_a_copy(tmp_path: Path) -> None:
+    lost = Script(tmp_path, '#!/bin/sh\ncd %s; base=$(dirname "$0")\n')
+    assert lost.run("start") == 0
+    lost.file.unlink()
+    assert lost.run("stop") == 5

@@ -84,7 +84,7 @@ def test_process_that_ends_while_its_service_is_changed_is_missed_afterwards() -
         changed = made.conf(SLEEPER.replace("</service>", more), version=2, rm=NEVER)
         assert isinstance(node.ask(UpdateConfig(changed)), Updated)
         eventually(lambda: main_process(node) not in {None, pid}, what="a new process")
-        assert node.calls("killer")[:3] == ["start", "stop", "start"]
+        assert [call for call in node.calls("killer") if call != "status"][:3] == ["start", "stop", "start"]
 
 
 def test_agent_of_the_ocf_kind_is_used_as_it_is() -> None:

@@ -3,13 +3,22 @@
 Source: pg_isready(1); the PostgreSQL documentation, "Shutting Down the Server"; proc(5).
 """
 
+import math
 import re
 import subprocess
 import time
+from collections.abc import Mapping
 from contextlib import suppress
 from enum import IntEnum
 
-from standfast.agents.contract import Exit, OperationError, get_check_depth
+from standfast.agents.contract import (
+    Exit,
+    OperationError,
+    get_check_depth,
+    get_operation_timeout_s,
+    get_probe_timeout_s,
+    time_left_s,
+)
 from standfast.agents.postgresql import sql
 from standfast.agents.postgresql.instance import Instance, Postmaster, read_text
 from standfast.agents.servers.server_agent import ANSWER_DEPTH
@@ -17,7 +26,7 @@ from standfast.linux.process_table import read_proc_file, scan_other_processes
 
 SHUTDOWN_S_MAX = 20.0  # a shutdown cannot be cancelled, and a smart one waits for sessions without a limit
 STALL_S_MAX = 60.0  # of a crash recovery
-PING_S_MAX = 20
+DEFAULT_PING_S = 20  # the default monitor timeout would delay the failover of a hung primary by minutes
 
 _STAMP = "rejecting"  # the server's progress while it rejects connections; its modification time is the last change
 _RECOVERY_TITLE = re.compile(rb"postgres: (?:.*: )?(?:startup|checkpointer)\b")
@@ -41,6 +50,13 @@ def ping_server(instance: Instance, limit_s: int) -> int:
     return instance.spawn(words, subprocess.DEVNULL, subprocess.DEVNULL).wait()
 
 
+def get_ping_timeout_s(env: Mapping[str, str]) -> int:
+    """Return how long a primary has to answer: the monitor's timeout if one is configured, else DEFAULT_PING_S."""
+    # Unless the timeout is configured, the daemon allows far more time than the agent declares.
+    is_configured = time_left_s(env) <= get_operation_timeout_s(env)
+    return math.ceil(get_probe_timeout_s(env)) if is_configured else DEFAULT_PING_S
+
+
 def check_liveness(instance: Instance) -> None:
     """Raise OperationError if a shutdown does not end, or a primary does not respond or recover."""
     server = instance.find_postmaster()
@@ -51,7 +67,7 @@ def check_liveness(instance: Instance) -> None:
                 f"PostgreSQL has been shutting down for more than {SHUTDOWN_S_MAX:.0f} s, and rejects connections",
             )
     elif get_check_depth(instance.env) >= ANSWER_DEPTH and not instance.is_standby():
-        answer = ping_server(instance, PING_S_MAX)
+        answer = ping_server(instance, get_ping_timeout_s(instance.env))
         if answer == Ping.NO_RESPONSE:
             raise OperationError(Exit.GENERIC, "PostgreSQL is running but not responding")
         if answer != Ping.REJECTED or server is None:

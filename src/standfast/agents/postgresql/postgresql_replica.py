@@ -133,7 +133,7 @@ def _reload(instance: Instance, out: TextIO) -> None:
         contract.warn(out, "the copy has no server yet, and reads the files when that starts")
         return
     if error := config_snapshots.check_settings(instance) or config_snapshots.check_access_files(instance):
-        raise OperationError(Exit.GENERIC, error)
+        raise OperationError(Exit.GENERIC, f"the configuration is not valid: {error}")
     config_monitor.repair_access(instance)
     settings.signal_reload(instance)
 

@@ -18,7 +18,7 @@ from standfast.agents.contract import Exit, OperationError, parameter, require_p
 from standfast.agents.programs import run_program
 from standfast.agents.servers import server_agent
 from standfast.agents.servers.default_sockets_and_pid_files import link_default_path
-from standfast.agents.servers.listen_addresses import choose_listen_hosts, warn_of_widened_listeners
+from standfast.agents.servers.listen_addresses import choose_listen_hosts, plan_private_hosts, read_interfaces
 from standfast.agents.servers.listening import HTTP_PROBE
 from standfast.agents.servers.server_process import Command
 from standfast.agents.servers.unit_environment import build_rlimit_at_least, read_shell_exports
@@ -85,11 +85,17 @@ def _build_command(env: Mapping[str, str], out: TextIO) -> Command:
     read = partial(_read_included_files, root)
     try:
         written = config.read_text(errors="surrogateescape")
-        text = generate_config(
-            written, read, addresses=addresses, pid_file=f"{directory}/pid", root=str(root)
-        )
         listeners = filter(None, map(_parse_listen, _inline_includes(written, read, str(root), 0)))
-        warn_of_widened_listeners(out, str(config), [one[:2] for one in listeners], addresses)
+        private = plan_private_hosts(
+            out,
+            str(config),
+            [one[:2] for one in listeners],
+            addresses,
+            read_interfaces() if addresses else (),
+        )
+        text = generate_config(
+            written, read, addresses=addresses, pid_file=f"{directory}/pid", root=str(root), private=private
+        )
     except server_agent.IncludeDepthError:
         raise OperationError(
             Exit.NOT_CONFIGURED, f"{config} includes itself; fix its Include lines"
@@ -125,11 +131,21 @@ def _build_command(env: Mapping[str, str], out: TextIO) -> Command:
     )
 
 
-def generate_config(text: str, read: Read, *, addresses: Sequence[str], pid_file: str, root: str = "") -> str:
+def generate_config(
+    text: str,
+    read: Read,
+    *,
+    addresses: Sequence[str],
+    pid_file: str,
+    root: str = "",
+    private: Mapping[str, str] | None = None,
+) -> str:
     """Return the generated configuration. Without addresses, Listen is kept. Includes are relative to `root`."""
     lines = list(_inline_includes(text, read, root, 0))
     if addresses:
-        lines = list(_guard_repeated_listeners([new for line in lines for new in _rebind(line, addresses)]))
+        lines = list(
+            _guard_repeated_listeners([new for line in lines for new in _rebind(line, addresses, private)])
+        )
     return "\n".join((*lines, f'PidFile "{pid_file}"')) + "\n"
 
 
@@ -180,13 +196,13 @@ def _parse_listen(line: str) -> tuple[str, str, list[str]] | None:
             return None
 
 
-def _rebind(line: str, addresses: Sequence[str]) -> Iterator[str]:
+def _rebind(line: str, addresses: Sequence[str], private: Mapping[str, str] | None) -> Iterator[str]:
     """Yield the directives that replace a Listen, with its port and protocol, or any other line unchanged."""
     if (listener := _parse_listen(line)) is None:
         yield line
         return
     written, port, rest = listener
-    for host in choose_listen_hosts(written, addresses):
+    for host in choose_listen_hosts(written, addresses, private):
         yield " ".join(("Listen", f"[{host}]:{port}" if ":" in host else f"{host}:{port}", *rest))
 
 

@@ -5,11 +5,13 @@ open, and a pipe that nobody reads any more would kill it.
 """
 
 import errno
+import io
 import math
 import os
 import signal
 import stat
 import subprocess
+import time
 from collections.abc import Mapping
 from contextlib import suppress
 from functools import partial
@@ -22,13 +24,17 @@ from standfast.agents.contract import (
     Exit,
     OperationError,
     build_agent_entry_point,
+    get_operation_timeout_s,
     get_run_directory,
+    get_start_depth,
     parameter,
     read_integer_parameter,
     run,
+    time_left_s,
+    warn,
 )
-from standfast.agents.servers import script_processes
-from standfast.agents.servers.control_group import join_group, make_group
+from standfast.agents.servers import script_copy, script_processes
+from standfast.agents.servers.control_group import join_group, list_group_pids, make_group
 from standfast.agents.servers.data_users import has_unmanaged_data_users, record_data_files, stop_data_users
 from standfast.agents.servers.resource_processes import list_resource_pids, select_top_level_pids
 from standfast.agents.servers.unfinished_start import has_unfinished_start, track_started_processes
@@ -38,10 +44,14 @@ from standfast.agents.systemd_ordering import (
     remove_shutdown_ordering,
 )
 from standfast.linux.process_table import ProcessToStop, describe_processes, read_process_name
+from standfast.linux.waiting import pause
 from standfast.resources.initscript_status import DOES_NOT_RUN, has_status_action
 from standfast.wire.paths import quote_file_name
 
 TEXT_BYTES_MAX = 256 * 1024  # how much of a script is searched for a status action
+READY_S = 30  # how long a start waits for `status`, unless start.timeout is configured
+
+_READY_PAUSE_S = 0.25
 
 
 def require_executable_file(text: str) -> None:
@@ -64,9 +74,13 @@ def require_executable_file(text: str) -> None:
         raise OperationError(Exit.ARGUMENT, f"{text} is empty; it must implement start, stop and status")
 
 
-def _run_action(env: Mapping[str, str], out: TextIO, operation: str) -> None:
+def _run_action(env: Mapping[str, str], out: TextIO, operation: str, limit_s: float | None = None) -> None:
     file = parameter(env, "file")
-    require_executable_file(file)
+    if operation == "stop" and (command := script_copy.build_fallback_command(env)):
+        warn(out, f"{file} cannot be read, so the stop runs a saved copy")
+    else:
+        require_executable_file(file)
+        command = (file,)
     environment = {"PATH": PROGRAM_PATH, **env}
     group, path = None, _output_path(env)
     if operation == "start":  # its background processes keep this file open
@@ -75,9 +89,13 @@ def _run_action(env: Mapping[str, str], out: TextIO, operation: str) -> None:
     with program_output.open_output(path, out) as output:
         begins_at = output.seek(0, os.SEEK_END)
         try:
-            status = _run_script((file, operation), environment, output, group)
-            if operation == "status" and status == -signal.SIGKILL:  # as by the OOM killer
-                status = _run_script((file, operation), environment, output, group)
+            launch = partial(_launch_script, (*command, operation), environment, output, group)
+            if limit_s is not None:
+                status = script_processes.wait_or_kill(launch(), limit_s)
+            else:
+                status = script_processes.wait_for_child(launch())
+                if operation == "status" and status == -signal.SIGKILL:  # as by the OOM killer
+                    status = script_processes.wait_for_child(launch())
         except OSError as error:
             raise _build_exec_error(file, error) from None
         if status == 0:
@@ -125,17 +143,16 @@ def _read_script_text(file: str) -> str:
         return ""  # executable but not readable
 
 
-def _run_script(
+def _launch_script(
     command: tuple[str, ...], environment: Mapping[str, str], output: BinaryIO, group: Path | None
-) -> int:
-    """Run the script and return its exit status, negative for a signal."""
+) -> subprocess.Popen[bytes]:
     try:
-        return script_processes.wait_for_child(_spawn_script(command, environment, output, group))
+        return _spawn_script(command, environment, output, group)
     except OSError as error:
         if error.errno != errno.ENOEXEC:
             raise
     # Like rgmanager, run a script without a #! line in a shell.
-    return script_processes.wait_for_child(_spawn_script(("/bin/sh", *command), environment, output, group))
+    return _spawn_script(("/bin/sh", *command), environment, output, group)
 
 
 def _spawn_script(
@@ -166,6 +183,8 @@ def _build_exec_error(file: str, error: OSError) -> OperationError:
 
 def _start(env: Mapping[str, str], out: TextIO) -> None:
     script_processes.become_subreaper()
+    require_executable_file(parameter(env, "file"))
+    script_copy.save_script_copy(env)
     with track_started_processes(env):
         _run_action(env, out, "start")
         unit = find_init_script_unit(Path(parameter(env, "file")))
@@ -173,6 +192,39 @@ def _start(env: Mapping[str, str], out: TextIO) -> None:
     record_data_files(env, script_processes.list_running_pids(env))
     if unit:
         add_shutdown_ordering(unit)
+    _await_status(env, out)
+
+
+def _await_status(env: Mapping[str, str], out: TextIO) -> None:
+    """Wait until `status` succeeds, if the start has left processes. Raises OperationError if they all exit first.
+
+    A timeout is only a warning, because `status` may test a resource that starts after the script.
+    """
+
+    def has_processes() -> bool:
+        return bool(script_processes.list_running_pids(env) or list_group_pids(env))
+
+    if get_start_depth("script", env) < 0 or not has_processes():
+        return
+    if has_status_action(_read_script_text(parameter(env, "file"))) is False:
+        return
+    limit_s = min(get_operation_timeout_s(env) or READY_S, time_left_s(env) - 2 * _READY_PAUSE_S)
+    deadline = time.monotonic() + limit_s
+    while (left_s := deadline - time.monotonic()) > 0:
+        may_become_ready = has_processes()
+        try:
+            _run_action(env, io.StringIO(), "status", left_s)
+        except OperationError as error:
+            if not may_become_ready:
+                raise OperationError(Exit.GENERIC, f"the program exited after its start: {error}") from error
+            pause(_READY_PAUSE_S)
+        else:
+            return
+    warn(
+        out,
+        f"{parameter(env, 'file')} status has not succeeded since the start; if the program needs more time, "
+        "raise start.timeout with: standfast resource set",
+    )
 
 
 def _stop(env: Mapping[str, str], out: TextIO) -> None:
@@ -189,6 +241,8 @@ def _stop(env: Mapping[str, str], out: TextIO) -> None:
         raise
     _stop_leftover_processes(env, out, is_failed=is_failed)
     script_processes.clear_script_processes(env)
+    if not read_integer_parameter(env, "RGMANAGER_meta_refcnt"):
+        script_copy.remove_script_copy(env)
 
 
 def _reports_not_running(env: Mapping[str, str], out: TextIO) -> bool:
@@ -222,6 +276,8 @@ def _status(env: Mapping[str, str], out: TextIO) -> None:
             env, find_init_script_unit(Path(parameter(env, "file")))
         )
     _record_status_support(env)
+    if script_processes.is_started(env):
+        script_copy.save_script_copy(env)
     record_data_files(env, script_processes.list_running_pids(env))
 
 

@@ -29,6 +29,7 @@ from standfast.agents.servers.unfinished_start import has_unfinished_start, remo
 from standfast.linux.process_table import (
     ProcessToStop,
     is_signal_pending,
+    list_process_tree,
     read_process_name,
     read_process_stat,
     read_start_time,
@@ -69,6 +70,17 @@ def wait_for_child(child: subprocess.Popen[bytes]) -> int:
         if pid == child.pid:
             child.returncode = os.waitstatus_to_exitcode(status)
     return child.returncode
+
+
+def wait_or_kill(child: subprocess.Popen[bytes], limit_s: float) -> int:
+    """Return a child's exit status. After `limit_s`, kill it and its descendants."""
+    try:
+        return child.wait(limit_s)
+    except subprocess.TimeoutExpired:
+        for pid in list_process_tree(child.pid):
+            with suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGKILL)
+        return -signal.SIGKILL
 
 
 def record_script_processes(env: Mapping[str, str], unit: str) -> None:

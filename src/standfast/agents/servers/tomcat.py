@@ -18,7 +18,7 @@ from xml.etree.ElementTree import ParseError
 
 from standfast.agents.contract import Exit, Main, OperationError, parameter, require_parameter, run, warn
 from standfast.agents.servers import server_agent
-from standfast.agents.servers.listen_addresses import choose_listen_hosts, warn_of_widened_listeners
+from standfast.agents.servers.listen_addresses import choose_listen_hosts, plan_private_hosts, read_interfaces
 from standfast.agents.servers.listening import HTTP_PROBE, ProtocolProbe
 from standfast.agents.servers.server_process import Command, find_main_pid
 
@@ -81,9 +81,11 @@ def _create_catalina_base(env: Mapping[str, str], out: TextIO, base: Path, user:
             if entry.name != "server.xml":
                 (own / "conf" / entry.name).symlink_to(entry.resolve())
         written, addresses = (base / "conf/server.xml").read_bytes(), server_agent.get_service_addresses(env)
-        text = generate_server_xml(written, addresses)
         listeners = [_get_listener(one) for one in ElementTree.fromstring(written).iter("Connector")]
-        warn_of_widened_listeners(out, f"{base}/conf/server.xml", listeners, addresses)
+        private = plan_private_hosts(
+            out, f"{base}/conf/server.xml", listeners, addresses, read_interfaces() if addresses else ()
+        )
+        text = generate_server_xml(written, addresses, private)
         server_agent.write_private_file(own / "conf/server.xml", text, user)
         for name in ("work", "temp"):
             (room / name).mkdir(mode=0o750, parents=True)
@@ -171,7 +173,9 @@ def parse_shell_variables(text: str) -> dict[str, str]:
     return found
 
 
-def generate_server_xml(text: bytes, addresses: Sequence[str]) -> bytes:
+def generate_server_xml(
+    text: bytes, addresses: Sequence[str], private: Mapping[str, str] | None = None
+) -> bytes:
     """Bind the connectors that are not local to these addresses, and disable the shutdown port. Raises ParseError."""
     server = ElementTree.fromstring(text)  # the machine's own configuration, as trusted as the program itself
     server.set("port", "-1")
@@ -181,7 +185,7 @@ def generate_server_xml(text: bytes, addresses: Sequence[str]) -> bytes:
             place = list(service).index(connector)
             service.remove(connector)
             host, port = _get_listener(connector)
-            for address in reversed(choose_listen_hosts(host, addresses)):
+            for address in reversed(choose_listen_hosts(host, addresses, private)):
                 if not port or (address, port) not in bound:  # a Unix socket has no port
                     bound.add((address, port))
                     own = deepcopy(connector)

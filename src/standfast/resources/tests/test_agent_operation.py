@@ -189,7 +189,7 @@ def test_place_of_the_sample_enforces_timeouts() -> None:
     assert _resource("fs").place == SpecialAttributes(enforce_timeouts=True)
 
 
-@pytest.mark.parametrize(("disabled", "expected"), [("20", "10"), ("*", "0")])
+@pytest.mark.parametrize(("disabled", "expected"), [("20", "10"), ("*", "-1")])
 def test_start_does_not_wait_for_a_disabled_monitor(disabled: str, expected: str) -> None:
     (fs,) = tree_of(
         '<service name="S"><fs name="data" device="/dev/d" mountpoint="/d">'

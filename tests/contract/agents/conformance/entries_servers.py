@@ -156,6 +156,7 @@ REPLICA = Entry(
     setup=POSTGRES.setup,
     serves=POSTGRES.serves,
     fault=hide("/var/lib/postgresql"),
+    reload=POSTGRES.reload,
 )
 
 REDIS = Entry(
