@@ -13,6 +13,7 @@ ALLOWED = {
         "wire/health.py",
         "node/daemon/storage/dlm_subsystem.py",
         "node/daemon/storage/iscsi_imports.py",
+        "node/services/reload.py",
         "node/services/resource_warnings.py",
     },
     r"""\.r?(?:partition|split)\(["']; ["']""": {

@@ -2,6 +2,7 @@
 
 One thread can run any number of probes on non-blocking sockets. Each probe is a generator that yields what it waits for.
 Name look-ups, certificate files and commands can block, so they use further threads.
+ssl and http.client are imported on first use, because they load OpenSSL, which a daemon without endpoints does not need.
 """
 
 import _thread
@@ -12,14 +13,12 @@ import re
 import select
 import shlex
 import socket
-import ssl
 import subprocess
 import time
 from base64 import b64encode
 from collections.abc import Callable, Generator, Hashable
 from contextlib import ExitStack, suppress
 from functools import lru_cache, partial
-from http.client import HTTPException, HTTPResponse
 from io import BytesIO
 from ipaddress import ip_address
 from typing import Any, Generic, TypeVar, cast
@@ -221,6 +220,8 @@ class EndpointProber(Generic[_Key]):
 
 
 def _convert_os_error(error: OSError, outcome: CheckOutcome) -> ProbeError:
+    import ssl
+
     if isinstance(error, ssl.SSLCertVerificationError):
         return ProbeError(outcome, f"{INVALID_CERTIFICATE}: {error.verify_message.rstrip('.')}")
     if isinstance(error, ssl.SSLError):
@@ -248,8 +249,10 @@ def _resolve_name(host: str) -> list[str]:
     return list(dict.fromkeys(str(one[4][0]) for one in found))
 
 
-def _create_tls_context(ca_file: str | None) -> ssl.SSLContext:
-    """Return a context that trusts a file's certificates, the system's for "", or any certificate for None."""
+def _create_tls_context(ca_file: str | None) -> Any:
+    """Return an SSLContext that trusts a file's certificates, the system's for "", or any certificate for None."""
+    import ssl
+
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     try:
         if ca_file is None:
@@ -290,6 +293,8 @@ def _retry_when_ready(
     peer: socket.socket, call: Callable[[], _Value], events: int, deadline_s: float
 ) -> _Steps[_Value]:
     """Repeat a socket call until it would not block. Raises TimeoutError."""
+    import ssl
+
     while True:
         try:
             return call()
@@ -342,6 +347,8 @@ def _request_page(
 
 def check_http_reply(endpoint: Endpoint, reply: bytes, interruption: OSError | None = None) -> None:
     """Raise ProbeError unless the reply is as expected. If `interruption` has cut it short, raise that instead."""
+    from http.client import HTTPException, HTTPResponse
+
     data = _INTERIM_RESPONSES.sub(b"", reply, count=1)
     response = HTTPResponse(cast(Any, _ReceivedReply(data)))
     try:

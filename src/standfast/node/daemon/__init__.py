@@ -23,8 +23,8 @@ def run() -> int:
 def _load_without_openssl() -> None:
     """Import asyncio, hashlib and hmac without OpenSSL, which would occupy 5 MB of memory.
 
-    The modules behave as in a Python built without OpenSSL. The daemon uses no TLS, and Python's built-in digests
-    suffice.
+    The modules behave as in a Python built without OpenSSL. Python's built-in digests suffice, and only endpoint
+    checks use TLS, which load it on demand.
     """
     absent = ("ssl", "_hashlib")
     sys.modules.update(dict.fromkeys(absent))  # type: ignore[arg-type]  # None: importing it raises ImportError

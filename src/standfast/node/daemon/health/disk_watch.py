@@ -35,11 +35,6 @@ class DiskHealthMonitor:
         self._slow: set[Path] = set()  # the directories whose last write was slow
         self._confirmed_slow: frozenset[Path] = frozenset()  # and the one before it, too
 
-    @property
-    def is_writing(self) -> bool:
-        """Whether a test write is in progress, so that another write might block."""
-        return self._pending is not None
-
     def run_forever(self) -> None:
         """Test the disks until the process ends."""
         while True:
