@@ -116,6 +116,7 @@ EXCUSED = {
     **dict.fromkeys(("history", "plan", "fence why", "fence test", "config get", "storage check"), _QUERY),
     "storage quorum-disk list": _QUERY,
     "service check": _QUERY,
+    "service reload": "it needs a server that can reload, and these services are scripts",
     **dict.fromkeys(("replica adopt", "replica mirror", "replica promote", "replica reseed"), _DATA),
     **dict.fromkeys(
         (f"replica {verb}" for verb in ("restore", "upgrade", "declare", "revert", "confirm")), _DATA

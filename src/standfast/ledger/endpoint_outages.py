@@ -65,6 +65,21 @@ def _continues(earlier: Interruption, later: Interruption) -> bool:
 
 
 def _join_outages(earlier: Interruption, later: Interruption) -> Interruption:
+    if (earlier.first.event, later.first.event) == (ENDPOINT_FAILED, "service.recoverable"):
+        earlier = _add_monitor_cause(earlier, later)
     last = max(later, earlier, key=lambda one: (one.until_ms is None, one.until_ms or 0))
     lines = sorted({id(one): one for one in (*earlier.lines, *later.lines)}.values(), key=attrgetter("at_ms"))
     return replace(earlier, until_ms=last.until_ms, target=last.target, lines=tuple(lines))
+
+
+def _add_monitor_cause(outage: Interruption, failure: Interruption) -> Interruption:
+    """Add what a monitor found to an outage that an endpoint noticed first, because an endpoint knows no cause."""
+    if failure.first.text in outage.first.text:
+        return outage
+    first = replace(outage.first, text=f"{outage.first.text}; {failure.first.text}")
+    return replace(
+        outage,
+        first=first,
+        lines=tuple(first if one is outage.first else one for one in outage.lines),
+        unsure_ms=max(outage.unsure_ms, failure.unsure_ms - (failure.from_ms - outage.from_ms)),
+    )

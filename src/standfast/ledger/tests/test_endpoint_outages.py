@@ -26,6 +26,14 @@ def test_restart_that_does_not_help_is_part_of_one_outage():
     ) == [(50_000, False, FAILED["text"])]
 
 
+def test_cause_that_a_monitor_finds_later_is_named():
+    assert list_outages(
+        (14, "endpoint.failed", WEB, FAILED),
+        (18, "service.recoverable", WEB, {"node": "vapp1", "text": "nginx is suspended"}),
+        started(20, WEB, "vapp1"),
+    ) == [(10_000, False, f"{FAILED['text']}; nginx is suspended")]
+
+
 def test_outage_of_a_frozen_service_is_planned():
     assert list_outages((14, "endpoint.failed", WEB, FAILED | {"outcome": "planned"})) == [
         (90_000, True, FAILED["text"])
