@@ -139,7 +139,7 @@ def cluster_conf(site_folder: Path, names: Sequence[str], more: str = "", totem:
 
 
 @contextmanager
-def site_of(manager: Manager, nodes: int, shared: Path) -> Iterator[Site]:
+def site_of(manager: Manager, nodes: int, shared: Path, *, disks: int = 0) -> Iterator[Site]:
     """Make machines on which the manager is installed, and does not run yet; they see the host's folder `shared`."""
     names = tuple(f"vapp{number}" for number in range(1, nodes + 1))
     with tempfile.TemporaryDirectory(dir=shared) as name:
@@ -155,6 +155,7 @@ def site_of(manager: Manager, nodes: int, shared: Path) -> Iterator[Site]:
             corosync=True,
             daemon=manager.daemon,
             start_daemons=False,
+            disks=disks,
         )
         layout = replace(build_lab_layout(wanted), own_disks=True, shared=(str(shared),))
         with Lab(wanted.directory, starting.start(layout, lambda _text: None)) as lab:

@@ -146,7 +146,7 @@ class Pacemaker:
         """`crm_simulate`, with so much stickiness that only the lost services move."""
         scores = {f"master-{clone}": "1" for clone in scene.promotable}
         nodes = "".join(
-            f'<node id="{number}" uname="{name}">{_attributes(name, site=SITES[name], **scores)}'
+            f'<node id="{number}" uname="{name}">{render_attributes(name, site=SITES[name], **scores)}'
             f"{_render_cpus(name, scene.cpus)}</node>"
             for number, name in enumerate(NODES, 1)
         )
@@ -196,7 +196,7 @@ def _render_cpus(owner: str, cpus: int) -> str:
 def _render_resources(scene: Scene) -> Iterator[str]:
     yield _POWER.format("")
     for name in scene.clones:
-        options = _attributes(
+        options = render_attributes(
             f"{name}-set", promotable=str(name in scene.promotable).lower(), interleave="true"
         )
         yield f'<clone id="{name}-set">{options.replace("instance_", "meta_")}{_idle(name)}</clone>'
@@ -225,8 +225,10 @@ def _nodes(names: Sequence[str]) -> str:
 
 
 def _resources(site: Site, idle: Sequence[str]) -> str:
-    power = _attributes("power", ip=str(site.folder / "switch.sock"), pcmk_host_list=" ".join(site.names))
-    address = _attributes("address", ip="10.1.4.150", cidr_netmask="24", nic="eth0")
+    power = render_attributes(
+        "power", ip=str(site.folder / "switch.sock"), pcmk_host_list=" ".join(site.names)
+    )
+    address = render_attributes("address", ip="10.1.4.150", cidr_netmask="24", nic="eth0")
     return (
         f'{_POWER.format(power)}<group id="service">'
         f'<primitive id="address" class="ocf" provider="heartbeat" type="IPaddr2">{address}{_checked("address")}</primitive>'
@@ -236,11 +238,12 @@ def _resources(site: Site, idle: Sequence[str]) -> str:
 
 
 def _idle(name: str) -> str:
-    inside = _attributes(name, mark=name) + _checked(name)
+    inside = render_attributes(name, mark=name) + _checked(name)
     return f'<primitive id="{name}" class="ocf" provider="bench" type="Idle">{inside}</primitive>\n'
 
 
-def _attributes(owner: str, **values: str) -> str:
+def render_attributes(owner: str, **values: str) -> str:
+    """Return a set of instance attributes whose IDs begin with `owner`."""
     pairs = "".join(
         f'<nvpair id="{owner}-{name}" name="{name}" value="{value}"/>' for name, value in values.items()
     )
