@@ -16,6 +16,7 @@ SCARCE_PARTS = 20  # less than 1/20 of the disk counts as low
 DATABASE_SCARCE_BYTES = 10 * 2**30  # a database can fill SCARCE_BYTES between two checks
 COROSYNC_STATE_DIR = Path("/var/lib/corosync")
 HUNG_S = 15  # a write that takes longer counts as a disk failure
+_UNUSABLE_BLOCKS_MAX = 4096  # ext4 counts its reserved_clusters as free, but even root cannot fill them
 _DISK_ERRORS = frozenset({errno.EROFS, errno.EIO, errno.ESTALE, errno.EUCLEAN})
 
 
@@ -66,11 +67,12 @@ def measure_disk_usage(
         except OSError:
             continue
         effects.setdefault(mount_point, {})[need] = None
+        free_for_root = max(room.f_bavail, room.f_bfree - _UNUSABLE_BLOCKS_MAX)
         found[mount_point] = FilesystemUsage(
             mount_point=str(mount_point),
             needs="; ".join(effects[mount_point]),
             # A database's user cannot use the blocks that are reserved for root.
-            free_bytes=(room.f_bavail if path in parts else room.f_bfree) * room.f_frsize,
+            free_bytes=(room.f_bavail if path in parts else free_for_root) * room.f_frsize,
             scarce_bytes=DATABASE_SCARCE_BYTES if path in parts else SCARCE_BYTES,
             bytes=room.f_blocks * room.f_frsize,
             free_files=room.f_ffree if room.f_files else None,

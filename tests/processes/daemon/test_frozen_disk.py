@@ -1,4 +1,4 @@
-"""A frozen file system is reported while the test write hangs, and no longer once it is thawed."""
+"""The disk checks on a real file system that is frozen or full."""
 
 import os
 import subprocess
@@ -9,16 +9,32 @@ from threading import Thread
 
 import pytest
 
-from standfast.linux.disk_space import HUNG_S
-from standfast.node.daemon.health.disk_watch import DiskHealthMonitor
+from standfast.linux.disk_space import HUNG_S, measure_disk_usage
+from standfast.node.daemon.health.disk_watch import STALLED_S, DiskHealthMonitor
+from standfast.wire.health import Check
 from standfast.wire.paths import paths_under
+
+pytestmark = pytest.mark.skipif(
+    not os.access("/dev/loop-control", os.W_OK), reason="needs root and loop devices"
+)
 
 
 def run(*words: str | Path) -> None:
     subprocess.run(words, check=True)
 
 
-@pytest.mark.skipif(not os.access("/dev/loop-control", os.W_OK), reason="needs root and loop devices")
+def test_ext4_is_full_when_only_its_own_reserve_is_free(tmp_path: Path) -> None:
+    paths = paths_under(str(tmp_path))
+    Path(paths.state_dir).mkdir(parents=True)
+    run("mkfs.ext4", "-q", tmp_path / "disk", "128M")
+    with ExitStack() as cleanup:
+        run("mount", "-o", "loop", tmp_path / "disk", paths.state_dir)
+        cleanup.callback(run, "umount", "--lazy", paths.state_dir)
+        with Path(paths.state_dir, "ballast").open("wb") as file, pytest.raises(OSError, match="No space"):
+            os.posix_fallocate(file.fileno(), 0, 2**30)
+        assert [disk.mount_point for disk in measure_disk_usage(paths) if disk.is_full] == [paths.state_dir]
+
+
 def test_frozen_disk_is_reported_until_it_is_thawed(tmp_path: Path) -> None:
     paths = paths_under(str(tmp_path))
     Path(paths.state_dir).mkdir(parents=True)
@@ -37,6 +53,7 @@ def test_frozen_disk_is_reported_until_it_is_thawed(tmp_path: Path) -> None:
         writer.start()
         writer.join(1)
         assert is_hung()
+        assert [check for check, _ in watch.list_warnings(time.monotonic() + STALLED_S)] == [Check.DISK_SLOW]
         assert list(watch.list_warnings(time.monotonic())) == []
     writer.join()
     assert not is_hung()

@@ -16,6 +16,7 @@ from standfast.wire.paths import Paths
 _TMPFS_OPTIONS = "mode=0750,size=64m"  # a crash dumps corosync's 8 MB black box there
 INTERVAL_S = 10.0
 SLOW_S = 4  # a disk is slow if two test writes in a row take longer
+STALLED_S = 7  # or while one takes longer than this
 _REMEDY = "check the kernel log (dmesg), then put the node in standby and repair its disk"
 
 logger = logging.getLogger(__name__)
@@ -74,7 +75,7 @@ class DiskHealthMonitor:
         if pending is not None and now_s - pending[1] >= disk_space.HUNG_S:
             failed = pending[0], f"a write has been hanging for more than {disk_space.HUNG_S} s"
         slow = self._confirmed_slow
-        if pending is not None and pending[0] in self._slow and now_s - pending[1] >= SLOW_S:
+        if pending is not None and now_s - pending[1] >= (SLOW_S if pending[0] in self._slow else STALLED_S):
             slow |= {pending[0]}
         if failed is not None:
             yield Check.DISK_FAILURE, WarningFields(f"{failed[0]} is not writable: {failed[1]}", _REMEDY)
