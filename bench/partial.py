@@ -1,7 +1,7 @@
 """Give Pacemaker and Standfast the same partial failures, and print when each reports them and what a client loses.
 
-Requires root, FUSE, nft and Apache. `STANDFAST_BENCH_PARTS=hung-server,full-disk` selects rows. Fails if Standfast misses the
-target. The two clusters run side by side, and start afresh for each row.
+Requires root, FUSE, nft and Apache. `STANDFAST_BENCH_PARTS=hung-server,full-disk` selects rows.
+Fails if Standfast misses the target. The two clusters run side by side, and start afresh for each row.
 """
 
 import math
@@ -27,10 +27,12 @@ from tests.support.waiting import eventually
 from tests.torture.hosts import faults
 
 from standfast.errors import StandfastError
+from standfast.lab.client_protocol import DiskState
 from standfast.lab.prober_control import ProberSession
 
 NODES = 3
-WINDOW_S = 33  # for which a fault lasts
+WINDOW_S = 30  # for which a fault lasts
+WINDOW_S_MAX = 45  # if the client is still not served
 REPORT_S_MAX = 20
 POLL_S = 0.25
 REQUEST_MS = 100
@@ -75,7 +77,7 @@ ROWS = {
     "firewall": Row(partial(_run_script, _FIREWALL)),
     "lost-address": Row(partial(_run_script, f"ip address flush to {ADDRESS}")),
     "stalled-disk": Row(faults.break_disk, has_change=True),
-    "slow-disk": Row(faults.slow_down_disk, has_change=True),
+    "slow-disk": Row(partial(faults.break_disk, state=DiskState.SLOW), has_change=True),
     "full-disk": Row(faults.fill_disk, has_change=True),
     "read-only-disk": Row(faults.make_disk_read_only, has_change=True),
     "no-fork": Row(faults.forbid_new_tasks),
@@ -117,17 +119,21 @@ def measure_row(row: Row, manager: Manager, site: Site) -> Result:
         began_s, reported_s = time.monotonic(), math.inf
         if row.has_change:
             observer.run(("sh", "-c", f"setsid {manager.small_change} >/dev/null 2>&1 &"), check=True)
-        while time.monotonic() < began_s + WINDOW_S:
+        while time.monotonic() < began_s + (WINDOW_S if _is_served(client) else WINDOW_S_MAX):
             with suppress(StandfastError):  # the observer has been fenced
                 if reported_s == math.inf and (report := manager.find_report(site, observer)):
                     reported_s = time.monotonic() - began_s
                     print(f"  {manager.name}, fault on {host.name}: {report}", file=sys.stderr, flush=True)
             time.sleep(POLL_S)
         served = [PATTERN in (one.answer or "") for one in client.probes(began_s * 1000)]
-        fenced = NODES - len(_list_powered_nodes(site))
+        is_served, fenced = _is_served(client), NODES - len(_list_powered_nodes(site))
         with suppress(StandfastError):  # the faulty node has been fenced
             fault.close()
-    return Result(reported_s, served.count(False) * REQUEST_MS / 1000, any(served[-5:]), fenced)
+    return Result(reported_s, served.count(False) * REQUEST_MS / 1000, is_served, fenced)
+
+
+def _is_served(client: ProberSession) -> bool:
+    return any(PATTERN in (one.answer or "") for one in client.probes()[-5:])
 
 
 def _list_powered_nodes(site: Site) -> list[str]:

@@ -13,10 +13,11 @@ from tests.corosync.storm_rig import SERVICE
 from tests.support.daemon_calls import status_at
 
 from standfast.lab.cluster import Node
-from standfast.wire.health import ProblemKind
+from standfast.wire.health import Severity
 
 PAGE = "/srv/web/index.html"
 PATTERN = "served"
+STOP_S = 32  # the apache agent kills a hung server after half of this time and 13 s
 
 _PREPARE = """
 mkdir -p /etc/web {state}
@@ -41,7 +42,7 @@ mount /dev/state {state}
 
 
 class MonitoredStandfast(Standfast):
-    """An endpoint with `recover="1"`, and otherwise the defaults."""
+    """Monitors every 2 s, and an endpoint that recovers its service as soon as Pacemaker would."""
 
     state_dir = "/var/lib/standfast"
     small_change = f"standfast service set {SERVICE} max_restarts=5 --yes"
@@ -49,19 +50,26 @@ class MonitoredStandfast(Standfast):
     def reset_node(self, site: Site, node: Node) -> None:
         """Give a machine that has just booted an empty state disk and the initial configuration."""
         _prepare_machine(site, node, self.state_dir)
+        check = '<action name="status" depth="0" interval="2"/>'
         service = (
-            f'<ip address="{ADDRESS}"/><apache name="web" server_root="/etc/web" config_file="httpd.conf"/>'
-            f'<endpoint name="front" url="http://{ADDRESS}/" pattern="{PATTERN}" recover="1"/>'
+            f'<ip address="{ADDRESS}">{check}</ip>'
+            f'<apache name="web" server_root="/etc/web" config_file="httpd.conf">{check}</apache>'
+            f'<endpoint name="front" url="http://{ADDRESS}/" pattern="{PATTERN}" recover="1" recover_after="1"/>'
         )
         power = str(site.folder / "switch.sock")
         text = configuration(site.names, power, fence='action="off"', totem=self.totem, service=service)
+        text = text.replace("<rm>", '<rm status_poll_interval="2">')
         node.run(("tee", "/etc/cluster/cluster.conf"), text=text, check=True)
 
     def find_report(self, site: Site, node: Node) -> str:
-        """Return a problem that the node's status shows, or ""."""
+        """Return a warning, a failure or a problem above a notice from the node's status, or ""."""
         status = status_at(site.folder / f"{node.name}/control.sock")
-        problems = (status and status.problems) or ()
-        return next((one.text for one in problems if one.kind != ProblemKind.FENCE_DEVICE_UNTESTED), "")
+        if status is None:
+            return ""
+        reports = [one.text for one in status.problems or () if one.severity < Severity.HINT]
+        reports += [one.line for one in status.health]
+        reports += [f"{one.name} has failed" for one in status.services or () if one.fail_count]
+        return next(iter(reports), "")
 
 
 class MonitoredPacemaker(Pacemaker):
@@ -149,5 +157,5 @@ def _render_primitive(name: str, agent: str, interval_s: int, /, **parameters: s
     provider, kind = agent.split(":")
     return f"""<primitive id="{name}" class="ocf" provider="{provider}" type="{kind}">
 {render_attributes(name, **parameters)}<operations>
-<op id="{name}-monitor" name="monitor" interval="{interval_s}s" timeout="{5 if name == "web" else 20}s"/>
-<op id="{name}-stop" name="stop" interval="0" timeout="15s"/></operations></primitive>"""
+<op id="{name}-monitor" name="monitor" interval="{interval_s}s" timeout="{5 if name in ("web", "write") else 20}s"/>
+<op id="{name}-stop" name="stop" interval="0" timeout="{STOP_S}s"/></operations></primitive>"""

@@ -31,6 +31,7 @@ class DiskState(StrEnum):
     HEALTHY = "healthy"
     FAILED = "failed"
     HUNG = "hung"
+    SLOW = "slow"  # cache flushes are delayed
 
 
 class GetStatus(Struct, frozen=True, tag="status"):

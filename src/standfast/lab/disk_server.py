@@ -17,6 +17,7 @@ from collections import deque
 from contextlib import suppress
 
 HANG_S_MAX = 100.0  # a request then fails, as after a SCSI timeout, so that no process is unkillable for long
+SLOW_FLUSH_S = 2.5  # a journal commit has two flushes
 
 _GETATTR, _OPEN, _READ, _WRITE, _FSYNC, _INIT = 3, 14, 15, 16, 20, 26
 _REQUEST = struct.Struct("=4xIQ24x")  # opcode, request ID
@@ -40,13 +41,19 @@ class _Connection:
     def receive_request(self) -> None:
         request = os.read(self._descriptor, 2 * _WRITE_BYTES_MAX)
         if _REQUEST.unpack_from(request)[0] in (_READ, _WRITE, _FSYNC):
-            self._pending.append((time.monotonic() + HANG_S_MAX, request))
+            self._pending.append((time.monotonic(), request))
         else:
             self._reply(request, fail=False)
 
     def complete_requests(self) -> None:
-        while self._pending and (self.state != "hung" or self._pending[0][0] < time.monotonic()):
-            self._reply(self._pending.popleft()[1], fail=self.state != "healthy")
+        while self._pending and self._is_due(*self._pending[0]):
+            self._reply(self._pending.popleft()[1], fail=self.state in ("failed", "hung"))
+
+    def _is_due(self, received_s: float, request: bytes) -> bool:
+        waited_s = time.monotonic() - received_s
+        if self.state == "slow" and _REQUEST.unpack_from(request)[0] == _FSYNC:
+            return waited_s > SLOW_FLUSH_S
+        return self.state != "hung" or waited_s > HANG_S_MAX
 
     def _reply(self, request: bytes, *, fail: bool) -> None:
         opcode, unique = _REQUEST.unpack_from(request)
@@ -82,7 +89,7 @@ def serve(image: int, *descriptors: int) -> None:
     for descriptor in (0, *descriptors):
         poll.register(descriptor, select.POLLIN)
     while True:
-        ready = dict(poll.poll(1000))
+        ready = dict(poll.poll(250))
         for connection in connections:
             if connection.fileno() in ready:
                 connection.receive_request()

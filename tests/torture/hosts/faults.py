@@ -1,13 +1,12 @@
 """Faults that leave a lab node half working. Each lasts for a `with` block, and affects nothing outside the lab."""
 
 import os
-import resource
+import subprocess
 import tempfile
 from collections.abc import Callable, Iterator, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
+from itertools import count
 from pathlib import Path
-from threading import Event
 from typing import NamedTuple
 
 from standfast.errors import StandfastError
@@ -17,7 +16,6 @@ from standfast.linux.process_table import list_other_pids, read_proc_file
 
 CGROUPS = Path("/sys/fs/cgroup")
 COROSYNC_QUOTA_US = 40_000  # of each 100 ms, for all nodes together
-DESCRIPTORS_MAX = 4
 
 
 class Host(NamedTuple):
@@ -52,31 +50,12 @@ class Host(NamedTuple):
 
 @contextmanager
 def break_disk(host: Host, state: DiskState = DiskState.HUNG) -> Iterator[None]:
-    """Make all I/O hang or fail."""
+    """Make the disk hang, fail or be slow."""
     host.lab.set_disk_state(host.name, state)
     try:
         yield
     finally:
         host.lab.set_disk_state(host.name, DiskState.HEALTHY)
-
-
-@contextmanager
-def slow_down_disk(host: Host, delay_s: float = 6) -> Iterator[None]:
-    """Let the disk work only for a moment after each delay."""
-    ended = Event()
-
-    def stall_repeatedly() -> None:
-        while not ended.is_set():
-            with break_disk(host):
-                ended.wait(delay_s)
-
-    with ThreadPoolExecutor(1) as executor:
-        stalls = executor.submit(stall_repeatedly)
-        try:
-            yield
-        finally:
-            ended.set()
-            stalls.result()
 
 
 @contextmanager
@@ -123,14 +102,12 @@ def forbid_new_tasks(host: Host) -> Iterator[None]:
 
 
 @contextmanager
-def exhaust_descriptors(host: Host) -> Iterator[None]:
-    """Keep the daemons from opening files and sockets."""
+def exhaust_descriptors(host: Host, limit: int = 0) -> Iterator[None]:
+    """Keep the daemons from opening files and sockets. By default, they can reuse those that they close."""
     with ExitStack() as undo:
         for pid in host.find_processes(host.is_daemon):
-            with suppress(ProcessLookupError):
-                limits = resource.prlimit(pid, resource.RLIMIT_NOFILE)
-                resource.prlimit(pid, resource.RLIMIT_NOFILE, (DESCRIPTORS_MAX, limits[1]))
-                undo.callback(_call_unless_exited, resource.prlimit, pid, resource.RLIMIT_NOFILE, limits)
+            lowest_free = next(n for n in count() if not os.path.lexists(f"/proc/{pid}/fd/{n}"))
+            undo.callback(_set_descriptor_limit, pid, _set_descriptor_limit(pid, limit or lowest_free))
         yield
 
 
@@ -184,6 +161,20 @@ def _confine_processes(controller: str, pids: Sequence[int]) -> Iterator[Path]:
         while members := (group / "cgroup.procs").read_text().split():
             _call_unless_exited((origin / "cgroup.procs").write_text, members[0])
         group.rmdir()
+
+
+def _set_descriptor_limit(pid: int, limit: int) -> int:
+    """Set the soft limit as the process's user, which needs no capability. Return the old one, or 0 after its exit."""
+    try:
+        status, limits = (Path(f"/proc/{pid}/{name}").read_text() for name in ("status", "limits"))
+    except OSError:
+        return 0
+    user, group = (int(status.partition(key)[2].split()[0]) for key in ("Uid:", "Gid:"))
+    result = subprocess.run(
+        ("prlimit", f"--pid={pid}", f"--nofile={limit}:"), user=user, group=group, check=False
+    )
+    assert result.returncode == 0 or not Path(f"/proc/{pid}").exists()
+    return int(limits.partition("Max open files")[2].split()[0])
 
 
 def _call_unless_exited(function: Callable[..., object], *arguments: object) -> None:

@@ -60,14 +60,14 @@ def run_round(trial: HostTrial, seed: int, number: int) -> None:
 def _impair_node(trial: HostTrial, rng: Random, fault: str, host: faults.Host) -> AbstractContextManager:
     return {
         "stalled-disk": faults.break_disk(host),
-        "slow-disk": faults.slow_down_disk(host),
+        "slow-disk": faults.break_disk(host, DiskState.SLOW),
         "full-disk": faults.fill_disk(host),
         "read-only-disk": faults.make_disk_read_only(host),
         "failed-disk": _fail_disk(trial, host),
         "blocked-stderr": faults.block_stderr(host),
         "no-fork": faults.forbid_new_tasks(host),
         "no-threads": faults.forbid_new_tasks(host._replace(is_daemon=lambda line: "impairable" in line)),
-        "no-descriptors": faults.exhaust_descriptors(host),
+        "no-descriptors": faults.exhaust_descriptors(host, limit=4),
         "killed-monitor": _kill_monitor(trial, host),
         "packet-loss": faults.drop_packets(host, f"numgen random mod 100 < {rng.choice((5, 15))}"),
         "large-packets": faults.drop_packets(host, f"meta length > {rng.choice((1000, 1400))}"),
