@@ -109,8 +109,13 @@ class MonitoredPacemaker(Pacemaker):
         )
         page = {"statusurl": f"http://{ADDRESS}/", "testregex": PATTERN}
         web = _render_primitive("web", "heartbeat:apache", 2, configfile="/etc/web/httpd.conf", **page)
-        # Of 10 full-sized pings in a second, 8 must be answered.
-        pings = {"options": "-4 -s 1472 -M do -i 0.1 -w 1", "attempts": "8", "dampen": "0", "use_fping": "0"}
+        # Of 10 full-sized pings that are sent at once, 9 must be answered.
+        pings = {
+            "options": "-4 -s 1472 -M do -l 10 -i 2 -w 1",
+            "attempts": "9",
+            "dampen": "0",
+            "use_fping": "0",
+        }
         mount = {
             "device": "/dev/state",
             "directory": self.state_dir,
