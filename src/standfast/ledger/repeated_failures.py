@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 from standfast.ledger.service_state import FAILURE_EVENTS, STATES
 from standfast.wire.ledger import (
     DAEMON_STARTED,
+    FAILED_ALONE,
     FOLDED,
     PART_DOWN,
     PARTS_RUN,
@@ -95,7 +96,8 @@ def _select_repeats(run: Sequence[LedgerLine]) -> Sequence[LedgerLine]:
 
 def _summarize_repeats(repeats: Sequence[LedgerLine]) -> LedgerLine:
     first, last = repeats[0], repeats[-1]
-    failures = sum(line.event in FAILURE_EVENTS for line in repeats)
+    # A failure whose report was delayed also has a local line.
+    failures = sum(line.event in FAILURE_EVENTS and line.event != FAILED_ALONE for line in repeats)
     starts = sum(line.event in ("service.starting", PARTS_RUN, DAEMON_STARTED) for line in repeats)
     what = f"failed {failures}" if failures else f"was restarted {starts}"
     who = "its daemon" if first.event == DAEMON_STARTED else "it"

@@ -23,11 +23,20 @@ def build_crash_loop(seconds, events=("service.recoverable", "service.starting",
 
 def test_report_counts_the_folded_failures_and_calls_their_time_unknown(tmp_path):
     lines = Book(tmp_path, machine("begin", *["check web failed", "time 1000"] * 20)).write()
+    lines = [line for line in lines if not line.event.endswith(".alone")]  # written only on a slow machine
     lines = [replace(line, at_ms=START_MS + 1000 * n) for n, line in enumerate(lines)]
     full, folded = (build_report(one, START_MS, START_MS + DAY_MS) for one in (lines, fold_lines(lines)))
     assert folded.outages == (full.outages[0], full.outages[-1])
     (period,) = (one for one in folded.unknown if "it failed 18 more times" in one.why)
     assert (period.from_ms, period.until_ms) == (full.outages[1].from_ms, full.outages[-2].until_ms)
+
+
+def test_failure_with_a_delayed_report_counts_once():
+    cycle = ("fail.alone", "service.recoverable", "service.starting", "service.started")
+    folded = fold_lines(told(*build_crash_loop(range(0, 200, 10), cycle)))
+    (summary,) = (line for line in folded if line.event == FOLDED)
+    kept = sum(line.event == "service.recoverable" for line in folded)
+    assert summary.text.startswith(f"it failed {20 - kept} more times")
 
 
 @pytest.mark.parametrize("event", ["operator.asked", "operator.called", "service.frozen", "member.lost"])
