@@ -3,17 +3,18 @@
 import os
 import sys
 
-from msgspec import DecodeError, json
-
 from standfast.agents.readiness.workers import check_in_workers
+from standfast.decoding import UnreadableError, from_json
 from standfast.wire.readiness import CheckRequest
+
+REQUEST_BYTES_MAX = 64 * 1024 * 1024
 
 
 def main() -> None:
     """Answer the request on standard input."""
     try:
-        request = json.decode(sys.stdin.buffer.read(), type=CheckRequest)
-    except DecodeError as error:
+        request = from_json(sys.stdin.buffer.read(), CheckRequest, bytes_max=REQUEST_BYTES_MAX)
+    except UnreadableError as error:
         sys.exit(f"invalid readiness request: {error}")
     os.environ["PATH"] = request.path
     os.chdir("/")
