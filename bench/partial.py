@@ -23,7 +23,6 @@ from bench.managers.monitored import PAGE, PATTERN, MonitoredPacemaker, Monitore
 from bench.managers.pacemaker import PACKAGES, download
 from bench.peer import owner
 from tests.corosync.storm_lab import ADDRESS, ask_power_switch
-from tests.support.waiting import eventually
 from tests.torture.hosts import faults
 
 from standfast.errors import StandfastError
@@ -31,6 +30,7 @@ from standfast.lab.client_protocol import DiskState
 from standfast.lab.prober_control import ProberSession
 
 NODES = 3
+STARTS_MAX = 3
 WINDOW_S = 30  # for which a fault lasts
 WINDOW_S_MAX = 45  # if the client is still not served
 REPORT_S_MAX = 20
@@ -92,7 +92,17 @@ ROWS = {
 
 
 def restart_cluster(manager: Manager, site: Site) -> None:
-    """Reset all machines, and wait for a cluster that reports no problem."""
+    """Start a new cluster that reports no problem. A check can time out while everything starts at once."""
+    for _ in range(STARTS_MAX):
+        _reset_machines(manager, site)
+        start(manager, site, *site.names)
+        if not (report := manager.find_report(site, site.first)):
+            return
+        print(f"  {manager.name}, without a fault: {report}", file=sys.stderr, flush=True)
+    raise SystemExit(f"bench: {manager.name} reports a problem without a fault; use an idle machine")
+
+
+def _reset_machines(manager: Manager, site: Site) -> None:
     for name in _list_powered_nodes(site):
         site.lab.kill(name)
 
@@ -102,9 +112,6 @@ def restart_cluster(manager: Manager, site: Site) -> None:
 
     with ThreadPoolExecutor() as executor:
         list(executor.map(boot_node, site.names))
-    start(manager, site, *site.names)
-    if report := manager.find_report(site, site.first):
-        eventually(lambda: not manager.find_report(site, site.first), what=f"the end of: {report}")
 
 
 def measure_row(row: Row, manager: Manager, site: Site) -> Result:

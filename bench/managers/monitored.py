@@ -14,6 +14,8 @@ from tests.support.daemon_calls import status_at
 
 from standfast.lab.cluster import Node
 from standfast.wire.health import Severity
+from standfast.wire.ledger import PART_DOWN
+from standfast.wire.paths import paths_under
 
 PAGE = "/srv/web/index.html"
 PATTERN = "served"
@@ -62,14 +64,16 @@ class MonitoredStandfast(Standfast):
         node.run(("tee", "/etc/cluster/cluster.conf"), text=text, check=True)
 
     def find_report(self, site: Site, node: Node) -> str:
-        """Return a warning, a failure or a problem above a notice from the node's status, or ""."""
+        """Return a warning, a failure or a problem above a notice that the node knows, or ""."""
         status = status_at(site.folder / f"{node.name}/control.sock")
         if status is None:
             return ""
         reports = [one.text for one in status.problems or () if one.severity < Severity.HINT]
         reports += [one.line for one in status.health]
         reports += [f"{one.name} has failed" for one in status.services or () if one.fail_count]
-        return next(iter(reports), "")
+        # A resource that is repaired in place has no fail count, but is in every node's event log.
+        search = ("grep", "-rhFm1", PART_DOWN, paths_under("").ledger)
+        return reports[0] if reports else node.run(search).stdout.strip()
 
 
 class MonitoredPacemaker(Pacemaker):
