@@ -45,7 +45,7 @@ from standfast.cluster.proposal import (
 from standfast.cluster.replicas.availability import find_missing_successor
 from standfast.cluster.replication.feature_level import find_required_feature_level
 from standfast.cluster.rollout.rollout_drain import propose_undrain_for_outage
-from standfast.cluster.services.endpoint_recovery import propose_endpoint_recovery
+from standfast.cluster.services.endpoint_recovery import is_interrupted_by_endpoint, propose_endpoint_recovery
 from standfast.cluster.services.scheduler_input import (
     SchedulerContextCache,
     build_scheduler_context,
@@ -438,7 +438,7 @@ def propose_fence_on_failed_stop(state: ClusterState) -> tuple[Kill | Stop, ...]
 def _propose_fence_on_blocked_move(state: ClusterState) -> tuple[Kill, ...]:
     """Return the decision to fence a node that cannot run the stop of a service which a healthy node could take over.
 
-    A node with a frozen service is spared, because an operator is working on it.
+    A node with a frozen service is spared, because an operator is working on it. An endpoint never causes a fencing.
     """
     for member in state.members:
         if not member.remarks or not (blocked := list_blocked_moves(state, member)):
@@ -449,7 +449,7 @@ def _propose_fence_on_blocked_move(state: ClusterState) -> tuple[Kill, ...]:
         if is_spared or not _can_be_fenced(state, member.nodeid):
             continue
         placement = build_scheduler_context(state, state.now_ms).placement
-        for record in blocked:
+        for record in (one for one in blocked if not is_interrupted_by_endpoint(state, one.name)):
             service, unfit = placement.services.get(record.name), (member.nodeid, *placement.impaired)
             if service and rank_candidate_nodes(service, record, placement, excluding=unfit):
                 because = ReasonCode.TEXT(text=f"it could not run agents, which blocked {record.name}")

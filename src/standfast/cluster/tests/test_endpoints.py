@@ -8,7 +8,9 @@ from standfast.cluster.replication.feature_level import describe_unsupported_con
 from standfast.cluster.services.endpoints import is_in_restart_loop, judge_outcomes, list_endpoint_statuses
 from standfast.cluster.tests.constrained_cluster import ConstrainedCluster
 from standfast.cluster.tests.test_bounded_harm import DOMAIN, WEB, restart_all_daemons
+from standfast.cluster.tests.test_impairment import warn
 from standfast.wire.endpoints import CheckOutcome, EndpointResult, EndpointResults
+from standfast.wire.health import OverdueAction
 
 OUTCOMES = {
     "+": CheckOutcome.PASSED,
@@ -145,6 +147,15 @@ def test_failed_stop_during_the_recovery_fences_no_node(services, instance, stuc
     report(cluster, "---", instance)
     cluster.tell("time 60000")
     assert (cluster.state.service(stuck).state, len(cluster.state.members)) == ("failed", 3)
+
+
+def test_stop_that_an_impaired_node_cannot_run_during_the_recovery_fences_no_node():
+    cluster = ConstrainedCluster(DOMAIN, write_service())
+    owner = cluster.state.service(WEB).owner
+    cluster.tell("agents by hand")
+    report(cluster, "---")
+    warn(cluster, owner, OverdueAction.STOP, WEB)
+    assert (cluster.state.service(WEB).state, cluster.state.fence.history) == ("stopping", ())
 
 
 def test_endpoint_is_refused_while_an_earlier_release_is_a_member():

@@ -282,8 +282,10 @@ def test_what_has_no_effect_is_told() -> None:
         '2: "monitor_link" has no effect together with ref and is ignored; remove it',
         '2: <action> has no effect together with ref; move it to "1" in <resources>',
         '4: "__max_failures" and "__failure_expire_time" have an effect only together, both above 0; set both',
-        '4: <action name="dance"> is never run; use one of start, stop, status, recover, reconfig, migrate, '
-        "can-spare, reload-server",
+        (
+            '4: <action name="dance"> is never run; use one of start, stop, status, recover, reconfig, migrate, '
+            "can-spare, reload-server"
+        ),
     )
     root = found.trees[0].root
     assert root is not None
