@@ -30,6 +30,7 @@ NOT_LISTED = {
     "cli/events.py": "an event script's input, which the daemon writes",
     "this_machine/facts.py": "a report of iproute2, by from_json alone",
     "node/control/storage_inspector.py": "a Standfast program",
+    "node/daemon/health/readiness_process.py": "a Standfast program",
     "this_machine/storage_inspection.py": "a question that the daemon has decoded and encoded again",
     "node/attributes/pacemaker_client.py": "the daemon's answer, in a script that cannot import Standfast",
     "cli/subcommand_process.py": "a Standfast program",

@@ -68,6 +68,8 @@ def read_interfaces() -> list[Interface]:
         match words:
             case [index, _, "inet" | "inet6", address, *_]:
                 found.setdefault(index, []).append(ip_interface(address))
+            case _:
+                pass
     return list(found.values())
 
 

@@ -155,7 +155,7 @@ def test_stop_that_an_impaired_node_cannot_run_during_the_recovery_fences_no_nod
     cluster.tell("agents by hand")
     report(cluster, "---")
     warn(cluster, owner, OverdueAction.STOP, WEB)
-    assert (cluster.state.service(WEB).state, cluster.state.fence.history) == ("stopping", ())
+    assert (cluster.state.service(WEB).state, cluster.state.fence.history) == ("recoverable", ())
 
 
 def test_endpoint_is_refused_while_an_earlier_release_is_a_member():
