@@ -23,7 +23,7 @@ EXCUSES = {
         "/cman_tool nodes, /cman_tool services, node healthcheck list"
     ),
     "it is a server, an agent or a hook, and no command for operators": (
-        "console, alerts, snmp, claim-guests, storage-service, drbd-fence-peer, /standfastd, "
+        "console, alerts, snmp, claim-guests, storage-service, drbd-fence-peer, "
         "/standfast-ricci, /qdiskd, /fence_disk, /fence_esxi, /fence_lab, /fence_manual, /fence_vmrun, "
         "/fence_watchdog"
     ),
@@ -54,6 +54,7 @@ EXCUSES = {
         "service unlock, service repair, fence unfence"
     ),
     "it changes no cluster state, and needs a server that can reload; tests/postgresql runs it": "service reload",
+    "it only repeats the readiness checks, or accepts a notice": "service check",
     "it is a fixed sequence of moves and fencing, with its own verdict": "cluster test",
 }
 
