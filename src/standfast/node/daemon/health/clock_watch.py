@@ -12,6 +12,7 @@ from standfast.cluster.explanation.status_warnings import format_rough_duration
 from standfast.cluster.participant import Participant, compute_permission
 from standfast.cluster.participant_events import EntryDelivered, Event
 from standfast.cluster.replication.query_entries import ClockReported, ClockRequested
+from standfast.cluster.state import MemberStatus
 from standfast.node.stall_detection import read_boottime_ms
 from standfast.wire.health import WarningFields
 from standfast.wire.protocol_versions import IMPAIRMENT_SINCE
@@ -38,6 +39,8 @@ class ClockWatch:
         view, now_ms = node.session.view, read_boottime_ms()
         if view is None or len(view.members) == 1 or not _can_compare(node):
             self.warning = None
+            return
+        if _awaits_daemon(node):
             return
         boot_wall_ms = time.time_ns() // 1_000_000 - now_ms
         differs = self.warning or any(abs(one) > OFFSET_MS_MAX for one in self._offsets.values())
@@ -77,6 +80,12 @@ def assess_clock(offsets_ms: Mapping[str, int]) -> WarningFields | None:
         f"its clock is {amount} {'ahead of' if offset_ms > 0 else 'behind'} that of {differing[0]}",
         "synchronize the clocks of all nodes with NTP",
     )
+
+
+def _awaits_daemon(node: Participant) -> bool:
+    """Return True while a daemon restarts or joins. It may have a release that cannot read the question."""
+    state = node.session.state
+    return state is None or any(one.status is not MemberStatus.ONLINE for one in state.members)
 
 
 def _can_compare(node: Participant) -> bool:

@@ -46,3 +46,12 @@ def test_clock_is_wrong_unless_a_majority_agrees(hours, expected):
         answer = replace(sent[-1], wall_ms=sent[-1].wall_ms + int(offset * HOUR_MS))
         watch.handle_event(EntryDelivered(node, answer), machines[1].daemon)
     assert (watch.warning and watch.warning.problem) == expected
+
+
+def test_clocks_are_not_compared_while_a_daemon_restarts():
+    cluster, sent = ConstrainedCluster(), []
+    watch = ClockWatch(sent.append)
+    for event, questions in (("daemon 3 dies", 0), ("daemon 3 starts", 1)):
+        cluster.tell(event)
+        watch.compare_if_due(cluster.world.machines[1].daemon)
+        assert len(sent) == questions
