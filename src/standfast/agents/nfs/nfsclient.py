@@ -5,9 +5,10 @@ The kernel server is configured with exportfs(8), and nfs-ganesha through its co
 Source: exports(5).
 """
 
-import os
+import errno
 import re
 import socket
+import tempfile
 from collections.abc import Mapping
 from pathlib import Path
 from typing import TextIO
@@ -99,9 +100,9 @@ def _has_state_disk_failed() -> bool:
     if state is None or state.root == "/":
         return False
     try:
-        os.utime(STATE)
-    except OSError:
-        return True
+        tempfile.TemporaryFile(dir=STATE).close()  # an aborted ext4 journal still accepts a change of times
+    except OSError as error:
+        return error.errno in (errno.EROFS, errno.EIO)
     return False
 
 

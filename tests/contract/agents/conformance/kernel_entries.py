@@ -43,7 +43,7 @@ def describe_nfs_server(index: int) -> Entry:
         parameters={"path": path},
         setup=f"systemctl start rpcbind; mkfs.ext4 -qF {device}; mount -m -o errors=remount-ro {device} {path}",
         serves=ANSWERS_NFS,
-        fault=f"{fail_disk(index)}; while touch {path}/file; do sync {path}/file || true; sleep 1; done",
+        fault=f"{fail_disk(index)}; while mktemp -p {path}; do sync -f {path} || true; sleep 1; done",
     )
 
 
