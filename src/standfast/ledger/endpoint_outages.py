@@ -5,7 +5,7 @@ from operator import attrgetter
 
 from msgspec.structs import replace
 
-from standfast.ledger.service_state import DOWN, Interruption, begin_interruption
+from standfast.ledger.service_state import DOWN, FAILURE_EVENTS, Interruption, begin_interruption
 from standfast.wire.ledger import ENDPOINT_CHECKED, ENDPOINT_FAILED, PLANNED, LedgerLine
 
 _ENDS = DOWN | {ENDPOINT_CHECKED, "service.starting", "service.forgotten"}
@@ -65,7 +65,7 @@ def _continues(earlier: Interruption, later: Interruption) -> bool:
 
 
 def _join_outages(earlier: Interruption, later: Interruption) -> Interruption:
-    if (earlier.first.event, later.first.event) == (ENDPOINT_FAILED, "service.recoverable"):
+    if earlier.first.event == ENDPOINT_FAILED and later.first.event in FAILURE_EVENTS - {ENDPOINT_FAILED}:
         earlier = _add_monitor_cause(earlier, later)
     last = max(later, earlier, key=lambda one: (one.until_ms is None, one.until_ms or 0))
     lines = sorted({id(one): one for one in (*earlier.lines, *later.lines)}.values(), key=attrgetter("at_ms"))

@@ -34,6 +34,14 @@ def test_cause_that_a_monitor_finds_later_is_named():
     ) == [(10_000, False, f"{FAILED['text']}; nginx is suspended")]
 
 
+def test_cause_of_a_resource_that_restarts_alone_is_named():
+    ((_, _, why),) = list_outages(
+        (14, "endpoint.failed", WEB, FAILED),
+        (18, "part.down", WEB, {"node": "vapp1", "told_by": "vapp1", "text": "nginx is suspended"}),
+    )
+    assert "nginx is suspended" in why
+
+
 def test_outage_of_a_frozen_service_is_planned():
     assert list_outages((14, "endpoint.failed", WEB, FAILED | {"outcome": "planned"})) == [
         (90_000, True, FAILED["text"])
