@@ -30,12 +30,14 @@ PACKAGES = (
         "corosync-qnetd",
         "drbd-utils",
         "ipvsadm",
+        "multipath-tools",
         "nfs-kernel-server",
         "nftables",
         "psmisc",
         "resource-agents",
         "socat",
         "strace",
+        "xfsprogs",
     ),
 )
 POWER_SOCKET = "/run/power.sock"  # on each machine, for fence_lab
@@ -48,6 +50,7 @@ _UNITS = "usr/lib/systemd/system"
 _REMOVED = (
     "etc/systemd/system/[mgt]*.target.wants/*",
     "etc/systemd/system/sysinit.target.wants/*",
+    "etc/systemd/system/sockets.target.wants/multipathd*",
     "etc/systemd/system/*.requires/sbd*",
     "etc/iscsi/initiatorname.iscsi",
     "usr/lib/modules-load.d/drbd.conf",
