@@ -184,23 +184,36 @@ class BootSite:
         self.lab = hall
         self.core = hall.core
         self._cache = cache
+        self.loader_cache = cache / _LOADERS
         self.nodes = {one.name: BootedMachine(hall.core, one.name, one.address) for one in hall.rack.machines}
 
     def become_boot_server(self, *packages: str) -> None:
         """Set up `core` as a boot server whose images will include these extra packages."""
-        self.run_quietly("cp", "-r", f"{self._cache / _LOADERS}/.", "/")
-        self.write_server_file("/etc/cluster/dnsmasq.d/lab.conf", _ROUTER)
+        self.install_cached_loaders()
         network = ("--network", "10.1.4.0/24", "--domain", "test.example.com")
         self.run_and_show("standfast", "boot", "init", *network)
+        self.configure_emulation(*packages)
+
+    def install_cached_loaders(self) -> None:
+        """Give `core` the boot loaders, which it cannot download, and the dnsmasq settings that speed up iPXE."""
+        self.run_quietly("cp", "-r", f"{self.loader_cache}/.", "/")
+        self.write_server_file("/etc/cluster/dnsmasq.d/lab.conf", _ROUTER)
+
+    def configure_emulation(self, *packages: str) -> None:
+        """Select a kernel and options that are fast under emulation, and these extra packages."""
         settings = (
             f'kernel_options = "{KERNEL_OPTIONS}"\npackages = {json.encode((_LINUX, *packages)).decode()}\n'
         )
         self.write_server_file(_PATHS.settings, settings + self.run_quietly("cat", _PATHS.settings))
 
-    def build_image(self) -> int:
-        """Build an image from Debian packages, which are cached, and return its number."""
+    def mount_build_cache(self) -> None:
+        """Let image builds on `core` use the host's cache."""
         keep = 'mkdir -p "$2"; mount --bind "$1" "$2"; rm -f "$2"/last-number'
         self.run_quietly("sh", "-ec", keep, "sh", str(self._cache / "image-parts"), _PATHS.image_cache_dir)
+
+    def build_image(self) -> int:
+        """Build an image from Debian packages, which are cached, and return its number."""
+        self.mount_build_cache()
         if not any((self._cache / "image-parts").glob("*/packages")):
             self.narrator.progress("downloading Debian packages; the first image takes several minutes")
         self.narrator.run(

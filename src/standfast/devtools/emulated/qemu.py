@@ -23,9 +23,9 @@ KERNEL_OPTIONS = " ".join(
 )
 
 
-def get_tap_name(machine: Hardware) -> str:
-    """Return the name of a machine's TAP interface."""
-    return f"tap{machine.number}"
+def get_tap_name(machine: Hardware, card: int = 0) -> str:
+    """Return the name of the TAP interface of a machine's network card."""
+    return f"tap{machine.number}" + (f"-{card}" if card else "")
 
 
 def build_cpu_options(*, kvm: bool) -> tuple[str, ...]:
@@ -51,6 +51,7 @@ def build_command(rack: Rack, machine: Hardware, settings: str) -> tuple[str, ..
             "-device",
             f"virtio-net-pci,netdev={CABLE},mac={machine.card},bootindex=1{_build_rom_option(machine)}",
         ),
+        *_build_extra_card_options(machine),
         *("-device", "virtio-rng-pci"),
         *("-chardev", f"file,id=console,path={_escape_commas(rack.get_console_log_path(name))},append=on"),
         *("-serial", "chardev:console"),
@@ -65,6 +66,13 @@ def build_command(rack: Rack, machine: Hardware, settings: str) -> tuple[str, ..
         *_build_system_options(rack, machine),
         *_build_disk_options(rack, machine),
     )
+
+
+def _build_extra_card_options(machine: Hardware) -> Iterator[str]:
+    for card in range(1, len(machine.extra_networks) + 1):
+        cable, mac = f"{CABLE}{card}", f"02:00:00:00:{card:02x}:{machine.number:02x}"
+        yield from ("-netdev", f"tap,id={cable},ifname={get_tap_name(machine, card)},script=no,downscript=no")
+        yield from ("-device", f"virtio-net-pci,netdev={cable},mac={mac},romfile=")
 
 
 def _build_system_options(rack: Rack, machine: Hardware) -> Iterator[str]:

@@ -124,11 +124,17 @@ def create_network_bridge(rack: Rack) -> None:
     if settings.exists():
         (settings / "accept_ra").write_text("0")
         network.run_ip([f"addr add {layout.address6(build_client_layout())}/64 dev {card} nodad"])
+    bridges = {
+        qemu.get_tap_name(machine, index): bridge
+        for machine in rack.machines
+        for index, bridge in enumerate((card, *machine.extra_networks))
+    }
     network.run_ip(
         [
             f"link set {card} up",
-            *(f"tuntap add {qemu.get_tap_name(machine)} mode tap" for machine in rack.machines),
-            *(f"link set {qemu.get_tap_name(machine)} up master {card}" for machine in rack.machines),
+            *(f"link add name {bridge} up type bridge" for bridge in sorted(set(bridges.values()) - {card})),
+            *(f"tuntap add {tap} mode tap" for tap in bridges),
+            *(f"link set {tap} up master {bridge}" for tap, bridge in bridges.items()),
         ]
     )
 
