@@ -142,6 +142,22 @@ groups:
           summary: "An endpoint of cluster {{ $labels.cluster }} fails in part or cannot be checked ({{ $labels.problem }})"
           description: "Clients may not be served. For the error that each node gets, run: standfast status."
 
+      - alert: StandfastResourceDown
+        expr: max by (cluster, problem) (standfast_problem{kind="resource-degraded", severity="down"})
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "A running resource of cluster {{ $labels.cluster }} serves no client ({{ $labels.problem }})"
+          description: "For example, all real servers of a load balancer are down. For the cause, run: standfast status."
+
+      - alert: StandfastResourceDegraded
+        expr: max by (cluster, problem) (standfast_problem{kind="resource-degraded", severity="danger"})
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "A running resource of cluster {{ $labels.cluster }} is degraded ({{ $labels.problem }})"
+          description: "For example, one real server of a load balancer is down. For the cause, run: standfast status."
+
       - alert: StandfastServicePartial
         expr: max by (cluster, service) (standfast_service_partial) == 1
         for: 5m

@@ -16,6 +16,7 @@ from standfast.node.files.attribute_file import SavedAttributes, read_saved_attr
 from standfast.node.files.node_paths import build_node_paths
 from standfast.wire.attributes import NodeAttribute, RunPacemakerCommand
 from standfast.wire.replica_agent import REPORT_PREFIX
+from standfast.wire.resource_state import LINE_BYTES_MAX, find_resource_state
 
 LINES = (
     b"crm_attribute -l reboot -n a -G -q -d 0",
@@ -45,6 +46,15 @@ def _parse_report(data):
 
 
 ATTRIBUTE_READERS = (
+    Reader(
+        name="a resource's own state",
+        writer="its agent",
+        bytes_max=LINE_BYTES_MAX,
+        sound=st.just(b'state: {"summary":"1 of 1 up","parts":[{"name":"a","state":"up"}]}'),
+        read=plain(lambda data: find_resource_state(data.decode(errors="replace"))),
+        covers=("wire/resource_state.py:find_resource_state",),
+        is_cut_before=True,
+    ),
     Reader(
         name="a replica report",
         writer="a resource agent",

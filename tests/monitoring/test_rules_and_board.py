@@ -93,6 +93,10 @@ FAULTS = {
         {f'standfast_replica_failover{{{WEB},risk="unavailable"}}': "1",
          f'standfast_replica_state{{{WEB},{NODE},state="primary"}}': "1"}, 2, 2, ["ReplicaCannotFailOver"],
     ),
+    "a resource is down": ({'standfast_problem{kind="resource-degraded",severity="down"}': "1"}, 2, 1, ["ResourceDown"]),
+    "a resource is degraded": (
+        {'standfast_problem{kind="resource-degraded",severity="danger"}': "1"}, 2, 2, ["ResourceDegraded"],
+    ),
     "an endpoint is down": ({'standfast_problem{kind="endpoint-failed",severity="down"}': "1"}, 2, 1, ["EndpointDown"]),
     "an endpoint cannot be checked": (
         {'standfast_problem{kind="endpoint-uncertain",severity="danger",planned="false"}': "1"}, 2, 2, ["EndpointAtRisk"],

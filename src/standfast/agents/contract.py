@@ -35,6 +35,7 @@ from standfast.wire.agent_calls import (
     WARNING,
 )
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under, quote_file_name
+from standfast.wire.resource_state import ResourceState, format_resource_state
 
 PROGRAM_PATH = "/sbin:/usr/sbin:/bin:/usr/bin"  # used if the environment has no PATH
 MANUAL_RUN_S_MAX = 600.0  # longest run of an agent that the daemon did not start
@@ -96,6 +97,11 @@ def log_line(out: TextIO, text: str) -> None:
 def warn(out: TextIO, text: str) -> None:
     """Report a warning to the operator without failing the operation."""
     log_line(out, f"{WARNING}{text}")
+
+
+def report_state(out: TextIO, state: ResourceState) -> None:
+    """Report the resource's own state. It holds until the next report, a failed operation or the stop."""
+    log_line(out, format_resource_state(state))
 
 
 def is_precautionary_stop(env: Mapping[str, str]) -> bool:

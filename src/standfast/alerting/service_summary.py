@@ -16,6 +16,7 @@ from standfast.wire.control.replicas import CopyStatus
 from standfast.wire.control.status_rows import group_instances, list_all_rows
 from standfast.wire.endpoints import EndpointStatus
 from standfast.wire.health import Cause, ServiceCondition
+from standfast.wire.resource_state import ResourceState
 
 
 class CopySummary(Struct, frozen=True, kw_only=True):
@@ -55,6 +56,7 @@ class ServiceSummary(Struct, frozen=True, kw_only=True):
     primaries: tuple[str, ...] = ()
     primaries_wanted: int = 0
     endpoints: tuple[EndpointStatus, ...] = ()  # of a clone: those of each copy
+    resources: tuple[ResourceState, ...] = ()  # likewise
 
     @property
     def label(self) -> str:
@@ -117,6 +119,7 @@ def _summarize_service(row: ServiceStatus, bans: Sequence[Ban]) -> ServiceSummar
         bans=tuple(bans),
         copies_running=int(is_running),
         endpoints=row.endpoints,
+        resources=row.resources,
     )
 
 
@@ -143,6 +146,7 @@ def _summarize_clone(
         primaries=clone.primaries,
         primaries_wanted=clone.primaries_wanted,
         endpoints=tuple(one for row in rows for one in row.endpoints),
+        resources=tuple(one for row in rows for one in row.resources),
     )
 
 

@@ -19,6 +19,7 @@ from standfast.alerting.problem_builder import (
     make_keys_unique,
     merge_equal_problems,
 )
+from standfast.alerting.resource_problems import find_resource_problems
 from standfast.alerting.service_problems import find_service_problems
 from standfast.wire.boot_receipt import RAM_ONLY
 from standfast.wire.control.fencing import FenceReport
@@ -66,6 +67,7 @@ def complete_status(status: Status, reported: Iterable[Problem], fencing: FenceR
         *find_node_problems(status, services.effects),
         *services.problems,
         *find_endpoint_problems(status),
+        *find_resource_problems(status),
     ]
     if status.full_stop is not None:
         found = _attribute_to_full_stop(status.full_stop, found)

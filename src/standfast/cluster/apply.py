@@ -221,7 +221,9 @@ def _apply_health_report(state: ClusterState, member: Member, fact: HealthReport
     if state.protocol < HEALTH_SINCE:
         return state
     health = reset_newer_protocol_fields(fact, state.protocol)
-    return membership.replace_member(state, replace(member, remarks=health.remarks, storage=health.storage))
+    return membership.replace_member(
+        state, replace(member, remarks=health.remarks, storage=health.storage, resources=health.resources)
+    )
 
 
 def _apply_epoch_persisted(state: ClusterState, fact: entries.EpochPersisted, sender: NodeId) -> ClusterState:

@@ -8,6 +8,7 @@ from msgspec import Struct
 from standfast.ids import ServiceName
 from standfast.wire.endpoints import EndpointResults
 from standfast.wire.health import WarningFields
+from standfast.wire.resource_state import ResourceState
 from standfast.wire.storage import StorageItem
 
 
@@ -25,6 +26,7 @@ class HealthReported(Struct, frozen=True, tag="Remarked", kw_only=True, omit_def
 
     remarks: tuple[Remark, ...]
     storage: tuple[StorageItem, ...] = ()
+    resources: tuple[ResourceState, ...] = ()
 
 
 class LinksAndMountsReported(Struct, frozen=True, tag="Surrounded", kw_only=True):

@@ -25,16 +25,17 @@ def reconcile_member_record(step: Reconciliation) -> None:
     Each report waits until every node of the view can read it.
     """
     member, own_work, protocol = step.member, step.own_work, step.protocol
-    reported = member.remarks, member.storage
+    reported = member.remarks, member.storage, member.resources
     if (
         own_work.remarks is not None
-        and (own_work.remarks, own_work.storage) != reported
+        and (own_work.remarks, own_work.storage, own_work.resources) != reported
         and protocol >= HEALTH_SINCE
     ):
         report = reset_newer_protocol_fields(
-            HealthReported(remarks=own_work.remarks, storage=own_work.storage), step.state.protocol
+            HealthReported(remarks=own_work.remarks, storage=own_work.storage, resources=own_work.resources),
+            step.state.protocol,
         )
-        if (report.remarks, report.storage) != reported:
+        if (report.remarks, report.storage, report.resources) != reported:
             step.facts.append(report)
     if own_work.links_and_mounts not in {"", member.links_and_mounts} and protocol >= HEALTH_SINCE:
         step.facts.append(LinksAndMountsReported(seen=own_work.links_and_mounts))

@@ -33,6 +33,7 @@ from standfast.services.work.reconcile import Phase, ServiceWork
 from standfast.wire.control.fencing import AgentRun
 from standfast.wire.endpoints import EndpointResults
 from standfast.wire.readiness import ServiceResult
+from standfast.wire.resource_state import ResourceState
 from standfast.wire.storage import StorageItem
 
 WRITE_RETRY_MS = 5_000  # delay before a failed write is retried
@@ -82,6 +83,7 @@ class NodeWork(Struct, frozen=True, kw_only=True):
     asked: tuple[OperatorRequest, ...] = ()
     remarks: tuple[Remark, ...] | None = None  # this node's health warnings; None: not checked yet
     storage: tuple[StorageItem, ...] = ()
+    resources: tuple[ResourceState, ...] = ()
     # a fingerprint of the local links and mounts; "": not checked yet
     links_and_mounts: str = field(default="", name="surroundings")
     manager_stopped: bool = False
@@ -231,7 +233,7 @@ def record_node_health_change(
     if isinstance(event, ManagerSwitched):
         return replace(own_work, manager_stopped=event.stopped)
     if isinstance(event, HealthChecked):
-        return replace(own_work, remarks=event.remarks, storage=event.storage)
+        return replace(own_work, remarks=event.remarks, storage=event.storage, resources=event.resources)
     return replace(own_work, links_and_mounts=event.seen)
 
 

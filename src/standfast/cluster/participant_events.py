@@ -20,6 +20,7 @@ from standfast.wire.control.fencing import AgentRun
 from standfast.wire.endpoints import EndpointResults
 from standfast.wire.health import AgentFailure
 from standfast.wire.readiness import ServiceResult
+from standfast.wire.resource_state import ResourceState
 from standfast.wire.storage import StorageItem
 
 
@@ -186,6 +187,7 @@ class HealthChecked(Struct, frozen=True, tag="Noticed", kw_only=True, omit_defau
 
     remarks: tuple[Remark, ...]
     storage: tuple[StorageItem, ...] = ()
+    resources: tuple[ResourceState, ...] = ()
 
 
 class ReadinessChecked(Struct, frozen=True, tag=True, kw_only=True):

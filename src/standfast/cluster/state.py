@@ -31,6 +31,7 @@ from standfast.wire.endpoints import EndpointResults
 from standfast.wire.operations import Code
 from standfast.wire.readiness import ServiceResult
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
+from standfast.wire.resource_state import ResourceState
 from standfast.wire.storage import StorageItem
 
 PROTOCOL_VERSION = 5  # the highest version of the log's records that this program speaks
@@ -69,6 +70,7 @@ class Member(Struct, frozen=True, kw_only=True):
     last_report: Reason = field(default=NO_REASON, name="told")
     remarks: tuple[Remark, ...] = ()
     storage: tuple[StorageItem, ...] = ()
+    resources: tuple[ResourceState, ...] = ()
     # the last reported fingerprint of its links and mounts
     links_and_mounts: str = field(default="", name="surroundings")
     endpoints: dict[ServiceName, EndpointResults] = {}  # of the instances that it checks

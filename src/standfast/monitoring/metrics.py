@@ -68,6 +68,9 @@ METRICS = {
     "standfast_endpoint_up": "1 if the endpoint answers, 0 if clients are not served; absent while that is uncertain",
     "standfast_endpoint_condition": "always 1; the condition label gives the endpoint's condition",
     "standfast_endpoint_check_ok": "1 if the endpoint passes the check of the node in the label",
+    "standfast_resource_serving": "0 if a running resource reports that it serves no client, 1 for any other report",
+    "standfast_resource_part_ok": "0 if a part of a resource, such as a real server, has failed",
+    "standfast_resource_part_state": "always 1; the state label gives the state of the part",
     "standfast_replica_term": "the number of the replicated clone's term, which grows with each promotion",
     "standfast_replica_failover": "1 for what a failover would mean now: safe, lossy or unavailable",
     "standfast_replica_state": "always 1; the state label gives the state of the node's copy",
@@ -127,6 +130,7 @@ def _build_samples(look: PollResult, past: HistoryStatistics | None, now_ms: int
         return
     yield from _build_state_samples(status, cluster)
     yield from _build_endpoint_samples(status, cluster)
+    yield from _build_resource_samples(status, cluster)
     yield from _build_replica_samples(status, cluster)
     if look.fencing is not None:
         yield from _build_fencing_samples(look.fencing, cluster)
@@ -195,6 +199,16 @@ def _build_state_samples(status: Status, cluster: Mapping[str, str]) -> Iterator
         yield "standfast_service_frozen", labels, service.frozen
         yield "standfast_service_partial", labels, service.partial
         yield "standfast_service_restarts", labels, service.restarts
+
+
+def _build_resource_samples(status: Status, cluster: Mapping[str, str]) -> Iterator[Sample]:
+    for service in status.services or ():
+        for state in service.resources:
+            labels = {**cluster, "service": service.name, "resource": state.resource}
+            yield "standfast_resource_serving", labels, not state.is_outage
+            for part in state.parts:
+                yield "standfast_resource_part_ok", {**labels, "part": part.name}, not part.has_failed
+                yield "standfast_resource_part_state", {**labels, "part": part.name, "state": part.state}, 1
 
 
 def _build_endpoint_samples(status: Status, cluster: Mapping[str, str]) -> Iterator[Sample]:

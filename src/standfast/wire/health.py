@@ -210,6 +210,7 @@ class ProblemKind(StrEnum):
     FENCE_DEVICE_UNTESTED = "fence-device-untested"
     ENDPOINT_FAILED = "endpoint-failed"
     ENDPOINT_UNCERTAIN = "endpoint-uncertain"
+    RESOURCE_DEGRADED = "resource-degraded"
     SERVICE_FAILED = "service-failed"
     SERVICE_STOPPED = "service-stopped"
     SERVICE_RECOVERING = "service-recovering"

@@ -235,6 +235,7 @@ def _list_service_notes(service: ServiceStatus, time_s: int) -> list[str]:
     notes = []
     if service.state == "started":
         notes += [one.description for one in service.endpoints if one.has_problem]
+        notes += [one.problem for one in service.resources if one.problem]
         if service.restarts_counted and service.max_restarts:
             notes.append(
                 f"{service.restarts_counted} of {service.max_restarts} restarts used; "

@@ -200,6 +200,7 @@ def _rate_urgency(service: ServiceSummary) -> int:
         service.condition == ServiceCondition.FAILED,
         service.condition in (ServiceCondition.STOPPED, ServiceCondition.WAITING, ServiceCondition.UNKNOWN),
         any(one.condition != EndpointCondition.ANSWERS for one in service.endpoints),
+        any(one.problem for one in service.resources),
         service.degraded or service.condition in (ServiceCondition.STARTING, ServiceCondition.STOPPING),
         service.frozen or bool(service.bans),
         service.condition == ServiceCondition.DISABLED or bool(service.preferred_node),
@@ -235,6 +236,7 @@ def _list_service_notes(service: ServiceSummary, time_s: int) -> Iterator[str]:
     for one in service.endpoints:
         if one.condition != EndpointCondition.ANSWERS:
             yield f"{one.headline} on {one.checks[0].node}" if service.is_clone else one.headline
+    yield from dict.fromkeys(one.summary for one in service.resources if one.summary)
     if service.preferred_node:
         yield f"off its preferred node {service.preferred_node}"
     yield from (_describe_ban(ban, time_s) for ban in service.bans)

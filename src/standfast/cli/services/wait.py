@@ -212,6 +212,7 @@ def assess_progress(
             f"{one.name}: {e.headline}" for e in one.endpoints if e.condition == EndpointCondition.CHECKING
         )
         problems += (f"{one.name}: {e.description}" for e in one.endpoints if e.has_problem)
+        problems += (f"{one.name}: {state.problem}" for state in one.resources if state.is_outage)
     problems += [f"the change of {name} is paused, because {why}" for name, why in paused.items()]
     return WaitOutcome(
         settled=not pending,

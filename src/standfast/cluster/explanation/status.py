@@ -60,6 +60,7 @@ from standfast.wire.control.capacity import CapacityUsage
 from standfast.wire.control.protocol import CloneStatus, NodeStatus, ServiceStatus, Status
 from standfast.wire.control.readiness import ServiceReadiness
 from standfast.wire.health import Check, FencingPhase, FencingProgress, Problem, WarningFields
+from standfast.wire.resource_state import ResourceState
 
 
 def build_cluster_status(
@@ -181,6 +182,14 @@ def _build_unexplained_status(record: ServiceRecord, state: ClusterState) -> Ser
         partial=record.is_partial,
         under_way=record.intent is not None,
     )
+
+
+def _list_resource_states(record: ServiceRecord, state: ClusterState) -> tuple[ResourceState, ...]:
+    """Return what the owner's agents report. While no monitor runs, their last reports prove nothing."""
+    owner = None if record.owner is None else state.member(record.owner)
+    if owner is None or record.frozen or state.maintenance is not None:
+        return ()
+    return tuple(one for one in owner.resources if one.service == record.name)
 
 
 def _list_capacity_usage(config: Cluster, context: SchedulerContext) -> tuple[CapacityUsage, ...]:
@@ -342,6 +351,7 @@ def _build_service_status(
         partial=record.is_partial,
         because=explanation.text,
         endpoints=list_endpoint_statuses(state, record),
+        resources=_list_resource_states(record, state),
         has_blocker=explanation.has_blocker,
         has_remedy=has_suggested_command(record, context),
         under_way=record.intent is not None,

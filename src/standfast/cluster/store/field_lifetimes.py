@@ -138,7 +138,7 @@ LIFETIMES: Mapping[str, Mapping[str, Lifetime]] = {
         "has_been_online": STORED,
         **_declare(_INVENTORY, "watchdog_ms offered_version manager_stopped awaits_readiness"),
         **_declare(_REPORT, "readiness"),
-        **_declare(_REPORT, "remarks storage links_and_mounts store_error uses_dlm uses_locks"),
+        **_declare(_REPORT, "remarks storage resources links_and_mounts store_error uses_dlm uses_locks"),
         **_declare(_REQUEST, "leaving removing is_being_removed survey"),
         "killed": Lost("an absent node is fenced, and a service that could not be stopped stays failed"),
         **_declare(_DISPLAY, "joined_s heard_s last_report"),
@@ -148,6 +148,8 @@ LIFETIMES: Mapping[str, Mapping[str, Lifetime]] = {
     "ReadinessFinding": _declare(_REPORT, "readiness resource cause remedy"),
     "NodeFact": _declare(_REPORT, "kind name value"),
     "Listener": _declare(_REPORT, "address port"),
+    "ResourceState": _declare(_REPORT, "summary parts problem remedy is_outage service resource"),
+    "ResourcePart": _declare(_REPORT, "name state detail has_failed"),
     "Remark": _declare(_REPORT, "service text check fields"),
     "WarningFields": _declare(_REPORT, "problem remedy link peers storage_kind storage_name"),
     "StorageItem": {

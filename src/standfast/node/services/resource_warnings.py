@@ -15,6 +15,7 @@ from standfast.resources.ocf_agents import PREFIX
 from standfast.resources.resource import ResourceKey
 from standfast.resources.walk import RunAgent
 from standfast.wire.health import WarningFields, decode_agent_message
+from standfast.wire.resource_state import ResourceState, find_resource_state
 
 TEXT = "is running but degraded"
 START_WARNING = "start.warning"
@@ -23,13 +24,15 @@ Note = Callable[[str, str, str], None]
 
 
 class ResourceWarnings:
-    """The current agent warnings for the resources on this node."""
+    """The current agent warnings and reported states for the resources on this node."""
 
     def __init__(self) -> None:
         self.delays = AgentDelays()
         self._degraded: dict[tuple[ServiceName, ResourceKey], tuple[WarningFields, ...]] = {}
         self._start_warnings: dict[tuple[ServiceName, ResourceKey], tuple[WarningFields, ...]] = {}
         self._full: dict[tuple[ServiceName, ResourceKey], str] = {}
+        self.states: dict[tuple[ServiceName, str], ResourceState] = {}
+        self.on_state_change: Callable[[], None] = lambda: None
 
     def record_outcome(
         self,
@@ -61,6 +64,22 @@ class ResourceWarnings:
             self._degraded[place] = current
         elif self._degraded.pop(place, ()) and exit_code in (0, RUNNING_PROMOTED) and note is not None:
             note("resource.well", service, f"{name} is no longer degraded")
+
+    def record_state(
+        self, service: ServiceName, call: RunAgent, exit_code: int | None, note: Note | None, output: str
+    ) -> None:
+        """Update a resource's own state from its agent's output, and add each change of its problem to the history."""
+        name = f"{call.agent}:{call.name}"
+        if call.operation is AgentOperation.STOP or exit_code not in (0, RUNNING_PROMOTED):
+            self.states.pop((service, name), None)
+        elif (state := find_resource_state(output)) is not None:
+            earlier = self.states.get((service, name), ResourceState())
+            self.states[service, name] = replace(state, service=service, resource=name)
+            if self.states[service, name] != earlier:
+                self.on_state_change()  # at once, so that a command that waits for this call sees the state
+            if note is not None and state.problem != earlier.problem:
+                event = "resource.degraded" if state.problem else "resource.well"
+                note(event, service, state.problem or f"{name} is no longer degraded")
 
     def _update_start_warnings(
         self,

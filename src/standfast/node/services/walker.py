@@ -268,6 +268,9 @@ class ResourceTreeWalker:
                 outcome.warnings,
                 has_full_disk=outcome.has_full_disk,
             )
+            self.resource_warnings.record_state(
+                context.service, effect, outcome.exit_code, context.record_event, outcome.output
+            )
             warnings.extend(outcome.warnings)
             known = walk.failures
             exited = AgentExited(

@@ -35,6 +35,7 @@ from standfast.wire.control.why_not_elsewhere import AlternativeNodes, GetAltern
 from standfast.wire.endpoints import EndpointStatus
 from standfast.wire.health import Cause, FencingProgress, HealthWarning, Problem, WarningFields
 from standfast.wire.operations import Code, Operation
+from standfast.wire.resource_state import ResourceState
 from standfast.wire.storage import NodeStorage
 from standfast.wire.storage_inspection import InspectStorage, StorageFacts
 
@@ -321,6 +322,7 @@ class ServiceStatus(Struct, frozen=True, kw_only=True):
     cause: Cause | None = None
     preferred_node: str = ""  # the node that it prefers, if it runs on another
     endpoints: tuple[EndpointStatus, ...] = ()  # while it is started
+    resources: tuple[ResourceState, ...] = ()  # those that report their own state
     has_blocker: bool = False  # `because` names what it waits for
     remark_fields: WarningFields | None = None  # of `remark`
     change_obstacle: str = (

@@ -37,6 +37,7 @@ from standfast.node.stall_detection import StallDetector, read_boottime_ms
 from standfast.wire.health import ADVISORY, STALL_MS_MIN, STALLED, Check, WarningFields
 from standfast.wire.ledger import DAY_MS
 from standfast.wire.paths import paths_under
+from standfast.wire.resource_state import ResourceState
 from standfast.wire.storage import EVENT_PREFIX, Condition, StorageItem
 
 INTERVAL_S = 2.0
@@ -70,17 +71,17 @@ class WarningReporter:
         self._dispatch = dispatch
         self._sources = sources
         self._get_storage = get_storage
-        self._reported: frozenset[Remark | StorageItem] | None = None
+        self._reported: frozenset[Remark | StorageItem | ResourceState] | None = None
         self._reported_ms = 0
 
     def report_changes(self) -> None:
         """Report all warnings if they differ from the last report."""
         warnings, now_ms = self._collect_warnings(), read_boottime_ms()
-        storage = self._get_storage()
-        subjects = frozenset(map(_strip_numbers_from_warning, warnings)).union(storage)
+        storage, resources = self._get_storage(), tuple(self._warnings.states.values())
+        subjects = frozenset(map(_strip_numbers_from_warning, warnings)).union(storage, resources)
         if subjects != self._reported or now_ms - self._reported_ms >= REFRESH_MS:
             self._reported, self._reported_ms = subjects, now_ms
-            self._dispatch(HealthChecked(remarks=warnings, storage=storage))
+            self._dispatch(HealthChecked(remarks=warnings, storage=storage, resources=resources))
 
     def _collect_warnings(self) -> tuple[Remark, ...]:
         """Return the warnings, most urgent first, so that the limit drops the least urgent."""
@@ -205,6 +206,7 @@ class HealthSubsystem(Subsystem):
             warnings, dispatcher.dispatch, self._list_warnings, get_storage=lambda: self._storage_items
         )
         boot_copy.on_change = drift.on_change = readiness.on_change = self._watch.report_changes
+        warnings.on_state_change = self._watch.report_changes
 
     async def run(self) -> None:
         """Check and report until cancelled."""

@@ -1,0 +1,30 @@
+"""The problems that running resources report about themselves.
+
+Pure.
+"""
+
+from collections.abc import Iterator
+
+from msgspec.structs import replace
+
+from standfast.alerting.problem_builder import build_warning
+from standfast.wire.control.protocol import Status
+from standfast.wire.health import Problem, ProblemKind, Severity, WarningFields
+
+
+def find_resource_problems(status: Status) -> Iterator[Problem]:
+    """Yield a warning for each degraded resource, and a critical problem for each that serves no client."""
+    for row in status.services or ():
+        for state in (one for one in row.resources if one.problem):
+            topic = f"{state.resource} on {row.owner}" if row.is_copy else state.resource
+            problem = build_warning(
+                row.service or row.name,
+                WarningFields(
+                    f"on {row.owner}, {state.problem}" if row.is_copy else state.problem, state.remedy
+                ),
+                topic=topic,
+                page="services",
+                kind=ProblemKind.RESOURCE_DEGRADED,
+                severity=Severity.DOWN if state.is_outage else Severity.DANGER,
+            )
+            yield replace(problem, about=topic, node=row.owner or "")
