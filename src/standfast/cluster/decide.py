@@ -46,6 +46,7 @@ from standfast.cluster.replicas.availability import find_missing_successor
 from standfast.cluster.replication.feature_level import find_required_feature_level
 from standfast.cluster.rollout.rollout_drain import propose_undrain_for_outage
 from standfast.cluster.services.endpoint_recovery import is_interrupted_by_endpoint, propose_endpoint_recovery
+from standfast.cluster.services.failback_delay import find_next_failback_ms
 from standfast.cluster.services.scheduler_input import (
     SchedulerContextCache,
     build_scheduler_context,
@@ -161,6 +162,8 @@ def decide(
         proposals.append(Tick(because=ReasonCode.FENCE_RETRY_DELAY()))
     if not proposals and (due_ms := find_next_recovery_ms(state)) is not None and due_ms <= now_ms:
         proposals.append(Tick(because=ReasonCode.TEXT(text="a service that caused a fencing has recovered")))
+    if not proposals and (due_ms := find_next_failback_ms(state)) is not None and due_ms <= now_ms:
+        proposals.append(Tick(because=ReasonCode.TEXT(text="a failback delay has ended")))
     return tuple(proposals)
 
 
@@ -235,6 +238,7 @@ def find_next_deadline_ms(state: ClusterState) -> int | None:
             fencing.next_deadline_ms(state.fence) if state.fence.victims else None,
             coordinator_decisions.next_deadline_ms(state.services),
             find_next_recovery_ms(state),
+            find_next_failback_ms(state),
         ]
     if any(map(_get_away_until_ms, state.members)):
         deadlines += (m.away_until_ms for m in state.members if m.status is MemberStatus.AWAY)

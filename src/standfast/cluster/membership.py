@@ -206,6 +206,8 @@ def admit_node(state: ClusterState, joiner: Joiner, now_ms: int) -> ClusterState
         joined_epoch=state.epoch,
         joined_s=state.wall_s,
     )
+    if state.protocol >= protocol_versions.FAILBACK_DELAY_SINCE:
+        member = replace(member, joined_ms=state.now_ms if before is None else before.joined_ms)
     members = tuple(sorted((*_list_other_members(state, nodeid), member), key=lambda m: m.nodeid))
     boots = tuple(
         sorted(

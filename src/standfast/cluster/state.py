@@ -63,6 +63,7 @@ class Member(Struct, frozen=True, kw_only=True):
     is_being_removed: bool = False  # it is leaving so that it can be removed from the configuration
     killed: Reason = NO_REASON  # why its daemon was killed; a killed member gets no grace period
     joined_epoch: int = 0
+    joined_ms: int = 0  # the cluster time at which its host joined; preserved across daemon restarts
     joined_s: int = 0  # Unix time, for display only
     heard_s: int = 0  # the Unix time at which its daemon disappeared; 0: it is present
     watchdog_ms: int = 0  # timeout of its armed watchdog; 0: none

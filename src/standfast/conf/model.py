@@ -141,6 +141,7 @@ class Service(Struct, frozen=True, kw_only=True, gc=False):
     rules: tuple[Constraint | AttributeRule, ...] = ()  # in file order, which is the order of preferences
     demand: Amounts = ()
     on_fail: OnFail = OnFail.RECOVER
+    failback_delay_s: int = 0
 
 
 class EventScript(Struct, frozen=True, kw_only=True, gc=False):

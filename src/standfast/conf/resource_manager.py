@@ -243,13 +243,14 @@ def _check_service_attributes(
     exclusive = service.get("exclusive") or "0"
     if read_exclusive_rank(exclusive) is None:
         yield grammar_checks.report_invalid_integer(service, "exclusive", exclusive)
-    expiry = service.get("restart_expire_time") or "0"
-    if parse_duration_s(expiry) is None:
-        yield error(
-            service.locate_attribute("restart_expire_time"),
-            "I53",
-            f'{service.name}/@restart_expire_time: "{expiry}" is not a number of seconds',
-        )
+    for key in ("restart_expire_time", "failback_delay"):
+        duration = service.get(key) or "0"
+        if parse_duration_s(duration) is None:
+            yield error(
+                service.locate_attribute(key),
+                "I53",
+                f'{service.name}/@{key}: "{duration}" is not a number of seconds',
+            )
 
 
 def _check_tree(parent: Element, where: str, shared: Shared, agents: Agents) -> Iterator[Finding]:

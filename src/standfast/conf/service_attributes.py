@@ -102,6 +102,13 @@ SERVICE_ATTRIBUTES = (
         field="restart_expire_time_s",
     ),
     ServiceAttribute(
+        "failback_delay",
+        "How long a node must have been a member before the service moves back to it",
+        OWN,
+        parse=parse_duration_s,
+        field="failback_delay_s",
+    ),
+    ServiceAttribute(
         "priority",
         "Start order: services with lower numbers start first",
         INTEGER,

@@ -41,6 +41,7 @@ TUNED_TIMERS_SINCE = 4  # shorter default timers for three and more nodes
 UNIT_PLACEMENT_SINCE = 4  # services that must run together are placed as one unit
 ENDPOINTS_SINCE = 5  # nodes check endpoints and report the results
 DEVICE_TRUST_SINCE = 5  # a fence device that has reported a running node as off confirms no fencing
+FAILBACK_DELAY_SINCE = 5  # a failback can wait until its node has been a member for some time
 IN_PLACE_SINCE = 5  # a change of auxiliary resources, or of notation only, interrupts no dependent
 PURGE_SINCE = 5  # the store drops old records of deleted attributes
 IMPAIRMENT_SINCE = 5  # nodes compare their clocks, name a hung daemon, and avoid impaired nodes

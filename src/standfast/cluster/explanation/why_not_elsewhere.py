@@ -9,6 +9,7 @@ from standfast.cluster.services.scheduler_input import build_scheduler_context
 from standfast.cluster.state import ClusterState
 from standfast.conf.model import Service
 from standfast.ids import NodeId, ServiceName
+from standfast.services.scheduler.failback import find_delayed_nodes
 from standfast.services.scheduler.operator_advice import (
     explain_blocked_start,
     format_cleanup_command,
@@ -118,7 +119,13 @@ def _explain_why_not_moved(
         return AlternativeNode(name, "it fails back once what it must run with has started there", could=True)
     if ranking := explain_ranking(service, other, current, placement) or explain_harm(other.fit, current.fit):
         return AlternativeNode(name, ranking, could=True)
-    if there in list_preferred_nodes(service, record, placement):
+    preferred = list_preferred_nodes(service, record, placement)
+    if there in find_delayed_nodes(service, placement) and (
+        there in record.awaited_nodes or (there in preferred and there not in record.passed_over)
+    ):
+        wait = f"the service moves there once the node has been a member for {service.failback_delay_s} s (failback_delay)"
+        return AlternativeNode(name, wait, could=True)
+    if there in preferred:
         return AlternativeNode(name, _explain_delayed_preference(record, there, context), could=True)
     if other.fit != current.fit and explain_ranking(service, current, other, placement):
         return AlternativeNode(

@@ -49,6 +49,7 @@ from standfast.wire.protocol_versions import (
     DECLARATION_SINCE,
     ENDPOINTS_SINCE,
     EXCLUSION_SINCE,
+    FAILBACK_DELAY_SINCE,
     LOCKS_SINCE,
     MAINTENANCE_SINCE,
     MANAGER_SINCE,
@@ -137,6 +138,8 @@ def _list_config_features(config: Cluster) -> Iterator[Requirement]:
         yield Requirement(POWER_PROBE_SINCE, "cluster.conf sets power_probe")
     if index_endpoints(config):
         yield Requirement(ENDPOINTS_SINCE, "cluster.conf has an endpoint")
+    if any(service.failback_delay_s for service in config.rm.services):
+        yield Requirement(FAILBACK_DELAY_SINCE, "cluster.conf sets failback_delay")
     if config.iscsi_imports:
         yield Requirement(STORAGE_SINCE, "cluster.conf imports iSCSI disks")
     if config.storage:

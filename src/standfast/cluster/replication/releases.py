@@ -144,6 +144,8 @@ FIELDS_SINCE: dict[str, int] = {
     "BeginEpoch.hung": 5,
     "Inventory.awaits_readiness": 5,
     "Member.awaits_readiness": 5,
+    "Member.joined_ms": 5,
+    "Service.failback_delay_s": 5,
     "Member.readiness": 5,
     "Member.is_being_removed": 5,
 }

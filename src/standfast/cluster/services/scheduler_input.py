@@ -14,6 +14,7 @@ from standfast.cluster.attributes.values import build_placement_attributes
 from standfast.cluster.impairment import index_impairments
 from standfast.cluster.maintenance.freeze_requests import list_scheduler_requests
 from standfast.cluster.replicas.replica_set import ReplicaSet
+from standfast.cluster.services.failback_delay import index_membership_times_ms
 from standfast.cluster.services.readiness import index_obstacles
 from standfast.cluster.state import ClusterState, MemberStatus
 from standfast.cluster.store.durable_store import LOST, MEMBER, Store, get_record
@@ -163,6 +164,7 @@ def _build_base_context(state: ClusterState, now_ms: int, context: PlacementCont
             obstacles=index_obstacles(state),
             impaired=index_impairments(state) if state.protocol >= IMPAIRMENT_SINCE else {},
             unchecked=tuple([m.nodeid for m in state.members if m.awaits_readiness]),
+            membership_times_ms=index_membership_times_ms(state),
             places_units=state.protocol >= UNIT_PLACEMENT_SINCE,
         ),
         requests=list_scheduler_requests(state) if state.requests else (),

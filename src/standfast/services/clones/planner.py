@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from standfast.conf.model import Service
 from standfast.services.clones.copy_set import CopySet, Decide, rank_node
 from standfast.services.clones.rolling_change import explain_pending_change, is_change_pending
+from standfast.services.scheduler.failback import find_delayed_nodes
 from standfast.services.scheduler.placement import Score
 from standfast.services.scheduler.scheduler_context import SchedulerContext
 from standfast.services.state.proposal import (
@@ -225,7 +226,8 @@ def _decide_started(
         goal, because = Goal.FAILBACK, _explain_failback(record, spares[0], copies)
         if not because:
             return proposal
-        if spares[0].pinned_to in copies.context.placement.unchecked:
+        placement = copies.context.placement
+        if spares[0].pinned_to in {*placement.unchecked, *find_delayed_nodes(copies.service, placement)}:
             return None
         is_steady = len(copies.list_counted(spares[0])) == maximum and not any(
             r.intent for r in copies.records

@@ -11,6 +11,7 @@ from standfast.conf.policy_model import Role
 from standfast.ids import NodeId, ServiceName
 from standfast.services.clones.copy_set import Decide
 from standfast.services.scheduler.constraints import Constraints
+from standfast.services.scheduler.failback import find_delayed_nodes
 from standfast.services.scheduler.leader_moves import has_stopped_follower, list_leader_moves
 from standfast.services.scheduler.migration import propose_move, supports_live_migration
 from standfast.services.scheduler.occupancy import reserve_node
@@ -114,7 +115,7 @@ def propose_preferred_move(
         # Otherwise a result that comes and goes would decide when the service is interrupted.
         return _keep_placement(record, tuple(sorted((*passed_over, *not_ready))))
     best = next(iter(list_harmless_moves(here, others)), None)
-    if best is None or best.nodeid in placement.unchecked:
+    if best is None or best.nodeid in {*placement.unchecked, *find_delayed_nodes(service, placement)}:
         return None
     because = ReasonCode.PREFERRED_NODE(
         node=placement.names[best.nodeid],

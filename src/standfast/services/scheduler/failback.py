@@ -1,7 +1,7 @@
 """Failback: moves a running service to a better node of its failover domain.
 
-It is evaluated after a membership change. A better node that is not eligible then is recorded in `awaited_nodes`, and
-causes another evaluation once it is.
+It is evaluated after a membership change. A better node that is not eligible then, or has not been a member for the
+service's `failback_delay`, is recorded in `awaited_nodes`, and causes another evaluation later.
 """
 
 from msgspec.structs import replace
@@ -32,7 +32,9 @@ def evaluate_failback(
 ) -> ServiceProposal | None:
     """Propose to move a started service to a better node or to leave it where it is; None if it must wait."""
     placement = context.placement
-    better = find_failback_node(service, record, owner, placement, context.leaving)
+    better = find_failback_node(
+        service, record, owner, placement, context.leaving | find_delayed_nodes(service, placement)
+    )
     if better is None:
         return KeepPlacement(
             service=record.name,
@@ -48,6 +50,12 @@ def evaluate_failback(
     because = code(node=placement.names.get(better, str(better)))
     step = propose_move(record, service, intent, because, placement=placement, leaving=context.leaving)
     return step if isinstance(step, Migrate) or is_dependency_met(service, placement) else None
+
+
+def find_delayed_nodes(service: Service, placement: PlacementContext) -> set[NodeId]:
+    """Return the nodes that have not yet been members for the service's failback delay."""
+    delay_ms = 1000 * service.failback_delay_s
+    return {nodeid for nodeid, time_ms in placement.membership_times_ms.items() if time_ms < delay_ms}
 
 
 def propose_evaluation(record: ServiceRecord) -> KeepPlacement:
@@ -74,11 +82,12 @@ def list_awaited_nodes(
     if not placement.places_units or is_primary(record.name):
         return ()
     candidates = list_failback_candidates(service, record, placement)
+    delayed = set() if record.pinned_to else find_delayed_nodes(service, placement).intersection(candidates)
     if not (candidates or record.pinned_to) or not is_constrained(record.name, placement):
-        return ()
+        return tuple(sorted(delayed))
     if record.pinned_to is not None:
         return _list_awaited_spares(record, service, candidates, placement)
-    awaited = make_constraints(placement).find_unready_nodes(record.name, candidates)
+    awaited = delayed | make_constraints(placement).find_unready_nodes(record.name, candidates)
     unit = get_counts(placement).rules.units.get(record.name)
     if candidates and unit is not None and unit.followers and record.owner is not None:
         here, *others = evaluate_nodes(service, record, placement, (record.owner, *candidates))

@@ -87,8 +87,8 @@ def can_skip_service(record: ServiceRecord, service: Service | None, context: Sc
     if state is ServiceState.STARTED:
         is_stable = not record.evaluate and record.owner in context.placement.online
         is_stable = is_stable and is_well_placed(record, service, context.placement)
-        if is_stable and record.awaited_nodes:  # room for followers depends on records that are not watched
-            is_stable = not (unit and unit.followers) and not is_evaluation_due(
+        if is_stable and record.awaited_nodes:  # neither the time nor the room for followers is watched
+            is_stable = not (service.failback_delay_s or (unit and unit.followers)) and not is_evaluation_due(
                 record, service, context.placement
             )
         return is_stable and is_dependency_met(service, context.placement)

@@ -74,6 +74,7 @@ class PlacementContext(Struct, frozen=True):
     obstacles: Mapping[ServiceName, Mapping[NodeId, str]] = {}  # why an instance is not ready on a node
     unchecked: tuple[NodeId, ...] = ()  # nodes whose first readiness check is due
     impaired: Mapping[NodeId, str] = {}  # the cause for each impaired node
+    membership_times_ms: Mapping[NodeId, int] = {}  # how long each node has been a member
 
 
 def cache_placement_counts(context: PlacementContext) -> PlacementContext:
