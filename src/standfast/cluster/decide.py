@@ -14,7 +14,6 @@ from standfast.cluster.entry import Hello, Joiner
 from standfast.cluster.forecast.fence_forecast import forecast_fencing
 from standfast.cluster.forecast.redundancy import would_keep_quorum
 from standfast.cluster.full_stop import propose_halt_step
-from standfast.cluster.impairment import list_blocked_moves
 from standfast.cluster.leaving import (
     describe_drain_obstacle,
     describe_frozen_service,
@@ -45,11 +44,11 @@ from standfast.cluster.proposal import (
 from standfast.cluster.replicas.availability import find_missing_successor
 from standfast.cluster.replication.feature_level import find_required_feature_level
 from standfast.cluster.rollout.rollout_drain import propose_undrain_for_outage
-from standfast.cluster.services.endpoint_recovery import is_interrupted_by_endpoint, propose_endpoint_recovery
+from standfast.cluster.services.blocked_services import find_blocked_service
+from standfast.cluster.services.endpoint_recovery import propose_endpoint_recovery
 from standfast.cluster.services.failback_delay import find_next_failback_ms
 from standfast.cluster.services.scheduler_input import (
     SchedulerContextCache,
-    build_scheduler_context,
     update_context_cache,
 )
 from standfast.cluster.state import ClusterState, MemberStatus
@@ -64,7 +63,6 @@ from standfast.services.defects import SCHEDULING, DefectBoundary
 from standfast.services.identity_cache import cache_by_identity
 from standfast.services.instance_index import index_instances
 from standfast.services.scheduler import coordinator_decisions
-from standfast.services.scheduler.placement import rank_candidate_nodes
 from standfast.services.state.on_fail import (
     is_fenced_on_failed_stop,
     is_left_untouched,
@@ -75,6 +73,9 @@ from standfast.services.state.record import ServiceState
 from standfast.wire.operations import Code
 from standfast.wire.protocol_versions import CANCELLABLE_STOP_SINCE, IMPAIRMENT_SINCE, NEGOTIATION_SINCE
 from standfast.wire.reasons import Reason, ReasonCode
+
+_DECIDING = "deciding a request"
+_DEFECT = ReasonCode.TEXT(text="an internal error prevents this request; see: standfast status")
 
 _is_leaving = attrgetter("leaving")
 _get_protocol = attrgetter("protocol")
@@ -138,17 +139,18 @@ def decide(
         )
     if state.halt is not None and (step := propose_halt_step(state)):
         return (step,)
-    some_leave = any(map(_is_leaving, state.members))
     proposals: list[Proposal] = [
         *_declare_overdue_nodes_victims(state, view, now_ms),
         *(() if view.synced == view.members else _refuse_or_evict_nodes(state, view)),
         *_propose_fencing(state, view, me, now_ms),
         *_decide_cluster_requests(state, view, now_ms),
-        *(_cancel_blocked_leaves(state) if some_leave else ()),
-        *(_propose_vote_removals(state) if some_leave else ()),
-        *(propose_fence_on_failed_stop(state) or _propose_fence_on_blocked_move(state)),
-        *propose_distribution_end(state, now_ms),
     ]
+    if any(map(_is_leaving, state.members)):
+        with DefectBoundary(_DECIDING):
+            proposals += (*_cancel_blocked_leaves(state), *_propose_vote_removals(state))
+    with DefectBoundary("deciding whether a service requires a fencing"):
+        proposals += propose_fence_on_failed_stop(state) or _propose_fence_on_impairment(state)
+    proposals += propose_distribution_end(state, now_ms)
     with DefectBoundary(SCHEDULING):
         context = (services or update_context_cache(state, now_ms)).situation
         proposals += propose_undrain_for_outage(state, context) or coordinator_decisions.decide_services(
@@ -319,13 +321,10 @@ def _decide_cluster_requests(state: ClusterState, view: CoordinatorView, now_ms:
         r for r in state.requests if isinstance(r, cluster_state.ConfigRequest | cluster_state.HaltRequest)
     ]
     if configs and state.distribution is None:  # one at a time
-        if (removal := describe_running_removal(state)) and changes_membership(state, configs[0]):
-            proposals.append(RejectConfig(request=configs[0].id, reason="invalid", because=removal))
-        else:
-            proposals.extend(propose_config_step(state, configs[0], now_ms))
+        proposals += _decide_config_request(state, configs[0], now_ms)
     for request in state.requests:
-        if isinstance(request, cluster_state.LeaveRequest):
-            proposals.append(_decide_leave(state, request))
+        if isinstance(request, cluster_state.LeaveRequest | cluster_state.DrainRequest):
+            proposals.append(_decide_leave_or_drain(state, request))
         elif isinstance(request, cluster_state.OverrideRequest):
             proposals.append(_decide_manual_fence_ack(state, view, request))
         elif isinstance(request, cluster_state.FenceIntentRequest | cluster_state.FencedRequest):
@@ -337,9 +336,28 @@ def _decide_cluster_requests(state: ClusterState, view: CoordinatorView, now_ms:
         elif isinstance(request, cluster_state.LockRequest):
             because = ReasonCode.LOCK_REQUESTED() if request.locked else ReasonCode.UNLOCK_REQUESTED()
             proposals.append(SetLock(request=request.id, locked=request.locked, because=because))
-        elif isinstance(request, cluster_state.DrainRequest):
-            proposals.append(_decide_drain(state, request))
     return tuple(proposals)
+
+
+def _decide_config_request(
+    state: ClusterState, request: cluster_state.ConfigRequest | cluster_state.HaltRequest, now_ms: int
+) -> tuple[Proposal, ...]:
+    because = _DEFECT
+    with DefectBoundary(_DECIDING):
+        if not ((removal := describe_running_removal(state)) and changes_membership(state, request)):
+            return propose_config_step(state, request, now_ms)
+        because = removal
+    return (RejectConfig(request=request.id, reason="invalid", because=because),)
+
+
+def _decide_leave_or_drain(
+    state: ClusterState, request: cluster_state.LeaveRequest | cluster_state.DrainRequest
+) -> Proposal:
+    with DefectBoundary(_DECIDING):
+        if isinstance(request, cluster_state.LeaveRequest):
+            return _decide_leave(state, request)
+        return _decide_drain(state, request)
+    return Answer(request=request.id, code=Code.ABORT, because=_DEFECT, text=_DEFECT)
 
 
 def _decide_manual_fence_ack(
@@ -439,27 +457,19 @@ def propose_fence_on_failed_stop(state: ClusterState) -> tuple[Kill | Stop, ...]
     return ()
 
 
-def _propose_fence_on_blocked_move(state: ClusterState) -> tuple[Kill, ...]:
-    """Return the decision to fence a node that cannot run the stop of a service which a healthy node could take over.
+def _propose_fence_on_impairment(state: ClusterState) -> tuple[Kill, ...]:
+    """Return the decision to fence an impaired node that keeps a service from running on a healthy one.
 
-    A node with a frozen service is spared, because an operator is working on it. An endpoint never causes a fencing.
+    A node with a frozen service is spared, because an operator is working on it.
     """
     for member in state.members:
-        if not member.remarks or not (blocked := list_blocked_moves(state, member)):
+        if not member.remarks or not (because := find_blocked_service(state, member)):
             continue
         if state.protocol < IMPAIRMENT_SINCE or state.locked or any(m.killed for m in state.members):
             return ()
         is_spared = any(one.frozen and one.owner == member.nodeid for one in state.services)
-        if is_spared or not _can_be_fenced(state, member.nodeid):
-            continue
-        placement = build_scheduler_context(state, state.now_ms).placement
-        for record in (one for one in blocked if not is_interrupted_by_endpoint(state, one.name)):
-            service, unfit = placement.services.get(record.name), (member.nodeid, *placement.impaired)
-            if service and rank_candidate_nodes(service, record, placement, excluding=unfit):
-                because = ReasonCode.TEXT(text=f"it could not run agents, which blocked {record.name}")
-                return (
-                    Kill(request="", nodeid=member.nodeid, incarnation=member.incarnation, because=because),
-                )
+        if not is_spared and _can_be_fenced(state, member.nodeid):
+            return (Kill(request="", nodeid=member.nodeid, incarnation=member.incarnation, because=because),)
     return ()
 
 

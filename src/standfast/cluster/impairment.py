@@ -8,9 +8,10 @@ from msgspec.structs import replace
 from standfast.cluster.health_entries import Remark
 from standfast.cluster.state import ClusterState, Member, is_epoch_durable
 from standfast.conf.instances import is_primary
-from standfast.ids import NodeId
+from standfast.ids import NodeId, ServiceName
 from standfast.services.state.record import Goal, ServiceRecord, ServiceState
 from standfast.wire.health import IMPAIRING, Cause, CauseKind, Check, OverdueAction
+from standfast.wire.reasons import Reason, ReasonCode
 
 _STOPPING = frozenset({ServiceState.STOPPING, ServiceState.RECOVERABLE})
 
@@ -72,6 +73,11 @@ def list_blocked_moves(state: ClusterState, member: Member) -> list[ServiceRecor
         and record.state in _STOPPING
         and (record.intent is None or record.intent.goal in (Goal.RECOVER, Goal.RELOCATE))
     ]
+
+
+def describe_blocked_move(service: ServiceName) -> Reason:
+    """Return the reason for fencing a node that cannot run a stop. `apply` compares it, so its text cannot change."""
+    return ReasonCode.TEXT(text=f"it could not run agents, which blocked {service}")
 
 
 def may_restart_in_place(record: ServiceRecord | None, state: ClusterState) -> bool:

@@ -68,7 +68,10 @@ def scan_disks(label: str = "") -> DiskScan:
     for path in paths:
         if path not in _scans or not _scans[path].is_alive():
             _scans[path] = threading.Thread(target=scan, args=(path,), daemon=True)
-            _scans[path].start()
+            try:
+                _scans[path].start()
+            except RuntimeError:  # no thread is available, so the device counts as unreadable
+                continue
             started.append(_scans[path])
     deadline = time.monotonic() + SCAN_TIMEOUT_S
     for thread in started:

@@ -8,10 +8,11 @@ from collections.abc import Callable
 from typing import ClassVar
 
 SCHEDULING = "scheduling services"
+IN_CORE = "raised during a step of the core"  # the note on an exception that no boundary may suppress
 
 
 class DefectBoundary:
-    """A `with` block that reports an exception and is then left early. It must never enclose a step of the core."""
+    """A `with` block that reports an exception and is then left early."""
 
     reporter: ClassVar[Callable[[str, Exception], None] | None] = None
 
@@ -26,6 +27,8 @@ class DefectBoundary:
         """Report and suppress a defect. A memory shortage is not one."""
         report = DefectBoundary.reporter
         if report is None or not isinstance(failure, Exception) or isinstance(failure, MemoryError):
+            return False
+        if IN_CORE in getattr(failure, "__notes__", ()):
             return False
         report(self._activity, failure)
         return True

@@ -18,6 +18,7 @@ from standfast.linux.file_replacement import open_descriptor, remove_file
 from standfast.linux.waiting import wait_until
 from standfast.wire.paths import VERSION_SUFFIX, list_config_versions
 
+CHECKSUM_SUFFIX = ".sum"  # of the file beside an archived version
 MODE_MAX = 0o640  # widest mode of a file that we write
 LOCK_WAIT_S = 10.0  # longest wait for another command that edits a file in the same directory
 
@@ -35,10 +36,44 @@ class BackupError(OSError):
     """The previous content of a file could not be kept, so the file was not replaced."""
 
 
+class DamagedVersionError(OSError):
+    """An archived version does not match its checksum."""
+
+
 def read_file(path: str, bytes_max: int) -> bytes:
     """Read at most `bytes_max` + 1 bytes, so that the caller can detect an oversized file. Raises OSError."""
     with Path(path).open("rb") as stream:
         return stream.read(bytes_max + 1)
+
+
+def compute_version_checksum(data: bytes) -> str:
+    """Return the checksum of an archived version. Every release also names superseded content after it."""
+    from hashlib import blake2b  # slow to import, and most commands do not need it
+
+    return blake2b(data, digest_size=4).hexdigest()
+
+
+def get_superseded_path(path: Path, checksum: str) -> Path:
+    """Return where the content of an archived version is kept after other content has taken its number."""
+    return path.with_name(f"{path.stem}.superseded-{checksum}{VERSION_SUFFIX}")
+
+
+def read_archived_version(file: str, bytes_max: int) -> bytes:
+    """Read an archived version, and verify its checksum if it has one. Raises DamagedVersionError, OSError."""
+    path, data = Path(file), read_file(file, bytes_max)
+    try:
+        checksum = bytes.fromhex(path.with_suffix(CHECKSUM_SUFFIX).read_text()).hex()
+    except (OSError, ValueError):
+        return data
+    actual = compute_version_checksum(data)
+    # An earlier release supersedes a version without updating the checksum.
+    if (
+        len(checksum) == len(actual)
+        and checksum != actual
+        and not get_superseded_path(path, checksum).exists()
+    ):
+        raise DamagedVersionError(errno.EBADMSG, "its checksum does not match; use another node", file)
+    return data
 
 
 def list_archived_versions(directory: Path) -> dict[int, int]:

@@ -4,11 +4,13 @@ import _thread
 import os
 import sys
 import threading
+import time
 from pathlib import Path
 
+from standfast.cluster.participant_events import RequestSubmitted
 from standfast.node.daemon import program
 
-ROOT = Path(os.environ["STANDFAST_PREFIX"])
+ROOT = Path(os.environ.get("STANDFAST_PREFIX", "/run/faults"))
 FILE_EVENTS = (
     "open",
     "os.remove",
@@ -35,6 +37,29 @@ def inject_fault(module: str, name: str, applies=lambda _: True) -> None:
             setattr(user, alias, call)
 
 
+def read_seconds(name: str) -> float:
+    """Return the number that a symbolic link holds, or 0. Reading a link needs no file descriptor."""
+    try:
+        return float((ROOT / name).readlink().name)
+    except OSError:
+        return 0
+
+
+def inject_host_faults() -> None:
+    """Shift the wall clock by the seconds in the link `clock`, and delay each disk flush by those in `fsync`."""
+    read_real_ns, fsync = time.time_ns, os.fsync
+
+    def flush(file) -> None:
+        began_s = time.monotonic()
+        while time.monotonic() - began_s < read_seconds("fsync"):
+            time.sleep(0.1)
+        fsync(file)
+
+    time.time_ns = lambda: read_real_ns() + int(read_seconds("clock")) * 10**9
+    time.time = lambda: time.time_ns() / 1e9
+    os.fsync = os.fdatasync = flush
+
+
 def report_file_access(event: str, args: tuple[object, ...]) -> None:
     if event in FILE_EVENTS and _thread.get_ident() == threading.main_thread().ident:
         path = str(args[0])
@@ -59,5 +84,13 @@ if __name__ == "__main__":
     )
     inject_fault("standfast.cluster.explanation.status", "build_cluster_status")
     inject_fault("standfast.cluster.replication.log", "on_message")
+    inject_fault("standfast.cluster.decide", "_decide_leave")
+    inject_fault("standfast.cluster.decide", "_decide_drain")
+    inject_fault("standfast.cluster.decide", "propose_config_step")
+    inject_fault("standfast.cluster.decide", "propose_fence_on_failed_stop")
+    inject_fault("standfast.node.control.service_handler", "validate_permanent_operation")
+    inject_fault("standfast.node.control.config_handler", "list_added_conflicts")
+    inject_fault("standfast.cluster.participant", "step", lambda args: isinstance(args[1], RequestSubmitted))
+    inject_host_faults()
     sys.addaudithook(report_file_access)
     program.run()

@@ -1,5 +1,6 @@
 """Real daemons start from damaged state files, and exchange their files with an earlier release."""
 
+import os
 import subprocess
 import sys
 from pathlib import Path
@@ -39,16 +40,24 @@ def is_stored_file(file: Path) -> bool:
     return file.resolve() == file and file.is_file() and file.stat().st_size > 0
 
 
-def flip_bit(file: Path) -> None:
-    """Flip a bit of the decision if the file has it, and otherwise one in the middle."""
-    data = bytearray(file.read_bytes())
-    data[data.rindex(b"disabled") + 5 if b"disabled" in data else len(data.rstrip()) // 2] ^= 1
+def overwrite(file: Path, data: bytes) -> None:
+    """Change the content as a faulty disk does, without a new modification time."""
+    before = file.stat()
     file.write_bytes(data)
+    os.utime(file, ns=(before.st_atime_ns, before.st_mtime_ns))
+
+
+def flip_bit(file: Path) -> None:
+    """Flip a bit of the decision or of its service's name if the file has one, and otherwise one in the middle."""
+    data = bytearray(file.read_bytes())
+    places = (data.index(word) + 6 for word in (b'"disabled', b'name="old"') if word in data)
+    data[next(places, len(data.rstrip()) // 2)] ^= 1
+    overwrite(file, bytes(data))
 
 
 def truncate(file: Path) -> None:
     data = file.read_bytes()
-    file.write_bytes(data[: len(data) // 2])
+    overwrite(file, data[: len(data) // 2])
 
 
 def start_with_disabled_service(cluster: Rig) -> Node:
@@ -91,22 +100,26 @@ def test_single_node_keeps_its_decision_whichever_file_is_damaged(damage) -> Non
         node = start_with_disabled_service(cluster)
         files = [
             file
-            for top in (node.run_dir, node.state_dir)
+            for top in (node.conf.parent, node.run_dir, node.state_dir)
             for file in sorted(top.rglob("*"))
             if file.is_file()
         ]
-        assert {"store.json", "epoch", "decisions.json", "booted"} <= {file.name for file in files}
+        assert {"store.json", "epoch", "decisions.json", "booted", "cluster.conf", "1.conf", "1.sum"} <= {
+            file.name for file in files
+        }
+        conf = node.conf.read_bytes()
         for file in files:
             if not is_stored_file(file):
                 continue
             node.kill()
-            if node.state_dir in file.parents:
+            if node.run_dir not in file.parents:
                 cold_start(cluster)
                 node.power_on()
             if is_stored_file(file):
                 damage(file)
             node.start()
             assert cluster.owner("web").service("old").state == "disabled", file
+            assert node.conf.read_bytes() == conf, file
         assert count_starts(cluster, "old") == 1
 
 

@@ -120,3 +120,23 @@ def test_defect_in_the_core_ends_the_daemon_and_is_named_afterwards(cluster: Rig
     second.start()
     for command in ("status", "report"):
         eventually(lambda: "exited with an internal error" in run(first, command, fails=True))  # noqa: B023
+
+
+def test_defect_in_a_check_or_decision_fails_its_command_unless_it_is_in_the_core(cluster: Rig) -> None:
+    first, second = cluster.nodes
+    switch_on(cluster, "propose_fence_on_failed_stop")
+    for fault, command in (
+        ("_decide_drain", f"node standby {second.name} --yes"),
+        ("_decide_leave", "leave"),
+        ("validate_permanent_operation", "service disable web --yes"),
+        ("propose_config_step", "service delete web --yes"),
+        ("list_added_conflicts", "service delete web --yes"),
+    ):
+        switch_on(cluster, fault)
+        assert "internal error" in run(second, *command.split(), fails=True), fault
+    run(first, "service", "restart", "web", "--yes")
+
+    (second.root / "step").touch()
+    run(second, "service", "restart", "web", "--yes", fails=True)
+    assert second.daemon is not None
+    assert second.daemon.wait(30) == 1

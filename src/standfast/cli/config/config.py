@@ -24,6 +24,7 @@ from standfast.errors import StandfastError
 from standfast.operations.config.archive import ConfigArchive
 from standfast.operations.daemon_client import DaemonRequestSender, extract_status, make_daemon_client
 from standfast.text import replace_unprintable
+from standfast.this_machine.conf_file import DamagedVersionError
 from standfast.wire.control.config import LOCAL_FILE
 from standfast.wire.control.protocol import GetStatus
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
@@ -217,6 +218,8 @@ def _read_stored_version(archive: ConfigArchive, version: int, *, needs_secrets:
     """Return a version, or LOCAL_FILE. Raises StopError, StandfastError, OSError."""
     try:
         stored = archive.read(version)
+    except DamagedVersionError as damage:
+        raise StopError(f"{damage.filename}: {damage.strerror}") from None
     except FileNotFoundError:
         if version == LOCAL_FILE:
             raise

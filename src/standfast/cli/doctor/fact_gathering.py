@@ -41,7 +41,7 @@ from standfast.operations.daemon_client import DaemonRequestSender, extract_stat
 from standfast.operations.takeover.environment_files import read_environment
 from standfast.release import release
 from standfast.resources.agent_call import AGENT_DIRECTORY
-from standfast.this_machine.conf_file import read_file
+from standfast.this_machine.conf_file import read_archived_version, read_file
 from standfast.this_machine.facts import build_search_path, find_fence_agent, load_with_machine_facts
 from standfast.this_machine.node_settings import (
     find_name_override,
@@ -151,7 +151,9 @@ def check_service_programs(cluster: Cluster, nodename: str, environ: Mapping[str
 def _has_conf_drifted(path: str, versions: str, active: int) -> bool:
     """Return True if the file differs from the daemon's root-only copy of the active version."""
     try:
-        return Path(path).read_bytes() != Path(versions, f"{active}{VERSION_SUFFIX}").read_bytes()
+        return Path(path).read_bytes() != read_archived_version(
+            f"{versions}/{active}{VERSION_SUFFIX}", BYTES_MAX
+        )
     except OSError:
         return False  # another check says what is wrong with the file
 
@@ -162,7 +164,7 @@ def _suggest_restore(path: str, versions: str) -> str:
     except OSError:
         return ""
     files = (f"{versions}/{version}{VERSION_SUFFIX}" for version in reversed(kept))
-    return suggest_restore_command(path, files, lambda file: read_file(file, BYTES_MAX))
+    return suggest_restore_command(path, files, lambda file: read_archived_version(file, BYTES_MAX))
 
 
 def _probe_machine(conf: LoadedConfig | None, environ: Mapping[str, str], path: str) -> MachineFacts:

@@ -6,6 +6,7 @@ The configuration is then activated on all members at the same log position, or 
 from msgspec.structs import replace
 
 from standfast.cluster.entry import ConfigStaged
+from standfast.cluster.impairment import index_impairments
 from standfast.cluster.node_work import NodeWork
 from standfast.cluster.participant_effects import DropStagedConfig, StageConfig
 from standfast.cluster.proposal import BeginStaging
@@ -79,6 +80,16 @@ def describe_staging_failures(state: ClusterState) -> str:
     why = dict(state.staging.failures)
     silent = f"it did not answer within {STAGE_MS_MAX // 1000} s; check its disk and its log"
     return "; ".join(f"{state.name_of(n)}: {why.get(n, silent)}" for n in state.staging.waiting)
+
+
+def describe_config_wait(state: ClusterState) -> str:
+    """Name the members that have yet to store the configuration update in progress, or return ""."""
+    phase = state.staging or state.distribution
+    if phase is None or not phase.waiting:
+        return ""
+    impaired = index_impairments(state)
+    causes = (f"; {state.name_of(n)} is impaired: {impaired[n]}" for n in phase.waiting if n in impaired)
+    return f"waiting for {', '.join(map(state.name_of, phase.waiting))} to store the configuration{''.join(causes)}"
 
 
 def get_target_config(state: ClusterState) -> tuple[int, str]:

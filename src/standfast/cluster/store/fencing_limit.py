@@ -11,6 +11,7 @@ from msgspec import Struct, json
 from msgspec.structs import replace
 
 from standfast.cluster.config.renames import find_renames
+from standfast.cluster.impairment import describe_blocked_move
 from standfast.cluster.state import ClusterState
 from standfast.cluster.store.durable_store import (
     FENCING,
@@ -114,10 +115,12 @@ def _list_new_fencings(before: ClusterState, state: ClusterState) -> Iterator[tu
     """
     may_have_departed = len(before.members) > len(state.members) or before.boots is not state.boots
     for member in state.members:
-        if member.killed and member.killed.code in _SERVICE_FENCINGS:
-            old = before.member(member.nodeid)
-            if old is not None and not old.killed:
+        if member.killed and (old := before.member(member.nodeid)) is not None and not old.killed:
+            if member.killed.code in _SERVICE_FENCINGS:
                 yield ServiceName(str(member.killed.arguments["service"])), member.nodeid
+            for record in before.services:
+                if member.killed == describe_blocked_move(record.name):
+                    yield record.name, member.nodeid
     for old in before.members if may_have_departed else ():
         new = state.member(old.nodeid)
         if not old.killed and (new is None or new.boot_id != old.boot_id):

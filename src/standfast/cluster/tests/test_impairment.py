@@ -2,10 +2,11 @@
 
 import pytest
 
+from standfast.cluster.config.staging import describe_config_wait
 from standfast.cluster.health_entries import Remark
 from standfast.cluster.participant_events import HealthChecked
 from standfast.cluster.tests.constrained_cluster import ConstrainedCluster
-from standfast.cluster.tests.test_readiness import FOLLOWER, WEB, read_status
+from standfast.cluster.tests.test_readiness import FOLLOWER, WEB, make_result, read_status, report
 from standfast.wire.control.quorum_loss import describe_quorum_loss
 from standfast.wire.health import Check, OverdueAction, Severity, WarningFields
 
@@ -97,3 +98,35 @@ def test_failed_disk_and_absent_node_allow_only_a_restart_in_place():
     assert web.because.startswith("it waits for node2, which is impaired")
     cluster.tell("boots 3")
     assert set(cluster.placed) == {"app", "web"}
+
+
+def test_service_that_exhausts_each_node_has_only_one_fenced():
+    cluster = ConstrainedCluster(WEB, nodes=("",) * 5)
+    cluster.tell("agents by hand", "ask -r service:web by=1")
+    warn(cluster, 3, OverdueAction.STOP, "service:web")
+    cluster.tell("ended 2 service:web ok", "ask -r service:web by=1")
+    warn(cluster, 2, OverdueAction.STOP, "service:web")
+    assert (len(cluster.state.fence.history), cluster.state.service("service:web").state) == (1, "stopping")
+
+
+@pytest.mark.parametrize(
+    ("recovery", "unready", "is_fenced"),
+    [("restart", [2], True), ("restart", [1, 2], False), ("disable", [], False)],
+)
+def test_blocked_recovery_fences_only_if_the_service_would_start_elsewhere(recovery, unready, is_fenced):
+    cluster = ConstrainedCluster(WEB.replace('name="web"', f'name="web" recovery="{recovery}"'))
+    for node in unready:
+        report(cluster, node, make_result())
+    cluster.tell("agents by hand", "check service:web failed")
+    warn(cluster, 3, OverdueAction.STOP, "service:web")
+    assert bool(cluster.state.fence.history) == is_fenced
+
+
+def test_configuration_update_names_the_node_that_it_waits_for():
+    cluster = ConstrainedCluster(WEB)
+    warn(cluster, 2, Check.DISK_SLOW)
+    assert describe_config_wait(cluster.state) == ""
+    cluster.tell("disk 2 by hand")
+    cluster.update(WEB)
+    expected = "waiting for node2 to store the configuration; node2 is impaired: it is sick"
+    assert describe_config_wait(cluster.state) == expected

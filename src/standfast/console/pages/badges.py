@@ -170,6 +170,8 @@ def get_node_badge(node: NodePicture, status: NodeStatus | None) -> Badge:
         tone = "unknown"
     elif tone == "good" and not status.manager:
         tone = "warn"
+    if status.impairment and status.online and tone not in ("bad", "unknown"):
+        return Badge("warn", f"{status.condition}, impaired")
     return Badge(tone, status.condition or "unknown")
 
 

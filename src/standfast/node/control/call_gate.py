@@ -10,6 +10,7 @@ from standfast.cluster.participant import Participant
 from standfast.decoding import collapse_to_line
 from standfast.node.control.call_policy import CALL_POLICIES, CallContext
 from standfast.node.control.caller_identity import current_caller, reserved_request_ids
+from standfast.node.control.defect_answers import compute_answer
 from standfast.node.control.peer_credentials import (
     GROUP,
     LOCK_GROUP,
@@ -69,7 +70,10 @@ class CallGate(Struct, frozen=True, kw_only=True):
             reply(refusal)
             return
         describe = cache(caller.describe)
-        lines = self.record_changes(call, describe)
+        lines = compute_answer(self.record_changes, call, describe)
+        if isinstance(lines, Failure):
+            reply(lines)
+            return
         # The requests that the handler submits take these IDs, which links them to the lines.
         unused = [line.request for line in lines]
 

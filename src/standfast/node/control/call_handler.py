@@ -121,6 +121,12 @@ class CallHandler:
         self, call: control.OperatorCall, access_level: AccessLevel, reply: ReplyCallback
     ) -> None:
         """Handle a call, possibly replying later."""
+        if failure := compute_answer(self._route_call, call, access_level, reply):
+            reply(failure)
+
+    def _route_call(
+        self, call: control.OperatorCall, access_level: AccessLevel, reply: ReplyCallback
+    ) -> None:
         if isinstance(call, control.RequestCall):
             self._submit_request(call, reply)
             return
@@ -130,7 +136,7 @@ class CallHandler:
             case control.AwaitStatus():
                 self.status_watch.handle_call(call, reply)
             case GetDaemon():
-                reply(compute_answer(self._daemon.build_doctor_report))
+                reply(self._daemon.build_doctor_report())
             case GetForecast(nodename=nodename):
                 count = self._daemon.get_qdevice_votes()
                 self._forecaster.handle_call(
@@ -141,7 +147,7 @@ class CallHandler:
             case control.GetHistory(last=last):
                 reply(control.History(self._history.list_last(last)))
             case GetAlternativeNodes(service=service):
-                reply(compute_answer(self._services.list_alternative_nodes, service))
+                reply(self._services.list_alternative_nodes(service))
             case control.OperateService() | control.PlanOperation():
                 self._services.operate_service(call, reply)
             case GetConfig():

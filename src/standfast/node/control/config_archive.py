@@ -8,7 +8,7 @@ from standfast.conf.redact import redact_document
 from standfast.conf.syntax.document import Document
 from standfast.conf.syntax.parse import BYTES_MAX, parse_or_report
 from standfast.conf.syntax.write import render_canonical_xml
-from standfast.this_machine.conf_file import list_archived_versions, read_file
+from standfast.this_machine.conf_file import list_archived_versions, read_archived_version, read_file
 from standfast.wire.control.config import LOCAL_FILE, StoredConfig
 from standfast.wire.control.protocol import Failure
 from standfast.wire.paths import VERSION_SUFFIX
@@ -26,7 +26,8 @@ class ConfigArchiveReader(Struct, frozen=True):
         stored: dict[int, int] = {}
         try:
             stored = list_archived_versions(self.versions)
-            data = read_file(str(path), BYTES_MAX) if active is None else active.encode()
+            read = read_file if version == LOCAL_FILE else read_archived_version
+            data = read(str(path), BYTES_MAX) if active is None else active.encode()
         except FileNotFoundError:
             return StoredConfig(document=None, versions=stored)
         except OSError as error:

@@ -6,6 +6,7 @@ from typing import assert_never
 
 from msgspec.structs import replace
 
+from standfast.cluster.config.staging import describe_config_wait
 from standfast.cluster.entry import Request
 from standfast.cluster.participant import Participant, compute_permission
 from standfast.cluster.replication.feature_level import describe_unsupported_config
@@ -28,8 +29,8 @@ from standfast.node.agreed_timers import adapt_config_to_oldest_release, get_eff
 from standfast.node.control.config_archive import ConfigArchiveReader
 from standfast.node.control.config_plan import list_missing_journals, plan_config_update
 from standfast.node.control.control_socket import ReplyCallback
-from standfast.node.control.defect_answers import compute_answer
-from standfast.node.control.operator_requests import SubmitRequest
+from standfast.node.control.defect_answers import run_handler
+from standfast.node.control.operator_requests import OutcomeCallback, SubmitRequest
 from standfast.node.control.readiness_handler import ReadinessHandler
 from standfast.node.corosync.live_reload import CorosyncReloader
 from standfast.node.event_loop_yielding import run_in_thread_if_large_input
@@ -40,6 +41,7 @@ from standfast.wire.control.protocol import Answer, Failure, Progress
 from standfast.wire.operations import Code
 from standfast.wire.protocol_versions import FULL_STOP_SINCE, HEALTH_SINCE, PACKED_SINCE
 
+WAIT_NOTICE_S = 4.0  # at this interval, a pending update reports any change in what it waits for
 CONFIG_SHARE = 4  # a configuration may fill a quarter of a message: the state also holds the active one
 _CHECK_LOCALLY = Failure(
     code="daemon-busy", text="the daemon cannot check this file immediately; use: standfast config check"
@@ -104,7 +106,7 @@ class ConfigHandler:
                 return
             case _:
                 assert_never(call)
-        self._tasks.create_task(work)
+        self._tasks.create_task(run_handler(work, reply))
 
     def handle_read(self, call: config.GetConfig, reply: ReplyCallback, *, with_secrets: bool) -> None:
         """Reply with a stored version. Its secrets are masked unless `with_secrets` is set."""
@@ -117,7 +119,7 @@ class ConfigHandler:
                 await asyncio.to_thread(self._archive.read, call.version, active, with_secrets=with_secrets)
             )
 
-        self._tasks.create_task(read())
+        self._tasks.create_task(run_handler(read(), reply))
 
     def propose_startup_config(self, document: str, reply: ReplyCallback, submit: SubmitRequest) -> None:
         """Propose the configuration that this node started with. It is validated like an operator's update."""
@@ -185,7 +187,31 @@ class ConfigHandler:
             else:
                 reply(answer)
 
-        submit(lambda number: replace(request, id=number), settle)
+        self._submit_update(request, reply, submit, settle)
+
+    def _submit_update(
+        self,
+        request: ConfigRequest | HaltRequest,
+        reply: ReplyCallback,
+        submit: SubmitRequest,
+        settle: OutcomeCallback,
+    ) -> None:
+        """Submit a new version, and name the nodes that it waits for until its outcome arrives."""
+
+        async def report_waits() -> None:
+            reported = ""
+            while True:
+                await asyncio.sleep(WAIT_NOTICE_S)
+                state = self._get_participant().session.state
+                if state and (text := describe_config_wait(state)) and text != reported:
+                    reply(Progress(reported := text))
+
+        def finish(outcome: Outcome) -> None:
+            reporter.cancel()
+            settle(outcome)
+
+        reporter = self._tasks.create_task(report_waits())
+        submit(lambda number: replace(request, id=number), finish)
 
     def _await_boot_server_copy(self, callback: Callable[[str], None]) -> None:
         """Call back with "" once the new configuration would survive a power failure, or with a warning."""
@@ -207,19 +233,14 @@ class ConfigHandler:
             )
             return
         plan = await asyncio.to_thread(
-            lambda: compute_answer(
-                plan_config_update,
-                state,
-                document,
-                cluster,
-                self._build_forest,
-                nodeid=self._me,
-                on_corosync=self._reloader is not None,
-            )
+            plan_config_update,
+            state,
+            document,
+            cluster,
+            self._build_forest,
+            nodeid=self._me,
+            on_corosync=self._reloader is not None,
         )
-        if isinstance(plan, Failure):
-            reply(plan)
-            return
         objection = self._check_live_update(cluster)
         if objection is not None:
             overtaken = plan.overtaken or objection.reason == "not-newer"
@@ -298,7 +319,7 @@ class ConfigHandler:
             reply(Progress(f"version {proposed} is stored on every member; stopping {what}"))
             self._await_boot_server_copy(lambda text: reply(Progress(f"Warning: {text}")) if text else None)
 
-        submit(lambda number: replace(request, id=number), settle)
+        self._submit_update(request, reply, submit, settle)
 
     def _stop_cluster(
         self, reply: ReplyCallback, submit: SubmitRequest, when_left: Callable[[ReplyCallback], None]

@@ -83,7 +83,7 @@ class FenceHandler:
         """Handle a call, possibly replying later."""
         match call:
             case fencing.GetFencing():
-                reply(compute_answer(self._build_report))
+                reply(self._build_report())
             case fencing.FenceNode():
                 self._tasks.create_task(self._fence(call, reply, submit))
             case fencing.CheckFencing():
@@ -117,7 +117,7 @@ class FenceHandler:
         cause: Reason | None = None,
     ) -> None:
         node = self._find_node(call.nodename)
-        refusal = self._check_fence_call(call, node)
+        refusal = compute_answer(self._check_fence_call, call, node)
         if node is None or refusal is not None:
             reply(refusal or Failure(code="node-unknown", text="this node is not in cluster.conf"))
             return

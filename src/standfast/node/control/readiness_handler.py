@@ -13,6 +13,7 @@ from standfast.conf.instances import get_configured_name, is_primary
 from standfast.conf.model import Cluster, ClusterNode
 from standfast.ids import ServiceName
 from standfast.node.control.control_socket import ReplyCallback
+from standfast.node.control.defect_answers import run_handler
 from standfast.node.control.peer_questions import PeerQuestionHandler
 from standfast.node.services.readiness_inputs import ServiceNeeds
 from standfast.services.scheduler.placement import make_constraints
@@ -55,7 +56,7 @@ class ReadinessHandler:
             text = "a member is not upgraded yet; see: standfast cluster version"
             reply(Failure(code="upgrade-needed", text=text))
         else:
-            self._tasks.create_task(self._check_all_nodes(state, call, reply))
+            self._tasks.create_task(run_handler(self._check_all_nodes(state, call, reply), reply))
 
     async def add_obstacles(self, plan: Plan, state: ClusterState, new: Cluster) -> Plan:
         """Return the plan with the nodes on which the services that it starts or changes are not ready."""

@@ -79,6 +79,7 @@ class EffectExecutor:
         self._tasks = runtime.tasks
         self._dispatch = runtime.dispatcher.dispatch
         self._discard_lock = asyncio.Lock()
+        self._archive_lock = asyncio.Lock()
         self._store_lock = asyncio.Lock()
         self._store_error = ""
         self._write_failures = FailureStreak()  # consecutive failures to write cluster.conf
@@ -216,7 +217,8 @@ class EffectExecutor:
     async def _archive_active_config(self, version: int, document: str) -> None:
         """Archive the configuration that has become active."""
         try:
-            await asyncio.to_thread(archive_version, self._paths.versions, version, document)
+            async with self._archive_lock:  # a hung disk must not occupy one thread for each version
+                await asyncio.to_thread(archive_version, self._paths.versions, version, document)
         except OSError as failure:
             text = f"cannot archive version {version} for standfast config: {failure.strerror or failure}"
             self._runtime.record_event("config.not-kept", text)

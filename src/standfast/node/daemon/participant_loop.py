@@ -14,6 +14,7 @@ from standfast.cluster.replication.releases import get_record_name
 from standfast.node.event_loop_yielding import TimeSlice
 from standfast.node.files.recorder import ProcessedEvent, Record
 from standfast.node.services.gate import AgentCallGate
+from standfast.services.defects import IN_CORE
 
 StepListener = Callable[[Participant, Event, Participant], None]
 """Called after each step with the previous state, the event and the new state."""
@@ -72,7 +73,11 @@ class EventDispatcher:
         self._events.append(event)
         self._is_urgent |= isinstance(event, StallEnded)
         if not self._is_stepping:
-            self._process_queue()
+            try:
+                self._process_queue()
+            except Exception as failure:
+                failure.add_note(IN_CORE)  # the caller may be within a DefectBoundary
+                raise
 
     async def wait_until_idle(self) -> None:
         """Wait until all queued events have been processed."""

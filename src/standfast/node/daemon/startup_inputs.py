@@ -79,6 +79,7 @@ def load_startup_inputs(
     node_paths.create_node_directories(paths)
     acquire_daemon_lock(paths, lambda: signals.is_exit_requested)
     DlmFiles(paths.prefix).refuse_abandoned_lockspaces()
+    conf_versions.repair_config(paths.cluster_conf, paths.versions)
     data = _read_conf(paths)
     query = create_startup_query(paths.metadata_cache)
     agents = add_ocf_agents(find_agents(agent_directories, query), data.decode(errors="replace"), query)

@@ -4,6 +4,7 @@ It outlives daemon restarts and upgrades, so it imports everything at startup an
 loop performs no disk I/O. If it dies, the watchdog resets the node.
 """
 
+import _thread
 import os
 import select
 import signal
@@ -69,6 +70,7 @@ class Watcher:
         self._owner = owner
         self._state = rule.WatcherState(watchdog_ms=watchdog.timeout_ms)
         self._monitors: dict[FenceDisk, MailboxMonitor] = {}
+        self._unpolled: list[FenceDisk] = []  # new disks that have no thread yet
         self._requested_ms = 0
         self._daemon_ms: int | None = read_boottime_ms()
         self._objection = ""
@@ -103,7 +105,8 @@ class Watcher:
             disk for known in self._state.plans for disk in known.plan.disks
         } - self._monitors.keys():
             self._monitors[disk] = MailboxMonitor(self._owner, disk.uuid, read_boottime_ms)
-            threading.Thread(target=self._poll_disk, args=(disk,), daemon=True).start()
+            self._unpolled.append(disk)
+        self._start_polling()
         mailboxes = {disk: monitor.state for disk, monitor in self._monitors.items()}
         self._state = rule.apply_mailboxes(self._state, mailboxes, read_boottime_ms())
         objection = self._find_objection(read_boottime_ms())
@@ -116,6 +119,17 @@ class Watcher:
                 self._watchdog.reset_machine(power_off=self._state.message.command == OFF)
             elif not objection:
                 self._send_keepalive()
+
+    def _start_polling(self) -> None:
+        """Start a thread for each new disk. During a shortage, the disk counts as unreadable until a later check."""
+        try:
+            while self._unpolled:
+                # Thread.start can hang without memory.
+                _thread.start_new_thread(self._poll_disk, (self._unpolled[-1],))
+                self._unpolled.pop()
+        except (RuntimeError, MemoryError):
+            for disk in self._unpolled:
+                self._monitors[disk].record_error("the node is out of processes or memory")
 
     def _find_objection(self, now_ms: int) -> str:
         if self._state.message is not None:

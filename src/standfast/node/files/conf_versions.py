@@ -4,21 +4,33 @@ The files contain passwords, so only the daemon's user may read them.
 """
 
 import logging
+import os
 import stat
 from collections.abc import Iterable
+from contextlib import suppress
 from hashlib import blake2b
 from pathlib import Path
 
 from standfast.conf.last_usable_version import suggest_restore_command
 from standfast.conf.syntax.parse import BYTES_MAX
-from standfast.linux.file_replacement import remove_file, replace_file_durably
+from standfast.linux.file_replacement import remove_file, replace_file, replace_file_durably
 from standfast.linux.files import read_file
 from standfast.node.files.cluster_conf import parse_config_version
-from standfast.this_machine.conf_file import MODE_MAX
+from standfast.node.files.damaged_files import save_damaged_file
+from standfast.this_machine.conf_file import (
+    CHECKSUM_SUFFIX,
+    MODE_MAX,
+    DamagedVersionError,
+    compute_version_checksum,
+    get_superseded_path,
+    install_file,
+    read_archived_version,
+)
 from standfast.wire.paths import VERSION_SUFFIX, list_config_versions
 
 VERSIONS_MAX = 50  # the newest are kept
 DRIFT_FILE = "drifted-config"  # beside the archive
+STAMP_FILE = "config-stamp"  # beside the archive
 
 logger = logging.getLogger(__name__)
 
@@ -30,30 +42,68 @@ def archive_version(directory: Path, version: int, document: str) -> None:
     """
     directory.mkdir(mode=0o700, exist_ok=True)
     path = directory / f"{version}{VERSION_SUFFIX}"
-    data = document.encode()
-    before = read_file(path) if path.exists() else None
+    data, checksum_file = document.encode(), path.with_suffix(CHECKSUM_SUFFIX)
+    try:
+        before = read_archived_version(str(path), BYTES_MAX) if path.exists() else None
+    except DamagedVersionError:
+        before = None
+        _set_aside(path, directory)
     if before != data:
         if before:
-            superseded = (
-                directory
-                / f"{version}.superseded-{blake2b(before, digest_size=4).hexdigest()}{VERSION_SUFFIX}"
-            )
+            superseded = get_superseded_path(path, compute_version_checksum(before))
             replace_file_durably(superseded, before)
             text = f"different content is now active as version {version}; the earlier content is kept in this file"
             logger.warning("config.superseded", extra={"file": str(superseded), "text": text})
+        remove_file(checksum_file)
         replace_file_durably(path, data)
+    if not checksum_file.exists():
+        replace_file(checksum_file, compute_version_checksum(data).encode())
     for old in list_config_versions(file.name for file in directory.iterdir())[:-VERSIONS_MAX]:
         if old != version:
-            for file in (directory / f"{old}{VERSION_SUFFIX}", *directory.glob(f"{old}.superseded-*")):
+            for file in list(directory.glob(f"{old}.*")):
                 remove_file(file)
 
 
 def read_archived_config(directory: Path, version: int) -> bytes | None:
-    """Return the content that was last active under this number on this node; None if it is not archived."""
+    """Return the content that was last active under this number on this node; None if it is missing or damaged."""
     try:
-        return read_file(directory / f"{version}{VERSION_SUFFIX}", BYTES_MAX)
+        return read_archived_version(f"{directory}/{version}{VERSION_SUFFIX}", BYTES_MAX)
     except OSError:
         return None
+
+
+def record_intact_config(cluster_conf: Path, versions: Path, version: int, document: str) -> None:
+    """Remember the modification time at which cluster.conf has the active content, if it does. Raises OSError."""
+    data, file = document.encode(), versions.with_name(STAMP_FILE)
+    stamp = _build_stamp(cluster_conf, version, data)
+    if not (file.exists() and read_file(file) == stamp) and read_file(cluster_conf) == data:
+        replace_file(file, stamp)
+
+
+def repair_config(cluster_conf: Path, versions: Path) -> None:
+    """Restore cluster.conf from the archive if its content has changed although its modification time has not.
+
+    Operators may edit the file, so only that time tells damage from an edit. A time in whole seconds proves nothing:
+    image builders give every file the same one.
+    """
+    with suppress(OSError, ValueError):
+        stamp = read_file(versions.with_name(STAMP_FILE))
+        version = int(stamp.partition(b" ")[0])
+        data = read_archived_config(versions, version)
+        if data is None or data == read_file(cluster_conf) or not cluster_conf.stat().st_mtime_ns % 10**9:
+            return
+        if stamp == _build_stamp(cluster_conf, version, data):
+            _set_aside(cluster_conf, versions)
+            install_file(cluster_conf.resolve(), data, writer=os.uname().nodename, backup_suffixes=())
+
+
+def _build_stamp(cluster_conf: Path, version: int, data: bytes) -> bytes:
+    return f"{version} {cluster_conf.stat().st_mtime_ns} {compute_version_checksum(data)}".encode()
+
+
+def _set_aside(path: Path, versions: Path) -> None:
+    save_damaged_file(path, versions.parent)
+    logger.warning("config.damaged", extra={"file": str(path), "text": "it is replaced with an intact copy"})
 
 
 def is_edited_without_version_bump(cluster_conf: Path, version: int, document: str) -> bool:
@@ -88,7 +138,9 @@ def append_restore_hint(lines: Iterable[str], cluster_conf: Path, versions: Path
     except OSError:
         kept = []
     files = (f"{versions}/{version}{VERSION_SUFFIX}" for version in reversed(kept))
-    remedy = suggest_restore_command(str(cluster_conf), files, lambda file: read_file(Path(file), BYTES_MAX))
+    remedy = suggest_restore_command(
+        str(cluster_conf), files, lambda file: read_archived_version(file, BYTES_MAX)
+    )
     return (*lines, f"{cluster_conf}: {remedy}") if remedy else tuple(lines)
 
 

@@ -10,6 +10,11 @@ FRESH_MS = 300_000  # older samples are ignored, because a clock may have been s
 SAMPLES_MAX = 8  # samples kept per node
 
 
+def compute_proven_offset_ms(least_ms: int, most_ms: int) -> int:
+    """Return the offset nearest to zero within these bounds: the part that message delays cannot explain."""
+    return min(max(0, least_ms), most_ms)
+
+
 class ClockOffsetEstimator:
     """Estimates the offsets of other nodes' clocks from the timestamps of their messages.
 
@@ -38,7 +43,5 @@ class ClockOffsetEstimator:
         if asked_ms is not None:
             self._lower_bounds[sender] = asked_ms - sent_ms
         most = min(late_ms for at_ms, late_ms in samples if abs(heard_ms - at_ms) <= FRESH_MS)
-        if most <= -SKEW_MS:
-            return most
         least = self._lower_bounds.get(sender, most if most >= DELAY_MS_MAX else 0)
-        return most if min(least, most) >= SKEW_MS else 0
+        return most if abs(compute_proven_offset_ms(least, most)) >= SKEW_MS else 0

@@ -1,5 +1,6 @@
 """Runs the heuristics of a quorum disk, each in its own thread."""
 
+import _thread
 import os
 import signal
 import subprocess
@@ -20,7 +21,14 @@ class HeuristicRunner:
         self.is_passing: bool | None = None
         self._stopped = threading.Event()
         self._process: subprocess.Popen[bytes] | None = None
-        threading.Thread(target=self._run, daemon=True).start()
+        self._is_started = False
+
+    def start(self) -> None:
+        """Start the thread unless it runs. During a shortage nothing happens, so the caller must repeat this."""
+        if not self._is_started:
+            with suppress(RuntimeError, MemoryError):
+                _thread.start_new_thread(self._run, ())  # Thread.start can hang without memory
+                self._is_started = True
 
     def stop(self) -> None:
         """Stop the thread and kill a running program."""

@@ -45,6 +45,8 @@ class Voter:
         self._election = DiskElection(nodeid=settings.nodeid, disk=settings.disk, own=own)
         self._exchange = StatusExchange(settings.nodeid, settings.disk.label, settings.disk.device)
         self._disk_thread, self._file_thread = ThreadPoolExecutor(1), ThreadPoolExecutor(1)
+        for executor in (self._disk_thread, self._file_thread):
+            executor.submit(int)  # starts its thread, which may be impossible later
         self._cycle: Future[dict[int, StatusBlock]] | None = None
         self._file_write: Future[None] | None = None
         self._closing: Future[None] | None = None
@@ -96,6 +98,8 @@ class Voter:
             for runner in self._heuristics:
                 runner.stop()
             self._heuristics = [HeuristicRunner(heuristic) for heuristic in new.disk.heuristics]
+        for runner in self._heuristics:
+            runner.start()
         return True
 
     def _handle_ring(self, ring: int) -> None:

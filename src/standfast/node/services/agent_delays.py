@@ -18,6 +18,9 @@ ANSWER_S_MAX = 15  # a status check is overdue after this time
 SHORTAGE_S_MIN = 2.0  # a shorter shortage is not reported
 SHORTAGE_GAP_S = 5.0  # a shortage has ended when no attempt has failed for this long
 STOP_DELAY_S_MAX = 120  # a stop that could not run for this long is overdue
+# It ceases to be overdue this long after its last failed attempt. When a shortage ends on all nodes at once, that is before
+# any of them counts as healthy, so none is fenced.
+STOP_GAP_S = 2.0
 
 
 class _Shortage(Struct, frozen=True):
@@ -65,7 +68,8 @@ class AgentDelays:
         """Yield a warning for each overdue stop and check."""
         self._drop_ended_shortages(now_s)
         for stopping, shortage in self._shortages.items():
-            if stopping is not None and shortage.last_s - shortage.first_s >= STOP_DELAY_S_MAX:
+            is_failing = now_s - shortage.last_s <= STOP_GAP_S
+            if stopping is not None and is_failing and shortage.last_s - shortage.first_s >= STOP_DELAY_S_MAX:
                 problem = f"its node has been unable to run its stop for more than {STOP_DELAY_S_MAX} s"
                 yield stopping, OverdueAction.STOP, WarningFields(problem, SHORTAGE_REMEDY)
         for service, (call, began_s, limit_s) in self._checks.items():

@@ -18,6 +18,7 @@ from standfast.node.corosync.corosync_process import CONF, get_key_path, resolve
 from standfast.node.corosync.packet_size import check_local_packet_limit
 from standfast.node.corosync.partial_split import wait_until_ring_reachable
 from standfast.node.corosync.start_agreement import choose_startup_conf
+from standfast.node.files.conf_versions import append_restore_hint, repair_config
 from standfast.node.files.node_paths import NodePaths
 from standfast.node.files.qdevice_hosts import update_qdevice_hosts
 from standfast.node.startstop.steps import StepRunner
@@ -123,6 +124,7 @@ class CorosyncPreparation:
     def _read_configuration(self) -> tuple[Cluster, ClusterNode, tuple[str, ...]]:
         """Return the parsed cluster.conf, the local node and the validation findings. Raises ConfError."""
         conf = self._paths.cluster_conf
+        repair_config(conf, self._paths.versions)
         try:
             data = read_file(conf)
         except OSError as failure:
@@ -142,8 +144,6 @@ class CorosyncPreparation:
 
     def _build_config_error(self, lines: Iterable[str], *, code: str) -> ConfError:
         """Return a ConfError for cluster.conf that also explains how to restore the last valid version."""
-        from standfast.node.files.conf_versions import append_restore_hint  # rarely needed
-
         place = self._paths
         return ConfError("\n".join(append_restore_hint(lines, place.cluster_conf, place.versions)), code=code)
 

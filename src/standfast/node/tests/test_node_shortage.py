@@ -147,6 +147,7 @@ def test_check_is_overdue_until_it_answers_unless_it_is_declared_slow(tmp_path: 
         (range(2), 2, (False, 0)),
         (range(4), 4, (True, 0)),
         (range(121), 121, (True, 1)),
+        (range(121), 123, (True, 0)),
         (range(121), 130, (False, 0)),
         (range(0, 201, 10), 200, (False, 0)),
     ],

@@ -11,7 +11,12 @@ from msgspec import Struct
 from standfast.conf.syntax.parse import BYTES_MAX
 from standfast.errors import StandfastError, UnreachableError
 from standfast.operations.daemon_client import ANSWER_S_MAX, Ask, make_daemon_client
-from standfast.this_machine.conf_file import list_archived_versions, read_file
+from standfast.this_machine.conf_file import (
+    DamagedVersionError,
+    list_archived_versions,
+    read_archived_version,
+    read_file,
+)
 from standfast.wire.control.config import LOCAL_FILE, GetConfig, StoredConfig
 from standfast.wire.control.protocol import Failure
 from standfast.wire.paths import PREFIX_VARIABLE, VERSION_SUFFIX, paths_under
@@ -48,8 +53,14 @@ class ConfigArchive(Struct, frozen=True):
     def read(self, version: int) -> StoredVersion:
         """Return a version, or LOCAL_FILE. Raises OSError, or StandfastError if the daemon refuses."""
         path = str(self.get_path(version))
+        read = read_file if version == LOCAL_FILE else read_archived_version
         try:
-            return StoredVersion(read_file(path, BYTES_MAX))
+            return StoredVersion(read(path, BYTES_MAX))
+        except DamagedVersionError as damage:
+            try:
+                stored = self._fetch(version, damage)  # the daemon has the active version in memory
+            except StandfastError:
+                raise damage from None
         except PermissionError as denied:
             stored = self._fetch(version, denied)
         if stored.document is None:
@@ -63,7 +74,7 @@ class ConfigArchive(Struct, frozen=True):
         except PermissionError as denied:
             return self._fetch(LOCAL_FILE, denied).versions
 
-    def _fetch(self, version: int, denied: PermissionError) -> StoredConfig:
+    def _fetch(self, version: int, denied: OSError) -> StoredConfig:
         """Ask the daemon. If it is not running or belongs to an earlier release, raise `denied`."""
         try:
             answer = self.ask(GetConfig(version))

@@ -5,6 +5,7 @@ a race repeats its edit on the winner's version, so that neither change is lost.
 """
 
 from collections.abc import Callable, Collection
+from functools import partial
 from random import uniform
 from time import monotonic
 from typing import Protocol
@@ -161,7 +162,8 @@ class ChangeConfig(Struct, frozen=True, kw_only=True):
             return self._save(context, self.file, plan)
         deadline = monotonic() + RETRY_S_MAX
         while plan.plan is not None:
-            outcome = submit_config(context.ask, plan.text, plan_id=plan.plan.id)
+            ask = partial(context.ask, progress=partial(_report_progress, context, plan.plan))
+            outcome = submit_config(ask, plan.text, plan_id=plan.plan.id)
             if isinstance(outcome, Undetermined):
                 raise outcome.make_error()
             if isinstance(outcome, Updated):
@@ -251,3 +253,9 @@ def _add_steps(plan: Plan, steps: tuple[ServicePlan, ...]) -> Plan:
         services=plan.services + steps,
         untouched=tuple(name for name in plan.untouched if name not in names),
     )
+
+
+def _report_progress(context: Context, plan: Plan, text: str) -> None:
+    """Show a line of the daemon's progress, unless the plan has already shown it."""
+    if text not in plan.messaging:
+        context.reporter.report(text)

@@ -13,6 +13,7 @@ from standfast.cluster.participant import Participant, compute_permission
 from standfast.cluster.participant_events import EntryDelivered, Event
 from standfast.cluster.replication.query_entries import ClockReported, ClockRequested
 from standfast.cluster.state import MemberStatus
+from standfast.node.ledger.clock_difference import compute_proven_offset_ms
 from standfast.node.stall_detection import read_boottime_ms
 from standfast.wire.health import WarningFields
 from standfast.wire.protocol_versions import IMPAIRMENT_SINCE
@@ -64,7 +65,9 @@ class ClockWatch:
             nodeid=me.nodeid, sent_ms=self._asked_ms
         ):
             theirs_ms = entry.wall_ms - self._boot_wall_ms
-            self._offsets[entry.name] = min(max(theirs_ms, self._asked_ms), read_boottime_ms()) - theirs_ms
+            self._offsets[entry.name] = compute_proven_offset_ms(
+                self._asked_ms - theirs_ms, read_boottime_ms() - theirs_ms
+            )
             if view is not None and len(self._offsets) == len(view.members) - 1:
                 self.warning = assess_clock(self._offsets)
 

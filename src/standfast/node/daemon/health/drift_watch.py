@@ -6,7 +6,11 @@ from contextlib import suppress
 from pathlib import Path
 
 from standfast.cluster.state import ClusterState
-from standfast.node.files.conf_versions import is_edited_without_version_bump, record_drift
+from standfast.node.files.conf_versions import (
+    is_edited_without_version_bump,
+    record_drift,
+    record_intact_config,
+)
 from standfast.wire.health import WarningFields
 
 INTERVAL_S = 10
@@ -48,6 +52,8 @@ class ConfigDriftMonitor:
 
     def _describe_drift(self, version: int, document: str) -> WarningFields | None:
         if not is_edited_without_version_bump(self._path, version, document):
+            with suppress(OSError):
+                record_intact_config(self._path, self._versions, version, document)
             return None
         with suppress(OSError):  # retried at the next comparison
             record_drift(self._path, self._versions)

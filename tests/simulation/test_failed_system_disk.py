@@ -1,0 +1,58 @@
+"""Of two nodes, one with a failed system disk is fenced only if it blocks the primary of a healthy one."""
+
+import pytest
+
+from standfast.cluster.health_entries import Remark
+from standfast.cluster.participant_events import HealthChecked
+from standfast.cluster.replicas.orders import build_assignment
+from standfast.conf.policy_model import Replication, ReplicationPolicy
+from standfast.devtools.simulation.faults.fault import Ask, DiskFull, Drain
+from standfast.devtools.simulation.run import run_world
+from standfast.devtools.simulation.scenario import Scenario, Scheduled
+from standfast.devtools.simulation.world import World
+from standfast.wire.health import Check
+from standfast.wire.operations import Operation
+
+SWITCHOVER = Ask(1, Operation.RELOCATE, 0, 2)
+
+
+@pytest.mark.parametrize(
+    ("failed", "events", "primary", "expected"),
+    [
+        pytest.param([1], [SWITCHOVER], 2, (1, 0), id="promotion"),
+        pytest.param([2], [Drain(1, 2, drained=True)], 1, (1, 0), id="stopped standby"),
+        pytest.param([2], [], 1, (0, 1), id="idle"),
+        pytest.param([1, 2], [SWITCHOVER], 2, (0, None), id="both disks"),
+    ],
+)
+def test_failed_disk_does_not_block_the_primary(failed, events, primary, expected):
+    """`expected` has the number of fencings, and that of the standbys for which the primary waits."""
+    schedule = (
+        *(Scheduled(30_000, DiskFull(n, 60_000)) for n in failed),
+        *(Scheduled(32_000, e) for e in events),
+    )
+    scenario = Scenario(
+        seed=1,
+        nodes=2,
+        two_node=True,
+        boot_ms=(10_000, 10_000),
+        replication=Replication(policy=ReplicationPolicy.DEGRADE),
+        schedule=(*schedule, Scheduled(90_500, Drain(1, 2, drained=False))),
+        faults_end_ms=91_000,
+    )
+    world, observed = World(scenario), []
+
+    def report_failures():
+        for machine in map(world.machines.get, failed):
+            warning = HealthChecked(remarks=(Remark("", "it is read-only", Check.DISK_FAILURE.value),))
+            world.deliver_event(machine, machine.daemon.participant.session.me.incarnation, warning)
+
+    def observe():
+        state = world.machines[primary].daemon.participant.session.state
+        assignment = build_assignment(state, "service:s0", primary)
+        observed.append((len(state.fence.history), assignment and assignment.order.wait_count))
+
+    world.time.call_at(31_000, report_failures)
+    world.time.call_at(44_000, observe)
+    assert run_world(world).violations == ()
+    assert observed == [expected]
