@@ -46,6 +46,7 @@ nav:
       - workloads/postgresql-restore.md
       - workloads/ocf-agents.md
       - workloads/shared-disks.md
+      - workloads/nfs.md
       - workloads/drbd.md
       - workloads/diskless.md
   - Migrate:

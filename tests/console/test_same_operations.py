@@ -75,6 +75,7 @@ STEPS = (
     "standfast constraint set new colocate db required=0",
     "standfast constraint remove new colocate db",
     "standfast service delete new --yes",
+    "standfast service create-nfs f --device LABEL=f --mount /srv/f --address 192.0.2.9 --clients a -n --force",
     "standfast constraint domain add e vapp1",
     "standfast constraint domain set e vapp2",
     "standfast constraint domain remove e",

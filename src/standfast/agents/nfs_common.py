@@ -5,7 +5,7 @@ Source: nfsd(7), exportfs(8), RFC 5531.
 
 import socket
 import struct
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from contextlib import suppress
 from pathlib import Path, PurePosixPath
 
@@ -15,13 +15,18 @@ from standfast.linux.process_table import list_other_pids, read_proc_file
 
 PACKAGE = "nfs-kernel-server"
 STATE = "/var/lib/nfs"  # of the kernel's server
+CONTROL = Path("/proc/fs/nfsd")
+LOCK_GRACE = Path("/proc/fs/lockd/nlm_end_grace")  # Y once the grace period of NFSv3 locks has ended
 PORT = 2049
 ANSWER_S_MAX = 3.0
 
 _MOUNTDS = frozenset(("rpc.mountd", "nfsv4.exportd"))
-_UNLOCK = Path("/proc/fs/nfsd/unlock_filesystem")
+_UNLOCK = CONTROL / "unlock_filesystem"
 _CALL_ID = 0x5374_666E
-_CALL, _RPC_VERSION, _NFS_PROGRAM = 0, 2, 100_003
+_CALL, _REPLY, _RPC_VERSION, _NFS_PROGRAM = 0, 1, 2, 100_003
+_AUTH_NONE = bytes(8)
+_AUTH_ROOT = struct.pack("!2I", 1, 20) + bytes(20)
+_ANSWER_BYTES_MAX = 1024
 _LAST_FRAGMENT = 0x8000_0000
 
 
@@ -55,26 +60,41 @@ def drop_nfs_locks_and_caches(point: str) -> None:
 
 def is_mountd_running() -> bool:
     """Return whether a mountd is available to answer the kernel's export authorization requests."""
+    return bool(find_daemons(_MOUNTDS))
+
+
+def find_daemons(names: Collection[str]) -> dict[int, str]:
+    """Return the processes that have one of these names, by PID."""
+    found = {}
     for pid in list_other_pids():
         with suppress(OSError):
-            if read_proc_file(pid, "comm").decode(errors="replace").strip() in _MOUNTDS:
+            if (name := read_proc_file(pid, "comm").decode(errors="replace").strip()) in names:
+                found[pid] = name
+    return found
+
+
+def is_nfs_responding(*, limit_s: float = ANSWER_S_MAX) -> bool:
+    """Return whether an NFS server answers a NULL call of version 4 or 3."""
+    for version in (4, 3):
+        with suppress(OSError):
+            if call_nfs(version, 0, b"", limit_s=limit_s) is not None:
                 return True
     return False
 
 
-def is_nfs_responding(host: str = "127.0.0.1", *, limit_s: float = ANSWER_S_MAX) -> bool:
-    """Return whether an NFS server answers a NULL call of version 4 or 3."""
-    return any(_answers_null_call(host, version, limit_s) for version in (4, 3))
+def call_nfs(version: int, procedure: int, arguments: bytes, *, limit_s: float) -> bytes | None:
+    """Call this node's server, and return the start of the result, or None if it lacks the version.
 
-
-def _answers_null_call(host: str, version: int, limit_s: float) -> bool:
-    # procedure 0, and no credentials
-    body = struct.pack("!10I", _CALL_ID, _CALL, _RPC_VERSION, _NFS_PROGRAM, version, 0, 0, 0, 0, 0)
-    try:
-        with socket.create_connection((host, PORT), limit_s) as connection:
-            connection.sendall(struct.pack("!I", _LAST_FRAGMENT | len(body)) + body)
-            answer = connection.recv(64)
-    except OSError:
-        return False
-    # Mark, id, "reply", "accepted", verifier (two words), "success".
-    return len(answer) >= 28 and struct.unpack("!7I", answer[:28])[1:] == (_CALL_ID, 1, 0, 0, 0, 0)
+    Raises PermissionError if the server rejects the caller, and another OSError if it does not answer.
+    """
+    header = struct.pack("!6I", _CALL_ID, _CALL, _RPC_VERSION, _NFS_PROGRAM, version, procedure)
+    body = header + (_AUTH_ROOT if procedure else _AUTH_NONE) + _AUTH_NONE + arguments
+    with socket.create_connection(("127.0.0.1", PORT), limit_s) as connection:
+        connection.sendall(struct.pack("!I", _LAST_FRAGMENT | len(body)) + body)
+        with connection.makefile("rb") as stream:
+            answer = stream.read(min(int.from_bytes(stream.read(4)) & ~_LAST_FRAGMENT, _ANSWER_BYTES_MAX))
+    if not answer.startswith(struct.pack("!2I", _CALL_ID, _REPLY)):
+        raise ConnectionError
+    if any(answer[8:12]):
+        raise PermissionError
+    return answer[24:] if answer[12:24] == bytes(12) else None  # an empty verifier, and "success"

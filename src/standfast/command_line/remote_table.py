@@ -127,6 +127,9 @@ REMOTE_FORMS: tuple[tuple[str, RemoteForm], ...] = (
     ("standfast fence test", RemoteForm(_CONFIG, f"<file> --node --device --may-be-off {_ANY_FENCE}")),
     ("standfast service create", _edit("<service> <setting> --resource")),
     # With --all, <service> is a setting, which could name a file.
+    ("standfast service create-nfs", _edit(
+        "<service> <setting> --device --mount --address --clients --options --fsid --server"
+    )),
     ("standfast service set", _edit("<service> <setting>")),
     ("standfast service rename", _edit("<service> <name>")),
     ("standfast service delete", _edit("<service> --cascade")),

@@ -119,6 +119,7 @@ SECTIONS: dict[str, tuple[tuple[str, ...], ...]] = {
         ("service list", "List the services with their states and resources", "standfast.cli.admin.services"),
         ("service show", "Show the settings and resources of a service", "standfast.cli.admin.services"),
         ("service create", "Create a service with its resources, and start it", "standfast.cli.admin.services"),
+        ("service create-nfs", "Create a service that exports a shared disk over NFS", "standfast.cli.admin.nfs"),
         ("service set", "Change the settings of a service", "standfast.cli.admin.services"),
         ("service rename", "Rename a service, and update all references to it", "standfast.cli.admin.services"),
         ("service clone", "Run a service on several nodes at once", "standfast.cli.admin.services"),

@@ -56,6 +56,12 @@ def _check_fsid(name: str, text: str, values: Mapping[str, str]) -> str:
     return _wrap_with_ganesha_validation(ANY_TEXT, translate_export_options)(name, f"fsid={text}", values)
 
 
+_EXPORT_OPTION = re.compile(  # those that exportfs knows
+    r"ro|rw|a?sync|(in)?secure(_locks)?|nordirplus|security_label|sign_fh|(no)?(hide|crossmnt)|mountpoint|mp"
+    r"|(no_)?(wdelay|root_squash|all_squash|subtree_check|auth_nlm|acl|pnfs)|anon[ug]id=-?\d+|\d[\d-]*"
+    r"|(squash_[ug]ids|fsid|mountpoint|mp|fsloc|refer|replicas|sec|xprtsec|reexport)=[\w=:./@-]*",
+    re.ASCII,
+)
 _DEVICE = make_predicate_check(
     lambda text: text.startswith(("/", "LABEL=", "UUID=", "PARTUUID=", "PARTLABEL=")),
     "a device; write its path, or LABEL=... or UUID=...",
@@ -264,6 +270,13 @@ NFSSERVER = AgentDeclaration(
         Parameter("nfspath", "State directory, relative to path", default=".clumanager/nfs"),
         Parameter("statdport", "The port of rpc.statd", default="", content="integer"),
         Parameter("krbhost", NO_EFFECT, reconfig=True),
+        Parameter(
+            "self_fence",
+            "Reset this node if the kernel's server cannot be stopped",
+            inherit="fs%self_fence",
+            reconfig=True,
+            content="boolean",
+        ),
     ),
     actions=declare_actions(5, 5, (0, 30, 5), recover=5),
     children=(
@@ -318,7 +331,7 @@ NFSCLIENT = AgentDeclaration(
         Parameter("path", "Exported directory", inherit="path"),
         Parameter("svcname", "The service's name", inherit="service%name"),
         Parameter("fsid", "NFS file system ID", inherit="fsid"),
-        Parameter("options", "Export options, as in exports(5)"),
+        Parameter("options", "Export options, as in exports(5)", reconfig=True),
         _SERVER,
         declare_boolean_parameter("allow_recover", "0: fail instead of restoring a missing export"),
         SERVICE_NAME,
@@ -326,7 +339,7 @@ NFSCLIENT = AgentDeclaration(
             "use_cache", NO_EFFECT, inherit="service%nfs_client_cache", reconfig=True, content="integer"
         ),
     ),
-    actions=declare_actions(90, 5, (0, 60, 5), recover=90),
+    actions=declare_actions(90, 5, (0, 60, 5), recover=90, reconfig=90),
     rules={
         "server": _NFS_SERVER,
         "target": make_identity_parameter_rule(
@@ -340,7 +353,7 @@ NFSCLIENT = AgentDeclaration(
             ParameterRole.START,
             _wrap_with_ganesha_validation(
                 make_predicate_check(
-                    lambda text: re.fullmatch(r"(?a)[\w=:./@-]+(,[\w=:./@-]+)*", text.replace(" ", "")),
+                    lambda text: all(map(_EXPORT_OPTION.fullmatch, text.replace(" ", "").split(","))),
                     "a list of export options; see: man exports",
                 ),
                 lambda text: translate_export_options(text.replace(" ", "")),

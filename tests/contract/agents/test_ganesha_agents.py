@@ -129,7 +129,14 @@ def test_one_client_goes_on_when_another_is_shut_out(site: Site) -> None:
     assert (site.files(ONE), site.files(TWO)) == (None, ["file"])
     read = subprocess.run([*keep, "read", TWO, kept], check=True, capture_output=True, text=True, timeout=60)
     assert read.stdout == "row"
-    assert (site.share("status", ONE)[0], site.share("status", TWO)) == (7, (0, ""))
+    assert (site.share("status", ONE)[0], site.share("status", TWO)[0]) == (7, 0)
+
+
+def test_options_change_in_place(site: Site) -> None:
+    site.serve("start")
+    site.share("start", ONE, options="ro")
+    assert site.share("reconfig", ONE, options="rw,no_root_squash")[0] == 0
+    assert site.write(ONE, f"{site.points[0]}/file") == 0
 
 
 def test_client_that_may_only_read_does_not_write(site: Site) -> None:
@@ -155,7 +162,7 @@ def test_server_that_was_killed_starts_again_with_its_exports(site: Site) -> Non
     assert eventually(lambda: site.serve("status")[0] == 7)
     assert site.share("status", ONE)[0] == 7
     assert site.serve("recover")[0] == 0
-    assert site.share("status", ONE) == (0, "")
+    assert site.share("status", ONE)[0] == 0
     assert site.files(ONE) == []
     assert site.serve("stop")[0] == 0
     assert site.serve("start")[0] == 0

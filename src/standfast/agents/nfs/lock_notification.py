@@ -15,7 +15,8 @@ from contextlib import suppress
 from pathlib import Path
 
 from standfast.agents.contract import OperationError
-from standfast.agents.nfs_common import PACKAGE
+from standfast.agents.nfs.export_table import list_exports
+from standfast.agents.nfs.state_directory import PROBE_DIRECTORY
 from standfast.agents.programs import run_checked
 from standfast.linux.waiting import pause
 
@@ -45,6 +46,11 @@ def queue_notifications(state: Path, addresses: Sequence[str]) -> list[Path]:
         client.unlink()
     # With an empty list, sm-notify would end the grace period for the clients of the other addresses.
     return [queue for queue in queues if any(queue.glob("sm.bak/*"))]
+
+
+def copy_state_number(source: Path, target: Path) -> None:
+    """Copy the state number to another state directory. Overwriting it needs no free space. Raises OSError."""
+    _write_durably(target / "state", (source / "state").read_bytes())
 
 
 def send_notifications(queues: Sequence[Path]) -> None:
@@ -86,7 +92,7 @@ def _can_clients_reclaim_locks(queue: Path) -> bool:
         if queue.name == _ANY_ADDRESS or run_checked(
             ("ip", "-o", "address", "show", "to", queue.name), package="iproute2"
         ):
-            return bool(run_checked(("exportfs", "-v"), package=PACKAGE).strip())
+            return any(one.path != str(PROBE_DIRECTORY) for one in list_exports())
     return False
 
 

@@ -6,6 +6,7 @@ Source: exports(5).
 """
 
 import errno
+import os
 import re
 import socket
 import tempfile
@@ -14,13 +15,15 @@ from pathlib import Path
 from typing import TextIO
 
 from standfast.agents import contract
+from standfast.agents.nfs import export_table
+from standfast.agents.nfs.export_table import Export
 from standfast.agents.nfs.ganesha import grant_export, has_export_grant, revoke_export
 from standfast.agents.nfs_common import PACKAGE, STATE, build_nfs_agent, is_nfs_responding
 from standfast.agents.programs import run_checked
 from standfast.agents.storage.mounts import find_mount_at
 from standfast.resources.ganesha_exports import translate_client, translate_export_options
+from standfast.wire.resource_state import ResourcePart, ResourceState
 
-_WORLD = {"*": "<world>"}
 _HOST = re.compile(r"[A-Za-z0-9._-]+")
 
 
@@ -29,25 +32,20 @@ def _get_target_and_path(env: Mapping[str, str]) -> tuple[str, str]:
     return contract.parameter(env, "target"), contract.require_absolute_path(env, "path", "/srv/data")
 
 
-def parse_exports(text: str) -> frozenset[tuple[str, str]]:
-    """Parse `exportfs -v` into clients and directories. After a long path, the client is on the next line."""
-    found, path = set(), ""
-    for line in text.splitlines():
-        words = line.split()
-        if not line[:1].isspace() and words:
-            path = words.pop(0)
-        if words and path:
-            found.add((words[0].partition("(")[0], path))
-    return frozenset(found)
+def _build_export(env: Mapping[str, str]) -> Export:
+    return Export(*_get_target_and_path(env), _build_export_options(env))
 
 
-def _is_exported(env: Mapping[str, str]) -> bool:
-    target, path = _get_target_and_path(env)
-    exports = parse_exports(run_checked(("exportfs", "-v"), package=PACKAGE))
-    if (_WORLD.get(target, target), path) in exports:
+def _is_exported(export: Export) -> bool:
+    paths = {export.path, os.path.realpath(export.path)}  # exportfs resolves symbolic links
+    clients = {one.target.lower() for one in export_table.list_exports() if one.path in paths}
+    if export.target.lower() in clients:
         return True
-    hosts = {client.lower() for client, directory in exports if directory == path and _HOST.fullmatch(client)}
-    return bool(hosts and _HOST.fullmatch(target)) and _resolve_canonical_name(target).lower() in hosts
+    hosts = set(filter(_HOST.fullmatch, clients))
+    return (
+        bool(hosts and _HOST.fullmatch(export.target))
+        and _resolve_canonical_name(export.target).lower() in hosts
+    )
 
 
 def _resolve_canonical_name(host: str) -> str:
@@ -72,21 +70,47 @@ def _check_directory(path: str) -> None:
         )
 
 
-def _start(env: Mapping[str, str], _out: TextIO) -> None:
-    target, path = _get_target_and_path(env)
-    _check_directory(path)
-    options = _build_export_options(env)
-    run_checked(
-        ("exportfs", "-i", *(("-o", options) if options else ()), _format_export(target, path)),
-        package=PACKAGE,
-    )
+def _start(env: Mapping[str, str], out: TextIO) -> None:
+    export = _build_export(env)
+    _check_directory(export.path)
+    export_table.add_export(env, export)
+    _report_export(env, out)
+
+
+def _reconfigure(env: Mapping[str, str], out: TextIO) -> None:
+    """Apply the options in place. If exportfs rejects them, the previous ones remain in effect."""
+    try:
+        export_table.add_export(env, _build_export(env))
+    except contract.OperationError as failure:
+        _report_export(
+            env, out, f"the export keeps its previous options, and would not start again: {failure}"
+        )
+    else:
+        _report_export(env, out)
+
+
+def _report_export(env: Mapping[str, str], out: TextIO, problem: str = "") -> None:
+    target, path, options = _build_export(env)
+    part = ResourcePart(f"{target}:{path}", "outdated" if problem else "exported", options, bool(problem))
+    remedy = "correct the options with: standfast resource set" if problem else ""
+    summary = "" if _has_nfs4_root(env) else "NFSv4 needs fsid=0 on this node"
+    contract.report_state(out, ResourceState(summary=summary, parts=(part,), problem=problem, remedy=remedy))
+
+
+def _has_nfs4_root(env: Mapping[str, str]) -> bool:
+    """Return whether NFSv4 clients can reach the exports. Without fsid=0, the kernel must be able to export /."""
+    root = find_mount_at("/")
+    if contract.parameter(env, "server") == "ganesha" or root is None or root.kind != "overlay":
+        return True
+    return any("fsid=0" in one.options.split(",") for one in export_table.list_exports())
 
 
 def _stop(env: Mapping[str, str], out: TextIO) -> None:
-    target, path = _get_target_and_path(env)
+    export = _build_export(env)
+    export_table.remove_export_record(env, export)
     try:
-        if _is_exported(env):
-            run_checked(("exportfs", "-u", _format_export(target, path)), package=PACKAGE)
+        if _is_exported(export):
+            export_table.withdraw_export(export)
     except contract.OperationError as failure:
         if not _has_state_disk_failed():
             raise
@@ -95,7 +119,7 @@ def _stop(env: Mapping[str, str], out: TextIO) -> None:
 
 
 def _has_state_disk_failed() -> bool:
-    """Return whether the state directory that an nfsserver has mounted has become read-only or inaccessible."""
+    """Return whether the export table is on the service's disk, where earlier releases put it, and that has failed."""
     state = find_mount_at(STATE)
     if state is None or state.root == "/":
         return False
@@ -106,15 +130,16 @@ def _has_state_disk_failed() -> bool:
     return False
 
 
-def _format_export(target: str, path: str) -> str:
-    """Format an export for exportfs(8), with an IPv6 address in brackets."""
-    return f"[{target}]:{path}" if ":" in target else f"{target}:{path}"
-
-
-def _status(env: Mapping[str, str], _out: TextIO) -> None:
-    target, path = _get_target_and_path(env)
-    if not _is_exported(env) or (not is_nfs_responding() and _has_state_disk_failed()):
-        raise contract.OperationError(contract.Exit.NOT_RUNNING, f"{path} is not exported to {target}")
+def _status(env: Mapping[str, str], out: TextIO) -> None:
+    export = _build_export(env)
+    if not _is_exported(export) or (not is_nfs_responding() and _has_state_disk_failed()):
+        raise contract.OperationError(
+            contract.Exit.NOT_RUNNING, f"{export.path} is not exported to {export.target}"
+        )
+    if export_table.is_export_recorded(env, export):
+        _report_export(env, out)
+    else:  # an earlier release has exported it, or a change has failed
+        _reconfigure(env, out)
 
 
 def _start_ganesha_export(env: Mapping[str, str], out: TextIO) -> None:
@@ -130,10 +155,11 @@ def _stop_ganesha_export(env: Mapping[str, str], out: TextIO) -> None:
     revoke_export(env, out, path)
 
 
-def _check_ganesha_export(env: Mapping[str, str], _out: TextIO) -> None:
+def _check_ganesha_export(env: Mapping[str, str], out: TextIO) -> None:
     target, path = _get_target_and_path(env)
     if not has_export_grant(env, path):
         raise contract.OperationError(contract.Exit.NOT_RUNNING, f"{path} is not exported to {target}")
+    _report_export(env, out)
 
 
 def _resolve_ganesha_clients(target: str) -> tuple[str, ...]:
@@ -151,7 +177,7 @@ def _resolve_ganesha_clients(target: str) -> tuple[str, ...]:
     return tuple(sorted({translate_client(str(address[0])) or "" for *_, address in found}))
 
 
-def _build_recover_operation(stop: contract.Operation, start: contract.Operation) -> contract.Operation:
+def _build_recover_operation(*steps: contract.Operation) -> contract.Operation:
     """Return the recover operation, which exports the directory again if recovery is enabled."""
 
     def recover(env: Mapping[str, str], out: TextIO) -> None:
@@ -159,18 +185,21 @@ def _build_recover_operation(stop: contract.Operation, start: contract.Operation
             raise contract.OperationError(
                 contract.Exit.GENERIC, "the export is not restored, because allow_recover is off"
             )
-        stop(env, out)
-        start(env, out)
+        for step in steps:
+            step(env, out)
 
     return recover
 
 
-_KERNEL = contract.build_operations(_start, _stop, _status, recover=_build_recover_operation(_stop, _start))
+_KERNEL = contract.build_operations(
+    _start, _stop, _status, recover=_build_recover_operation(_start), reconfig=_reconfigure
+)
 _GANESHA = contract.build_operations(
     _start_ganesha_export,
     _stop_ganesha_export,
     _check_ganesha_export,
     recover=_build_recover_operation(_stop_ganesha_export, _start_ganesha_export),
+    reconfig=_start_ganesha_export,
 )
 main = build_nfs_agent("nfsclient", _KERNEL, _GANESHA)
 

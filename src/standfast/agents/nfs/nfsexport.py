@@ -11,14 +11,12 @@ from standfast.agents.nfs.ganesha import require_running_server
 from standfast.agents.nfs_common import PACKAGE, build_nfs_agent, is_nfs_responding
 from standfast.agents.programs import run_checked
 
-THREADS = 8
-
 
 def _start(env: Mapping[str, str], out: TextIO) -> None:
     _validate(env, out)
     if is_nfs_responding():
         return
-    run_checked(("rpc.nfsd", str(THREADS)), package=PACKAGE)
+    run_checked(("rpc.nfsd",), package=PACKAGE)
     if not is_nfs_responding():
         raise contract.OperationError(
             contract.Exit.GENERIC,

@@ -18,40 +18,47 @@ from standfast.agents.contract import (
     OperationError,
     build_helper_environment,
     build_operations,
-    get_instance_name,
     get_probe_timeout_s,
     locate_process_record,
+    locate_resource_run_file,
     log_line,
+    parameter,
     read_integer_parameter,
+    report_state,
     run,
+    time_left_s,
     warn,
+    write_file_atomically,
 )
-from standfast.agents.nfs import ganesha, lock_notification
+from standfast.agents.nfs import export_table, ganesha, lock_notification, state_directory
+from standfast.agents.nfs.client_probe import PROBE_EXPORT, check_client_access
 from standfast.agents.nfs.nfs_memory import load_server_identity
+from standfast.agents.nfs.server_report import read_server_state
+from standfast.agents.nfs.state_directory import SHARED
 from standfast.agents.nfs_common import (
+    CONTROL,
+    LOCK_GRACE,
     PACKAGE,
     STATE,
     build_nfs_agent,
+    drop_nfs_locks_and_caches,
+    find_daemons,
     get_state_directory,
     is_mountd_running,
     is_nfs_responding,
 )
 from standfast.agents.program_output import output_path
-from standfast.agents.programs import run_checked, run_program
+from standfast.agents.programs import run_checked, run_program, run_systemctl_checked, summarize_failure
+from standfast.agents.servers.resource_processes import check_not_suspended
 from standfast.agents.servers.server_agent import find_program, get_service_addresses
 from standfast.agents.servers.server_process import Command, find_main_pid, start_server, stop_server
 from standfast.agents.storage.mounts import create_mount_point, find_mount_at, mount
-from standfast.agents.storage.unmounting import unmount
-from standfast.linux.mount_table import list_mounts
-
-THREADS = 8
-# rpc.statd exits if nfs.conf names a missing state directory, even with -P; "statd" is the usual one.
-DIRECTORIES = ("sm", "sm.bak", "statd", "v4recovery", "nfsdcld", "nfsdcltrack")
-FILES = ("etab", "rmtab", "state")
-OWNER = "standfast-owner"  # file that names the resource which owns the state directory
+from standfast.agents.storage.selffence import self_fence_or_fail
+from standfast.linux.process_table import read_proc_file
 
 _UNDER_NAME = "import os, socket, sys; socket.sethostname(sys.argv[1]); os.execv(sys.argv[2], sys.argv[2:])"
-_CONTROL = "/proc/fs/nfsd"
+_UNITS = {"rpc.mountd": "nfs-mountd.service", "nfsdcld": "nfsdcld.service", "rpc.statd": "rpc-statd.service"}
+_REPLACED_STATD = "replaced-statd"  # marks that the start has stopped the node's own rpc.statd
 _NOTIFIER = "sm-notify"
 _LOCKS_LOST = "NFSv3 clients are not notified to reclaim their locks"
 _HELPERS = ("rpc.mountd", "nfsdcld", "rpc.statd")  # in start order
@@ -63,52 +70,78 @@ def _build_helper_command(env: Mapping[str, str], program: str) -> tuple[str, ..
         return (program, "-F")
     port = read_integer_parameter(env, "statdport")
     # Red Hat builds rpc.statd for a subdirectory; -P gives the shared state one layout on every distribution.
-    return (program, "-F", "--no-notify", "-P", STATE, *(("-p", str(port)) if port else ()))
+    return (program, "-F", "--no-notify", "-P", str(SHARED), *(("-p", str(port)) if port else ()))
 
 
 def _start(env: Mapping[str, str], out: TextIO) -> None:
-    directory = get_state_directory(env)
+    if find_mount_at(STATE) is not None:
+        if not _owns_nfs_server(env):
+            raise OperationError(
+                Exit.GENERIC, f"{STATE} is in use by another NFS server; a node can have only one nfsserver"
+            )
+        if is_nfs_responding() and find_main_pid(build_helper_environment(env, "rpc.mountd")) is not None:
+            return
+        _stop_server(env, out)
+    _stop_system_server(env, out)
     try:
-        for name in DIRECTORIES:
-            (directory / name).mkdir(mode=0o700, parents=True, exist_ok=True)
-        for name in FILES:
-            (directory / name).touch(mode=0o600)
-        (directory / OWNER).write_text(get_instance_name(env))
-        Path(STATE).mkdir(parents=True, exist_ok=True)
+        state_directory.mount_state(env)
     except OSError as error:
-        raise OperationError(Exit.GENERIC, f"{error.filename}: {error.strerror}") from None
-    there = find_mount_at(STATE)
-    if there is None:
-        if is_nfs_responding():  # started at boot, with a different state directory
-            run_checked(("rpc.nfsd", "0"), package=PACKAGE)
-        mount(env, ("--bind", "--", str(directory), STATE))
-    elif not Path(STATE).samefile(directory):
         raise OperationError(
-            Exit.GENERIC, f"{STATE} is in use by another NFS server; a node can have only one nfsserver"
-        )
+            Exit.GENERIC, f"cannot use {get_state_directory(env)}: {error.strerror or error}"
+        ) from None
     _mount_control_file_system(env)
-    run_checked(("exportfs", "-r"), package=PACKAGE)
-    queues: list[Path] = []
-    if there is None or not is_nfs_responding():  # a server that is already running has kept its locks
-        try:
-            queues = lock_notification.queue_notifications(directory, get_service_addresses(env))
-        except OSError as error:
-            warn(out, f"{_LOCKS_LOST}: cannot write below {directory}: {error.strerror}")
+    export_table.rebuild_table(env)
+    queues = _queue_notifications(env, out)
     started = _start_helpers(env, out)
-    _start_nfsd_threads(load_server_identity(directory).identity)
+    _start_nfsd_threads(load_server_identity(SHARED).identity)
     for program in started:
         _warn_if_helper_exited(env, program, out)
     if queues:
         _start_lock_notifier(env, queues, out)
+    else:
+        with suppress(OSError):  # no NFSv3 client will reclaim a lock, so new locks need not wait
+            LOCK_GRACE.write_text("Y")
+    report_state(out, read_server_state(env))
+
+
+def _stop_system_server(env: Mapping[str, str], out: TextIO) -> None:
+    """Stop the node's own server and its helpers, which keep their records elsewhere.
+
+    Stopping nfs-server.service leaves nfsdcld and rpc.statd running, and an NFSv3 mount starts rpc.statd.
+    """
+    for pid, program in find_daemons(_UNITS).items():
+        with suppress(OSError, OperationError):  # a helper that then fails to start is reported
+            unit = _UNITS[program]
+            if Path(f"/proc/{pid}/ns/net").samefile("/proc/self/ns/net") and unit.encode() in read_proc_file(
+                pid, "cgroup"
+            ):
+                run_systemctl_checked("stop", unit)
+                log_line(out, f"{unit} stopped: this resource runs its own {program}")
+                if program == "rpc.statd":
+                    write_file_atomically(locate_resource_run_file(env, _REPLACED_STATD), b"")
+    if is_nfs_responding():
+        run_checked(("rpc.nfsd", "0"), package=PACKAGE)
+
+
+def _queue_notifications(env: Mapping[str, str], out: TextIO) -> list[Path]:
+    try:
+        queues = lock_notification.queue_notifications(SHARED, get_service_addresses(env))
+    except OSError as error:
+        warn(out, f"{_LOCKS_LOST}: cannot write below {get_state_directory(env)}: {error.strerror}")
+        return []
+    if state_directory.are_records_local(env):
+        with suppress(OSError):  # clients would ignore the next notification if it had the same number
+            lock_notification.copy_state_number(SHARED, get_state_directory(env))
+    return queues
 
 
 def _mount_control_file_system(env: Mapping[str, str]) -> None:
     """Load the kernel's server. An rpc.mountd that starts before it never answers the kernel, and clients hang."""
     with suppress(OperationError):  # rpc.nfsd reports a kernel without the server
-        if not Path(_CONTROL).exists():
+        if not CONTROL.exists():
             run_checked(("modprobe", "nfsd"), package="kmod")
-        if find_mount_at(_CONTROL) is None:
-            mount(env, ("-t", "nfsd", "--", "nfsd", _CONTROL))
+        if find_mount_at(str(CONTROL)) is None:
+            mount(env, ("-t", "nfsd", "--", "nfsd", str(CONTROL)))
 
 
 def _start_helpers(env: Mapping[str, str], out: TextIO) -> list[str]:
@@ -142,7 +175,7 @@ def _warn_if_helper_exited(env: Mapping[str, str], program: str, out: TextIO) ->
 
 
 def _mount_pipefs(env: Mapping[str, str]) -> None:
-    """Mount rpc_pipefs, through which nfsdcld talks to the kernel. The bind mount hides it at its default location."""
+    """Mount rpc_pipefs, through which nfsdcld talks to the kernel. The tmpfs hides it at its default location."""
     configured = ""
     with suppress(OperationError):  # older versions of nfs-utils have no nfsconf
         configured = run_program(
@@ -152,13 +185,6 @@ def _mount_pipefs(env: Mapping[str, str]) -> None:
     if not os.path.ismount(point):
         create_mount_point(point)
         mount(env, ("-t", "rpc_pipefs", "--", "sunrpc", point))
-
-
-def _unmount_pipefs() -> None:
-    """Unmount rpc_pipefs from the bind mount; lazily, because the machine's rpc.gssd or rpc.idmapd may have it open."""
-    for point in {one.point for one in list_mounts() if one.kind == "rpc_pipefs"}:
-        if point.startswith(f"{STATE}/") and os.path.ismount(point):
-            run_checked(("umount", "--lazy", point), package="mount")
 
 
 def _start_lock_notifier(env: Mapping[str, str], queues: list[Path], out: TextIO) -> None:
@@ -176,30 +202,52 @@ def _start_nfsd_threads(name: str) -> None:
     NFS 4.1 identifies the server by it. If it differed between nodes, clients would lose their locks.
     """
     program = find_program(PACKAGE, "rpc.nfsd")
-    words = ("unshare", "--uts", sys.executable, "-Sc", _UNDER_NAME, name, program, str(THREADS))
-    run_checked(words, package="util-linux", shown=f"rpc.nfsd {THREADS}")
+    words = ("unshare", "--uts", sys.executable, "-Sc", _UNDER_NAME, name, program)
+    run_checked(words, package="util-linux", shown="rpc.nfsd")
 
 
 def _owns_nfs_server(env: Mapping[str, str]) -> bool:
     """Return whether this resource started the node's NFS server, and not another one or the machine."""
-    if locate_process_record(build_helper_environment(env, "rpc.mountd")).exists():
-        return True
-    try:
-        return find_mount_at(STATE) is not None and Path(STATE, OWNER).read_text() == get_instance_name(env)
-    except OSError:
-        return False
+    has_started = locate_process_record(build_helper_environment(env, "rpc.mountd")).exists()
+    return has_started or state_directory.is_state_mounted(env)
 
 
 def _stop(env: Mapping[str, str], out: TextIO) -> None:
-    is_ours = _owns_nfs_server(env)  # a stop also comes after a refused start, and before the first one
-    if is_ours and shutil.which("rpc.nfsd") is not None:
-        run_checked(("rpc.nfsd", "0"), package=PACKAGE)
+    _stop_server(env, out)
+    with suppress(OSError, OperationError):
+        locate_resource_run_file(env, _REPLACED_STATD).unlink()
+        run_systemctl_checked("start", "--no-block", _UNITS["rpc.statd"])  # for the node's own mounts
+
+
+def _stop_server(env: Mapping[str, str], out: TextIO) -> None:
+    if not _owns_nfs_server(env):  # a stop also comes after a refused start, and before the first one
+        _stop_helpers(env, out)
+        return
+    try:
+        # First, so that lockd cannot have the records of its clients deleted as it exits.
+        stop_server(build_helper_environment(env, "rpc.statd"), out)
+        _stop_nfsd_threads(env)
+        _stop_helpers(env, out)
+        export_table.remove_export_record(env, PROBE_EXPORT)
+        if path := parameter(env, "path"):  # lockd keeps running on a node that is also an NFSv3 client
+            drop_nfs_locks_and_caches(path)
+        with suppress(OSError):
+            state_directory.unmount_state(env, out)
+    except OperationError as failure:
+        raise self_fence_or_fail(env, out, failure) from None
+
+
+def _stop_nfsd_threads(env: Mapping[str, str]) -> None:
+    """Stop the kernel's threads, which takes as long as their disk hangs."""
+    if shutil.which("rpc.nfsd") is not None:
+        ended = run_program(("rpc.nfsd", "0"), package=PACKAGE, limit_s=time_left_s(env), leave_behind=True)
+        if ended.returncode != 0:
+            raise OperationError(Exit.GENERIC, f'"rpc.nfsd 0" failed: {summarize_failure(ended)}')
+
+
+def _stop_helpers(env: Mapping[str, str], out: TextIO) -> None:
     for program in (_NOTIFIER, *reversed(_HELPERS)):
         stop_server(build_helper_environment(env, program), out)
-    with suppress(OSError):
-        if is_ours and find_mount_at(STATE) is not None:
-            _unmount_pipefs()
-            unmount(env, STATE, out, force=False)
 
 
 def _status(env: Mapping[str, str], out: TextIO) -> None:
@@ -209,15 +257,27 @@ def _status(env: Mapping[str, str], out: TextIO) -> None:
         raise OperationError(
             Exit.NOT_RUNNING, "the NFS server is not responding; see: dmesg, and exportfs -v"
         )
-    if find_main_pid(build_helper_environment(env, "rpc.mountd")) is None and not is_mountd_running():
+    mountd = build_helper_environment(env, "rpc.mountd")
+    if (pid := find_main_pid(mountd)) is not None:
+        check_not_suspended(mountd, pid, "rpc.mountd")  # the kernel caches its answers, so the probe may pass
+    elif not is_mountd_running():
         raise OperationError(Exit.NOT_RUNNING, "rpc.mountd is not running, so clients will hang")
+    if state_directory.has_legacy_layout(env):
+        state_directory.fill_reserve(Path(STATE))
+    else:
+        check_client_access(env)
+        if not state_directory.are_records_local(env):
+            state_directory.fill_reserve(SHARED)
     if shutil.which("nfsdcld"):
         _warn_if_helper_exited(env, "nfsdcld", out)
+    report_state(out, read_server_state(env))
 
 
 def _recover(env: Mapping[str, str], out: TextIO) -> None:
-    _stop(env, out)
+    """Restart the server. The recorded exports are back before it accepts requests."""
+    _stop_server(env, out)
     _start(env, out)
+    _status(env, out)
 
 
 def _validate(env: Mapping[str, str], out: TextIO) -> None:

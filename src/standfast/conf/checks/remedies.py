@@ -170,6 +170,8 @@ REMEDIES = {
     "I409": "Remove one of these requirements, or turn it into a preference.",
     "I410": "Lower the `demand`, or raise the `capacity` of a node that may run the service.",
     "I411": "Correct the rule, unless an agent or an operator sets this attribute at run time.",
+    "I412": "Export all file systems from one `nfsserver`, or let the services run on different nodes.",
+    "I413": "Add a `separate` constraint, or export all file systems from one `nfsserver`.",
     "I141": 'Set `ordered="1"` on the failover domain, or remove the priorities.',
     "I142": "Correct the path, or install the program on every node that may run the service.",
     "I143": "Remove the resource from one of the services. Until then, only one of them runs at a time.",

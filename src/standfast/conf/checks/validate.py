@@ -11,6 +11,7 @@ from standfast.conf.checks.clone_resources import check_clone_resources
 from standfast.conf.checks.findings import Finding, fatal, has_errors
 from standfast.conf.checks.grammar_checks import check_grammar
 from standfast.conf.checks.machine import NO_MACHINE_FACTS, MachineFacts
+from standfast.conf.checks.nfs_servers import check_nfs_servers
 from standfast.conf.checks.policy_checks import check_policy
 from standfast.conf.checks.replication_checks import check_replication
 from standfast.conf.checks.resource_conflicts import check_resource_conflicts
@@ -73,6 +74,7 @@ def validate(
         *check_rule_conflicts(root, cluster),
         *check_rule_spelling(root, cluster),
         *check_replication(root, cluster),
+        *check_nfs_servers(cluster),
         *check_resource_conflicts(cluster.rm, machine.disks),
     ):
         findings = _sort_and_deduplicate((*findings, *redact_findings(late, document)))

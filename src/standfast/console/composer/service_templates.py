@@ -8,12 +8,12 @@ from ipaddress import ip_interface
 
 from msgspec.structs import replace
 
-from standfast.conf.edit import postgresql_edits
+from standfast.conf.edit import nfs_edits, postgresql_edits
 from standfast.conf.edit.domain_edits import list_domains
 from standfast.conf.edit.element_paths import get_display_name
 from standfast.conf.edit.endpoint_edits import add_tcp_endpoint
-from standfast.conf.edit.resource_edits import ResourceSpec, add_resource
-from standfast.conf.edit.service_edits import create_service, list_services, require_service
+from standfast.conf.edit.resource_edits import ResourceSpec
+from standfast.conf.edit.service_edits import create_service, list_services
 from standfast.conf.edit.storage_edits import add_mount, enable_feature
 from standfast.conf.model import StorageFeature
 from standfast.conf.syntax.document import Document
@@ -131,16 +131,11 @@ def _add_endpoint(document: Document, typed: FormSubmission, port: str = "") -> 
 
 
 def _create_nfs_service(document: Document, typed: FormSubmission) -> Document:
-    """Add an NFS service. The virtual IP is outside the file system, so that it starts after the exports."""
-    name = typed.get("name")
-    document = _create_ip_service(document, typed)
-    server = ResourceSpec("nfsserver", typed.select("name", "server"))
-    document = add_resource(document, require_service(document, name), server, "fs:" + name)
-    for number, target in enumerate(dict.fromkeys(typed.get("clients").replace(",", " ").split()), 1):
-        settings = {"name": f"{name}-{number}", "target": target, "options": typed.get("options") or "rw"}
-        client = ResourceSpec("nfsclient", settings)
-        document = add_resource(document, require_service(document, name), client, "nfsserver:" + name)
-    return document
+    share = typed.select("device", "mountpoint", "address", "server", "options", "fsid")
+    clients = typed.get("clients").replace(",", " ").split()
+    return nfs_edits.create_nfs_service(
+        document, typed.get("name"), typed.select("domain", "recovery"), share, clients
+    )
 
 
 def _validate_nfs_service(document: Document, typed: FormSubmission) -> Iterator[FieldMessage]:
@@ -257,6 +252,12 @@ _NFS = GuidedForm(
         ),
         Field(name="options", label="Export options", about="As in exports(5)", default="rw"),
         Field(
+            name="fsid",
+            label="File system ID",
+            about="With 0, NFSv4 clients mount the directory as /",
+            is_rare=True,
+        ),
+        Field(
             name="server",
             label="NFS server",
             choices=(("kernel", "kernel"), ("ganesha", "nfs-ganesha, in user space")),
@@ -266,7 +267,7 @@ _NFS = GuidedForm(
     ),
     validate=_validate_nfs_service,
     apply=_create_nfs_service,
-    add_endpoint=lambda document, typed: _add_endpoint(document, typed, "2049"),
+    add_endpoint=lambda document, typed: _add_endpoint(document, typed, nfs_edits.PORT),
 )
 _POSTGRESQL = GuidedForm(
     key="postgresql",

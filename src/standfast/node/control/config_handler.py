@@ -13,6 +13,7 @@ from standfast.cluster.replication.feature_level import describe_unsupported_con
 from standfast.cluster.replication.packed_entries import get_message_size_limit, pack_entry
 from standfast.cluster.replication.replica import find_common_protocol
 from standfast.cluster.state import ConfigRequest, HaltRequest, Outcome
+from standfast.conf.checks.nfs_servers import list_added_nfs_conflicts
 from standfast.conf.checks.resource_conflicts import list_added_conflicts
 from standfast.conf.checks.update import check_update, format_stale_version_error
 from standfast.conf.corosync.reload import (
@@ -278,7 +279,9 @@ class ConfigHandler:
 
     async def _check_added_conflicts(self, document: str, new: Cluster) -> config.UpdateRejected | None:
         old = self._get_active_config()
-        added = await run_in_thread_if_large_input(document, lambda: list_added_conflicts(old.rm, new.rm))
+        added = await run_in_thread_if_large_input(
+            document, lambda: list_added_conflicts(old.rm, new.rm) + list_added_nfs_conflicts(old, new)
+        )
         return self._build_rejection(new, [f"{one.text} [{one.code}]" for one in added]) if added else None
 
     def _check_version_and_features(self, new: Cluster) -> config.UpdateRejected | None:

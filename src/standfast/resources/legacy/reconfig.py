@@ -20,7 +20,7 @@ _VM_ATTRIBUTES = _COMMON_ATTRIBUTES | {
     "status_program",
 }
 _RESTARTING_BEFORE_PROTOCOL_5 = frozenset(
-    {"family", "health_port", "krbhost", "nfslock", "snapshot", "use_cache"}
+    {"family", "health_port", "krbhost", "nfslock", "options", "snapshot", "use_cache"}
 )
 
 RECONFIG_OF_PROTOCOL_4 = {
