@@ -11,6 +11,9 @@ from standfast.boot import apply_settings, cluster_conf_sync, settings_store, st
 from standfast.boot.site.paths import boot_paths_under
 from standfast.boot.site.settings import BootNode, Site
 from standfast.boot.site.settings_file import FILE_BYTES_MAX, render_settings
+from standfast.cluster.store.boot_decisions import BootDecisions, decode_boot_decisions
+from standfast.cluster.store.durable_store import VALUE_BYTES_MAX
+from standfast.decoding import UnreadableError
 from standfast.errors import ConfError
 from standfast.linux import files
 
@@ -18,9 +21,9 @@ NODE = BootNode(name="vapp1", macs=("00:0c:29:10:52:d4",), address="10.1.4.201")
 SITE = Site(network="10.1.4.0/24", address="10.1.4.1", interface="eth0", domain="x", nodes=(NODE,))
 
 
-def configurations(data: bytes) -> list[str]:
+def configurations(data: bytes) -> list[cluster_conf_sync.NodeOffer]:
     """What is taken over of a member's words."""
-    taken: list[str] = []
+    taken: list[cluster_conf_sync.NodeOffer] = []
     cluster_conf_sync._read_config_stream(io.BytesIO(data), taken.append)
     return taken
 
@@ -66,5 +69,14 @@ BOOT_READERS = (
         sound=st.just(json.encode({"version": 4, "text": "<cluster/>"}) + b"\n"),
         read=plain(configurations),
         covers=("boot/cluster_conf_sync.py:_read_config_stream",),
+    ),
+    Reader(
+        name="the decisions that a boot server stores",
+        writer="a node",
+        bytes_max=VALUE_BYTES_MAX,
+        sound=made(BootDecisions),
+        read=plain(decode_boot_decisions),
+        refuses=(UnreadableError,),
+        covers=("cluster/store/boot_decisions.py:decode_boot_decisions",),
     ),
 )

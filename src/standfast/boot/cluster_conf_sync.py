@@ -1,9 +1,10 @@
-"""Synchronizes the boot server's cluster.conf with the cluster, so that nodes boot with the active version."""
+"""Synchronizes the boot server's cluster.conf and decisions with the cluster, so that nodes boot with the active ones."""
 
 import os
 import subprocess
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import IO
 
@@ -13,9 +14,12 @@ from standfast.boot import node_ssh
 from standfast.boot.cluster_conf_nodes import read_configuration, write_configuration
 from standfast.boot.identity.identities import write_identities
 from standfast.boot.node_hosts import update_node_hosts
+from standfast.boot.saved_decisions import read_decisions, save_decisions
 from standfast.boot.settings_store import load_site, lock_directory
 from standfast.boot.site.paths import BootPaths
 from standfast.boot.site.settings import BootNode, Site, make_settings_error
+from standfast.cluster.store.boot_decisions import BootDecisions, make_decisions_receipt
+from standfast.cluster.store.durable_store import Store
 from standfast.conf.load import load
 from standfast.conf.syntax.parse import BYTES_MAX
 from standfast.decoding import UnreadableError, from_json
@@ -34,9 +38,56 @@ _UPDATE = "umask 077; f=/run/standfast/from-boot-server.conf; cat >$f && ccs_too
 _NEWEST = f'cd {paths_under("").versions} && cat "$(ls [0-9]*{VERSION_SUFFIX} | sort -n | tail -n 1)"'
 
 
-class _ActiveConfig(Struct, frozen=True):
+class NodeOffer(Struct, frozen=True):
+    """One line of `standfast boot follow-config`. Earlier releases send no decisions."""
+
     version: int
     text: str
+    decisions: BootDecisions | None = None
+
+
+class OfferReceiver:
+    """Stores the offers of all nodes, one at a time, and never lets a late offer undo a newer one."""
+
+    def __init__(self, paths: BootPaths, say: Callable[[str], None]) -> None:
+        self._paths = paths
+        self._say = say
+        self._lock = threading.Lock()
+        self._stored: tuple[str, Store] | None = None  # what the identities are known to contain
+        self._position = (0, 0)
+        self._connections = 0
+
+    @contextmanager
+    def track_connection(self) -> Iterator[None]:
+        """Count a node as connected. After the last has gone, a new cluster may begin at any log position."""
+        with self._lock:
+            self._connections += 1
+        try:
+            yield
+        finally:
+            with self._lock:
+                self._connections -= 1
+                if not self._connections:
+                    self._position = (0, 0)
+
+    def store_offer(self, offer: NodeOffer) -> bytes:
+        """Return the receipts for what nodes now boot with; none if that is another cluster.conf.
+
+        Raises StandfastError, OSError.
+        """
+        with self._lock:
+            if offer.decisions is not None and offer.decisions.position >= self._position:
+                save_decisions(self._paths, offer.decisions)
+                self._position = offer.decisions.position
+            records = read_decisions(self._paths).records
+            # All nodes send the same offer at the same time.
+            if self._stored != (offer.text, records) or offer.text != read_configuration(self._paths):
+                self._stored = None
+                if not store_config_durably(self._paths, offer.text, self._say):
+                    return b""
+                self._stored = offer.text, records
+        receipt = make_receipt(offer.text.encode())
+        return receipt if offer.decisions is None else make_decisions_receipt(records) + receipt
 
 
 def save_active_config(paths: BootPaths, text: str) -> bool:
@@ -81,23 +132,12 @@ def store_config_durably(paths: BootPaths, text: str, say: Callable[[str], None]
 
 
 def follow_active_config(paths: BootPaths, say: Callable[[str], None], ended: threading.Event) -> None:
-    """Store and confirm the configurations that the nodes send, until `ended` is set. Errors are logged and retried.
+    """Store and confirm what the nodes offer, until `ended` is set. Errors are logged and retried.
 
     Every member is followed: any of them may leave the cluster, and each needs its own receipt.
     """
     threads: dict[str, threading.Thread] = {}
-    turn = threading.Lock()
-    stored = ""
-
-    def store_once(text: str) -> bool:
-        nonlocal stored
-        with turn:  # all nodes send the same text at the same time
-            if not text == stored == read_configuration(paths):
-                stored = ""
-                if not store_config_durably(paths, text, say):
-                    return False
-                stored = text
-            return True
+    receiver = OfferReceiver(paths, say)
 
     def update_hosts(node: BootNode) -> None:
         try:
@@ -105,18 +145,21 @@ def follow_active_config(paths: BootPaths, say: Callable[[str], None], ended: th
         except (StandfastError, OSError) as failure:
             say(f"cannot update /etc/hosts on {node.name}: {failure}")
 
-    def accept(node: BootNode, text: str) -> bool:
-        is_stored = store_once(text)
-        if (
-            is_stored and not load_site(paths).mirror_of
-        ):  # it may name a new fence device; the receipt must not wait
-            threading.Thread(target=update_hosts, args=(node,), daemon=True).start()
-        return is_stored
-
     def follow_node(node: BootNode) -> None:
+        confirmed = ""
+
+        def accept(offer: NodeOffer) -> bytes:
+            nonlocal confirmed
+            receipts = receiver.store_offer(offer)
+            if receipts and offer.text != confirmed and not load_site(paths).mirror_of:
+                confirmed = offer.text  # it may name a new fence device; the receipt must not wait
+                threading.Thread(target=update_hosts, args=(node,), daemon=True).start()
+            return receipts
+
         try:
             if node_ssh.is_quorate_member(paths, node):
-                _stream_configs_from_member(paths, node, lambda text: accept(node, text))
+                with receiver.track_connection():
+                    _stream_configs_from_member(paths, node, accept)
         except (StandfastError, OSError) as failure:
             say(f"cannot store the cluster.conf of {node.name}: {failure}")
         ended.wait(AGAIN_S)
@@ -216,7 +259,9 @@ def _get_config_version(text: str) -> int:
     return parse_config_version(text.encode()) or 0
 
 
-def _stream_configs_from_member(paths: BootPaths, member: BootNode, take: Callable[[str], bool]) -> None:
+def _stream_configs_from_member(
+    paths: BootPaths, member: BootNode, take: Callable[[NodeOffer], bytes]
+) -> None:
     """Receive configurations from a member until it disconnects. The remote side exits when its input closes."""
     words = node_ssh.ssh_command(paths, member, ("standfast", "boot", "follow-config"))
     with subprocess.Popen(
@@ -224,10 +269,10 @@ def _stream_configs_from_member(paths: BootPaths, member: BootNode, take: Callab
     ) as process:
         assert process.stdout is not None
 
-        def confirm(text: str) -> None:
+        def confirm(offer: NodeOffer) -> None:
             assert process.stdin is not None
-            if take(text):
-                os.write(process.stdin.fileno(), make_receipt(text.encode()))
+            if receipts := take(offer):
+                os.write(process.stdin.fileno(), receipts)
 
         try:
             _read_config_stream(process.stdout, confirm)
@@ -235,9 +280,9 @@ def _stream_configs_from_member(paths: BootPaths, member: BootNode, take: Callab
             process.terminate()
 
 
-def _read_config_stream(output: IO[bytes], take: Callable[[str], None]) -> None:
+def _read_config_stream(output: IO[bytes], take: Callable[[NodeOffer], None]) -> None:
     while line := output.readline(LINE_BYTES_MAX + 1):
         try:
-            take(from_json(line, _ActiveConfig, bytes_max=LINE_BYTES_MAX).text)
+            take(from_json(line, NodeOffer, bytes_max=LINE_BYTES_MAX))
         except UnreadableError:
             return

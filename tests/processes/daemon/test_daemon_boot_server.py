@@ -1,6 +1,7 @@
-"""Configuration changes on diskless nodes, with real daemons and the boot server's follower; a script replaces `ssh`."""
+"""Changes on diskless nodes, with real daemons and the boot server's follower; a script replaces `ssh`."""
 
 import os
+import shutil
 import signal
 import subprocess
 import sys
@@ -36,7 +37,7 @@ STANDFAST_PREFIX=${root:?} exec sh -c "$*"
 class BootServer:
     """The files of a boot server, and the two nodes that have booted with them."""
 
-    def __init__(self, directory: Path, cluster: Rig) -> None:
+    def __init__(self, directory: Path, cluster: Rig, services: str = "") -> None:
         self.cluster = cluster
         self.proposed: dict[int, str] = {}
         self.paths = boot_paths_under(str(directory))
@@ -54,19 +55,32 @@ class BootServer:
         )
         create_site(self.paths, self.site)
         put_site_key(self.paths)
-        write_configuration(self.paths, cluster.conf())
+        write_configuration(self.paths, cluster.conf(services))
         Path(self.paths.machine_secrets_dir).mkdir(parents=True)
         (directory / "ssh").write_text(SSH)
         (directory / "ssh").chmod(0o755)
         for entry, node in zip(nodes, cluster.nodes, strict=True):
             Path(self.paths.machine_secrets_dir, node.name).write_text("5e" * 32)
             (directory / f"root@{entry.address}").write_text(str(node.root))
-            for name, file in collect_node_files(
-                self.paths, self.site, entry, read_shared_contents(self.paths)
-            ).items():
+        self.boot_nodes()
+
+    def boot_nodes(self) -> None:
+        """Start all nodes with the files that the server has for them."""
+        shared = read_shared_contents(self.paths)
+        for entry, node in zip(self.site.nodes, self.cluster.nodes, strict=True):
+            for name, file in collect_node_files(self.paths, self.site, entry, shared).items():
                 if name.startswith("etc/cluster/"):
                     (node.root / name).write_bytes(file.data)
-        cluster.start(cluster.conf())
+        self.cluster.start(read_configuration(self.paths))
+
+    def cut_power(self) -> None:
+        """Power off all nodes, which lose their files."""
+        for node in self.cluster.nodes:
+            node.freeze()  # neither may fence the other
+        for node in self.cluster.nodes:
+            node.power_off()
+            shutil.rmtree(node.state_dir)
+            shutil.rmtree(node.run_dir)
 
     @contextmanager
     def serve(self) -> Iterator[None]:
@@ -163,3 +177,30 @@ def test_running_nodes_get_host_entries_and_keep_their_own(server: BootServer) -
         eventually(lambda: "192.0.2.9" in hosts.read_text())
     entries = [line for line in hosts.read_text().splitlines() if line.startswith("192.")]
     assert entries == [f"192.0.2.9 {name}", "192.0.2.7 added-by-hand"]
+
+
+def test_decisions_survive_an_outage_once_a_boot_server_has_stored_them(tmp_path: Path) -> None:
+    with rig("vapp1", "vapp2", "vapp3") as cluster:
+        server = BootServer(tmp_path, cluster, cluster.service("web") + cluster.service("db"))
+        first, _second, third = cluster.nodes
+
+        def decide(command: str) -> str:
+            done = run(first, "standfast", *command.split())
+            assert done.returncode == 0, done
+            return done.stdout + done.stderr
+
+        assert "decision exists only in RAM" in decide("service disable web")
+        eventually(lambda: len(list_alerts(third)) == 3)
+        with server.serve():
+            eventually(lambda: not list_alerts(third))
+            assert "RAM" not in decide("node standby --yes vapp1") + decide("service ban --yes db vapp2")
+        server.cut_power()
+        server.boot_nodes()
+        assert cluster.owner("db") is third
+        assert first.service("web").state == "disabled"
+        with server.serve():
+            decide("service enable web")  # in an epoch with a lower number than before
+            eventually(lambda: not list_alerts(first))
+        server.cut_power()
+        server.boot_nodes()
+        assert cluster.owner("web") is not first

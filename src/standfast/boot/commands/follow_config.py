@@ -1,6 +1,6 @@
-"""standfast boot follow-config: runs on a node, for a boot server, and sends it each cluster.conf that becomes active.
+"""standfast boot follow-config: runs on a node, for a boot server, and sends it the active cluster.conf and decisions.
 
-It writes one JSON object per line (`version` and `text`), reads the server's receipts from standard input, and ends at EOF.
+It writes one JSON object per line (see `NodeOffer`), reads the server's receipts from standard input, and ends at EOF.
 """
 
 import os
@@ -11,15 +11,27 @@ from pathlib import Path
 from msgspec import json
 
 from standfast.boot.site.paths import BootPaths
+from standfast.cluster.store.boot_decisions import (
+    BootDecisions,
+    decode_boot_decisions,
+    make_decisions_receipt,
+)
 from standfast.command_line.declaration import Command, Invocation
+from standfast.decoding import UnreadableError
 from standfast.linux.file_replacement import replace_file
 from standfast.linux.files import read_file
 from standfast.node.directory_events import open_directory_events, read_directory_events, watch_directory
 from standfast.node.files.cluster_conf import parse_config_version
-from standfast.wire.boot_receipt import OFFER_NAME, RECEIPT_PATH, make_receipt
+from standfast.wire.boot_receipt import (
+    DECISIONS_OFFER_NAME,
+    DECISIONS_RECEIPT_PATH,
+    OFFER_NAME,
+    RECEIPT_PATH,
+    make_receipt,
+)
 from standfast.wire.paths import VERSION_SUFFIX, list_config_versions, paths_under
 
-RESEND_S = 10.0  # after which an unconfirmed configuration is sent again
+RESEND_S = 10.0  # after which an unconfirmed offer is sent again
 
 
 @Command(
@@ -28,32 +40,43 @@ RESEND_S = 10.0  # after which an unconfirmed configuration is sent again
 )
 def main(args: Invocation, paths: BootPaths) -> int:
     """Send the active configuration, then each change, until the boot server disconnects."""
-    prefix = paths.prefix
-    versions, receipt_file = Path(paths_under(prefix).versions), Path(prefix or "/", RECEIPT_PATH)
+    root, versions = Path(paths.prefix or "/"), Path(paths_under(paths.prefix).versions)
     versions.mkdir(mode=0o700, parents=True, exist_ok=True)
     events = open_directory_events()
     watch_directory(events, versions)
-    sent, received, is_pending = b"", b"", False
+    sent, received = None, b""
+    pending: dict[bytes, Path] = {}  # the awaited receipts, and the file for each
     while True:
-        document = _read_current_config(versions)
-        receipt = make_receipt(document)
-        if document and document != sent:
+        document, decisions = _read_current_config(versions), _read_offered_decisions(versions)
+        if document and (document, decisions) != sent:
             line = {"version": parse_config_version(document) or 0, "text": document.decode(errors="replace")}
-            args.out.write(json.encode(line).decode() + "\n")
+            args.out.write(
+                json.encode(line | ({"decisions": decisions} if decisions else {})).decode() + "\n"
+            )
             args.out.flush()
+            sent, received = (document, decisions), b""
+            pending = {make_receipt(document): root / RECEIPT_PATH}
+            if decisions:
+                pending[make_decisions_receipt(decisions.records)] = root / DECISIONS_RECEIPT_PATH
             # A boot server of an earlier release neither installs a receipt nor replies.
-            sent, received, is_pending = document, b"", receipt_file.exists()
-        elif is_pending and received.endswith(receipt):
-            replace_file(receipt_file, receipt)
-            is_pending = False
-        ready, _unused, _none = select.select((events, sys.stdin), (), (), RESEND_S if is_pending else None)
+            pending = {receipt: file for receipt, file in pending.items() if file.exists()}
+        for receipt in [receipt for receipt in pending if receipt in received]:
+            replace_file(pending.pop(receipt), receipt)
+        ready, _unused, _none = select.select((events, sys.stdin), (), (), RESEND_S if pending else None)
         if not ready:
-            sent = b""
+            sent = None
         if sys.stdin in ready:
             if not (data := os.read(sys.stdin.fileno(), 4096)):
                 return 0
-            received = received[-len(receipt) :] + data
+            received = received[-4096:] + data
         read_directory_events(events)
+
+
+def _read_offered_decisions(versions: Path) -> BootDecisions | None:
+    try:
+        return decode_boot_decisions(read_file(versions / DECISIONS_OFFER_NAME))
+    except (FileNotFoundError, UnreadableError):
+        return None
 
 
 def _read_current_config(versions: Path) -> bytes:

@@ -9,10 +9,13 @@ from hashlib import sha256
 from msgspec import Struct
 
 from standfast.boot.site.settings import JOURNAL_PORT, BootNode, Site, list_dns_names
-from standfast.wire.boot_receipt import RECEIPT_PATH, make_receipt
+from standfast.cluster.store.boot_decisions import make_decisions_receipt
+from standfast.cluster.store.durable_store import Store, encode_store
+from standfast.wire.boot_receipt import DECISIONS_PATH, DECISIONS_RECEIPT_PATH, RECEIPT_PATH, make_receipt
 
 PUBLIC, SECRET = 0o644, 0o600
 HOSTS = "etc/hosts"
+AUTHORIZED_KEYS = "root/.ssh/authorized_keys"
 
 
 class OverlayFile(Struct, frozen=True):
@@ -23,11 +26,12 @@ class OverlayFile(Struct, frozen=True):
 
 
 class SharedContents(Struct, frozen=True, kw_only=True):
-    """The contents that all nodes share: cluster.conf, its key (b"" if missing), SSH logins and host names."""
+    """The contents that all nodes share: cluster.conf, its key (b"" if missing), decisions, SSH logins and host names."""
 
     cluster_conf: bytes = b""
     authkey: bytes = b""
     authkey_file: str = "etc/cluster/authkey"
+    decisions: Store = ()
     authorized_keys: bytes = b""
     members: tuple[tuple[str, str], ...] = ()  # (name, address) of hosts in cluster.conf
 
@@ -53,10 +57,12 @@ def generate_node_files(
         },
     }
     if shared.authorized_keys:
-        files["root/.ssh/authorized_keys"] = OverlayFile(shared.authorized_keys, SECRET)
+        files[AUTHORIZED_KEYS] = OverlayFile(shared.authorized_keys, SECRET)
     if shared.cluster_conf:
         files["etc/cluster/cluster.conf"] = OverlayFile(shared.cluster_conf, 0o640)
         files[RECEIPT_PATH] = OverlayFile(make_receipt(shared.cluster_conf), SECRET)
+        files[DECISIONS_PATH] = OverlayFile(encode_store(shared.decisions), SECRET)
+        files[DECISIONS_RECEIPT_PATH] = OverlayFile(make_decisions_receipt(shared.decisions), SECRET)
     if shared.authkey:
         files[shared.authkey_file] = OverlayFile(shared.authkey, 0o400)
     return files

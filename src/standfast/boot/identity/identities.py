@@ -12,6 +12,7 @@ from standfast.boot.identity.admission import read_machine_secret
 from standfast.boot.identity.overlay import merge_overlay, read_overlay_files
 from standfast.boot.identity.sealing import IdentityStatement, encrypt_and_sign_identity, pack_files
 from standfast.boot.identity.ssh_keys import ensure_host_keys, ensure_server_login_key, write_known_hosts
+from standfast.boot.saved_decisions import read_decisions
 from standfast.boot.site.paths import BootPaths
 from standfast.boot.site.settings import BootNode, Site
 from standfast.conf.host_names import list_host_names
@@ -70,6 +71,7 @@ def read_shared_contents(paths: BootPaths) -> contents.SharedContents:
         cluster_conf=data,
         authkey=read_file(key) if key.exists() else b"",
         authkey_file=name.lstrip("/"),
+        decisions=read_decisions(paths).records,
         authorized_keys=login,
         members=_resolve_host_names(paths, list_host_names(loaded.cluster)),
     )

@@ -16,6 +16,7 @@ class BootPaths(Struct, frozen=True, kw_only=True):
     cluster_conf: str
     additions: str  # directory of the administrator's *.conf files for dnsmasq
     overlays: str  # directory with the overlays `all`, `group/NAME` and `node/NAME`
+    image_scripts: str  # directory of the *.sh files that run in each new image
     journals: str  # directory of the nodes' journals
     state_dir: str
     run_dir: str
@@ -71,6 +72,11 @@ class BootPaths(Struct, frozen=True, kw_only=True):
         return f"{self.state_dir}/last-in-force.conf"
 
     @property
+    def decisions(self) -> str:
+        """The operators' permanent decisions, as the running cluster last reported them."""
+        return f"{self.state_dir}/decisions.json"
+
+    @property
     def boot_progress_dir(self) -> str:
         """The directory of the nodes' boot progress reports."""
         return f"{self.state_dir}/stages"
@@ -85,6 +91,7 @@ def boot_paths_under(prefix: str) -> BootPaths:
         cluster_conf=paths_under(prefix).cluster_conf,
         additions=f"{root}/etc/cluster/dnsmasq.d",
         overlays=f"{root}/etc/cluster/overlay",
+        image_scripts=f"{root}/etc/cluster/image.d",
         journals=f"{root}/var/log/journal/standfast-nodes",
         run_dir=f"{paths_under(prefix).run_dir}/boot",
         state_dir=f"{paths_under(prefix).state_dir}/boot",

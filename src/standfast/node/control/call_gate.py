@@ -39,12 +39,16 @@ class Caller(Struct, frozen=True):
 
 
 class CallGate(Struct, frozen=True, kw_only=True):
-    """The only way from a caller to a handler. `record` adds a line to the event log."""
+    """The only way from a caller to a handler. `record` adds a line to the event log.
+
+    `wrap_reply` may delay the answer to a call that changes something.
+    """
 
     groups: OperatorGroups
     get_participant: Callable[[], Participant]
     allocate_id: Callable[[], str]
     record: Callable[[LedgerLine], None]
+    wrap_reply: Callable[[Call, _Reply], _Reply] = lambda _call, reply: reply
 
     def authorize(self, call: Call, caller: Caller) -> Failure | None:
         """Return the refusal if the caller may not make this call."""
@@ -85,7 +89,7 @@ class CallGate(Struct, frozen=True, kw_only=True):
 
         asked, reserved = current_caller.set(describe), reserved_request_ids.set(unused)
         try:
-            handle(record_and_reply if lines else reply)
+            handle(self.wrap_reply(call, record_and_reply) if lines else reply)
         finally:
             current_caller.reset(asked)
             reserved_request_ids.reset(reserved)

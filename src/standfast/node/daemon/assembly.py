@@ -210,6 +210,7 @@ class Daemon:
             groups=find_operator_groups(),
             get_participant=lambda: self._dispatcher.participant,
             allocate_id=self._call_handler.requests.create_id,
+            wrap_reply=self._config.delay_reply_until_stored,
             record=event_log.writer.record_local_event,
         )
         self._attributes = AttributeSubsystem(runtime, executor, gate)

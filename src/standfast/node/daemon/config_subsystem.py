@@ -1,14 +1,21 @@
 """Follows the active configuration in the places that hold a copy of it."""
 
+from collections.abc import Callable
+
 from standfast.node.daemon.health.drift_watch import ConfigDriftMonitor
 from standfast.node.daemon.runtime import DaemonRuntime
 from standfast.node.daemon.subsystem import Subsystem
 from standfast.node.files.boot_server_copy import BootServerConfigSync
 from standfast.node.files.cluster_conf import remove_staged_config
+from standfast.wire.attributes import SetAttribute
+from standfast.wire.control.maintenance import ChangeMaintenance, ChangeNodeMaintenance
+from standfast.wire.control.protocol import Answer, Call, DrainNode, OperateService, Progress
+
+_DECIDING_CALLS = (OperateService, DrainNode, SetAttribute, ChangeMaintenance, ChangeNodeMaintenance)
 
 
 class ConfigSubsystem(Subsystem):
-    """Watches the local cluster.conf for edits, and offers each version to the boot server of a diskless node."""
+    """Watches the local cluster.conf for edits, and offers each version and decision to the boot server of a diskless node."""
 
     def __init__(self, runtime: DaemonRuntime) -> None:
         self._runtime = runtime
@@ -30,4 +37,33 @@ class ConfigSubsystem(Subsystem):
         """Take note of a new active version."""
         state = self._runtime.get_participant().session.state
         self.boot_copy.offer_config(state)
+        self._offer_decisions()
         self.drift.set_active_config(state)
+
+    def delay_reply_until_stored(
+        self, call: Call, reply: Callable[[Answer], None]
+    ) -> Callable[[Answer], None]:
+        """Return a reply function that first waits for a boot server, if the call has changed a permanent decision."""
+        if not isinstance(call, _DECIDING_CALLS):
+            return reply
+        offer = self.boot_copy.decisions
+        before = offer.receipt
+
+        def finish(answer: Answer, warning: str) -> None:
+            if warning:
+                reply(Progress(f"warning: {warning}"))
+            reply(answer)
+
+        def reply_when_stored(answer: Answer) -> None:
+            self._offer_decisions()
+            if isinstance(answer, Progress) or offer.receipt == before:
+                reply(answer)
+            else:
+                offer.call_when_stored(lambda warning: finish(answer, warning))
+
+        return reply_when_stored
+
+    def _offer_decisions(self) -> None:
+        session = self._runtime.get_participant().session
+        if session.state is not None and session.quorate:
+            self.boot_copy.offer_decisions(session.state)

@@ -44,6 +44,7 @@ from standfast.linux import file_replacement, files
 from standfast.node.files.boot_and_epoch import is_epoch_from_earlier_release
 from standfast.node.files.damaged_files import save_damaged_file
 from standfast.node.files.node_paths import NodePaths
+from standfast.wire.boot_receipt import DECISIONS_PATH
 from standfast.wire.checksum import encode_with_checksum
 from standfast.wire.control.rollout import Rollout
 
@@ -70,9 +71,12 @@ class _VolatileStoreFile(Struct, frozen=True):
 
 
 def read_store(paths: NodePaths, boot_id: BootId) -> Store:
-    """Return this node's copy of the store. A damaged file is logged, set aside and ignored."""
+    """Return this node's copy of the store. A damaged file is logged, set aside and ignored.
+
+    Until a diskless node has written a copy, it has the decisions that it received from its boot server.
+    """
     disk, boot = (
-        _read_disk_store(paths),
+        _read_disk_store(paths) or _read_store_file(Path(paths.prefix or "/", DECISIONS_PATH), StoreFile),
         _read_store_file(paths.decisions, _VolatileStoreFile),
     )
     stored = () if disk is None else merge_stores([disk.records])

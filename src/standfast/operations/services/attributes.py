@@ -1,5 +1,7 @@
 """Reads, sets and deletes node attributes."""
 
+from collections.abc import Callable
+
 from msgspec import Struct
 from msgspec.structs import replace
 
@@ -98,8 +100,10 @@ def forecast_writes(ask: DaemonRequestSender, writes: tuple[NodeAttribute, ...])
     return plan
 
 
-def write_attribute(ask: DaemonRequestSender, attribute: NodeAttribute) -> None:
+def write_attribute(
+    ask: DaemonRequestSender, attribute: NodeAttribute, warn: Callable[[str], None] | None = None
+) -> None:
     """Set or delete an attribute, and wait for the confirmation. Raises StandfastError."""
-    answer = ask(SetAttribute(attribute), timeout_s=ANSWER_S_MAX)
+    answer = ask(SetAttribute(attribute), timeout_s=ANSWER_S_MAX, progress=warn)
     if not isinstance(answer, Acknowledged):
         raise StandfastError(describe_unexpected_response(answer), code="request-failed")

@@ -89,7 +89,7 @@ class ClearBans(Struct, frozen=True, kw_only=True):
 
 def _write_bans(context: Context, plan: BanPlan) -> None:
     for write in plan.writes:
-        write_attribute(context.ask, write)
+        write_attribute(context.ask, write, context.reporter.warn)
 
 
 def _fetch_status(context: Context) -> Status:
