@@ -1,6 +1,6 @@
 """The administrator's overlay files for all nodes, a group or one node. The most specific file takes precedence.
 
-A file that ends in .template is filled in: $node, $address, $domain, $group. One that ends in .removed takes the
+A file that ends in .template is filled in: $node, $address, $octet, $domain, $group. One that ends in .removed takes the
 file of that name away, the image's, too.
 """
 
@@ -9,7 +9,8 @@ import stat
 from pathlib import Path, PurePosixPath
 from string import Template
 
-from standfast.boot.identity.contents import OverlayFile
+from standfast.boot.identity.contents import AUTHORIZED_KEYS, SECRET, OverlayFile
+from standfast.boot.identity.ssh_keys import ensure_server_login_key
 from standfast.boot.site.paths import BootPaths
 from standfast.boot.site.settings import BootNode, Site
 from standfast.errors import ConfError
@@ -20,16 +21,28 @@ TOTAL_BYTES_MAX = 64 * 1024 * 1024  # larger files belong in the image
 TEMPLATE = ".template"
 REMOVED = ".removed"
 REMOVALS = "etc/cluster/overlay-removed"  # one path per line, read by image/first_stage.sh
+_NETWORK_FILES = "/etc/systemd/network/*.network"
+_NETWORKD_DROP_IN = "etc/systemd/system/network-online.target.d/standfast-networkd.conf"
+_NETWORKD = b"[Unit]\nWants=systemd-networkd.service systemd-networkd-wait-online.service\n"
 
 
 def read_overlay_files(paths: BootPaths, site: Site, node: BootNode) -> dict[str, OverlayFile]:
-    """Return the files that are laid over this node's root. Raises ConfError, OSError."""
+    """Return the files that are laid over this node's root. Raises StandfastError, OSError.
+
+    The boot server's key stays in root's authorized_keys. Files for systemd-networkd make it start before corosync.
+    """
     files: dict[str, OverlayFile] = {}
     for directory in list_overlay_directories(paths, node):
         if directory.is_dir():
             for path, file in _read_directory(directory, site, node).items():
                 files.pop(path.removesuffix(REMOVED) if path.endswith(REMOVED) else f"{path}{REMOVED}", None)
                 files[path] = file
+    if files.pop(f"{AUTHORIZED_KEYS}{REMOVED}", None) or AUTHORIZED_KEYS in files:
+        own = files.get(AUTHORIZED_KEYS, OverlayFile(b""))
+        # sshd ignores a file that others can write.
+        files[AUTHORIZED_KEYS] = OverlayFile(ensure_server_login_key(paths) + own.data, SECRET)
+    if any(PurePosixPath("/", path).match(_NETWORK_FILES) for path in files):
+        files.setdefault(_NETWORKD_DROP_IN, OverlayFile(_NETWORKD))
     if removed := sorted(path for path in files if path.endswith(REMOVED)):
         lines = "".join(f"{path.removesuffix(REMOVED)}\n" for path in removed)
         files = {path: file for path, file in files.items() if path not in removed}
@@ -85,7 +98,13 @@ def _read_directory(directory: Path, site: Site, node: BootNode) -> dict[str, Ov
 
 
 def _render_template(path: Path, data: bytes, site: Site, node: BootNode) -> bytes:
-    values = {"node": node.name, "address": node.address, "domain": site.domain, "group": node.group}
+    values = {
+        "node": node.name,
+        "address": node.address,
+        "domain": site.domain,
+        "group": node.group,
+        "octet": node.address.rpartition(".")[2],
+    }
     try:
         return Template(data.decode()).substitute(values).encode()
     except UnicodeDecodeError as failure:

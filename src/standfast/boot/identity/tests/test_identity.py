@@ -17,12 +17,14 @@ from standfast.boot.identity.admission import (
     read_machine_secret,
     register_machine_secret,
 )
+from standfast.boot.identity.contents import AUTHORIZED_KEYS, OverlayFile
 from standfast.boot.identity.identities import (
     collect_node_files,
     is_stale,
     read_shared_contents,
     write_identities,
 )
+from standfast.boot.identity.overlay import read_overlay_files
 from standfast.boot.identity.sealing import IdentityStatement, encrypt_and_sign_identity
 from standfast.boot.site.paths import boot_paths_under
 from standfast.boot.site.settings import BootNode, Site
@@ -234,3 +236,27 @@ def test_an_identity_is_stale_until_it_is_made_of_today_s_files(paths, site) -> 
     assert not stale()
     Path(paths.cluster_conf).write_text(CONF.replace('"4"', '"5"'))
     assert stale()
+
+
+@pytest.mark.parametrize(
+    ("name", "own"), [("authorized_keys", b"ssh-ed25519 AAAA admin"), ("authorized_keys.removed", b"")]
+)
+def test_overlay_keeps_the_boot_server_key_at_boot_and_in_a_push(paths, site, name, own) -> None:
+    file = Path(paths.overlays, "all/root/.ssh", name)
+    file.parent.mkdir(parents=True)
+    file.write_bytes(own)
+    file.chmod(0o666)
+    shared = read_shared_contents(paths)
+    expected = OverlayFile(shared.authorized_keys + own, 0o600)
+    assert collect_node_files(paths, site, NODE, shared)[AUTHORIZED_KEYS] == expected
+    assert read_overlay_files(paths, site, NODE) == {AUTHORIZED_KEYS: expected}
+
+
+def test_network_file_in_an_overlay_starts_networkd(paths, site) -> None:
+    file = Path(paths.overlays, "all/etc/systemd/network/eth2.network.template")
+    file.parent.mkdir(parents=True)
+    assert read_overlay_files(paths, site, NODE) == {}
+    file.write_text("Address=10.2.0.$octet/24")
+    network, drop_in = read_overlay_files(paths, site, NODE).values()
+    assert network.data == b"Address=10.2.0.201/24"
+    assert b"Wants=systemd-networkd.service" in drop_in.data
