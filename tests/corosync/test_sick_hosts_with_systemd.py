@@ -181,6 +181,14 @@ def test_wrong_clock_is_named_and_missed_events_are_still_fetched(pair: Pair) ->
     await_text(two, "unfreeze", "report --events")
 
 
+def test_service_recovers_while_the_clock_of_the_coordinator_is_wrong(pair: Pair) -> None:
+    one, two = pair
+    for offset_s, text in ((-3600, "behind that of vapp2"), (YEAR_S, "ahead of that of vapp2")):
+        with inject("clock", one, value=offset_s):
+            await_text(two, text)
+            crash_app(one)
+
+
 def test_read_only_disk_blocks_no_start_while_the_peer_is_absent(pair: Pair) -> None:
     one, two = pair
     place(two, "app")
@@ -203,13 +211,13 @@ def test_overflow_of_the_log_queue_is_reported(pair: Pair) -> None:
         two.must(sys.executable, "-c", FLOOD, daemons[1])  # each SIGHUP is logged
         return "its daemon has dropped" in run(one, "status", may_fail=True)
 
-    two.must("cman_tool", "debug", "-d", "1")
+    two.must("cman_tool", "debug", "-d1")
     two.must("kill", "-STOP", journal)
     try:
         eventually(flood, within_s=180)
     finally:
         two.must("kill", "-CONT", journal)
-        two.must("cman_tool", "debug", "-d", "0")
+        two.must("cman_tool", "debug", "-d0")
     assert list_daemons(pair) == daemons
 
 

@@ -80,7 +80,8 @@ class DiskHealthMonitor:
         if failed is not None:
             yield Check.DISK_FAILURE, WarningFields(f"{failed[0]} is not writable: {failed[1]}", _REMEDY)
         elif slow:
-            problem = f"writes to {min(slow)} take more than {SLOW_S} s, which delays changes of the cluster"
+            first = next(one for one in (*self._errors, *slow) if one in slow)  # in the order of the tests
+            problem = f"writes to {first} take more than {SLOW_S} s, which delays changes of the cluster"
             yield Check.DISK_SLOW, WarningFields(problem, "reduce the load on that disk, or repair it")
         yield from (
             (Check.DISK_SPACE, _describe_low_space(disk)) for disk in self._disks if disk.is_nearly_full
