@@ -11,6 +11,7 @@ from standfast.cli.doctor.storage_checks import check_storage_status
 from standfast.cli.ledger.report_html import render_html
 from standfast.cli.ledger.report_text import render_report_text
 from standfast.cli.services.status import render_storage_summary
+from standfast.cli.services.wait import assess_progress
 from standfast.cli.storage.status import render_overview
 from standfast.ledger.report import build_report
 from standfast.monitoring.metrics import render_node_metrics
@@ -52,6 +53,12 @@ def test_each_item_is_one_alert_and_only_unusable_data_is_critical() -> None:
         (FENCE_DISK.title, Severity.DANGER),
         ("application locks", Severity.DANGER),
     }
+
+
+def test_wait_for_the_cluster_fails_while_a_mount_is_unusable() -> None:
+    status = add_storage(look(service("service:web"), joined=(1, 1, 1)).status)
+    assert BLOCKED_MOUNT.summary in assess_progress(status, None, needs_all_nodes=True).problems[0]
+    assert assess_progress(status, ["service:web"], needs_all_nodes=False).healthy
 
 
 def test_metrics_give_the_condition_on_each_node() -> None:

@@ -123,7 +123,8 @@ EXCUSED = {
         (f"replica {verb}" for verb in ("restore", "upgrade", "declare", "revert", "confirm")), _DATA
     ),
     **dict.fromkeys(
-        ("storage create", "storage enable", "storage disable", "storage quorum-disk init"), _DISKS
+        ("storage create", "storage grow", "storage enable", "storage disable", "storage quorum-disk init"),
+        _DISKS,
     ),
     "config declare": "its input is Ansible's, and tests/corosync/test_ansible.py covers it",
 }

@@ -7,6 +7,7 @@ from tests.fuzz.reader import Reader
 from tests.fuzz.reading import plain
 
 from standfast.linux.gfs2_disk import count_journals, read_lock_table
+from standfast.linux.multipath import STATUS_BYTES_MAX, parse_path_states
 from standfast.this_machine.lockspaces import LISTING_BYTES_MAX, parse_lockspace_listing
 
 _BLOCKS = (
@@ -24,6 +25,15 @@ def _read_disk(data: bytes) -> object:
 
 
 GFS2_READERS = (
+    Reader(
+        name="the paths of multipath disks",
+        writer="`dmsetup`",
+        bytes_max=STATUS_BYTES_MAX,
+        depth="–",
+        sound=st.just(b"db: 0 8 multipath 2 0 0 0 1 1 A 0 2 2 8:0 A 0 0 1 8:16 F 1 0 1 \n"),
+        read=plain(lambda data: parse_path_states(data.decode(errors="replace"))),
+        is_cut_before=True,
+    ),
     Reader(
         name="a block of GFS2 metadata",
         writer="any machine with access to the disk",

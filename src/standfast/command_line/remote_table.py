@@ -183,6 +183,7 @@ REMOTE_FORMS: tuple[tuple[str, RemoteForm], ...] = (
     ("standfast storage create", RemoteForm(
         _CONFIG, "<name> <device> <mountpoint> --lvm --journals --options --overwrite --yes", dry_run="-n",
     )),
+    ("standfast storage grow", RemoteForm(_CONFIG, "<path> --size --yes", dry_run="-n")),
     ("standfast storage enable", RemoteForm(_CONFIG, "<feature> --label --device --yes", dry_run="-n")),
     ("standfast storage quorum-disk init", RemoteForm(_CONFIG, "<device> --label --yes --json", dry_run="-n")),
     ("standfast storage disable", RemoteForm(_CONFIG, "<feature> --yes", dry_run="-n")),

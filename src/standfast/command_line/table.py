@@ -178,6 +178,7 @@ SECTIONS: dict[str, tuple[tuple[str, ...], ...]] = {
         ("storage status", "Show disks, lockspaces and mounts, and what they wait for", "standfast.cli.storage.status"),
         ("storage check", "Check that all nodes see the same disk", "standfast.cli.storage.features"),
         ("storage create", "Create a GFS2 file system and mount it on all nodes", "standfast.cli.storage.create"),
+        ("storage grow", "Extend a disk, volume and file system that are in use", "standfast.cli.storage.grow"),
         ("storage enable", "Start using the lock manager, shared LVM or a quorum disk", "standfast.cli.storage.features"),
         ("storage disable", "Stop using the lock manager, shared LVM or a quorum disk", "standfast.cli.storage.features"),
         ("storage quorum-disk", "Initialize and list quorum disks", "standfast.cli.storage.quorum_disk"),

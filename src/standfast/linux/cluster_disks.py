@@ -12,7 +12,15 @@ from msgspec.structs import replace
 from standfast.linux.block_device import DirectDisk, DiskError
 from standfast.wire.control.objections import CALL_S_MAX
 from standfast.wire.control.protocol import Answer, Failure
-from standfast.wire.storage_inspection import SAMPLE_BYTES, DiskFacts, InspectStorage, StorageFacts
+from standfast.wire.storage_inspection import (
+    GROWTH_CALL_S_MAX,
+    SAMPLE_BYTES,
+    DiskFacts,
+    GrowStorage,
+    InspectStorage,
+    StorageFacts,
+    StorageQuestion,
+)
 
 _COMPARED = {"size": "size", "sector_size": "sector size", "contents": "content", "identity": "serial number"}
 
@@ -24,9 +32,9 @@ class ClusterDisks:
         self._ask = ask
         self.nodes = tuple(nodes)
 
-    def inspect(self, question: InspectStorage) -> dict[str, StorageFacts]:
-        """Return each node's answer, unless one reports a problem."""
-        pending: dict[str, Future[StorageFacts]] = {node: Future() for node in self.nodes}
+    def inspect(self, question: StorageQuestion, *nodes: str) -> dict[str, StorageFacts]:
+        """Return the answers of the given nodes or of all, unless one reports a problem."""
+        pending: dict[str, Future[StorageFacts]] = {node: Future() for node in nodes or self.nodes}
         for node, future in pending.items():  # daemon threads, so that Ctrl-C does not wait for a hung disk
             Thread(
                 target=self._ask_node, args=(replace(question, nodename=node), future), daemon=True
@@ -90,9 +98,10 @@ class ClusterDisks:
             }
         )
 
-    def _ask_node(self, question: InspectStorage, future: Future[StorageFacts]) -> None:
+    def _ask_node(self, question: StorageQuestion, future: Future[StorageFacts]) -> None:
+        timeout_s = GROWTH_CALL_S_MAX if isinstance(question, GrowStorage) else CALL_S_MAX
         try:
-            answer = self._ask(question, timeout_s=CALL_S_MAX)
+            answer = self._ask(question, timeout_s=timeout_s)
         except Exception as error:  # noqa: BLE001 - raised again in the calling thread
             future.set_exception(error)
             return

@@ -22,8 +22,9 @@ from standfast.conf.model import Cluster
 from standfast.linux import gfs2_disk
 from standfast.linux.mount_table import Mount, list_mounts
 from standfast.linux.programs import try_program
+from standfast.this_machine.dlm_state import DlmFiles
 from standfast.wire.gfs2_journals import describe_missing_journals
-from standfast.wire.storage import Condition, StorageItem, StorageKind
+from standfast.wire.storage import WITHDRAWAL_REMEDY, Condition, StorageItem, StorageKind
 
 DLM_TOOL_S_MAX = 5.0
 LISTING_BYTES_MAX = 256 * 1024
@@ -51,7 +52,8 @@ class LogicalVolume(Struct, frozen=True):
 class LockspaceCollector:
     """Builds the report. It remembers the journal counts between calls."""
 
-    def __init__(self, sysfs: Path = _SYSFS) -> None:
+    def __init__(self, sysfs: Path = _SYSFS, files: DlmFiles | None = None) -> None:
+        self._files = files
         self._sysfs = sysfs
         self._readers: dict[tuple[str, str], JournalReader] = {}
         self._waiting_since_s: dict[str, float] | None = None
@@ -91,7 +93,7 @@ class LockspaceCollector:
         previous = {key: reader for key, reader in self._readers.items() if reader.child.poll() is None}
         self._readers = {}
         mounts = [mount for mount in mounts if mount.device in unreported]
-        yield from _list_unmounted(cluster, {mount.point for mount in mounts})
+        yield from _list_unmounted(cluster, {mount.point for mount in mounts}, self._files)
         for mount in mounts:
             if (directory := unreported.pop(mount.device, None)) is None:
                 continue
@@ -114,17 +116,22 @@ class LockspaceCollector:
             yield _assess_mount(item, directory, spaces.get(lockspace), reader.problem, len(cluster.nodes))
 
 
-def _list_unmounted(cluster: Cluster, mounted: set[str]) -> Iterator[StorageItem]:
-    """Yield the configured mounts that are certainly absent.
+def _list_unmounted(cluster: Cluster, mounted: set[str], files: DlmFiles | None) -> Iterator[StorageItem]:
+    """Yield the configured mounts that are certainly absent. One has failed unless the cluster has unmounted it.
 
     An unknown mount point may be a configured one behind a symbolic link, which cannot be resolved without blocking.
     """
     configured = {mount.mountpoint for mount in cluster.dlm.mounts} if cluster.dlm else set()
     if mounted <= configured:
         for point in sorted(configured - mounted):
-            yield StorageItem(
+            item = StorageItem(
                 kind=StorageKind.GFS2, name=point, condition=Condition.INACTIVE, detail="it is not mounted"
             )
+            is_expected = files is not None and files.locate_mount_record(point).is_symlink()
+            if is_expected and all(one.point != point for one in list_mounts()):  # it may be new
+                remedy = "run on that node: standfast storage-service gfs2 start"
+                item = replace(item, condition=Condition.FAILED, detail="it was unmounted", remedy=remedy)
+            yield item
 
 
 def parse_lockspace_listing(text: str) -> dict[str, dict[str, str]]:
@@ -186,7 +193,7 @@ def _assess_mount(
     condition, remedy = Condition.BLOCKED, "see the kernel log: dmesg"
     if _read_attribute(directory / "withdraw") == "1":
         condition, detail = Condition.FAILED, "it has withdrawn after an I/O or consistency error"
-        remedy = "find the cause with dmesg, then reboot this node"
+        remedy = WITHDRAWAL_REMEDY
     elif space is not None and space.has_problem:
         return replace(
             item,

@@ -1,4 +1,4 @@
-"""Answers an InspectStorage question. The daemon runs this module as a program, because a disk can hang."""
+"""Answers a StorageQuestion. The daemon runs this module as a program, because a disk can hang."""
 
 import os
 import sys
@@ -18,13 +18,16 @@ from standfast.linux.gfs2_disk import read_lock_table
 from standfast.linux.mount_table import list_mounts
 from standfast.linux.quorum_disk_device import find_quorum_disk
 from standfast.this_machine.lockspaces import list_active_volumes, list_shared_groups
-from standfast.this_machine.volume_groups import is_hidden_by_devices_file
+from standfast.this_machine.storage_growth import perform_growth_step
+from standfast.this_machine.volume_groups import is_hidden_by_devices_file, locate_release_markers
+from standfast.wire.paths import PREFIX_VARIABLE
 from standfast.wire.storage_inspection import (
     SAMPLE_BYTES,
     DiskContent,
     DiskFacts,
     InspectStorage,
     StorageFacts,
+    StorageQuestion,
 )
 
 PROBLEM_CHARS_MAX = 600
@@ -60,7 +63,9 @@ def inspect_storage(question: InspectStorage) -> StorageFacts:
         problems.append(f"cannot read {error.filename or question.device}: {error.strerror}")
     lockspaces = tuple(list_kernel_lockspaces())
     groups = list_shared_groups(lockspaces)
+    released = {path.name for path in locate_release_markers(os.environ.get(PREFIX_VARIABLE, "")).glob("*")}
     return StorageFacts(
+        released_groups=tuple(sorted(released - {one.group for one in list_active_volumes()})),
         problems=tuple(collapse_to_line(text, PROBLEM_CHARS_MAX) for text in problems),
         disk=disk,
         labelled=tuple(_find_gfs2_disks(question.gfs2_label)) if question.gfs2_label else (),
@@ -103,6 +108,19 @@ def _check_mountpoint(path: str) -> Iterator[str]:
         yield f"{path} is not an empty directory; choose another mount point, or move its files away"
 
 
+def _answer_question(question: StorageQuestion) -> StorageFacts:
+    if isinstance(question, InspectStorage):
+        return inspect_storage(question)
+    try:
+        return perform_growth_step(question)
+    except StandfastError as error:
+        problem = str(error)
+    except OSError as error:
+        problem = f"cannot access {error.filename or question.path}: {error.strerror}; see: standfast storage status"
+    return StorageFacts(problems=(collapse_to_line(problem, PROBLEM_CHARS_MAX),))
+
+
 if __name__ == "__main__":
-    asked = from_json(sys.argv[1], InspectStorage, bytes_max=QUESTION_BYTES_MAX)
-    sys.stdout.buffer.write(json.encode(inspect_storage(asked)))
+    decoder: json.Decoder[StorageQuestion] = json.Decoder(StorageQuestion)
+    asked = from_json(sys.argv[1], decoder, bytes_max=QUESTION_BYTES_MAX)
+    sys.stdout.buffer.write(json.encode(_answer_question(asked)))

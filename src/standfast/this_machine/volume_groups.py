@@ -5,13 +5,20 @@ Source: lvmsystemid(7), lvmdevices(8).
 
 import os
 import re
+from pathlib import Path
 from shlex import quote
 
 from standfast.linux.dlm import QUERY_S_MAX
 from standfast.linux.programs import FULL_PATH, query_program
+from standfast.wire.paths import paths_under
 
 DEVICES_FILE = "/etc/lvm/devices/system.devices"
 NO_SYSTEM_ID_REMEDY = 'set system_id_source = "uname" in /etc/lvm/lvm.conf'
+
+
+def locate_release_markers(prefix: str) -> Path:
+    """Return the directory with a file for each group that this node has stopped without removing its tag."""
+    return Path(paths_under(prefix).run_dir, "released-volume-groups")
 
 
 def parse_system_id(text: str) -> str:

@@ -16,6 +16,7 @@ class StorageKind(StrEnum):
     """The kinds of item, from the lowest layer to the highest."""
 
     ISCSI = "iscsi"  # an imported disk, by its name in cluster.conf
+    MULTIPATH = "multipath"  # by the name of its map; `devices` are its paths
     QUORUM_DISK = "quorum-disk"  # named by its label or path
     FENCE_DISK = "fence-disk"  # named by its configured path
     WATCHDOG = "watchdog"  # named by its path; reported only if fencing relies on it
@@ -40,9 +41,12 @@ PROBLEM_CONDITIONS = frozenset(Condition) - {Condition.OK, Condition.INACTIVE}
 DISK_KINDS = frozenset({StorageKind.ISCSI, StorageKind.QUORUM_DISK, StorageKind.FENCE_DISK})
 DATA_KINDS = frozenset({StorageKind.ISCSI, StorageKind.LOCKSPACE, StorageKind.VOLUME_GROUP, StorageKind.GFS2})
 """The kinds whose failure stops applications. The others provide redundancy."""
+MULTIPATH_REMEDY = "restore the connection to the storage, then check: standfast storage status"
+WITHDRAWAL_REMEDY = "repair the cause that dmesg shows, then reset that node: standfast fence node NODE"
 EVENT_PREFIX = "storage."  # followed by an item's new condition
 _KIND_TITLES: dict[str, str] = {
     StorageKind.ISCSI: "iSCSI disk",
+    StorageKind.MULTIPATH: "multipath disk",
     StorageKind.GFS2: "GFS2 file system",
 }
 

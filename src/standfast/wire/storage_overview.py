@@ -7,7 +7,14 @@ from msgspec import Struct
 from standfast.wire.control.locks import LockSummary
 from standfast.wire.control.protocol import Status
 from standfast.wire.health import WarningFields
-from standfast.wire.storage import DISK_KINDS, NodeStorage, StorageItem, StorageKind, describe_kind
+from standfast.wire.storage import (
+    DISK_KINDS,
+    MULTIPATH_REMEDY,
+    NodeStorage,
+    StorageItem,
+    StorageKind,
+    describe_kind,
+)
 
 _KIND_ORDER: dict[str, int] = {kind: position for position, kind in enumerate(StorageKind)}
 
@@ -68,8 +75,18 @@ def group_storage_items(reports: Iterable[NodeStorage]) -> tuple[SharedItem, ...
 
 
 def list_disk_mismatches(items: Iterable[SharedItem]) -> Iterator[WarningFields]:
-    """Yield a warning for each name under which the nodes see different disks."""
+    """Yield a warning for each name under which the nodes see different disks, or only some have a second path."""
     for shared in items:
+        if shared.kind == StorageKind.MULTIPATH:
+            redundant = {item.identity for item in shared.nodes.values() if len(item.devices) > 1}
+            if single := [
+                node
+                for node, item in shared.nodes.items()
+                if item.identity in redundant and len(item.devices) == 1 and not item.has_problem
+            ]:
+                yield WarningFields(
+                    f"{shared.title} has only one path on {', '.join(single)}", MULTIPATH_REMEDY
+                )
         nodes = {item.identity: node for node, item in shared.nodes.items() if item.identity}
         if shared.kind in DISK_KINDS and len(nodes) > 1:
             seen = ", ".join(f"{identity} on {node}" for identity, node in nodes.items())

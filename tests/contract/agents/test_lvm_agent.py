@@ -149,6 +149,21 @@ def test_volume_group_is_not_taken_from_a_node_that_may_use_it(site: Site, owner
     assert site.tags == f"{TAG}{owner}"
 
 
+def test_volume_group_is_taken_from_a_node_that_has_stopped_it_without_its_disks(site: Site) -> None:
+    with fork_server() as server:
+        other = Site(site.cluster, Bench(site.cluster.nodes[1].root, server), site.group)
+        (other.bench.programs / "clustat").symlink_to(Path(sys.executable).with_name("clustat"))
+        wrap_programs(other.bench)
+        assert other.lvm("start") == (0, "")
+        other.configure('devices/global_filter=["r|.*|"]')
+        assert (other.lvm("stop")[0], other.lvm("start")[0], site.tags) == (5, 5, f"{TAG}vapp2")
+        assert site.lvm("start") == (0, f"taking over {site.group} from vapp2\n")
+        assert site.lvm("stop") == (0, "")
+        other.configure("")
+        assert other.lvm("start") == (0, "")
+        assert "belongs to vapp2" in site.lvm("start")[1]
+
+
 def test_volume_group_is_not_taken_by_hand_while_no_daemon_knows_its_owner(
     tmp_path: Path, site: Site
 ) -> None:
@@ -221,6 +236,7 @@ def test_group_that_is_active_without_its_disks_is_a_reason_to_give_the_node_up(
     status, text = bench.agent("lvm", "stop", vg_name="shm", self_fence="1")
     assert (status, "self_fence is ignored" in text) == (150, True)
     assert bench.agent("lvm", "stop", vg_name="shm")[0] == 150
+    assert bench.agent("lvm", "stop", vg_name="shm", activation="shared")[0] == 0
     assert bench.agent("lvm", "stop", vg_name="none", self_fence="1")[0] == 5
 
 

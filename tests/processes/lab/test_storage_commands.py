@@ -106,6 +106,19 @@ def test_failing_disk_is_reported_with_its_node(lab: Lab) -> None:
     assert f"  vapp2: cannot access disk {DISK}" in refuse(lab, f"standfast storage check {DISK}")
 
 
+def test_grow_extends_a_file_system_on_another_node_and_never_shrinks_it(lab: Lab) -> None:
+    point = "/etc/cluster/data"
+    grow = f"standfast storage grow --yes {point}"
+    assert "neither a mount point" in refuse(lab, grow)
+    shell(lab, f"mkfs.xfs -qfK -d size=320m {DISK}; mount -m {DISK} {point}", "vapp2")
+    try:
+        assert "cannot shrink" in shell(lab, f"! {grow} --size 100M 2>&1")
+        assert "has grown from 256.0 MiB to 448.0 MiB" in shell(lab, grow)
+        assert "no space to add" in shell(lab, grow)
+    finally:
+        shell(lab, f"umount {point}", "vapp2")
+
+
 def test_enabling_requires_every_node(lab: Lab) -> None:
     shell(lab, "standfast leave", "vapp2")
     try:

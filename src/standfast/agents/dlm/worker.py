@@ -141,6 +141,8 @@ class _Worker:
                 link.unlink()
 
     def _unmount_all(self, *, force: bool) -> None:
+        for link in self._files.mounts.glob("*"):  # first, or the report would show a failure
+            link.unlink()
         for mount in reversed(gfs2.list_dlm_mounts()):
             self._unmount(mount.point, force=force)
 

@@ -9,10 +9,11 @@ from standfast.agents.readiness.inspection import Inspection
 from standfast.agents.readiness.network import require_route
 from standfast.agents.readiness.programs import require_installed, require_kernel_module, run_query
 from standfast.agents.readiness.servers import require_server_program
-from standfast.agents.storage import disks, drbd_state
+from standfast.agents.storage import disks, drbd_state, gfs2
 from standfast.linux.block_device import read_attribute
 from standfast.linux.mount_table import Mount, list_mounts
 from standfast.this_machine.volume_groups import format_lvm_devices_file_hint
+from standfast.wire.storage import WITHDRAWAL_REMEDY
 
 DEVICE_PROVIDERS = ("lvm", "drbd", "drbd-replica", "iscsi-import")
 
@@ -31,6 +32,8 @@ def check_file_system(check: Inspection) -> None:
     if there is not None:
         if not disks.is_mount_of_disk(there, disk):
             _report_occupied(check, there)
+        elif gfs2.is_withdrawn(there):
+            check.report_fault(f"GFS2 has withdrawn from {there.point}", WITHDRAWAL_REMEDY)
         return
     if check.resource.type == "fs":
         for mount in check.batch.look_up(list_mounts):

@@ -13,6 +13,7 @@ from standfast.conf.storage.dlm_model import SharedMount
 from standfast.linux.mount_table import Mount
 from standfast.this_machine.dlm_state import GFS2, DlmFiles
 from standfast.wire.paths import PREFIX_VARIABLE
+from standfast.wire.storage import WITHDRAWAL_REMEDY
 
 _DEVICE, _POINT = "/dev/shared/data", "/srv/data"
 
@@ -72,7 +73,7 @@ def _status(env: Mapping[str, str], out: TextIO) -> None:
     ):
         raise contract.OperationError(contract.Exit.NOT_RUNNING, f"the device is not mounted on {point}")
     if gfs2.is_withdrawn(there):
-        text = f"GFS2 has withdrawn from {point} after an error; see dmesg, then reboot this node"
+        text = f"GFS2 has withdrawn from {point} after an error; {WITHDRAWAL_REMEDY}"
         raise contract.OperationError(contract.Exit.GENERIC, text)
     if not gfs2.is_awaiting_recovery(there):  # another node's failure must not fail this service
         mounts.check_mount_health(env, out, point)

@@ -2,6 +2,7 @@
 
 LVM itself lets every node that reaches the disks activate them, and change the group. So the tag is another's as long as
 that node may still have a volume of the group, for whichever service.
+A node that has lost the disks cannot remove its tag. It records its stop locally, and the next owner asks it.
 A system ID, and the node-name tag of rgmanager's HA-LVM, move together with the tag.
 A shared group needs no tag, because lvmlockd locks each of its volumes.
 
@@ -12,6 +13,7 @@ import os
 import re
 import shlex
 from collections.abc import Mapping
+from contextlib import suppress
 from pathlib import Path
 from typing import TextIO
 
@@ -36,15 +38,22 @@ from standfast.agents.programs import REPORT_BYTES_MAX, run_checked, run_program
 from standfast.agents.storage import shared_volumes
 from standfast.agents.storage.selffence import self_fence_or_fail
 from standfast.decoding import UnreadableError, from_json
+from standfast.errors import StandfastError
 from standfast.linux.block_device import read_attribute
+from standfast.linux.control_client import send_daemon_request
+from standfast.linux.dlm import list_kernel_lockspaces
 from standfast.linux.waiting import poll
 from standfast.this_machine.own_configuration import list_volumes_used_by_host
 from standfast.this_machine.volume_groups import (
     NO_SYSTEM_ID_REMEDY,
     format_lvm_devices_file_hint,
+    locate_release_markers,
     parse_system_id,
 )
-from standfast.wire.paths import PREFIX_VARIABLE
+from standfast.wire.control.objections import CALL_S_MAX
+from standfast.wire.paths import PREFIX_VARIABLE, paths_under
+from standfast.wire.protocol_versions import GROUP_RELEASE_SINCE
+from standfast.wire.storage_inspection import InspectStorage, StorageFacts
 
 PACKAGE = "lvm2"
 TAG = "standfast-owner-"  # followed by the owner's name in cluster.conf
@@ -227,6 +236,7 @@ def _claim_group(env: Mapping[str, str], group: str, out: TextIO) -> None:
         for claim in _list_owner_tags(env, group, node)
         if claim.owner not in own and _await_owner_gone_or_untagged(env, group, node, claim)
     ]
+    _locate_release_marker(env, group).unlink(missing_ok=True)
     _take_system_id(env, group, out)
     for owner in sorted({claim.owner for claim in abandoned}):
         log_line(out, f"taking over {group} from {owner}")
@@ -261,7 +271,7 @@ def _start(env: Mapping[str, str], out: TextIO) -> None:
 
 
 def _await_owner_gone_or_untagged(env: Mapping[str, str], group: str, node: str, claim: _OwnerTag) -> bool:
-    """Return True if the owner is gone and has left its tag, False if it has removed the tag itself.
+    """Return True if the owner is gone or has stopped, and has left its tag, False if it has removed the tag itself.
 
     Raises OperationError if the group may still be active there.
     """
@@ -274,7 +284,7 @@ def _await_owner_gone_or_untagged(env: Mapping[str, str], group: str, node: str,
         is_starting = peer is not None and peer.online and not peer.manager
         if not is_starting:
             break
-    if peer is not None and not peer.online and not peer.victim:
+    if peer is not None and not peer.victim and (not peer.online or _has_released_group(env, owner, group)):
         return True
     remove = (*claim.removal, *_build_foreign_vg_options(_read_group(group)))
     if peer is None:
@@ -287,6 +297,28 @@ def _await_owner_gone_or_untagged(env: Mapping[str, str], group: str, node: str,
         Exit.GENERIC,
         f"volume group {group} belongs to {owner}, {why}; if it is not active there, run: {shlex.join(remove)}",
     )
+
+
+def _locate_release_marker(env: Mapping[str, str], group: str) -> Path:
+    return locate_release_markers(env.get(PREFIX_VARIABLE, "")) / group
+
+
+def _record_release(env: Mapping[str, str], group: str) -> None:
+    """Allow other nodes to remove this node's tag, for as long as no volume of the group is active here."""
+    marker = _locate_release_marker(env, group)
+    with suppress(OSError):  # the next owner's start then names the command that removes the tag
+        marker.parent.mkdir(parents=True, exist_ok=True)
+        marker.touch()
+
+
+def _has_released_group(env: Mapping[str, str], node: str, group: str) -> bool:
+    """Return True if a node confirms that it has stopped the group, and has none of its volumes active."""
+    path = paths_under(env.get(PREFIX_VARIABLE, "")).control_socket
+    try:
+        answer = send_daemon_request(InspectStorage(nodename=node), socket_path=path, timeout_s=CALL_S_MAX)
+    except StandfastError:
+        return False
+    return isinstance(answer, StorageFacts) and group in answer.released_groups
 
 
 def _change_activation(group: str, volume: str, *how: str) -> None:
@@ -308,25 +340,29 @@ def _deactivate(env: Mapping[str, str], group: str, volume: str, out: TextIO) ->
             )
 
 
-def _remove_mappings(env: Mapping[str, str], group: str, volume: str) -> bool:
-    """Deactivate unused volumes through the device mapper, which needs no disk. Return whether all were removed.
-
-    self_fence takes precedence, because only a fenced node's tag is taken over automatically.
-    """
-    if is_precautionary_stop(env) or is_parameter_true(env, "self_fence"):
-        return False
+def _list_mappings(group: str, volume: str) -> list[str]:
+    """Return the device mapper's names for one volume, or with "" for all, including their internal layers."""
     pattern = "-".join(re.escape(name.replace("-", "--")) or "[^-].*" for name in (group, volume))
+    names = map(read_attribute, Path("/sys/block").glob("dm-*/dm/name"))
+    return sorted(name for name in names if re.fullmatch(f"{pattern}(-[^-]+)?", name))
 
-    def list_mappings() -> list[str]:
-        names = map(read_attribute, Path("/sys/block").glob("dm-*/dm/name"))
-        return sorted(name for name in names if re.fullmatch(f"{pattern}(-[^-]+)?", name))
 
+def _deactivate_without_disks(env: Mapping[str, str], group: str, volume: str) -> bool:
+    """Deactivate unused volumes through the device mapper, and return whether another node may activate them.
+
+    The locks of a shared group can only be dropped together, so all its volumes must be unused.
+    """
+    if is_precautionary_stop(env):
+        return False
+    if is_parameter_true(env, "self_fence") and read_members(env).protocol < GROUP_RELEASE_SINCE:
+        return False  # an earlier release takes over the tag only from a fenced node
+    is_locked = f"lvm_{group}" in list_kernel_lockspaces()
     previous: list[str] = []
-    while (names := list_mappings()) and names != previous:  # each pass frees the next layer
-        for name in names:
-            run_program(("dmsetup", "remove", name), package="dmsetup")
+    while (names := _list_mappings(group, "" if is_locked else volume)) and names != previous:
+        for name in names:  # each pass frees the next layer
+            run_program(("dmsetup", "remove", "--retry", name), package="dmsetup")
         previous = names
-    return bool(previous) and not names
+    return bool(previous) and not names and (not is_locked or shared_volumes.drop_group_locks(group))
 
 
 def _stop(env: Mapping[str, str], out: TextIO) -> None:
@@ -336,12 +372,16 @@ def _stop(env: Mapping[str, str], out: TextIO) -> None:
         owners = _list_owner_nodes(group)
         own = [claim for claim in _list_owner_tags(env, group, names[-1]) if claim.owner in names]
     except OperationError as failure:
-        if Path("/dev", group).exists():  # it is active, and its disks were lost meanwhile
-            if _remove_mappings(env, group, volume):
-                warn(out, f"{group} was deactivated without its metadata, and keeps this node's tag")
-                return
+        if _is_activation_shared(env):
+            return
+        if not (Path("/dev", group).exists() or _list_mappings(group, volume)):
+            _record_release(env, group)  # its tag may date from before a reboot
+            raise
+        if not _deactivate_without_disks(env, group, volume):
             raise self_fence_or_fail(env, out, OperationError(Exit.STILL_HERE, str(failure))) from None
-        raise
+        _record_release(env, group)
+        warn(out, f"{group} was deactivated without access to its disks; see the kernel log: dmesg")
+        return
     # A tagged group is the cluster's, whatever this machine has done with it at boot.
     if (
         is_precautionary_stop(env)
@@ -360,8 +400,12 @@ def _stop(env: Mapping[str, str], out: TextIO) -> None:
         raise stays from None  # never started here, so a reset would not help
     if own and not _list_active_volumes(group, ""):  # the tag stands for all volumes that are active here
         options = _build_foreign_vg_options(_read_group(group))
-        for claim in reversed(own):
-            run_checked((*claim.removal, *options), package=PACKAGE)
+        try:
+            for claim in reversed(own):
+                run_checked((*claim.removal, *options), package=PACKAGE)
+        except OperationError as failure:  # a disk is read-only or missing
+            _record_release(env, group)
+            warn(out, f"{group} keeps this node's tag until another node starts it: {failure}")
 
 
 def _status(env: Mapping[str, str], _out: TextIO) -> None:

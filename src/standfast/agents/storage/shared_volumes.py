@@ -1,12 +1,13 @@
-"""Volume groups that lvmlockd locks through the DLM. Source: lvmlockd(8), lvmreport(7)."""
+"""Volume groups that lvmlockd locks through the DLM. Source: lvmlockd(8), lvmlockctl(8), lvmreport(7)."""
 
 import shutil
 from collections.abc import Collection, Iterator
 
 from standfast.agents.contract import Exit, OperationError
-from standfast.agents.programs import run_checked
-from standfast.linux.dlm import LVMLOCKD, find_lock_daemon
+from standfast.agents.programs import run_checked, run_program
+from standfast.linux.dlm import LVMLOCKD, find_lock_daemon, list_kernel_lockspaces
 from standfast.linux.programs import FULL_PATH
+from standfast.linux.waiting import wait_until
 
 LOCK_S_MAX = 120.0  # lock requests wait while a failed node is being fenced
 UNLOCKED_REPORT = ("--shared", "--config", 'global/use_lvmlockd=0 devices/hints="none"')
@@ -59,6 +60,12 @@ def start_group_locking(group: str) -> None:
         raise OperationError(
             Exit.GENERIC, f"cannot start locking for volume group {group}; see: journalctl -t lvmlockd"
         )
+
+
+def drop_group_locks(group: str) -> bool:
+    """Leave the lockspace of an inactive group without reading its disks, and return whether that succeeded."""
+    run_program(("lvmlockctl", "--drop", group), package="lvm2-lockd")
+    return wait_until(lambda: f"lvm_{group}" not in list_kernel_lockspaces(), LOCK_S_MAX, 0.2)
 
 
 def list_volumes_to_share(group: str, reserved: Collection[tuple[str, str]]) -> Iterator[str]:

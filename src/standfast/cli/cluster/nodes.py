@@ -15,6 +15,7 @@ from standfast.operations.cluster.remove_node import RemoveNode
 from standfast.operations.cluster.shell_transport import parse_node_name
 
 _NODE = Argument("<node>", "The host name of the node", convert=parse_node_name)
+_FULL_STOP = Option("--full-stop", "Stop all services if the change is impossible otherwise, as with GFS2")
 
 
 @Command(
@@ -25,6 +26,7 @@ _NODE = Argument("<node>", "The host name of the node", convert=parse_node_name)
     ),
     Option("--fence <device>", "Fence the node with this existing device"),
     Option("--link <address>...", "The node's address on each additional link", convert=parse_node_name),
+    _FULL_STOP,
     *OPERATION_OPTIONS,
     *WAIT_OPTIONS,
     FILE_OPTION,
@@ -42,7 +44,10 @@ def add_node(args: Invocation) -> int:
         return update_fence_device(args, document, spec)
 
     operation = AddNode(
-        node=args.node, links=tuple(args.link or ()), add_fencing=add_fencing if args.fence else None
+        node=args.node,
+        links=tuple(args.link or ()),
+        add_fencing=add_fencing if args.fence else None,
+        may_stop=bool(args.full_stop),
     )
     return _change_nodes(args, operation) if args.conf_file is None else change_config(args, operation.edit)
 
@@ -63,6 +68,7 @@ def replace_node(args: Invocation) -> int:
 @Command(
     "standfast node remove",
     _NODE,
+    _FULL_STOP,
     *OPERATION_OPTIONS,
     *WAIT_OPTIONS,
     FILE_OPTION,
@@ -73,7 +79,7 @@ def remove_node(args: Invocation) -> int:
     """Remove a node, or complete an earlier removal."""
     if args.conf_file is not None:
         return change_config(args, make_removal(args.node))
-    return _change_nodes(args, RemoveNode(node=args.node))
+    return _change_nodes(args, RemoveNode(node=args.node, may_stop=bool(args.full_stop)))
 
 
 def _change_nodes(args: Invocation, operation: ClusterOperation[Plan]) -> int:

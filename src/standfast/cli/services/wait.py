@@ -21,6 +21,7 @@ from standfast.wire.control.maintenance import MAINTENANCE_NOTE
 from standfast.wire.control.protocol import GetStatus, ServiceStatus, Status
 from standfast.wire.endpoints import EndpointCondition
 from standfast.wire.health import CauseKind, Problem, ProblemKind, Remedy, ServiceCondition
+from standfast.wire.storage import StorageKind
 
 DEFAULT_TIMEOUT_S = 300
 QUIET_S = (
@@ -79,7 +80,7 @@ WAIT_OPTIONS = (Option("--wait", "Wait for the affected services, and fail if on
     description="Waits until the cluster has quorum, all nodes are online or in standby, no fencing is pending, and no "
     "service is starting, stopping or being changed. The cluster is healthy if every enabled service then runs, "
     "and its endpoints answer. With --timeout 0, the state is checked once.",
-    exit_status="0 if settled and healthy, 1 if a service is unavailable, 2 for a usage error, 3 on timeout.",
+    exit_status="0 if settled and healthy, 1 if a service or GFS2 mount is unavailable, 2 for a usage error, 3 on timeout.",
 )
 def _run_wait(args: Invocation) -> int:
     names = [qualify_service_name(name) for name in args.service]
@@ -213,6 +214,12 @@ def assess_progress(
         )
         problems += (f"{one.name}: {e.description}" for e in one.endpoints if e.has_problem)
         problems += (f"{one.name}: {state.problem}" for state in one.resources if state.is_outage)
+    problems += (
+        f"{report.node}: {item.summary}; {item.remedy}"
+        for report in status.storage
+        for item in report.items
+        if needs_all_nodes and item.kind == StorageKind.GFS2 and item.is_unusable and not pending
+    )
     problems += [f"the change of {name} is paused, because {why}" for name, why in paused.items()]
     return WaitOutcome(
         settled=not pending,

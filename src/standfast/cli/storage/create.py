@@ -8,7 +8,7 @@ import re
 import shutil
 import subprocess
 import uuid
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 
 from msgspec.structs import replace
 
@@ -16,6 +16,7 @@ from standfast.cli.storage.running_cluster import (
     DRY_RUN,
     FEATURE_ITEMS,
     RunningCluster,
+    Step,
     StorageError,
     list_required_software,
     parse_path,
@@ -26,10 +27,8 @@ from standfast.conf.edit.storage_edits import add_mount, enable_feature
 from standfast.conf.model import StorageFeature
 from standfast.conf.storage.features import list_enabled_features
 from standfast.decoding import collapse_to_line
-from standfast.errors import StandfastError
 from standfast.linux.block_device import UNKNOWN_DATA, read_signatures, require_suitable_disk
 from standfast.linux.cluster_disks import raise_node_problems
-from standfast.linux.command_wrapper import INTERRUPTED
 from standfast.linux.distribution import suggest_install
 from standfast.wire.gfs2_journals import JOURNAL_MIB_MIN, choose_journal_mib
 from standfast.wire.storage import StorageKind
@@ -37,9 +36,6 @@ from standfast.wire.storage_inspection import InspectStorage
 
 JOURNALS_MAX = 128
 DATA_MIB_MIN = 48
-
-Step = tuple[str, Callable[[], object]]
-"""A line of the plan, and the function that performs it."""
 
 
 def _parse_name(text: str) -> str:
@@ -74,27 +70,8 @@ def create(args: Invocation) -> int:
     cluster.require_all_nodes()
     creation = _Creation(args, cluster)
     steps = list(creation.plan_steps())
-    args.print_line(f"Plan for {args.device} ({creation.disk.size >> 20:,} MiB):")
-    args.print_line("\n".join(f"  {number}. {text}" for number, (text, _) in enumerate(steps, 1)))
-    if args.dry_run:
-        return 0
-    cluster.confirm_plan()
-    with cluster.lock_storage():
-        return _perform_steps(args, steps)
-
-
-def _perform_steps(args: Invocation, steps: list[Step]) -> int:
-    for number, (text, perform) in enumerate(steps, 1):
-        try:
-            args.print_line(f"[{number}/{len(steps)}] {text}")
-            perform()
-        except (StandfastError, KeyboardInterrupt) as error:
-            args.print_error(str(error) or "interrupted")
-            kept = "; the earlier steps are complete" if number > 1 else ""
-            args.print_error(f"step {number} did not finish{kept}. To continue, run the same command again.")
-            return INTERRUPTED if isinstance(error, KeyboardInterrupt) else 1
-    args.print_line(f"{args.mountpoint} is mounted on all nodes")
-    return 0
+    title = f"Plan for {args.device} ({creation.disk.size >> 20:,} MiB):"
+    return cluster.run_plan(title, steps, lambda: f"{args.mountpoint} is mounted on all nodes")
 
 
 class _Creation:

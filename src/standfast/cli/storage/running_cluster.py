@@ -1,6 +1,6 @@
 """What the storage commands need from the running cluster: its nodes, its configuration and its storage reports."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 
 from standfast.client import Client, ClientError
@@ -12,6 +12,7 @@ from standfast.conf.syntax.document import Document
 from standfast.conf.syntax.parse import parse
 from standfast.errors import StandfastError
 from standfast.linux.cluster_disks import ClusterDisks, raise_node_problems
+from standfast.linux.command_wrapper import INTERRUPTED
 from standfast.linux.waiting import poll
 from standfast.operations.config.active import read_editable_conf
 from standfast.operations.config.submission import (
@@ -42,6 +43,9 @@ FEATURE_ITEMS: Mapping[StorageFeature, tuple[StorageKind, str]] = {
     StorageFeature.QUORUM_DISK: (StorageKind.QUORUM_DISK, ""),
 }
 """The report item that shows whether a feature runs. An empty name matches any."""
+
+Step = tuple[str, Callable[[], object]]
+"""A line of a plan, and the function that performs it."""
 
 
 class StorageError(StandfastError):
@@ -143,6 +147,29 @@ class RunningCluster:
         self._version = answer.new
         if answer.warning:
             self._args.print_error(f"warning: {answer.warning}")
+
+    def run_plan(self, title: str, steps: Sequence[Step], describe_result: Callable[[], str]) -> int:
+        """Show repeatable steps, perform them after a confirmation, and return the exit status."""
+        args = self._args
+        args.print_line(title)
+        args.print_line("\n".join(f"  {number}. {text}" for number, (text, _) in enumerate(steps, 1)))
+        if args.dry_run:
+            return 0
+        self.confirm_plan()
+        with self.lock_storage():
+            for number, (text, perform) in enumerate(steps, 1):
+                try:
+                    args.print_line(f"[{number}/{len(steps)}] {text}")
+                    perform()
+                except (StandfastError, KeyboardInterrupt) as error:
+                    args.print_error(str(error) or "interrupted")
+                    kept = "; the earlier steps are complete" if number > 1 else ""
+                    args.print_error(
+                        f"step {number} did not finish{kept}. To continue, run the same command again."
+                    )
+                    return INTERRUPTED if isinstance(error, KeyboardInterrupt) else 1
+        args.print_line(describe_result())
+        return 0
 
     def confirm_plan(self) -> None:
         """Ask for confirmation, and stop the command without it."""

@@ -7,9 +7,9 @@ from standfast.ids import Incarnation, NodeId
 from standfast.wire.control.objections import GetObjections, Objections
 from standfast.wire.control.readiness import ReadinessAnswer, ReadinessQuestion
 from standfast.wire.control.reload import ReloadServers, ServersReloaded
-from standfast.wire.storage_inspection import InspectStorage, StorageFacts
+from standfast.wire.storage_inspection import StorageFacts, StorageQuestion
 
-PeerQuestion = GetObjections | InspectStorage | ReadinessQuestion | ReloadServers
+PeerQuestion = GetObjections | StorageQuestion | ReadinessQuestion | ReloadServers
 PeerAnswer = Objections | StorageFacts | ReadinessAnswer | ServersReloaded
 
 

@@ -172,6 +172,23 @@ def _add_gfs2_mount(document: Document, typed: FormSubmission) -> Document:
     return add_mount(enabled, typed.get("device"), typed.get("mountpoint"), typed.get("options"))
 
 
+def _validate_iscsi_export(document: Document, typed: FormSubmission) -> Iterator[FieldMessage]:
+    yield from validate_service_name(document, typed.get("name"))
+    yield from _validate_addresses(typed)
+    yield from _validate_parameters("lvm", typed, "vg_name")
+    yield from _validate_parameters("iscsi-export", typed, "device", "target", "initiators")
+
+
+def _create_iscsi_export(document: Document, typed: FormSubmission) -> Document:
+    export = typed.select("name", "device", "target", "initiators")
+    resources = (
+        *([ResourceSpec("lvm", typed.select("name", "vg_name"))] if typed.get("vg_name") else []),
+        ResourceSpec("ip", typed.select("address")),
+        ResourceSpec("iscsi-export", {**export, "portal": typed.get("address").partition("/")[0]}),
+    )
+    return create_service(document, typed.get("name"), typed.select("domain", "recovery"), resources)
+
+
 def _validate_virtual_machine(document: Document, typed: FormSubmission) -> Iterator[FieldMessage]:
     yield from validate_service_name(document, typed.get("name"), "vm:")
     yield from _validate_parameters("vm", typed, "name", "xmlfile")
@@ -340,6 +357,30 @@ _GFS2 = GuidedForm(
     validate=lambda _, typed: _validate_parameters("clusterfs", typed, "device", "mountpoint"),
     apply=_add_gfs2_mount,
 )
+_ISCSI = GuidedForm(
+    key="iscsi",
+    title="iSCSI export",
+    about="Exports a shared disk or logical volume as an iSCSI target, at a virtual IP",
+    requirements=("Every node reaches the device, and none has it mounted.",),
+    step="iSCSI export {name} added",
+    build_fields=lambda document: (
+        replace(_NAME, example="san"),
+        _ADDRESS,
+        replace(_DEVICE, about="A path that is the same on every node", example="/dev/san/disk1"),
+        Field(name="vg_name", label="Volume group", about="If the device is a logical volume", example="san"),
+        Field(name="target", label="Target name", example="iqn.2005-03.com.example:data", is_required=True),
+        Field(
+            name="initiators",
+            label="Allowed initiators",
+            about="iSCSI names separated by spaces; cluster means all nodes",
+            example="iqn.2005-03.com.example:client1",
+            is_required=True,
+        ),
+        *_build_placement_fields(document),
+    ),
+    validate=_validate_iscsi_export,
+    apply=_create_iscsi_export,
+)
 _VIRTUAL_MACHINE = GuidedForm(
     key="vm",
     title="Virtual machine",
@@ -363,4 +404,4 @@ _VIRTUAL_MACHINE = GuidedForm(
     ),
 )
 
-SERVICE_TEMPLATES = (_UNIT, _PROCESS, _NFS, _POSTGRESQL, _GFS2, _VIRTUAL_MACHINE)
+SERVICE_TEMPLATES = (_UNIT, _PROCESS, _NFS, _POSTGRESQL, _GFS2, _ISCSI, _VIRTUAL_MACHINE)

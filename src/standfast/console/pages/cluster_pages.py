@@ -40,7 +40,7 @@ from standfast.wire.health import Problem, ProblemKind
 from standfast.wire.storage import DISK_KINDS, StorageKind
 from standfast.wire.storage_overview import StorageOverview, build_storage_overview
 
-_DRAWN_KINDS = DISK_KINDS | {StorageKind.VOLUME_GROUP, StorageKind.GFS2}
+_DRAWN_KINDS = DISK_KINDS | {StorageKind.MULTIPATH, StorageKind.VOLUME_GROUP, StorageKind.GFS2}
 NODE_SERVICES = 10  # the most urgent ones, on a node's page
 
 

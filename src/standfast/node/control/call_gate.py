@@ -25,6 +25,7 @@ from standfast.wire.control.reload import ServersReloaded
 from standfast.wire.control.rollout import RolloutStatus
 from standfast.wire.ledger import CALL_FAILED, CALL_RECEIVED, LedgerLine, Requester
 from standfast.wire.operations import RESULTS, Code
+from standfast.wire.storage_inspection import StorageFacts
 
 TEXT_CHARS_MAX = 500  # of each field that a caller can influence
 
@@ -141,6 +142,8 @@ def _describe_failure(answer: Answer) -> str:
             return answer.text or RESULTS[answer.code]
         case ServersReloaded():
             return answer.error
+        case StorageFacts():
+            return "; ".join(answer.problems)
         case UpdateRejected():  # its findings can quote the file, and every user may read the event log
             return f"the configuration was rejected ({answer.reason})"
         case Fenced() if answer.result != "success":

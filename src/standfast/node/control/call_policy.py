@@ -39,7 +39,7 @@ from standfast.wire.control.support import GatherSupport
 from standfast.wire.control.why_not_elsewhere import GetAlternativeNodes
 from standfast.wire.ledger import RequestKind
 from standfast.wire.node_maintenance import MAINTENANCE_ATTRIBUTE
-from standfast.wire.storage_inspection import InspectStorage
+from standfast.wire.storage_inspection import GrowStorage, GrowthStep, InspectStorage
 
 
 class Change(Struct, frozen=True):
@@ -82,6 +82,13 @@ def _list_reload(call: ReloadServers, context: CallContext) -> Iterator[Change]:
         yield Change(
             call.service, f"reload {call.service}", _describe_instances(call.service, context.session.state)
         )
+
+
+def _list_growth(call: GrowStorage, _context: CallContext) -> Iterator[Change]:
+    if call.step is GrowthStep.EXTEND_VOLUME:
+        yield Change(call.path, f"extend the volume of {call.path}")
+    elif call.step is GrowthStep.GROW_FILE_SYSTEM:
+        yield Change(call.path, f"grow the file system {call.path}")
 
 
 def _describe_instances(service: str, state: ClusterState | None) -> str:
@@ -318,6 +325,7 @@ CALL_POLICIES: Mapping[type, CallPolicy] = {
     GatherSupport: CallPolicy(_ALL, None),
     GetObjections: CallPolicy(_ALL, None),
     InspectStorage: CallPolicy(_ALL, None),
+    GrowStorage: CallPolicy(_ALL, _list_growth),
     attributes.SetAttribute: CallPolicy(_ALL, _list_attribute_changes),
     config.UpdateConfig: CallPolicy(_ALL, _list_config_changes),
     config.Reconfigure: CallPolicy(_ALL, _list_config_changes),

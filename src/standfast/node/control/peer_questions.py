@@ -16,11 +16,11 @@ from standfast.node.control.storage_inspector import StorageInspector
 from standfast.wire.control.objections import NODE_S_MAX, GetObjections, Objection, Objections
 from standfast.wire.control.readiness import ANSWER_MARGIN_S, ReadinessAnswer, ReadinessQuestion
 from standfast.wire.control.reload import RELOAD_NODE_S_MAX, ReloadServers, ServersReloaded
-from standfast.wire.storage_inspection import StorageFacts
+from standfast.wire.storage_inspection import GROWTH_NODE_S_MAX, GrowStorage, StorageFacts
 
 
 class PeerQuestionHandler:
-    """Serves GetObjections, InspectStorage, reloads and readiness checks, for local commands and for other nodes."""
+    """Serves GetObjections, storage questions, reloads and readiness checks, for local commands and for other nodes."""
 
     def __init__(
         self,
@@ -57,6 +57,8 @@ class PeerQuestionHandler:
             wait_s = RELOAD_NODE_S_MAX if isinstance(question, ReloadServers) else NODE_S_MAX
             if isinstance(question, ReadinessQuestion):
                 wait_s = question.timeout_s + ANSWER_MARGIN_S
+            elif isinstance(question, GrowStorage):
+                wait_s = GROWTH_NODE_S_MAX
             asyncio.get_running_loop().call_later(wait_s, self._deliver_answer, number, silent)
             self._send(PeerAsked(id=number, nodeid=nodeid, question=question))
 
@@ -114,9 +116,10 @@ def _build_substitute_answers(question: PeerQuestion, name: str) -> tuple[PeerAn
                 error="the node did not respond, so the outcome is unknown; see: standfast status"
             ),
         )
+    wait_s = GROWTH_NODE_S_MAX if isinstance(question, GrowStorage) else NODE_S_MAX
     return (
         StorageFacts(
             problems=("it is offline, or a member is not upgraded yet; see: standfast cluster version",)
         ),
-        StorageFacts(problems=(f"it did not respond within {NODE_S_MAX:.0f} s; see: standfast status",)),
+        StorageFacts(problems=(f"it did not respond within {wait_s:.0f} s; see: standfast status",)),
     )

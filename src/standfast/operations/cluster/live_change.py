@@ -28,13 +28,14 @@ from standfast.wire.steps import node_steps
 
 JOIN_S_MAX = 300.0
 POLL_S = 0.5
+_APPLY_COPY = 'edit a copy of cluster.conf and run "standfast config apply --full-stop COPY"'
 
 
-def check_stack_restart(status: Status, cluster: Cluster) -> None:
+def check_stack_restart(status: Status, cluster: Cluster, full_stop_remedy: str = _APPLY_COPY) -> None:
     """Raise RefusedError if restarting corosync on all nodes of `cluster` would interrupt anything, or miss a node."""
     names = {node.name for node in cluster.nodes}
     if obstacle := describe_stack_dependency(cluster, [node.nodeid for node in cluster.nodes]):
-        obstacle += '; to accept the downtime, edit a copy of cluster.conf and run "standfast config apply --full-stop COPY"'
+        obstacle += f"; to accept the downtime, {full_stop_remedy}"
     elif status.locks is not None and status.locks.held:
         obstacle = (
             "application locks would be lost; stop their holders first (list them with: standfast lock list)"

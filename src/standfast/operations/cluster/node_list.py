@@ -99,7 +99,7 @@ def plan_node_list_change(
     if restart:
         try:
             context.coordinator.check_live_change(running.status)
-            check_stack_restart(running.status, cluster)
+            check_stack_restart(running.status, cluster, "repeat the command with --full-stop")
         except RefusedError:
             if not may_stop:
                 raise

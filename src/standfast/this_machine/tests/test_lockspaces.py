@@ -6,6 +6,7 @@ from msgspec.structs import replace
 from standfast.conf.model import Cluster, ClusterNode
 from standfast.conf.storage.dlm_model import Dlm, SharedMount
 from standfast.linux.mount_table import parse_mounts
+from standfast.this_machine.dlm_state import DlmFiles
 from standfast.this_machine.lockspaces import LockspaceCollector
 
 CLUSTER = Cluster(
@@ -54,6 +55,15 @@ def test_configured_mount_that_is_absent_is_inactive(tmp_path, points, inactive)
     dlm = Dlm(mounts=tuple(SharedMount(device="/dev/x", mountpoint=point) for point in points))
     items = collect(tmp_path, STEADY, cluster=replace(CLUSTER, dlm=dlm))
     assert [item.name for item in items if item.condition == "inactive"] == inactive
+
+
+def test_mount_that_the_cluster_has_not_unmounted_has_failed(tmp_path):
+    files = DlmFiles(str(tmp_path))
+    files.mounts.mkdir(parents=True)
+    files.locate_mount_record("/lost").symlink_to("/lost")
+    dlm = Dlm(mounts=(SharedMount("/dev/x", "/lost"), SharedMount("/dev/y", "/stopped")))
+    items = LockspaceCollector(tmp_path, files).list_items(replace(CLUSTER, dlm=dlm), "", ())
+    assert [item.condition for item in items] == ["failed", "inactive"]
 
 
 def test_layers_refer_to_each_other(tmp_path):

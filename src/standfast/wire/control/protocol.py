@@ -37,7 +37,7 @@ from standfast.wire.health import Cause, FencingProgress, HealthWarning, Problem
 from standfast.wire.operations import Code, Operation
 from standfast.wire.resource_state import ResourceState
 from standfast.wire.storage import NodeStorage
-from standfast.wire.storage_inspection import InspectStorage, StorageFacts
+from standfast.wire.storage_inspection import GrowStorage, InspectStorage, StorageFacts
 
 PROTOCOL_VERSION = 1
 LINE_BYTES_MAX = 32 * 1024 * 1024  # longest line on the control socket
@@ -207,6 +207,7 @@ OperatorCall = (
     | GetMonitoring
     | GetObjections
     | InspectStorage
+    | GrowStorage
     | CheckReadiness
     | ReloadServers
     | GatherSupport

@@ -15,7 +15,7 @@ from standfast.console.pages.actions.action import (
     Values,
     supports_protocol,
 )
-from standfast.wire.protocol_versions import STORAGE_SINCE
+from standfast.wire.protocol_versions import GROWTH_SINCE, STORAGE_SINCE
 
 _FEATURES = {"dlm": "Lock manager (for GFS2)", "lvm": "Shared LVM", "quorum-disk": "Quorum disk"}
 _POLICIES = {
@@ -36,6 +36,7 @@ def list_storage_actions(cluster: ClusterPicture, values: Values = NO_VALUES) ->
     feature = ActionField(name="feature", label="Feature", choices=_FEATURES, is_required=True)
     return (
         _build_gfs2_action(entered),
+        *([_build_growth_action(entered)] if supports_protocol(cluster, GROWTH_SINCE) else []),
         _build_mirror_action(entered, nodes),
         _build_postgresql_action(entered, nodes),
         _build_action(
@@ -77,6 +78,20 @@ def _build_gfs2_action(values: Values) -> Action:
         ),
         notes=("The disk must be empty. After an interruption, repeat this with the same values.",),
         acknowledgement=f"Format {values['device']}",
+    )
+
+
+def _build_growth_action(values: Values) -> Action:
+    return _build_action(
+        "storage-grow",
+        "Grow storage",
+        "Grow a disk, volume and file system",
+        ("storage", "grow", values["path"], *_format_options(values, "size")),
+        (
+            ActionField(name="path", label="Mount point or device", hint="/srv/data", is_required=True),
+            ActionField(name="size", label="New size of the logical volume", hint="20G"),
+        ),
+        notes=("Without a size, a volume takes all free space of its group. It cannot shrink again.",),
     )
 
 

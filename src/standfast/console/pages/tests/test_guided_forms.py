@@ -88,6 +88,12 @@ def read_draft(visitor: Visitor) -> etree._Element:
             {"device": "/dev/data/web", "mountpoint": "/srv/web", "lvm": "1"},
             "self::*[clvmd/@enabled='1']/dlm[@enabled='1']/mount[@mountpoint='/srv/web']",
         ),
+        (
+            "iscsi",
+            {"name": "san", "address": "10.1.4.160/24", "device": "/dev/san/a", "vg_name": "san"}
+            | {"target": "iqn.2005-03.com.example:a", "initiators": "cluster"},
+            "rm/service[lvm/@vg_name='san'][ip]/iscsi-export[@portal='10.1.4.160'][@device='/dev/san/a']",
+        ),
         ("vm", {"name": "web", "xmlfile": "/srv/web.xml"}, "rm/vm[@name='web'][@xmlfile='/srv/web.xml']"),
         (
             "constraint",

@@ -23,6 +23,7 @@ from standfast.wire.control.reload import ReloadServers
 from standfast.wire.control.replicas import ChangeReplica, ReplicaAction
 from standfast.wire.ledger import LedgerLine
 from standfast.wire.operations import Operation
+from standfast.wire.storage_inspection import GrowStorage, GrowthStep
 
 OPERATOR = "anna from 10.1.4.9: standfast something"
 ORDER = rollout.RolloutOrder(id="r", nodes=("a", "b"), command=("secret",), limit_s=9, settle_s=1)
@@ -42,6 +43,7 @@ CHANGES = [
     (config.Reconfigure(CONF), "change cluster.conf with a stop of the cluster"),
     (config.ReconfigureInMaintenance(CONF), "change cluster.conf with a stop of the cluster"),
     (ReloadServers(service="service:web", nodename="b"), "reload service:web"),
+    (GrowStorage(step=GrowthStep.GROW_FILE_SYSTEM, path="/srv"), "grow the file system /srv"),
     (config.StopCluster(), "stop the cluster"),
     (CancelFullStop(), "cancel the stop of the cluster"),
     (control.BeginDebugStart(ServiceName("service:web")), "debug-start service:web on a"),
