@@ -40,6 +40,7 @@ nav:
       - operate/automation.md
   - Workloads:
       - workloads/virtual-ip.md
+      - workloads/load-balancing.md
       - workloads/servers.md
       - workloads/postgresql.md
       - workloads/postgresql-backups.md

@@ -44,7 +44,7 @@ def test_masquerading_without_ip_forwarding_is_reported(machine: Machine) -> Non
     assert fetch(machine, "10.9.1.1") == ""
     machine.shell("sysctl net.ipv4.ip_forward=1")
     assert fetch(machine, "10.9.1.1").startswith("real")
-    assert machine.succeed("lvs", "status", "stop", "stop", port="80", **NAT) == ""
+    assert "warning" not in machine.succeed("lvs", "status", "stop", "stop", port="80", **NAT)
     assert machine.agent("lvs", "status", port="80", **NAT)[0] == 7
 
 
@@ -69,8 +69,35 @@ def test_client_of_a_dead_server_reaches_the_other_one(
         assert {first, fetch(machine, f"10.9.1.1:{port}")} == {"real2", "real3"}
     finally:
         serve(machine, first)
-    assert machine.succeed("lvs", "status", **given) == ""
+    assert "2 of 2 real servers up" in machine.succeed("lvs", "status", **given)
     assert machine.shell(table) == before
+
+
+@pytest.mark.parametrize(("port", "scheduler"), [("91", "sh"), ("92", "mh"), ("93", "dh")])
+def test_hashed_client_of_a_drained_server_reaches_the_other_one(
+    machine: Machine, port: str, scheduler: str
+) -> None:
+    given = {**NAT, "port": port, "scheduler": scheduler}
+    machine.succeed("lvs", "start", **given)
+    first = fetch(machine, f"10.9.1.1:{port}")
+    machine.succeed("lvs", "reconfig", drained=f"10.9.2.{first[-1]}:80", **given)
+    assert {first, fetch(machine, f"10.9.1.1:{port}")} == {"real2", "real3"}
+
+
+@pytest.mark.parametrize(
+    ("given", "line"),
+    [
+        ({"address": "10.9.1.1", "servers": "10.9.2.2", "fwmark": "7"}, "-p 60 -M 255.255.255.0"),
+        ({"address": "fd00::1", "servers": "fd00::2", "fwmark": "7"}, "-r [fd00::2]:0 -m -w 1"),
+        ({"address": "fd00::1", "servers": "fd00::2*2"}, "-u [fd00::1]:53 -r [fd00::2]:53 -m -w 2"),
+    ],
+)
+def test_table_accepts_marks_udp_and_ipv6(machine: Machine, given: dict[str, str], line: str) -> None:
+    given = {**given, "port": "53", "protocol": "udp", "persistent": "60", "persistent_prefix": "24"}
+    machine.succeed("lvs", "start", "status", "reconfig", **given)
+    assert line in machine.shell("ipvsadm -S -n")
+    machine.succeed("lvs", "stop", **given)
+    assert line not in machine.shell("ipvsadm -S -n")
 
 
 def test_direct_routing_with_the_address_on_every_loopback_interface(machine: Machine) -> None:

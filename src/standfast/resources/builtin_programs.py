@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from standfast.conf.service_attributes import SERVICE_ATTRIBUTES
 from standfast.resources.agent import Action, Parameter
+from standfast.resources.builtin_balancer import LVS, LVS_SYNC
 from standfast.resources.declaration import (
     KILL,
     RELOAD_ACTION,
@@ -22,11 +23,9 @@ from standfast.resources.declaration import (
     declare_name_parameter,
 )
 from standfast.resources.endpoint import ENDPOINT
-from standfast.resources.real_servers import parse_servers
 from standfast.resources.value_rules import (
     OPTIONAL_WORDS,
     PATH,
-    PORT_MAX,
     SECONDS,
     UNIT,
     WAIT,
@@ -53,14 +52,6 @@ def _check_route_destination(name: str, text: str, values: Mapping[str, str]) ->
         return f'{name} "{text}" is not a network: {error}; write one, or "default"'
     if not (values.get("gateway") or values.get("device")):
         return 'route needs a gateway or a device; add one, such as gateway="10.1.4.1"'
-    return ""
-
-
-def _check_real_servers(_name: str, text: str, _values: Mapping[str, str]) -> str:
-    try:
-        parse_servers(text, PORT_MAX)  # any default port will do: `port` has its own rule
-    except ValueError as error:
-        return str(error)
     return ""
 
 
@@ -255,40 +246,6 @@ def _declare_container_agent(kind: str, package: str, shortdesc: str) -> AgentDe
 PODMAN = _declare_container_agent("podman", "podman", "A Podman container")
 DOCKER = _declare_container_agent("docker", "docker.io", "A Docker container")
 
-LVS = AgentDeclaration(
-    type="lvs",
-    module="network.lvs",
-    shortdesc="An IPVS virtual server that balances load across real servers",
-    parameters=(
-        declare_name_parameter("A name for the virtual server", unique=True),
-        Parameter("address", "Virtual IP, provided by an ip resource", required=True),
-        Parameter("port", "Virtual server port", required=True, content="integer"),
-        Parameter("protocol", "tcp or udp", default="tcp"),
-        Parameter(
-            "servers",
-            "Real servers as ADDRESS[:PORT][*WEIGHT]; unresponsive ones get no new clients",
-            required=True,
-        ),
-        Parameter("scheduler", "Scheduling algorithm; see ipvsadm(8)", default="wlc"),
-        Parameter("forwarding", "masquerading, gatewaying or tunneling", default="masquerading"),
-        Parameter("persistent", "Seconds for which a client stays with its real server", content="integer"),
-    ),
-    actions=declare_actions(20, 20, (0, 10, 20)),
-    maxinstances=1,
-    rules={
-        "address": make_identity_parameter_rule(_ADDRESS),
-        "port": make_identity_parameter_rule(expect_number(PORT_MAX)),
-        "protocol": Rule(ParameterRole.IDENTITY, expect_choice("tcp udp")),
-        "servers": require_for_start(_check_real_servers),
-        "scheduler": Rule(
-            ParameterRole.START, expect_choice("rr wrr lc wlc lblc lblcr dh sh mh sed nq fo ovf")
-        ),
-        "forwarding": Rule(ParameterRole.START, expect_choice("masquerading gatewaying tunneling")),
-        "persistent": Rule(ParameterRole.START, expect_number(2_678_400, "a number of seconds")),
-    },
-    program=RequiredProgram("ipvsadm", ("ipvsadm",)),
-)
-
 # The order and the missing defaults are visible in rg_test and stored in the trees of running guests.
 _VM_LEADING = {
     **{name: SERVICE_PARAMETERS[name] for name in ("domain", "autostart", "exclusive")},
@@ -353,5 +310,5 @@ VM = AgentDeclaration(
     program=RequiredProgram("libvirt-clients", ("virsh",)),
 )
 
-PROGRAMS = (PROCESS, HOOK, ENDPOINT, CRON, SYSTEMD, ROUTE, PODMAN, DOCKER, LVS, VM)
+PROGRAMS = (PROCESS, HOOK, ENDPOINT, CRON, SYSTEMD, ROUTE, PODMAN, DOCKER, LVS, LVS_SYNC, VM)
 """The agents for programs, containers, virtual machines, routes and load balancers."""

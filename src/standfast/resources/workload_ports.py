@@ -78,6 +78,8 @@ def _iter_resource_ports(kind: str, values: Mapping[str, str]) -> Iterator[Port]
             yield from _build_ports(
                 port, "iSCSI", "" if iscsi.CLUSTER_INITIATORS in initiators else "initiators"
             )
+        case "lvs-sync":
+            yield from _build_ports("8848", "IPVS synchronization, to 224.0.0.81", "", (Protocol.UDP,))
         case "lvs":
             protocol = Protocol.UDP if values.get("protocol") == "udp" else Protocol.TCP
             yield from _build_ports(values.get("port", ""), "load balancer", _CLIENTS, (protocol,))

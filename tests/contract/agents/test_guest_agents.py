@@ -1,8 +1,7 @@
-"""Docker, guests and a load balancer, which cannot run on every machine: stand-ins take their place."""
+"""Docker and guests, which cannot run on every machine: stand-ins take their place."""
 
 import os
 import signal
-import socket
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -18,13 +17,11 @@ from standfast.wire.paths import paths_under
 NO_DAEMON = (
     "Cannot connect to the Docker daemon at unix:///var/run/docker.sock. Is the docker daemon running?"
 )
-LVS = {"address": "10.1.4.150", "port": "80"}
-VIRTUAL = "-t10.1.4.150:80"
 
 
 @pytest.fixture(name="bench")
 def _bench(tmp_path: Path, server: ForkServer) -> Iterator[Bench]:
-    bench = Bench(tmp_path, server, "docker", "ipvsadm", "virsh")
+    bench = Bench(tmp_path, server, "docker", "virsh")
     yield bench
     bench.agent("docker", "stop", name="web")
 
@@ -80,28 +77,6 @@ def test_container_is_stopped_without_its_daemon(bench: Bench, number: int, stat
 def test_unrecorded_container_has_not_stopped_if_its_daemon_only_fails(bench: Bench) -> None:
     break_docker(bench, "Error response from daemon: context deadline exceeded")
     assert bench.agent("docker", "stop", name="web")[0] == 1
-
-
-def test_real_server_that_does_not_answer_gets_no_new_clients(bench: Bench) -> None:
-    with socket.create_server(("127.0.0.1", 0)) as alive, socket.create_server(("127.0.0.1", 0)) as dying:
-        ports = [server.getsockname()[1] for server in (alive, dying)]
-        given = {**LVS, "servers": f"127.0.0.1:{ports[0]}*3, 127.0.0.1:{ports[1]}"}
-        assert bench.agent("lvs", "status", **given)[0] == 7
-        assert bench.agent("lvs", "start", **given)[0] == 0
-        assert bench.agent("lvs", "start", **given)[0] == 0
-        assert bench.agent("lvs", "status", **given) == (0, "")
-        dying.close()
-        status, text = bench.agent("lvs", "status", **given)
-        assert (status, text) == (0, f"127.0.0.1:{ports[1]} is not responding and gets no new clients\n")
-        wanted = {"scheduler": "wlc", f"127.0.0.1:{ports[0]}": "-m 3", f"127.0.0.1:{ports[1]}": "-m 0"}
-        assert bench.state == {VIRTUAL: wanted}
-    assert bench.agent("lvs", "stop", **given) == (0, "")
-    assert bench.state == {}
-
-
-@pytest.mark.parametrize("servers", ["there", "10.1.4.11:0", "10.1.4.11*many", "[fd00::1]:80000"])
-def test_real_server_that_makes_no_sense_is_refused(bench: Bench, servers: str) -> None:
-    assert bench.agent("lvs", "start", servers=servers, **LVS)[0] == 2
 
 
 def test_guest_that_has_crashed_is_cleared_away(bench: Bench) -> None:

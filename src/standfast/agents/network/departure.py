@@ -27,6 +27,16 @@ _FRAME_BYTES = 256  # enough for all headers
 _NETLINK_BYTES = 65536
 
 
+def name_balancer_directory(address: Address) -> str:
+    """Return the subdirectory of the run directory that has a file for each running lvs resource with this address."""
+    return f"lvs/{address}"
+
+
+def is_balanced(run_directory: Path, address: Address) -> bool:
+    """Return whether the address has a virtual server. Its connections end on other machines, and can outlive a move."""
+    return any((run_directory / name_balancer_directory(address)).glob("[!.]*"))
+
+
 @contextlib.contextmanager
 def reset_clients(interface: Interface, address: Address) -> Iterator[None]:
     """Reset the address's connections, and refuse new ones after the block, which must remove the address.

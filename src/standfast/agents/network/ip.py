@@ -15,7 +15,7 @@ from typing import TextIO
 
 from standfast.agents import contract
 from standfast.agents.network import loopback_claims
-from standfast.agents.network.departure import reset_clients
+from standfast.agents.network.departure import is_balanced, reset_clients
 from standfast.agents.network.interfaces import (
     Address,
     Interface,
@@ -154,9 +154,10 @@ def _stop(env: Mapping[str, str], out: TextIO) -> None:
     failure: contract.OperationError | None = None
     # A real server for direct routing keeps its own copy of the address, and its connections.
     is_leaving = len(find_address_assignments(known, address)) == 1
+    ends_connections = is_leaving and not is_balanced(contract.get_run_directory(env), address)
     for interface, found in places:
         try:
-            with reset_clients(interface, address) if is_leaving else nullcontext():
+            with reset_clients(interface, address) if ends_connections else nullcontext():
                 remove_address(interface, address, found.prefix)
             contract.report_removed_by_stop(
                 env, out, f'{address}/{found.prefix} removed from "{interface.name}"'

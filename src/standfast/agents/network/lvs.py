@@ -1,190 +1,199 @@
 """The lvs resource: a virtual server of the kernel's load balancer, IPVS, in front of real servers.
 
-Each check also asks the real servers whether they answer, and sends no new clients to those that do not.
-Source: ipvsadm(8); ipvs-sysctl and ip-sysctl in the kernel's documentation.
+A start, a change and a monitor all check the real servers, bring the kernel's table into line, and report the states.
+A file in the run directory keeps the states from one call to the next.
 """
 
-import socket
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from contextlib import suppress
-from ipaddress import ip_address
 from pathlib import Path
 from typing import TextIO
 
-from standfast.agents.contract import (
-    Exit,
-    OperationError,
-    build_agent_entry_point,
-    log_line,
-    parameter,
-    read_integer_parameter,
-    require_parameter,
-    run,
-    warn,
-)
-from standfast.agents.network.interfaces import find_address_assignments
-from standfast.agents.network.kernel_interfaces import interfaces
-from standfast.agents.programs import run_checked, run_program, summarize_failure
-from standfast.resources.real_servers import RealServer, parse_servers
+from standfast.agents import contract
+from standfast.agents.network.departure import name_balancer_directory
+from standfast.agents.network.lvs_checks import check_servers, is_silent
+from standfast.agents.network.lvs_table import TableEntry, VirtualServer
+from standfast.resources.balancer_state import SERVING, ServerState, summarize_servers
+from standfast.resources.real_servers import RealServer, build_check, parse_servers
+from standfast.this_machine.endpoint_probe import ProbeResult
+from standfast.wire.endpoints import CheckOutcome
+from standfast.wire.resource_state import ResourcePart
 
-PACKAGE = "ipvsadm"
-ANSWER_S_MAX = 3.0  # how long a real server may take to accept a connection
-FORWARDING = {"masquerading": "-m", "gatewaying": "-g", "tunneling": "-i"}
-
-_HASHING_SCHEDULERS = frozenset(("dh", "sh", "mh"))
-_PROTOCOLS = {"tcp": "-t", "udp": "-u"}
+RETRIES = 2
+DETAIL_CHARS_MAX = 100  # the report for the largest number of servers must fit into an agent's output
 
 
-def _format_endpoint(host: str, port: int) -> str:
-    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+class _Balancer:
+    """The settings of a resource, and the states of its real servers during one call."""
+
+    def __init__(self, env: Mapping[str, str]) -> None:
+        self._env = env
+        self.virtual = VirtualServer(env)
+        self.servers = _read_servers(env, "servers")
+        self._fallback = next(iter(_read_servers(env, "fallback")), None)
+        self._drained = {one.name for one in _read_servers(env, "drained")}
+        self._drained.update(one.name for one in self.servers if not one.weight)
+        self.active = {one.name for one in self.servers} - self._drained
+        self.earlier: dict[str, str] = {}
+        self.results: dict[str, ProbeResult] = {}
+
+    def load_states(self) -> None:
+        """Read the states from the last call. Without them, all servers count as having been up."""
+        try:
+            words = _locate_record(self._env).read_text(errors="replace").split()
+            self.earlier = dict(zip(words[::2], words[1::2], strict=False))
+        except OSError:
+            self.earlier = {one.name: ServerState.UNKNOWN for one in self.servers}
+
+    def run_checks(self, sufficient: Collection[str] = ()) -> None:
+        """Check all servers. One that has no check passes, and only one that had not failed is retried."""
+        values = contract.parameters(self._env)
+        checks = {one.name: build_check(values, one) for one in self.servers}
+        if self._fallback:  # it need not have the application, and often answers with an error page
+            plain = {key: values.get(key, "") for key in ("protocol", "check_timeout")}
+            checks[self._fallback.name] = build_check(plain, self._fallback)
+        retried = (
+            name
+            for name, state in self.earlier.items()
+            if state not in {ServerState.DOWN, ServerState.DRAINED}
+        )
+        self.results = {name: ProbeResult(CheckOutcome.PASSED) for name, one in checks.items() if not one}
+        self.results |= check_servers(
+            {name: one for name, one in checks.items() if one},
+            dict.fromkeys(retried, int(values.get("check_retries") or RETRIES)),
+            contract.time_left_s(self._env),
+            sufficient,
+        )
+
+    def has_lost_all_servers(self) -> bool:
+        """Return whether this node had a working server at the last call, and now gets no answer from any."""
+        return ServerState.UP in self.earlier.values() and all(
+            one.name in self.results and is_silent(self.results[one.name]) for one in self.servers
+        )
+
+    def update_table(self, entries: Mapping[str, TableEntry], out: TextIO) -> None:
+        """Apply the results of the checks to the kernel's table, then store and report the states."""
+        connected = self.virtual.list_connected_hosts() if self._drained else set()
+        for one in self.servers:
+            if (entry := entries.get(self.virtual.format_entry(one))) and entry.connections:
+                connected.add(one.host)
+        parts = {
+            one.name: self._judge_server(one, is_connected=one.host in connected) for one in self.servers
+        }
+        is_served = any(one.state in SERVING for one in parts.values())
+        self.virtual.apply_weights(entries, self._choose_weights(parts, is_served=is_served))
+        state = summarize_servers(tuple(parts.values()), self._judge_fallback(is_served=is_served))
+        with suppress(OSError):  # a full /run must not stop the balancing
+            text = "".join(f"{one.name} {one.state}\n" for one in state.parts)
+            contract.write_file_atomically(_locate_record(self._env), text.encode())
+        contract.report_state(out, state)
+        if setting := self.virtual.find_missing_forwarding(self.servers):
+            contract.warn(
+                out,
+                f"clients of {self.virtual.name} get no answer from other machines, because IP forwarding is off; "
+                f"set {setting}=1 with sysctl and in /etc/sysctl.d on every node",
+            )
+
+    def _judge_server(self, server: RealServer, *, is_connected: bool) -> ResourcePart:
+        name, result = server.name, self.results.get(server.name)
+        detail = (result.text[:DETAIL_CHARS_MAX] if result else "") or f"weight {server.weight}"
+        if name in self._drained:
+            return ResourcePart(name, ServerState.DRAINING if is_connected else ServerState.DRAINED, detail)
+        if result is None:
+            if name not in self.earlier:
+                return ResourcePart(name, ServerState.CHECKING, detail)
+            result, detail = ProbeResult(CheckOutcome.UNKNOWN), "the check outlasts monitor.timeout"
+        if result.has_passed:
+            return ResourcePart(name, ServerState.UP, detail)
+        is_unknown = result.outcome is CheckOutcome.UNKNOWN and self.earlier.get(name) != ServerState.DOWN
+        return ResourcePart(
+            name, ServerState.UNKNOWN if is_unknown else ServerState.DOWN, detail, has_failed=True
+        )
+
+    def _judge_fallback(self, *, is_served: bool) -> ResourcePart | None:
+        if self._fallback is None:
+            return None
+        error = result.text if (result := self.results.get(self._fallback.name)) else ""
+        detail = error or ("not in use" if is_served else "in use")
+        return ResourcePart(self._fallback.name, ServerState.FALLBACK, detail, has_failed=bool(error))
+
+    def _choose_weights(self, parts: Mapping[str, ResourcePart], *, is_served: bool) -> dict[str, int]:
+        """Return the wanted table. Weight 0 spares open connections, so a server is omitted only if that is not enough."""
+        virtual, weights = self.virtual, dict[str, int]()
+        # With nobody else to serve, a start admits the servers that do not listen yet: the service may start them next.
+        is_hopeful = not (self.earlier or is_served or self._fallback)
+        if self._fallback and not (is_served and virtual.is_sticky):
+            weights[virtual.format_entry(self._fallback)] = int(not is_served)
+        for server in self.servers:
+            name, result = virtual.format_entry(server), self.results.get(server.name)
+            outcome = result.outcome if result else CheckOutcome.UNKNOWN
+            if server.name in self._drained:
+                if not virtual.is_sticky or (virtual.can_drain and outcome is not CheckOutcome.UNREACHABLE):
+                    weights.setdefault(name, 0)
+            elif parts[server.name].state in SERVING or (is_hopeful and outcome is CheckOutcome.UNREACHABLE):
+                weights[name] = server.weight
+            elif not virtual.is_sticky:
+                weights.setdefault(name, 0)
+        return weights
 
 
-def _read_real_servers(env: Mapping[str, str]) -> tuple[RealServer, ...]:
+def _read_servers(env: Mapping[str, str], name: str) -> tuple[RealServer, ...]:
     try:
-        return parse_servers(
-            require_parameter(env, "servers", "10.1.4.11 10.1.4.12"), read_integer_parameter(env, "port")
-        )
+        return parse_servers(contract.parameter(env, name), contract.read_integer_parameter(env, "port"))
     except ValueError as error:  # port 0 cannot be the default for a real server
-        raise OperationError(Exit.ARGUMENT, str(error)) from None
+        raise contract.OperationError(contract.Exit.ARGUMENT, str(error)) from None
 
 
-def _build_service_arguments(env: Mapping[str, str]) -> tuple[str, str]:
-    """Return the ipvsadm arguments that identify the virtual server."""
-    host = str(ip_address(parameter(env, "address")))
-    return _PROTOCOLS[parameter(env, "protocol") or "tcp"], _format_endpoint(
-        host, read_integer_parameter(env, "port")
-    )
+def _locate_record(env: Mapping[str, str]) -> Path:
+    return contract.locate_resource_run_file(env, name_balancer_directory(VirtualServer(env).address))
 
 
-def _build_scheduler_arguments(env: Mapping[str, str]) -> tuple[str, ...]:
-    persistent = read_integer_parameter(env, "persistent")
-    return ("-s", parameter(env, "scheduler") or "wlc", *(("-p", str(persistent)) if persistent else ()))
-
-
-def _has_virtual_server(virtual: tuple[str, str]) -> bool:
-    return run_program(("ipvsadm", "-L", "-n", *virtual), package=PACKAGE).returncode == 0
-
-
-def _get_forwarding_method(env: Mapping[str, str]) -> str:
-    return parameter(env, "forwarding") or "masquerading"
-
-
-def _set_weight(env: Mapping[str, str], server: RealServer, weight: int) -> None:
-    """Set the weight of a real server, and add it to the table if it is missing."""
-    place = _format_endpoint(server.host, server.port)
-    words = (
-        *_build_service_arguments(env),
-        "-r",
-        place,
-        FORWARDING[_get_forwarding_method(env)],
-        "-w",
-        str(weight),
-    )
-    if run_program(("ipvsadm", "-e", *words), package=PACKAGE).returncode != 0:
-        run_checked(("ipvsadm", "-a", *words), package=PACKAGE)
-
-
-def _withdraw_server(env: Mapping[str, str], server: RealServer) -> None:
-    """Keep new connections from a real server.
-
-    Weight 0 spares its open connections, but persistence and hashing go on assigning clients to it.
-    """
-    if (
-        not read_integer_parameter(env, "persistent")
-        and parameter(env, "scheduler") not in _HASHING_SCHEDULERS
-    ):
-        _set_weight(env, server, 0)
-        return
-    # Without masquerading, ipvsadm has entered the server with the port of the virtual server.
-    port = (
-        server.port if _get_forwarding_method(env) == "masquerading" else read_integer_parameter(env, "port")
-    )
-    words = ("ipvsadm", "-d", *_build_service_arguments(env), "-r", _format_endpoint(server.host, port))
-    ended = run_program(words, package=PACKAGE)
-    if ended.returncode != 0 and "No such destination" not in ended.stderr:
-        raise OperationError(Exit.GENERIC, f'"{" ".join(words)}" failed: {summarize_failure(ended)}')
-
-
-def _warn_if_ip_forwarding_off(env: Mapping[str, str], servers: tuple[RealServer, ...], out: TextIO) -> None:
-    """Warn if the kernel drops the replies of masqueraded real servers on other machines."""
-    if _get_forwarding_method(env) != "masquerading":
-        return
-    if ip_address(parameter(env, "address")).version == 4:
-        setting, files = "net.ipv4.ip_forward", "ipv4/conf/*/forwarding"  # IPv4 can be enabled per interface
-    else:
-        setting, files = "net.ipv6.conf.all.forwarding", "ipv6/conf/all/forwarding"
-    for file in Path("/proc/sys/net").glob(files):
-        with suppress(OSError):  # the interface has just been removed
-            if file.read_text().strip() != "0":
-                return
-    known = interfaces()
-    hosts = (ip_address(server.host) for server in servers)
-    if any(not host.is_loopback and not find_address_assignments(known, host) for host in hosts):
-        warn(
-            out,
-            f"clients of {_build_service_arguments(env)[1]} get no "
-            f"answer from other machines, because IP forwarding is off; "
-            f"set {setting}=1 with sysctl and in /etc/sysctl.d on every node",
-        )
+def _configure(balancer: _Balancer, out: TextIO) -> None:
+    entries = balancer.virtual.read_entries()
+    balancer.virtual.configure(exists=entries is not None)
+    balancer.update_table(entries or {}, out)
 
 
 def _start(env: Mapping[str, str], out: TextIO) -> None:
-    virtual, settings, servers = (
-        _build_service_arguments(env),
-        _build_scheduler_arguments(env),
-        _read_real_servers(env),
-    )
-    run_checked(
-        ("ipvsadm", "-E" if _has_virtual_server(virtual) else "-A", *virtual, *settings), package=PACKAGE
-    )
-    for server in servers:
-        _set_weight(env, server, server.weight)
-    log_line(out, f"{virtual[1]} has {len(servers)} real servers")
-    _warn_if_ip_forwarding_off(env, servers, out)
+    balancer = _Balancer(env)
+    # A server that joins late would change the assignment of sticky clients.
+    balancer.run_checks(() if balancer.virtual.is_sticky else balancer.active)
+    _configure(balancer, out)
+
+
+def _reconfigure(env: Mapping[str, str], out: TextIO) -> None:
+    balancer = _Balancer(env)
+    balancer.load_states()
+    balancer.run_checks()
+    _configure(balancer, out)
 
 
 def _stop(env: Mapping[str, str], _out: TextIO) -> None:
-    virtual = _build_service_arguments(env)
-    if _has_virtual_server(virtual):
-        run_checked(("ipvsadm", "-D", *virtual), package=PACKAGE)
+    VirtualServer(env).delete()
+    with suppress(OSError):
+        _locate_record(env).unlink()
 
 
 def _status(env: Mapping[str, str], out: TextIO) -> None:
-    virtual, servers = _build_service_arguments(env), _read_real_servers(env)
-    if not _has_virtual_server(virtual):
-        raise OperationError(Exit.NOT_RUNNING, f"there is no virtual server {virtual[1]}")
-    _warn_if_ip_forwarding_off(env, servers, out)
-    if virtual[0] != _PROTOCOLS["tcp"]:
-        return  # a datagram need not be answered
-    from concurrent.futures import ThreadPoolExecutor  # only here: it brings logging, which slows every fork
-
-    with ThreadPoolExecutor(min(len(servers), 16)) as pool:
-        answers = tuple(pool.map(_accepts_connections, servers))
-    for server, answered in zip(servers, answers, strict=True):
-        if answered:
-            _set_weight(env, server, server.weight)
-        else:
-            _withdraw_server(env, server)
-            log_line(
-                out, f"{_format_endpoint(server.host, server.port)} is not responding and gets no new clients"
-            )
-    # The check passes even if all real servers are down: another node would not reach them either.
-
-
-def _accepts_connections(server: RealServer) -> bool:
-    try:
-        socket.create_connection((server.host, server.port), ANSWER_S_MAX).close()
-    except OSError:
-        return False
-    return True
+    balancer = _Balancer(env)
+    if (entries := balancer.virtual.read_entries()) is None:
+        raise contract.OperationError(
+            contract.Exit.NOT_RUNNING, f"there is no virtual server {balancer.virtual.name}"
+        )
+    balancer.load_states()
+    balancer.run_checks()
+    # If the next node reaches no server either, it has never had one, so the service stays there.
+    if contract.is_parameter_true(env, "recover") and balancer.has_lost_all_servers():
+        raise contract.OperationError(contract.Exit.GENERIC, "this node no longer reaches any real server")
+    balancer.update_table(entries, out)
 
 
 def _validate(env: Mapping[str, str], _out: TextIO) -> None:
-    _read_real_servers(env)
+    _Balancer(env)
 
 
-main = build_agent_entry_point("lvs", _start, _stop, _status, _validate)
+main = contract.build_agent_entry_point("lvs", _start, _stop, _status, _validate, reconfig=_reconfigure)
 
 
 if __name__ == "__main__":
-    run(main)
+    contract.run(main)

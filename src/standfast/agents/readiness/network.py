@@ -2,6 +2,7 @@
 
 import errno
 import os
+import shlex
 import socket
 import sys
 from collections import defaultdict
@@ -17,10 +18,13 @@ from standfast.agents.network.interfaces import (
     parse_address,
 )
 from standfast.agents.network.kernel_interfaces import interfaces
+from standfast.agents.network.lvs_table import VirtualServer
 from standfast.agents.readiness.inspection import Batch, Inspection, get_instance_name
-from standfast.agents.readiness.programs import require_installed, require_kernel_module
+from standfast.agents.readiness.programs import require_command, require_installed, require_kernel_module
 from standfast.agents.readiness.servers import require_server_program
 from standfast.linux import process_table
+from standfast.resources.real_servers import parse_servers
+from standfast.resources.value_rules import check_command
 from standfast.wire.paths import paths_under
 from standfast.wire.readiness import Listener, ServiceToCheck
 
@@ -62,9 +66,27 @@ def check_route(check: Inspection) -> None:
 
 
 def check_load_balancer(check: Inspection) -> None:
-    """Check that IPVS is available."""
+    """Check that IPVS is available, and that this node could check the real servers and forward to them."""
     require_server_program(check, "lvs")
     require_kernel_module(check, "ip_vs", "IPVS")
+    if (command := check.get("check_command")) and not check_command("check_command", command, {}):
+        require_command(check, shlex.split(command), check.require_user(check.get("check_user")))
+    if file := check.get("check_ca_file"):
+        check.require_path(file)
+    servers = parse_servers(check.get("servers"), 1)  # the ports do not matter here
+    if setting := VirtualServer(check.build_agent_environment()).find_missing_forwarding(servers):
+        remedy = f"set {setting}=1 with sysctl and in /etc/sysctl.d"
+        check.report_fault("IP forwarding is off", remedy, check.find_provider())
+
+
+def check_connection_sync(check: Inspection) -> None:
+    """Check that IPVS and the interface for its synchronization are available."""
+    require_server_program(check, "lvs-sync")
+    require_kernel_module(check, "ip_vs", "IPVS")
+    if all(one.name != check.get("interface") for one in check.batch.look_up(interfaces)):
+        check.report_fault(
+            f'interface "{check.get("interface")}" is missing', "configure it", check.find_provider()
+        )
 
 
 def require_route(check: Inspection, host: str) -> None:

@@ -54,6 +54,7 @@ IDLE_NODE_CHECKS: Mapping[str, Check] = {
     "iscsi-import": storage.check_iscsi_import,
     "lvm": storage.check_volume_group,
     "lvs": network.check_load_balancer,
+    "lvs-sync": network.check_connection_sync,
     "netfs": storage.check_network_file_system,
     "podman": guests.check_container,
     "route": network.check_route,

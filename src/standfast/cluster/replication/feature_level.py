@@ -35,6 +35,7 @@ from standfast.conf.instances import get_configured_name
 from standfast.conf.model import Cluster
 from standfast.conf.policy_build import describe_policy_use
 from standfast.ids import ServiceName
+from standfast.resources.builtin_balancer import find_protocol_5_setting
 from standfast.services.instance_index import (
     index_endpoints,
     index_instances,
@@ -44,6 +45,7 @@ from standfast.services.state.proposal import ServiceRequest
 from standfast.wire.control.replicas import get_base_identity
 from standfast.wire.operations import Operation
 from standfast.wire.protocol_versions import (
+    BALANCER_SINCE,
     CLONES_SINCE,
     CONFIRMED_STOP_SINCE,
     DECLARATION_SINCE,
@@ -140,6 +142,8 @@ def _list_config_features(config: Cluster) -> Iterator[Requirement]:
         yield Requirement(ENDPOINTS_SINCE, "cluster.conf has an endpoint")
     if any(service.failback_delay_s for service in config.rm.services):
         yield Requirement(FAILBACK_DELAY_SINCE, "cluster.conf sets failback_delay")
+    if setting := find_protocol_5_setting(config.rm):
+        yield Requirement(BALANCER_SINCE, f"cluster.conf sets {setting} for a load balancer")
     if config.iscsi_imports:
         yield Requirement(STORAGE_SINCE, "cluster.conf imports iSCSI disks")
     if config.storage:

@@ -19,10 +19,13 @@ from standfast.conf.model import StorageFeature
 from standfast.conf.syntax.document import Document
 from standfast.console.composer.fields import FLAG, Control, Field, FieldMessage, FormSubmission
 from standfast.console.composer.guided_form import GuidedForm, build_nodes_field
+from standfast.resources.balancer_edits import create_balancer
+from standfast.resources.builtin_balancer import SCHEDULERS
 from standfast.this_machine.parameter_rules import find_invalid_values
 
 _NFS_CLIENTS_MAX = 100
 _DATABASE_PARAMETERS = ("directory", "password", "port", "health_port", "config_file")
+_BALANCER_PARAMETERS = ("port", "servers", "forwarding", "check_url", "fallback", "scheduler", "persistent")
 
 _NAME = Field(name="name", label="Service name", example="web", is_required=True)
 _ADDRESS = Field(
@@ -85,7 +88,7 @@ def validate_service_name(document: Document, name: str, prefix: str = "") -> It
 
 
 def _validate_addresses(typed: FormSubmission) -> Iterator[FieldMessage]:
-    for name, text in typed.select("address", "read_address").items():
+    for name, text in typed.select("address", "read_address", "gateway").items():
         try:
             ip_interface(text)
         except ValueError:
@@ -286,6 +289,72 @@ _NFS = GuidedForm(
     apply=_create_nfs_service,
     add_endpoint=lambda document, typed: _add_endpoint(document, typed, nfs_edits.PORT),
 )
+_BALANCER = GuidedForm(
+    key="balancer",
+    title="Load balancer",
+    about="Distributes the clients of a virtual IP over real servers, and checks them",
+    requirements=(
+        "ipvsadm is installed on every node.",
+        "For direct routing, each real server has the virtual IP on its loopback interface, hidden from ARP.",
+    ),
+    step="load balancer {name} added",
+    build_fields=lambda document: (
+        replace(_NAME, example="front"),
+        _ADDRESS,
+        Field(
+            name="port", label="TCP port", example="80", is_number=True, least=1, most=65535, is_required=True
+        ),
+        Field(
+            name="servers",
+            label="Real servers",
+            about="ADDRESS[:PORT][*WEIGHT], separated by spaces",
+            example="192.0.2.11 192.0.2.12",
+            is_required=True,
+        ),
+        Field(
+            name="forwarding",
+            control=Control.RADIO,
+            choices=(("gatewaying", "Direct routing"), ("masquerading", "NAT"), ("tunneling", "IP tunnel")),
+            value="gatewaying",
+            is_required=True,
+        ),
+        Field(
+            name="check_url",
+            label="URL to check",
+            about="Without it, the check only connects",
+            example="http://{server}/health",
+        ),
+        Field(
+            name="sync_interface",
+            label="Interface for synchronization",
+            about="Lets open connections survive a failover",
+            example="eth0",
+        ),
+        *(one for one in _build_placement_fields(document) if one is not _RECOVERY),
+        Field(
+            name="gateway", about="For NAT: a second virtual IP, as the real servers' router", is_rare=True
+        ),
+        Field(
+            name="fallback", label="Fallback server", about="Used while no real server is up", is_rare=True
+        ),
+        Field(
+            name="scheduler",
+            choices=tuple((one, one) for one in SCHEDULERS.split()),
+            default="wlc",
+            is_rare=True,
+        ),
+        Field(name="persistent", about="Seconds for which a client stays with its real server", is_rare=True),
+    ),
+    validate=lambda document, typed: (
+        *_validate_ip_service(document, typed),
+        *_validate_parameters("lvs", typed, *_BALANCER_PARAMETERS),
+    ),
+    apply=lambda document, typed: create_balancer(
+        document,
+        typed.get("name"),
+        typed.select("address", *_BALANCER_PARAMETERS, "gateway", "sync_interface", "domain"),
+    ),
+)
 _POSTGRESQL = GuidedForm(
     key="postgresql",
     title="Replicated PostgreSQL",
@@ -404,4 +473,4 @@ _VIRTUAL_MACHINE = GuidedForm(
     ),
 )
 
-SERVICE_TEMPLATES = (_UNIT, _PROCESS, _NFS, _POSTGRESQL, _GFS2, _ISCSI, _VIRTUAL_MACHINE)
+SERVICE_TEMPLATES = (_UNIT, _PROCESS, _BALANCER, _NFS, _POSTGRESQL, _GFS2, _ISCSI, _VIRTUAL_MACHINE)

@@ -130,6 +130,10 @@ def get_service_badge(service: ServiceSummary | ServiceStatus) -> Badge:
     if outages := [one.is_outage for one in service.endpoints if one.has_problem]:
         tone = "bad" if sum(outages) == len(service.endpoints) and not service.frozen else "warn"
         condition += ", not answering" if any(outages) else ", unverified"
+    elif any(one.is_outage for one in service.resources):
+        tone, condition = "bad", f"{condition}, not answering"
+    elif tone == "good" and not is_degraded and any(one.problem for one in service.resources):
+        tone, condition = "warn", f"{condition}, degraded"
     elif tone == "good" and any(one.is_pending for one in service.endpoints):
         tone, condition = "busy", f"{condition}, no answer yet"
     return Badge(tone, ", ".join((condition, *marks)))

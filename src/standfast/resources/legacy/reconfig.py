@@ -21,6 +21,7 @@ _VM_ATTRIBUTES = _COMMON_ATTRIBUTES | {
 }
 _RESTARTING_BEFORE_PROTOCOL_5 = frozenset(
     {"family", "health_port", "krbhost", "nfslock", "options", "snapshot", "use_cache"}
+    | {"persistent", "scheduler", "servers"}
 )
 
 RECONFIG_OF_PROTOCOL_4 = {

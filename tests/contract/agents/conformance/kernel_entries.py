@@ -130,6 +130,12 @@ KERNEL_ENTRIES = (
         serves="ip netns exec net1 timeout 30 busybox wget -qO- http://10.9.1.1/",
         fault="ip link delete to2",
     ),
+    Entry(
+        type="lvs-sync",
+        parameters={"interface": "sync0"},
+        setup="ip link add sync0 up type veth; ip address add 10.9.3.1/24 dev sync0",
+        serves="ss -Hlun | grep 224.0.0.81:8848",
+    ),
     ISCSI_EXPORT,
     Entry(
         type="iscsi-import",

@@ -13,6 +13,7 @@ from standfast.console.pages.actions.action import (
     list_eligible_nodes,
     supports_protocol,
 )
+from standfast.console.pages.actions.balancer_actions import iter_balancer_actions
 from standfast.console.pages.badges import label_service
 from standfast.ids import InstanceKind, get_instance_kind
 from standfast.wire.bans import list_bans
@@ -51,6 +52,7 @@ def list_service_actions(
         *_iter_reload_action(cluster, service),
         *_iter_failure_actions(cluster, service),
         *_iter_ban_actions(cluster, service, values),
+        *iter_balancer_actions(service, values),
     )
     return tuple(sorted(actions, key=lambda action: action.verb != RETRY))
 

@@ -94,6 +94,18 @@ def read_draft(visitor: Visitor) -> etree._Element:
             | {"target": "iqn.2005-03.com.example:a", "initiators": "cluster"},
             "rm/service[lvm/@vg_name='san'][ip]/iscsi-export[@portal='10.1.4.160'][@device='/dev/san/a']",
         ),
+        (
+            "balancer",
+            {
+                "name": "front",
+                "address": "10.1.4.150",
+                "port": "80",
+                "servers": "10.1.4.11",
+                "forwarding": "gatewaying",
+                "sync_interface": "eth0",
+            },
+            "rm[clone/service/lvs-sync]/service/lvs[@servers='10.1.4.11']/ip",
+        ),
         ("vm", {"name": "web", "xmlfile": "/srv/web.xml"}, "rm/vm[@name='web'][@xmlfile='/srv/web.xml']"),
         (
             "constraint",

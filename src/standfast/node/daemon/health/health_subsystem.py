@@ -78,7 +78,7 @@ class WarningReporter:
         """Report all warnings if they differ from the last report."""
         warnings, now_ms = self._collect_warnings(), read_boottime_ms()
         storage, resources = self._get_storage(), tuple(self._warnings.states.values())
-        subjects = frozenset(map(_strip_numbers_from_warning, warnings)).union(storage, resources)
+        subjects = frozenset(map(_strip_numbers_from_warning, warnings)).union(storage).union(resources)
         if subjects != self._reported or now_ms - self._reported_ms >= REFRESH_MS:
             self._reported, self._reported_ms = subjects, now_ms
             self._dispatch(HealthChecked(remarks=warnings, storage=storage, resources=resources))
