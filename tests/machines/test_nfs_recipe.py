@@ -28,6 +28,10 @@ for number in itertools.count():
     print(number, flush=True)
     time.sleep(0.5)
 """
+# An emulated machine on a busy host can stall for longer than systemd's watchdog allows the daemon.
+ENABLE_DAEMON = """mkdir -p /etc/systemd/system/standfastd.service.d
+printf '[Service]\\nWatchdogSec=180\\n' >/etc/systemd/system/standfastd.service.d/slow.conf
+systemctl --no-reload enable standfastd"""
 MOUNTS = ("files", "files3")
 AWAIT_WRITES = """for name in files files3; do
   count=$(wc -l </run/$name.log)
@@ -51,7 +55,8 @@ def start_nodes(lab: StorageLab) -> None:
     conf = build_cluster_conf(2).replace(f'token="{TOKEN_MS}"', f'token="{2 * TOKEN_MS}"')
     lab.shell_on_all(
         "test $(hostname) != vapp3 || exit 0; cat >/etc/cluster/cluster.conf\n"
-        f"{read_example('nfs-prepare')}\nsystemctl --no-reload enable standfastd; sync -f /; standfast node start",
+        f"{ENABLE_DAEMON}\n"
+        f"{read_example('nfs-prepare')}\nsync -f /; standfast node start",
         data=conf.encode(),
     )
 
@@ -90,7 +95,7 @@ def test_exports_change_in_place_and_survive_exportfs(lab: StorageLab) -> None:
     client.shell("mkdir /mnt/files/by-root")
     assert_served_by(lab, first)
     status = run_example(first, "status")
-    assert all(text in status for text in ("1 NFS client", "NFSv3, NFSv4.2", "no_root_squash")), status
+    assert all(text in status for text in ("10.1.4.203: client (NFSv3, NFSv4.2)", "no_root_squash")), status
 
 
 def test_full_share_moves_to_a_node_that_has_never_served(lab: StorageLab) -> None:

@@ -68,7 +68,7 @@ def remove_export_record(env: Mapping[str, str], export: Export) -> None:
 
 def withdraw_export(export: Export) -> None:
     """Remove an export that is in the table. Raises OperationError."""
-    _run_exportfs("-u", _format_argument(export))
+    _run_exportfs("-u", _format_argument(export._replace(path=os.path.realpath(export.path))))
 
 
 def rebuild_table(env: Mapping[str, str]) -> None:

@@ -125,6 +125,7 @@ def main(
         out.write(
             render_clones_and_attributes(answer)
             + render_storage_summary(answer)
+            + _render_resource_parts(answer)
             + render_warnings_and_notes(answer)
         )
     return status
@@ -151,6 +152,16 @@ def render_clones_and_attributes(status: Status) -> str:
 def render_storage_summary(status: Status) -> str:
     """Return a line for each storage item and one for application locks, or "" if the cluster uses neither."""
     return _render_table(status, ("Storage", "State"), list_storage_states(status.storage, status.locks))
+
+
+def _render_resource_parts(status: Status) -> str:
+    rows = [
+        (one.resource, f"{part.name}: {part.state}" + (f" ({part.detail})" if part.detail else ""))
+        for service in list_all_rows(status)
+        for one in service.resources
+        for part in one.parts
+    ]
+    return _render_table(status, ("Resource", "State"), rows)
 
 
 def _render_table(status: Status, titles: tuple[str, str], rows: Sequence[tuple[str, str]]) -> str:
