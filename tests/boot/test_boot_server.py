@@ -188,6 +188,7 @@ def test_a_second_server_has_all_that_the_first_one_has(core) -> None:
     assert core.run("sh", "-c", f"{ssh} && /usr/sbin/sshd -f /dev/null {options}", given=key).returncode == 0
     core.path("/srv/www/img/7").mkdir(parents=True)
     core.path("/srv/www/img/7/manifest").write_text("an image")
+    core.path("/etc/cluster/image.d/users.sh").write_text("useradd shop")
     try:
         done = core.from_client(PROGRAM, "boot", "mirror", "10.1.4.1")
         assert done.returncode == 0, done.stderr
@@ -205,8 +206,20 @@ def test_a_second_server_has_all_that_the_first_one_has(core) -> None:
         assert core.run("sh", "-ec", admit).returncode == 0
         assert core.from_client(sys.executable, "-c", FOLLOW).returncode == 0
         assert core.from_client("curl", "-sfI", "http://10.1.4.99/identity/vapp2").returncode == 0
+        assert core.from_client("cat", "/etc/cluster/image.d/users.sh").stdout == "useradd shop"
+        check_promotion(core)
     finally:
         core.run("sh", "-c", "kill $(cat /srv/sshd.pid)")
+
+
+def check_promotion(core) -> None:
+    change = (PROGRAM, "boot", "node", "set", "vapp1", "--group", "promoted")
+    assert "10.1.4.1 is still running" in core.from_client(PROGRAM, "boot", "promote").stderr
+    assert "run: standfast boot promote" in core.from_client(*change).stderr
+    assert "10.1.4.99 is the primary" in core.from_client(PROGRAM, "boot", "promote", "--force").stdout
+    assert core.from_client(*change).returncode == 0
+    assert core.from_client(sys.executable, "-c", FOLLOW).returncode == 0
+    assert "promoted" in core.from_client("cat", "/etc/cluster/boot.toml").stdout
 
 
 def test_what_nodes_log_is_kept(core) -> None:
@@ -236,3 +249,15 @@ def test_a_check_finds_a_damaged_image_a_name_at_loopback_and_a_member_that_nobo
     assert "gives to vapp1 maps a node name to a loopback address" in said
     assert "far, listed in cluster.conf but not in boot.toml or /etc/hosts" in said
     assert "image 7, which vapp1, vapp2 boot, is missing or damaged" in said
+
+
+def test_login_passes_arguments_unchanged_and_returns_their_exit_status(core) -> None:
+    ssh = core.path("/srv/ssh")
+    ssh.write_text(
+        '#!/bin/sh\nwhile [ "$1" != -- ]; do host=$1; shift; done; shift; echo $host; exec sh -c "$*"\n'
+    )
+    ssh.chmod(0o755)
+    login = ("env", "PATH=/srv:/usr/bin", PROGRAM, "boot", "node", "login")
+    done = core.run(*login, "vapp2", "--", "sh", "-c", 'echo "$0"; exit 7', "a  $b")
+    assert (done.returncode, done.stdout) == (7, "root@10.1.4.202\na  $b\n")
+    assert "there is no node vapp9" in core.run(*login, "vapp9").stderr

@@ -151,6 +151,7 @@ def _apply(paths: BootPaths, site: Site, say: Callable[[str], None]) -> None:
     directories = (
         paths.additions,
         paths.overlays,
+        paths.image_scripts,
         paths.journals,
         paths.run_dir,
         f"{site.tftp}/img",

@@ -12,6 +12,7 @@ from standfast.boot.cluster_conf_nodes import get_cluster_key_path, read_configu
 from standfast.boot.identity.ssh_keys import ensure_key_pair
 from standfast.boot.node_ssh import build_ssh_prefix
 from standfast.boot.program_call import call
+from standfast.boot.saved_decisions import adopt_primary_decisions
 from standfast.boot.server_programs import STARTED
 from standfast.boot.settings_store import create_site, load_site, lock_directory
 from standfast.boot.site.paths import BootPaths
@@ -43,13 +44,15 @@ def pull_from_primary(paths: BootPaths, first: str, interface: str, address: str
     state = Path(paths.state_dir)
     state.mkdir(mode=0o700, parents=True, exist_ok=True)
     theirs = parse_settings(_fetch_primary_settings(paths, first), f"boot.toml of {first}")
-    own = (*OWN, Path(paths.last_active_conf).name)
+    own = (*OWN, Path(paths.last_active_conf).name, Path(paths.decisions).name)
     with lock_directory(paths.state_dir):
         _rsync_from_primary(paths, first, f"{paths.state_dir}/", tuple(f"--exclude=/{name}" for name in own))
     for directory in (paths.additions, paths.overlays):
         _rsync_from_primary(paths, first, f"{directory}/", ())
-    show = f"test ! -e {paths.cluster_conf} || cat {paths.cluster_conf}"
-    adopt_primary_cluster_conf(paths, _run((*_build_ssh_command(paths), f"root@{first}", show), paths, first))
+    scripts = Path(paths.image_scripts)  # may be missing there
+    _rsync_from_primary(paths, first, f"{scripts.parent}/", (f"--include=/{scripts.name}/***", "--exclude=*"))
+    adopt_primary_cluster_conf(paths, _fetch_optional_file(paths, first, paths.cluster_conf))
+    adopt_primary_decisions(paths, _fetch_optional_file(paths, first, paths.decisions))
     configuration = read_configuration(paths)
     if configuration:
         _rsync_from_primary(
@@ -58,8 +61,10 @@ def pull_from_primary(paths: BootPaths, first: str, interface: str, address: str
     for directory in (f"{theirs.www}/img/", f"{theirs.tftp}/img/", f"{theirs.nfs}/"):
         _rsync_from_primary(paths, first, directory, ("--hard-links",))
     site = replace(theirs, interface=interface, address=address, mirror_of=first)
-    if not Path(paths.settings).exists() or load_site(paths) != site:
-        create_site(paths, site)
+    with lock_directory(str(Path(paths.settings).parent)):
+        _refuse_if_promoted(paths)
+        if not Path(paths.settings).exists() or load_site(paths) != site:
+            create_site(paths, site)
     (state / PULLED).touch()
     return site
 
@@ -93,6 +98,18 @@ def _fetch_primary_settings(paths: BootPaths, first: str) -> str:
     )
 
 
+def _fetch_optional_file(paths: BootPaths, first: str, path: str) -> bytes:
+    return _run(
+        (*_build_ssh_command(paths), f"root@{first}", f"test ! -e {path} || cat {path}"), paths, first
+    )
+
+
+def _refuse_if_promoted(paths: BootPaths) -> None:
+    """End a copy that was in progress when this server became the primary. Raises StandfastError."""
+    if Path(paths.settings).exists() and not load_site(paths).mirror_of:
+        raise StandfastError("this server has become the primary during the copy", code="boot-program")
+
+
 def _rsync_from_primary(paths: BootPaths, first: str, path: str, options: tuple[str, ...]) -> None:
     """Synchronize a file, or a directory whose path ends with a slash, from the primary server."""
     Path(path).parent.mkdir(parents=True, exist_ok=True)
@@ -103,6 +120,7 @@ def _rsync_from_primary(paths: BootPaths, first: str, path: str, options: tuple[
 
 
 def _run(words: tuple[str, ...], paths: BootPaths, first: str) -> bytes:
+    _refuse_if_promoted(paths)
     ended = call(words, "rsync openssh-client", limit_s=COPY_S_MAX)
     if ended.exit_code != 0:
         said = (ended.error.splitlines() or ["no error message"])[0]
@@ -122,6 +140,7 @@ def _build_ssh_command(paths: BootPaths) -> tuple[str, ...]:
         "StrictHostKeyChecking=accept-new",  # trust on first use
         f"UserKnownHostsFile={paths.state_dir}/mirror-hosts",
         "ConnectTimeout=10",
+        "ServerAliveInterval=5",  # a copy from a primary that has died must release the lock
     )
 
 

@@ -53,9 +53,10 @@ def run_on_node(
     )
 
 
-def ssh_command(paths: BootPaths, node: BootNode, words: Sequence[str]) -> tuple[str, ...]:
-    """Return the whole command that runs these words on a node."""
+def ssh_command(paths: BootPaths, node: BootNode, words: Sequence[str], *options: str) -> tuple[str, ...]:
+    """Return the whole command that runs these words on a node. `options` are as in ssh_config(5)."""
     options = (
+        *options,
         "StrictHostKeyChecking=yes",
         f"UserKnownHostsFile={paths.known_hosts}",
         "GlobalKnownHostsFile=/dev/null",

@@ -6,6 +6,8 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from msgspec.structs import replace
+
 from standfast.boot.site.paths import BootPaths
 from standfast.boot.site.settings import Site, check_site, make_settings_error
 from standfast.boot.site.settings_file import (
@@ -58,13 +60,21 @@ def edit_site(paths: BootPaths, edit: Callable[[Site], Site]) -> Site:
         if before.mirror_of:
             first = f"this boot server mirrors {before.mirror_of} and would lose the change: make it there"
             raise make_settings_error(
-                f"{first}. If that server is permanently gone, remove mirror_of from {file}"
+                f"{first}. If that server is permanently gone, run: standfast boot promote"
             )
         after = edit(before)
         check_site(after, str(file))
         if after != before:
             replace_file_durably(file, update_settings_text(text, before, after).encode(), mode=MODE)
         return after
+
+
+def remove_mirror_setting(paths: BootPaths) -> Site:
+    """Make the settings those of a primary server, and return them. Raises ConfError, OSError."""
+    with lock_directory(str(Path(paths.settings).parent)):
+        site = replace(load_site(paths), mirror_of="")
+        create_site(paths, site)
+        return site
 
 
 def _read(file: Path) -> tuple[str, Site]:

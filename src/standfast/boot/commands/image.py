@@ -42,7 +42,10 @@ def _parse_pin(text: str) -> int:
 _NUMBER = Argument("<number>", convert=_parse_image_number)
 
 
-@Command("standfast boot image build")
+@Command(
+    "standfast boot image build",
+    description="The scripts /etc/cluster/image.d/*.sh run inside the new image, in the order of their names.",
+)
 def _build(args: Invocation, store: ImageStore, out: TextIO) -> int:
     say = args.print_line
     made = build_image(store, say)
@@ -146,7 +149,9 @@ def _edit_image_in_shell(args: Invocation, store: ImageStore, out: TextIO) -> in
         out.write("nothing was changed, so there is no new image\n")
         return 0
     out.write(f"image {made.number} is image {args.number} with your changes\n")
-    out.write(f"`{PROGRAM} build` does not include these changes; see packages in {store.paths.settings}\n")
+    out.write(
+        f"`{PROGRAM} build` does not include these changes; to repeat them, put a script in {store.paths.image_scripts}\n"
+    )
     return _select_or_suggest_image(store, made, out)
 
 

@@ -1,6 +1,8 @@
 """standfast boot node: adds, changes, powers and removes diskless nodes."""
 
 import asyncio
+import os
+import shlex
 import time
 from collections.abc import Callable, Sequence
 from functools import partial
@@ -16,8 +18,9 @@ from standfast.boot.cluster_conf_sync import (
 )
 from standfast.boot.identity import admission
 from standfast.boot.image.store import ImageStore, check_bootable
-from standfast.boot.node_console import build_console_command, exec_console
+from standfast.boot.node_console import ConsoleCommand, build_console_command, exec_console
 from standfast.boot.node_hosts import update_node_hosts
+from standfast.boot.node_ssh import list_booted_nodes, ssh_command
 from standfast.boot.power import PowerAction, switch_node_power
 from standfast.boot.running_nodes import select_cluster_members
 from standfast.boot.settings_store import edit_site, load_site
@@ -109,7 +112,7 @@ def _add(args: Invocation, paths: BootPaths, say: Say) -> int:
     if member is None:
         _warn_if_cluster_unreachable(paths, site, say)
     else:
-        running = [node for node in site.nodes if _was_in_cluster(paths, node)]
+        running = list_booted_nodes(paths, site)  # including those that booted from the other server
         update_node_hosts(paths, site, running, say)  # first: they have to find the new nodes
         failed = cluster_conf_nodes.read_configuration(paths) != before and activate_and_report(
             paths, member, say
@@ -277,6 +280,23 @@ def _open_serial_console(args: Invocation, paths: BootPaths, say: Say) -> int:
     console = build_console_command(node)
     say(f"connecting to the console of {node.name}; to disconnect: {console.keys}")
     exec_console(console)
+
+
+@Command(
+    "standfast boot node login",
+    _NAME,
+    Argument("[<command>...]", "A command and its arguments (default: a shell)", key="words"),
+    synopsis=("<node> [-- <command>...]",),
+    description="Logs in as root over SSH, with the boot server's key.",
+    exit_status="That of the command, or 255 if the node cannot be reached.",
+)
+def _log_in(args: Invocation, paths: BootPaths, _say: Say) -> int:
+    node = settings.require_node(load_site(paths), args.name)
+    os.close(os.open(paths.ssh_key, os.O_RDONLY))  # ssh would blame the host key if the caller is not root
+    terminal = "yes" if os.isatty(0) and os.isatty(1) else "no"
+    command = (shlex.join(args.words),) if args.words else ()
+    words = ssh_command(paths, node, command, f"RequestTTY={terminal}")
+    exec_console(ConsoleCommand(words=words, package="openssh-client", keys="exit"))
 
 
 def _refuse_if_members(paths: BootPaths, site: settings.Site, nodes: Sequence[settings.BootNode]) -> None:

@@ -6,7 +6,8 @@ Source: unshare(1); policy-rc.d in the Debian package init-system-helpers.
 
 import os
 import shutil
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from datetime import UTC, datetime
 from functools import partial
 from importlib.resources import files
@@ -43,12 +44,14 @@ from standfast.node.daemon import systemd_ordering
 OWN_LAYER = "standfast.squashfs"
 _PROGRAMS = {"mmdebstrap": "mmdebstrap", "mksquashfs": "squashfs-tools", "zstd": "zstd", "openssl": "openssl"}
 
-# Runs in a private mount namespace, so that no mount is left behind.
+# Runs in a private mount namespace, so that no mount is left behind. The arguments are the root and, optionally, a script.
 _ENTER = """\
 cd "$1" || exit
 for directory in proc sys dev; do mount --rbind "/$directory" "./$directory" || exit; done
 mount -t tmpfs none ./run && mount -t tmpfs none ./tmp || exit
+[ -z "$2" ] || cp "$2" ./tmp/ || exit
 touch ../entered
+[ -z "$2" ] || exec chroot . /bin/bash -e "/tmp/${2##*/}"
 exec chroot . /bin/bash
 """
 # Temporary files that provide DNS and keep installed packages from starting services.
@@ -118,6 +121,14 @@ def build_image(store: ImageStore, say: Callable[[str], None]) -> Manifest:
             link_or_copy(packages.get_file_path(base.ROOT), image / base.ROOT)
             link_or_copy(packages.get_file_path(base.KERNEL), image / "vmlinuz")
             shutil.copyfile(packages.get_file_path(base.PACKAGES), image / "packages")
+            layers: tuple[str, ...] = (base.ROOT, OWN_LAYER)
+            if scripts := sorted(Path(store.paths.image_scripts).glob("[!.]*.sh")):
+                unpack_layers((image / layer for layer in layers), scratch / "root")
+                for layer in layers:
+                    (image / layer).unlink()  # the base layer is a hard link into the cache
+                _run_image_scripts(scratch / "root", scripts, say)
+                _pack_changed_root(scratch / "root", image, say)
+                layers = (base.ROOT,)
             programs, modules = packages.get_file_path(base.PROGRAMS), packages.load_kernel_modules(scratch)
             first_stage = build_initramfs(programs, modules, public_key, store.site.modules)
             (image / "initrd.img").write_bytes(compress_initramfs(first_stage, scratch))
@@ -127,7 +138,7 @@ def build_image(store: ImageStore, say: Callable[[str], None]) -> Manifest:
                 release=installation.get_standfast_version(),
                 kernel=packages.get_file_path(base.VERSION).read_text(),
             )
-            return publish_image(store, image, manifest, (base.ROOT, OWN_LAYER))
+            return publish_image(store, image, manifest, layers)
 
 
 def import_nfs_root(store: ImageStore, directory: Path, say: Callable[[str], None]) -> Manifest:
@@ -192,47 +203,75 @@ def edit_image_in_chroot(store: ImageStore, number: int, say: Callable[[str], No
         root = scratch / "root"
         say(f"unpacking image {number}")
         unpack_layers((store.http_directory / str(number) / layer.name for layer in before.layers), root)
-        if not _run_chroot_shell(root, scratch / "entered", say):
+        if not _run_chroot_shell(root, say):
             return None
-        remove_host_keys_and_machine_id(root)
-        for flaw in find_shared_root_problems(root):
-            say(f"warning: {flaw}")
-        packages = run_build_tool(
-            ("chroot", str(root), "dpkg-query", "-W", "-f", "${Package} ${Version}\\n"), "dpkg"
-        )
-        say("compressing the new image")
         with open_staging_directory(store) as image:
-            pack_squashfs(root, image / base.ROOT)
+            _pack_changed_root(root, image, say)
             for name in ("vmlinuz", "initrd.img"):
                 link_or_copy(store.http_directory / str(number) / name, image / name)
-            (image / "packages").write_text(packages)
             now = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
             return publish_image(
                 store, image, replace(before, number=allocate_image_number(store), made=now), (base.ROOT,)
             )
 
 
-def _run_chroot_shell(root: Path, entered: Path, say: Callable[[str], None]) -> bool:
+def _pack_changed_root(root: Path, image: Path, say: Callable[[str], None]) -> None:
+    """Write a modified root and its package list into the directory of a new image."""
+    remove_host_keys_and_machine_id(root)
+    for flaw in find_shared_root_problems(root):
+        say(f"warning: {flaw}")
+    query = ("chroot", str(root), "dpkg-query", "-W", "-f", "${Package} ${Version}\\n")
+    (image / "packages").write_text(run_build_tool(query, "dpkg"))
+    say("compressing the new image")
+    pack_squashfs(root, image / base.ROOT)
+
+
+def _run_image_scripts(root: Path, scripts: Sequence[Path], say: Callable[[str], None]) -> None:
+    """Run the administrator's scripts in the root. Raises StandfastError at the first that fails."""
+    with _install_chroot_helpers(root):
+        for script in scripts:
+            say(f"running {script}")
+            if status := _run_in_chroot(root, str(script)):
+                raise make_image_error(
+                    f"{script} failed with exit status {status}, so no image was built; correct it, then "
+                    "run: standfast boot image build"
+                )
+
+
+def _run_chroot_shell(root: Path, say: Callable[[str], None]) -> bool:
     """Run an interactive shell in the root, and return whether anything changed."""
-    texts = {**_HELPERS, "etc/resolv.conf": Path("/etc/resolv.conf").read_text()}
-    for path, text in texts.items():
+    with _install_chroot_helpers(root):
+        start = max((root / path).stat().st_ctime_ns for path in _HELPERS)
+        say("opening a shell in the image; your changes are saved as a new image. To finish: exit")
+        _run_in_chroot(root)
+        return any(
+            Path(directory, name).lstat().st_ctime_ns > start
+            for directory, directories, names in os.walk(root)
+            for name in (*directories, *names)
+        )
+
+
+@contextmanager
+def _install_chroot_helpers(root: Path) -> Iterator[None]:
+    """Prepare the root for installing packages during the block, and then remove apt's downloads."""
+    for path, text in {**_HELPERS, "etc/resolv.conf": Path("/etc/resolv.conf").read_text()}.items():
         (root / path).write_text(text)
         (root / path).chmod(0o755)
-    start = max((root / path).stat().st_ctime_ns for path in texts)
-    say("opening a shell in the image; your changes are saved as a new image. To finish: exit")
-    environment = {"PATH": SYSTEM_PATH, "HOME": "/root", "HISTFILE": "/dev/null"}
-    environment |= {name: os.environ[name] for name in ("TERM", "LANG") if name in os.environ}
-    command = ("unshare", "--mount", "--propagation=private", "/bin/sh", "-c", _ENTER, "enter", str(root))
-    status = run_attached(command, env=environment)
-    if not entered.exists():
-        raise make_image_error(f"cannot open a shell in the image: exit status {status}; see above")
-    changed = any(
-        Path(directory, name).lstat().st_ctime_ns > start
-        for directory, directories, names in os.walk(root)
-        for name in (*directories, *names)
-    )
-    for path in texts:
+    yield
+    for path in _HELPERS:
         (root / path).unlink(missing_ok=True)
     for leftover in ("var/cache/apt", "var/lib/apt/lists"):
         shutil.rmtree(root / leftover, ignore_errors=True)
-    return changed
+
+
+def _run_in_chroot(root: Path, script: str = "") -> int:
+    """Run a script of this machine, or else an interactive shell, in the root. Return its exit status."""
+    environment = {"PATH": SYSTEM_PATH, "HOME": "/root", "HISTFILE": "/dev/null"}
+    environment |= {name: os.environ[name] for name in ("TERM", "LANG") if name in os.environ}
+    if script:
+        environment["DEBIAN_FRONTEND"] = "noninteractive"
+    command = ("unshare", "--mount", "--propagation=private", "/bin/sh", "-c", _ENTER, "enter", str(root))
+    status = run_attached((*command, script), env=environment, has_input=not script)
+    if not (root.parent / "entered").exists():
+        raise make_image_error(f"cannot open a shell in the image: exit status {status}; see above")
+    return status

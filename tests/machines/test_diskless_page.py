@@ -1,0 +1,177 @@
+"""Runs the examples of docs/workloads/diskless.md on three emulated machines. Each test continues from the previous one.
+
+Beyond the page, the test only adapts to the lab: cached downloads, a faster kernel and a longer token timeout.
+"""
+
+import re
+import tempfile
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from msgspec.structs import replace
+from tests.manual.pages import read_example
+from tests.support.lab_logs import report_lab_logs
+
+from standfast.devtools.demos.demo_output import Machine, Narrator
+from standfast.devtools.emulated import boot_site
+from standfast.devtools.emulated.boot_site import WAIT_S, BootSite, HostNetworkCommandRunner
+
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(3600)]
+
+# A second machine on the boot network, in namespaces within the first. The first gets an SSH server.
+CREATE_SECOND_SERVER = """
+mkdir -p /root/.ssh /run/sshd; mount -t tmpfs -o mode=700 none /root/.ssh; : >/root/.bashrc
+ssh-keygen -q -t ed25519 -N '' -f /run/host-key
+/usr/sbin/sshd -f /dev/null -o HostKey=/run/host-key -o ListenAddress=10.1.4.1 -o PidFile=/run/sshd.pid
+mkfifo /run/second.ready
+setsid unshare --mount --net sh -ec '
+  for directory in /etc/cluster /var/lib/standfast /run/standfast /var/log/journal /data /tftpboot; do
+    mount -t tmpfs -o mode=755 none $directory
+  done
+  cp -r "$0"/. /; echo $$ >/run/second.ready; exec sleep infinity' "$1" >/dev/null 2>&1 </dev/null &
+timeout 60 cat /run/second.ready >/run/second.pid
+ip link add second up master eth0 type veth peer name eth0 netns "$(cat /run/second.pid)"
+nsenter --target "$(cat /run/second.pid)" --net sh -ec '
+  ip link set lo up; ip link set eth0 up; ip address add 10.1.4.2/24 dev eth0'
+"""
+ON_SECOND = (
+    "sh",
+    "-c",
+    'exec nsenter --target "$(cat /run/second.pid)" --mount --net --root --wd "$@"',
+    "sh",
+)
+STOP_FIRST_SERVER = (
+    'for file in /run/standfast/boot/*.pid /run/sshd.pid; do kill "$(cut -d " " -f 1 "$file")"; done'
+)
+
+
+@pytest.fixture(scope="module")
+def site() -> Iterator[BootSite]:
+    machines = [replace(one, extra_networks=("eth0", "link1")) for one in boot_site.build_rack_hardware(3)]
+    with (
+        tempfile.TemporaryDirectory(prefix="sfpage") as directory,
+        boot_site.create_netboot_lab(Narrator(), Path(directory, "lab"), machines) as site,
+        report_lab_logs(Path(directory, "lab")),
+    ):
+        yield site
+
+
+def run_script(site: BootSite, script: str, *prefix: str, on: Machine | None = None) -> str:
+    """Run shell commands on the boot server. Its packages are the host's, so they are checked instead of installed."""
+    script = script.replace("apt-get install --no-install-recommends", "dpkg-query --show")
+    return site.narrator.run(on or site.core, *prefix, "bash", "-ec", f"exec 2>&1\n{script}", limit_s=WAIT_S)
+
+
+def run_on_node(site: BootSite, name: str, script: str) -> str:
+    return site.run_and_show("standfast", "boot", "node", "login", name, "--", "sh", "-ec", script)
+
+
+def is_served(site: BootSite) -> bool:
+    """Whether a client outside the cluster gets Apache's page from the virtual IP."""
+    return boot_site.request_service_owner(site.core) == "</html>"
+
+
+def test_server_is_set_up_with_an_image(site: BootSite) -> None:
+    site.install_cached_loaders()
+    run_script(site, read_example("diskless-init"))
+    site.configure_emulation()
+    site.mount_build_cache()
+    run_script(site, read_example("diskless-build"), on=HostNetworkCommandRunner(site.core))
+
+
+def test_nodes_boot_and_a_service_moves(site: BootSite) -> None:
+    site.write_server_file("/root/bmc-password", "secret\n")
+    configure, apply, power_on = read_example("diskless-nodes").partition("standfast boot apply")
+    run_script(site, configure)
+    site.raise_token_timeout(2 * boot_site.TOKEN_MS)
+    run_script(site, apply + power_on)
+    site.await_boots(*site.nodes, since=0)
+    site.await_members(*site.nodes)
+    run_script(site, read_example("diskless-service"))
+    assert is_served(site)
+    assert boot_site.ADDRESS in run_on_node(site, "vapp2", "ip -brief address")
+
+
+def test_own_key_and_the_server_key_both_log_in(site: BootSite) -> None:
+    site.run_quietly("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", "/root/admin")
+    run_script(site, read_example("diskless-keys"))
+    ssh = "ssh -F none -i /root/admin -o BatchMode=yes -o UserKnownHostsFile=/var/lib/standfast/boot/known_hosts"
+    assert (
+        run_script(site, f"{ssh} 10.1.4.201 hostname") == run_on_node(site, "vapp1", "hostname") == "vapp1\n"
+    )
+
+
+def test_image_is_built_with_a_script(site: BootSite) -> None:
+    output = run_script(site, read_example("diskless-script"), on=HostNetworkCommandRunner(site.core))
+    assert "image 2 is ready" in output
+
+
+def test_one_node_gets_the_new_image_and_network(site: BootSite) -> None:
+    run_script(site, read_example("diskless-network"))
+    run_script(site, read_example("diskless-pin"))
+    output = run_on_node(site, "vapp3", "id shop; ip -4 -brief address")
+    assert "uid=900" in output
+    assert dict(re.findall(r"(?m)^(\w+).* (10\.\S+)/24", output)) == {
+        "bond0": "10.1.4.203",
+        "vlan20": "10.20.0.203",
+        "eth2": "10.2.0.203",
+    }
+
+
+def test_service_fails_over_after_a_power_loss(site: BootSite) -> None:
+    site.lab.switch_off("vapp2")
+    assert not is_served(site)
+    site.wait("the service answers again", lambda: is_served(site))
+
+
+def test_disabled_service_stays_disabled_after_an_outage_of_all_nodes(site: BootSite) -> None:
+    # The outage deploys the image, which saves two reboots in a later rollout.
+    run_script(site, read_example("diskless-deploy").partition("standfast boot rollout")[0])
+    assert "only in RAM" not in run_script(site, read_example("diskless-disable"))
+    for name in site.nodes:
+        site.lab.switch_off(name)
+    site.power_on_and_await_join(*site.nodes)
+    site.await_members(*site.nodes)
+    assert [service.state for service in site.fetch_status("vapp1").services or ()] == ["disabled"]
+    assert not is_served(site)
+    run_on_node(site, "vapp1", "standfast service enable web")
+    assert is_served(site)
+
+
+def test_old_image_is_removed(site: BootSite) -> None:
+    run_script(site, read_example("diskless-deploy"))
+    assert site.run_quietly("ls", boot_site.IMAGES) == "2\n"
+
+
+def test_second_link_connects_and_bonds_survive_a_pulled_cable(site: BootSite) -> None:
+    run_script(site, read_example("diskless-link"))
+    for name in site.nodes:
+        site.lab.disconnect_network(name)
+    site.wait("the service answers through the second card", lambda: is_served(site))
+    assert "eth1" in run_on_node(
+        site, "vapp1", "ping -c 1 -w 30 10.20.0.202; cat /sys/class/net/bond0/bonding/active_slave"
+    )
+    site.wait(
+        "both links reach both peers",
+        lambda: run_on_node(site, "vapp1", "corosync-cfgtool -n").count(" connected") == 4,
+    )
+
+
+def test_second_server_is_promoted(site: BootSite) -> None:
+    site.run_quietly("sh", "-ec", CREATE_SECOND_SERVER, "sh", str(site.loader_cache))
+    refusal = site.core.run(
+        (*ON_SECOND, "sh", "-c", read_example("diskless-mirror")), timeout_s=WAIT_S
+    ).stderr
+    run_script(site, refusal.partition("run there:")[2])
+    run_script(site, read_example("diskless-mirror"), *ON_SECOND)
+    run_script(site, STOP_FIRST_SERVER)
+    site.wait("the first server has stopped", lambda: not site.run_quietly("ss", "-Htln", "src", "10.1.4.1"))
+    assert "10.1.4.2 is the primary" in run_script(site, read_example("diskless-promote"), *ON_SECOND)
+
+
+def test_promoted_server_removes_a_node(site: BootSite) -> None:
+    run_script(site, read_example("diskless-remove"), *ON_SECOND)
+    assert [node.name for node in site.fetch_status("vapp1").nodes] == ["vapp1", "vapp2"]
+    assert not site.lab.is_on("vapp3")
+    assert is_served(site)
