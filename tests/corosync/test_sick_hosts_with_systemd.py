@@ -29,7 +29,7 @@ ExecStartPre=mkdir -p /run/faults
 ExecStart=
 ExecStart={sys.executable} -P {ROOT}/tests/processes/daemon/faulty_daemon.py --foreground --engine corosync
 """
-FLOOD = "import os, sys, time\nfor _ in range(4000): os.kill(int(sys.argv[1]), 1); time.sleep(0.001)"
+FLOOD = "import os, sys, time\nfor _ in range(3000): os.kill(int(sys.argv[1]), 1); time.sleep(0.001)"
 
 Pair = tuple[BootedMachine, BootedMachine]
 
@@ -205,19 +205,17 @@ def test_read_only_disk_blocks_no_start_while_the_peer_is_absent(pair: Pair) -> 
 
 def test_overflow_of_the_log_queue_is_reported(pair: Pair) -> None:
     (one, two), daemons = pair, list_daemons(pair)
-    journal = two.unit("systemd-journald", "MainPID")
+    history = f"{STATE}/history.log"
 
     def flood() -> bool:
         two.must(sys.executable, "-c", FLOOD, daemons[1])  # each SIGHUP is logged
         return "its daemon has dropped" in run(one, "status", may_fail=True)
 
-    two.must("cman_tool", "debug", "-d1")
-    two.must("kill", "-STOP", journal)
+    two.must("sh", "-ec", "mkfifo $0.new; mv $0.new $0", history)  # blocks its writer
     try:
         eventually(flood, within_s=180)
     finally:
-        two.must("kill", "-CONT", journal)
-        two.must("cman_tool", "debug", "-d0")
+        two.must("sh", "-c", "rm $0 <>$0", history)
     assert list_daemons(pair) == daemons
 
 

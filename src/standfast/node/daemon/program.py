@@ -50,7 +50,13 @@ from standfast.node.daemon.watchdog_keeper import WatchdogKeeper, refuse_start_i
 from standfast.node.fencing.watcher_client import WatcherClient
 from standfast.node.files.event_history import NodeHistory
 from standfast.node.files.incidents import CRASHED, DEFECT_FILE, IncidentWarnings, describe_exception
-from standfast.node.files.log import FailureStreak, QueuedStream, configure_logging, print_daemon_message
+from standfast.node.files.log import (
+    FailureStreak,
+    QueuedStream,
+    capture_interpreter_messages,
+    configure_logging,
+    print_daemon_message,
+)
 from standfast.node.files.log_queue import FILE_QUEUE, STDERR_QUEUE, flush_logs
 from standfast.node.files.node_paths import NodePaths, build_node_paths
 from standfast.node.files.recorder import Recorder
@@ -318,6 +324,7 @@ async def run_daemon(
     start_spare_threads()
     FILE_QUEUE.start()
     STDERR_QUEUE.start()
+    capture_interpreter_messages()
     incidents = IncidentWarnings(setup.paths.state_dir)
     DefectBoundary.reporter = incidents.report_defect
     listener = open_control_socket(setup.paths.control_socket)

@@ -49,6 +49,14 @@ def configure_logging(stream: TextIO) -> None:
     logging.raiseExceptions = False  # a closed log stream must not stop the daemon
 
 
+def capture_interpreter_messages() -> None:
+    """Log Python's warnings and ignored exceptions, which it would write directly to a standard error that may block."""
+    logging.captureWarnings(capture=True)
+    sys.unraisablehook = lambda ignored: logging.getLogger(__name__).warning(
+        "exception.ignored", extra={"type": ignored.exc_type.__name__, "text": ignored.err_msg or ""}
+    )
+
+
 def set_debug_logging(mask: int) -> None:
     """Enable debug logging, or disable it if `mask` is 0. The individual bits of cman's mask are not distinguished."""
     logging.getLogger().setLevel(logging.DEBUG if mask else logging.INFO)
