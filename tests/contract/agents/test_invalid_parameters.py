@@ -18,6 +18,7 @@ pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root can mount")
 
 NONSENSE = "-' /../"
 IDENTITY = {
+    "interface": "none0",
     "name": "absent",
     "address": "10.1.4.150",
     "port": "80",

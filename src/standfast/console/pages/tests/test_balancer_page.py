@@ -16,11 +16,16 @@ from standfast.wire.resource_state import ResourcePart
 
 @pytest.mark.parametrize(("first", "severity"), [("up", Severity.DANGER), ("drained", Severity.DOWN)])
 def test_real_servers_are_shown_with_their_actions(tmp_path: Path, first: str, severity: Severity) -> None:
-    parts = ResourcePart("10.1.4.11:80", first), ResourcePart("[fd00::2]:80", "down", "<503>", has_failed=True)
+    parts = (
+        ResourcePart("10.1.4.11:80", first),
+        ResourcePart("[fd00::2]:80", "down", "<503>", has_failed=True),
+    )
     cluster = next(one for one in ALL if one.id == "votus")
     row = replace(cluster.services[0], resources=(replace(summarize_servers(parts, None), resource="lvs:a"),))
     cluster = change_status(cluster, services=(row,))
-    assert [one.severity for one in cluster.problems if one.kind == ProblemKind.RESOURCE_DEGRADED] == [severity]
+    assert [one.severity for one in cluster.problems if one.kind == ProblemKind.RESOURCE_DEGRADED] == [
+        severity
+    ]
     visitor = Visitor(tmp_path, (cluster,), NOW_MS)
     _, page = visitor.get(f"/clusters/votus/services/{row.name}")
     assert "&lt;503&gt;" in page
