@@ -1,7 +1,7 @@
-"""Compare Pacemaker and Standfast on the same machines, with the same agents and default timers.
+"""Compare Standfast with Pacemaker, and for a virtual IP with keepalived, on the same machines with default timers.
 
 Requires root. Downloads Debian's packages and installs them only on the lab machines.
-`STANDFAST_BENCH_PARTS=crash2,crash3,stall2,stall3,three,rest,planning,constraints` selects parts.
+`STANDFAST_BENCH_PARTS=crash2,crash3,stall2,stall3,three,rest,planning,constraints,keepalived` selects parts.
 """
 
 import math
@@ -11,19 +11,25 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 from pathlib import Path
 from statistics import median
 
 from bench.machines.idleness import require_idle_machine
 from bench.machines.usage import processes, usage
+from bench.managers import keepalived
 from bench.managers.constrained import Scene
-from bench.managers.manager import INTERVAL_S, Command, Manager, Site, must, settle, site_of, start
+from bench.managers.manager import INTERVAL_S, Command, Manager, Site, Software, must, settle, site_of, start
 from bench.managers.ours import Standfast
 from bench.managers.pacemaker import Pacemaker, download
 from bench.stalls import measure_longest_stall_s
+from tests.corosync.storm_lab import ADDRESS
 from tests.support.waiting import WAIT_S_MAX, eventually
 
 from standfast.fencing.power_probe import REQUEST_PAUSE_MS
+from standfast.lab.address_ownership import list_ownership_periods
+from standfast.lab.probe_results import find_probe_outages
 from standfast.lab.prober_control import ProberSession
 
 RUNS = 5  # of what is quick
@@ -38,6 +44,10 @@ PLAN_S_MAX = 30
 PLANS = ((3, 1000), (16, 5000))  # nodes and services
 CLONES = (5, 50)  # each with 20 constrained services
 PLAN_RUNS = 3
+PARTITION_S = 20
+# Two nodes with these timers survive every stall of 2.6 s, as keepalived does by default.
+SHORT_TIMERS = '<totem token="1700" consensus="1150" hold="180"><interface knet_ping_timeout="4000"/></totem>'
+FIRST_SHORT_STALL_S = 2.4
 
 Figures = Iterator[tuple[str, float]]
 """What was measured, with its unit in its name; infinite where nobody has waited for the end."""
@@ -89,7 +99,7 @@ def crashes(manager: Manager, site: Site) -> Figures:
         yield f"the same, if a device request takes {SLOW_DEVICE_S} s, s", _measure_crashes_s(manager, site)
 
 
-def _measure_crashes_s(manager: Manager, site: Site) -> float:
+def _measure_crashes_s(manager: Software, site: Site) -> float:
     times_s, probed_s = [], time.monotonic()
     for number in range(CRASHES):
         with ProberSession(site.lab, every_ms=10) as probing:
@@ -114,6 +124,64 @@ def stalls(manager: Manager, site: Site) -> Figures:
         f"{len(site.names)} nodes: longest stall without a loss of membership, s",
         measure_longest_stall_s(site.lab, victim, FIRST_STALL_S[len(site.names)]),
     )
+
+
+def measure_virtual_ip(software: keepalived.Keepalived | Standfast, site: Site, stall_s: float) -> Figures:
+    """Measure a virtual IP on two nodes. The search for the longest stall begins at `stall_s`."""
+    start(software, site, *site.names)
+    yield "outage of a planned move, s", median(_measure_move_s(software, site) for _ in range(RUNS))
+    yield "from a power loss to the first response, s", _measure_crashes_s(software, site)
+    with ProberSession(site.lab, every_ms=10) as probing:
+        victim = owner(probing)
+    yield "longest stall without a failover, s", measure_longest_stall_s(site.lab, victim, stall_s)
+    for name in site.names:
+        site.lab.kill(name)
+    for name in site.names:
+        site.lab.power_on(name)
+    start(software, site, *site.names)
+    with ProberSession(site.lab, every_ms=10) as probing:
+        owner(probing)
+        site.lab.cut(*site.names)
+        time.sleep(PARTITION_S)
+        owner(probing)
+    now_ms = time.monotonic() * 1000
+    *_, earlier, last = list_ownership_periods(site.lab.address_events(), ADDRESS)
+    overlap_ms = min(earlier.until_ms or now_ms, last.until_ms or now_ms) - last.from_ms
+    yield f"partition of {PARTITION_S} s: both nodes have the address, s", max(0, overlap_ms) / 1000
+    yield f"partition of {PARTITION_S} s: longest time between two responses, s", _find_longest_gap_s(probing)
+
+
+def _measure_move_s(software: keepalived.Keepalived | Standfast, site: Site) -> float:
+    with ProberSession(site.lab, every_ms=10) as probing:
+        origin = owner(probing)
+        (target,) = set(site.names) - {origin}
+        must(site.lab.node(origin), software.move)
+        probing.wait_for_success(target, within_s=WAIT_S_MAX)
+    settle(software, site)
+    return _find_longest_gap_s(probing)
+
+
+def _find_longest_gap_s(probing: ProberSession) -> float:
+    return max(outage.length_ms or 0 for outage in find_probe_outages(probing.probes(), 0)) / 1000
+
+
+def compare_with_keepalived(folder: Path) -> None:
+    """Print a table for keepalived, Standfast, and Standfast with short timers. The three labs run side by side."""
+    download(folder / "keepalived", keepalived.PACKAGES)
+    short = Standfast()
+    short.name, short.totem = "short", SHORT_TIMERS
+    programs: list[keepalived.Keepalived | Standfast] = [
+        keepalived.Keepalived(folder / "keepalived"),
+        Standfast(),
+        short,
+    ]
+    stalls_s = FIRST_SHORT_STALL_S, FIRST_STALL_S[2], FIRST_SHORT_STALL_S
+    with ExitStack() as stack, ThreadPoolExecutor(len(programs)) as pool:
+        sites = [stack.enter_context(site_of(one, 2, folder)) for one in programs]
+        columns = list(pool.map(dict[str, float], map(measure_virtual_ip, programs, sites, stalls_s)))
+    print(f"{'':72}" + "".join(f"{one.name:>10}" for one in programs))
+    for what in columns[0]:
+        print(f"{what:72}" + "".join(_cell(column[what]) for column in columns), flush=True)
 
 
 def three_nodes(manager: Manager, site: Site) -> Figures:
@@ -227,30 +295,39 @@ PARTS = {
 }
 
 
+def compare_with_pacemaker(folder: Path, parts: list[str]) -> None:
+    """Measure the parts with each manager in turn, and print one table."""
+    download(folder / "packages")
+    print(f"{'':72}{Pacemaker.name:>10}{Standfast.name:>10}{'Ratio':>10}", flush=True)
+    for number, part in enumerate(parts, 1):
+        (measure, nodes), columns = PARTS[part], []
+        for manager in (Pacemaker(folder / "packages"), Standfast()):
+            _print_progress(f"{manager.name}: part {number} of {len(parts)}, {part}")
+            with site_of(manager, nodes, folder) as site:
+                columns.append(dict(measure(manager, site)))
+            require_idle_machine()
+        for what, theirs in columns[0].items():
+            ours = columns[1][what]
+            ratio = f"{ours / theirs:10.2f}" if 0 < theirs < math.inf else ""
+            print(f"{what:72}{_cell(theirs)}{_cell(ours)}{ratio}", flush=True)
+
+
 def main() -> int:
-    """Measure both, and print one table."""
-    parts = os.environ.get("STANDFAST_BENCH_PARTS", ",".join(PARTS)).split(",")
-    if not PARTS.keys() >= set(parts):
-        raise SystemExit(f"STANDFAST_BENCH_PARTS: {','.join(parts)}; choose among {', '.join(PARTS)}")
+    """Run the selected parts."""
+    known = [*PARTS, "keepalived"]
+    parts = os.environ.get("STANDFAST_BENCH_PARTS", ",".join(known)).split(",")
+    if not set(known) >= set(parts):
+        raise SystemExit(f"STANDFAST_BENCH_PARTS: {','.join(parts)}; choose among {', '.join(known)}")
     if os.geteuid() != 0:
         print("beside Pacemaker: skipped, requires root")
         return 0
     with tempfile.TemporaryDirectory(prefix="standfast-bench-") as name:
         folder = Path(name)
         folder.chmod(0o755)
-        download(folder / "packages")
-        print(f"{'':72}{Pacemaker.name:>10}{Standfast.name:>10}{'Ratio':>10}", flush=True)
-        for number, part in enumerate(parts, 1):
-            (measure, nodes), columns = PARTS[part], []
-            for manager in (Pacemaker(folder / "packages"), Standfast()):
-                _print_progress(f"{manager.name}: part {number} of {len(parts)}, {part}")
-                with site_of(manager, nodes, folder) as site:
-                    columns.append(dict(measure(manager, site)))
-                require_idle_machine()
-            for what, theirs in columns[0].items():
-                ours = columns[1][what]
-                ratio = f"{ours / theirs:10.2f}" if 0 < theirs < math.inf else ""
-                print(f"{what:72}{_cell(theirs)}{_cell(ours)}{ratio}", flush=True)
+        if beside_pacemaker := [part for part in parts if part in PARTS]:
+            compare_with_pacemaker(folder, beside_pacemaker)
+        if "keepalived" in parts:
+            compare_with_keepalived(folder)
     return 0
 
 

@@ -8,7 +8,7 @@ import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from tests.corosync.storm_lab import storm_rig
+from tests.corosync.storm_lab import ADDRESS, storm_rig
 
 from standfast.conf.corosync.timers import compute_detection_delay, compute_stall_tolerance_ms
 from standfast.conf.load import load
@@ -27,7 +27,7 @@ SETTINGS = {
 
 
 def measure_longest_stall_s(lab: Lab, node: str, first_s: float) -> float:
-    """Return the last stall before the one that cost the node its membership; NaN if that was the first."""
+    """Return the last stall before the one that cost the node its membership or the address; NaN if that was the first."""
     survived_s, stall_s, losses = float("nan"), first_s, _count_losses(lab)
     time.sleep(PAUSE_S)
     while True:
@@ -43,7 +43,9 @@ def measure_longest_stall_s(lab: Lab, node: str, first_s: float) -> float:
 
 
 def _count_losses(lab: Lab) -> int:
-    return lab.place.log("all").read_text().count("Failed to receive the leave message")
+    """Return a number that grows whenever corosync loses a member or an address moves."""
+    removals = lab.place.log("all").read_text().count("Failed to receive the leave message")
+    return removals + sum(event.address == ADDRESS for event in lab.address_events())
 
 
 def measure_setting(name: str) -> str:

@@ -81,25 +81,30 @@ class Site:
         return switch(action, node)
 
 
-class Manager(Protocol):
-    """A cluster manager. Its commands are made ready here, and are timed on the first node."""
+class Software(Protocol):
+    """A program that keeps the web service available on the lab's machines."""
 
     name: str
     daemon: tuple[str, ...]  # what a node runs once corosync does
-    status: Command
     totem: str  # the element of cluster.conf that yields its default timers
 
     def install(self, site: Site, node: Node) -> None:
         """Put it on a machine, configured with fencing and the web service: an address, and the server's script."""
+
+    def is_whole(self, site: Site) -> bool:
+        """Whether all nodes take part, and nothing is under way."""
+
+
+class Manager(Software, Protocol):
+    """A cluster manager. Its commands are made ready here, and are timed on the first node."""
+
+    status: Command
 
     def enable_power_probe(self, site: Site) -> bool:
         """Turn the power probe on, and return False if it has none."""
 
     def is_own(self, command_line: str) -> bool:
         """Whether a process is one of its daemons."""
-
-    def is_whole(self, site: Site) -> bool:
-        """Whether all nodes take part, and nothing is under way."""
 
     def load(self, site: Site, idle: Sequence[str]) -> Command:
         """Return the command that replaces the configuration by one with these idle services beside the web service."""
@@ -130,6 +135,15 @@ def must(node: Node, command: Command) -> str:
     return done.stdout
 
 
+def install_packages(node: Node, directory: Path) -> None:
+    """Install the Debian packages of a directory on a machine."""
+    if packages := [str(path) for path in directory.glob("*.deb")]:
+        # Unlike apt, dpkg does not order by Pre-Depends, so every package is unpacked before any is configured.
+        dpkg = ("dpkg", "--force-unsafe-io", "--no-triggers")
+        must(node, [*dpkg, "--force-depends", "--unpack", *packages])
+        must(node, [*dpkg, "--configure", "--pending"])
+
+
 def cluster_conf(site_folder: Path, names: Sequence[str], more: str = "", totem: str = "") -> str:
     """Return Standfast's configuration; corosync.conf is generated from it for both managers."""
     checked = f'<action name="status" interval="{INTERVAL_S}s"/>'
@@ -139,7 +153,7 @@ def cluster_conf(site_folder: Path, names: Sequence[str], more: str = "", totem:
 
 
 @contextmanager
-def site_of(manager: Manager, nodes: int, shared: Path, *, disks: int = 0) -> Iterator[Site]:
+def site_of(manager: Software, nodes: int, shared: Path, *, disks: int = 0) -> Iterator[Site]:
     """Make machines on which the manager is installed, and does not run yet; they see the host's folder `shared`."""
     names = tuple(f"vapp{number}" for number in range(1, nodes + 1))
     with tempfile.TemporaryDirectory(dir=shared) as name:
@@ -168,13 +182,13 @@ def site_of(manager: Manager, nodes: int, shared: Path, *, disks: int = 0) -> It
                 yield site
 
 
-def start(manager: Manager, site: Site, *names: str) -> None:
+def start(manager: Software, site: Site, *names: str) -> None:
     """Start corosync and the manager on these nodes, and wait until the cluster is whole."""
     for name in names:
         site.lab.operate_daemon(name, DaemonAction.START)
     settle(manager, site)
 
 
-def settle(manager: Manager, site: Site) -> None:
+def settle(manager: Software, site: Site) -> None:
     """Wait until the cluster is whole."""
     eventually(lambda: manager.is_whole(site), what=f"a whole cluster of {manager.name}")

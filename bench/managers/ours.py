@@ -7,6 +7,7 @@ from datetime import datetime
 from bench.managers.constrained import NODES, SITES, Scene
 from bench.managers.manager import Command, Site, cluster_conf, must
 from tests.corosync.storm_lab import configuration
+from tests.corosync.storm_rig import SERVICE
 
 from standfast.lab.cluster import Node
 from standfast.lab.layout import corosync_daemon_command
@@ -18,6 +19,7 @@ class Standfast:
     name = "Standfast"
     daemon = corosync_daemon_command()
     status: Command = ("clustat",)
+    move: Command = ("standfast", "service", "move", SERVICE)
     totem = ""
 
     def __init__(self) -> None:

@@ -14,7 +14,7 @@ from hashlib import md5
 from pathlib import Path
 
 from bench.managers.constrained import NODES, SITES, Scene
-from bench.managers.manager import INTERVAL_S, WEB_SCRIPT, Command, Site, must
+from bench.managers.manager import INTERVAL_S, WEB_SCRIPT, Command, Site, install_packages, must
 
 from standfast.lab.cluster import Node
 
@@ -67,16 +67,12 @@ class Pacemaker:
     totem = '<totem token="3000" token_coefficient="650"/>'  # corosync's defaults
 
     def __init__(self, packages: Path) -> None:
-        self._packages = [str(path) for path in packages.glob("*.deb")]
+        self._packages = packages
         self._mark = ""
 
     def install(self, site: Site, node: Node) -> None:
         """By dpkg, with a first configuration on the disk."""
-        if self._packages:
-            # Unlike apt, dpkg does not order by Pre-Depends, so every package is unpacked before any is configured.
-            dpkg = ("dpkg", "--force-unsafe-io", "--no-triggers")
-            must(node, [*dpkg, "--force-depends", "--unpack", *self._packages])
-            must(node, [*dpkg, "--configure", "--pending"])
+        install_packages(node, self._packages)
         first = self._write(site, ())
         must(
             node,
