@@ -65,6 +65,18 @@ def test_changes_and_fencing_need_no_new_thread_and_no_disk_on_the_event_loop(cl
 
 
 @pytest.mark.long
+def test_wrong_clock_of_the_coordinator_ends_no_ban(cluster: Rig) -> None:
+    first, second = cluster.nodes
+    for node in cluster.nodes:
+        run(second, "service", "ban", "web", node.name, "--for", "2h", "--yes", fails=True)
+    (first.root / "clock").symlink_to("86400")
+    eventually(lambda: "ahead of that of" in run(second, "status", fails=True))
+    assert second.service("web").state == "stopped"
+    (second.root / "clock").symlink_to("86400")
+    assert cluster.owner("web")
+
+
+@pytest.mark.long
 def test_blocked_standard_error_delays_neither_commands_nor_the_exit(cluster: Rig) -> None:
     node = cluster.nodes[0]
     os.mkfifo(cluster.folder / "pipe")
