@@ -1,4 +1,4 @@
-"""Of two nodes, one with a failed system disk is fenced only if it blocks the primary of a healthy one."""
+"""Of two nodes, one with a failed or full system disk is fenced only if it blocks the primary of a healthy one."""
 
 import pytest
 
@@ -25,7 +25,8 @@ SWITCHOVER = Ask(1, Operation.RELOCATE, 0, 2)
         pytest.param([1, 2], [SWITCHOVER], 2, (0, None), id="both disks"),
     ],
 )
-def test_failed_disk_does_not_block_the_primary(failed, events, primary, expected):
+@pytest.mark.parametrize("check", [Check.DISK_FAILURE, Check.DISK_SPACE])
+def test_failed_disk_does_not_block_the_primary(check, failed, events, primary, expected):
     """`expected` has the number of fencings, and that of the standbys for which the primary waits."""
     schedule = (
         *(Scheduled(30_000, DiskFull(n, 60_000)) for n in failed),
@@ -44,7 +45,7 @@ def test_failed_disk_does_not_block_the_primary(failed, events, primary, expecte
 
     def report_failures():
         for machine in map(world.machines.get, failed):
-            warning = HealthChecked(remarks=(Remark("", "it is read-only", Check.DISK_FAILURE.value),))
+            warning = HealthChecked(remarks=(Remark("", "it is not writable", check.value),))
             world.deliver_event(machine, machine.daemon.participant.session.me.incarnation, warning)
 
     def observe():

@@ -50,11 +50,13 @@ def _find_blocked_move(state: ClusterState, member: Member) -> Reason:
 
 
 def _find_blocked_primary(state: ClusterState, member: Member) -> Reason:
-    """Look for a promotion, or the release of a synchronous standby, that waits only for the member's failed disk.
+    """Look for a promotion, or the release of a synchronous standby, that waits only for the member's failed or full disk.
 
     With two nodes or a quorum device, every member must store a replication record before it takes effect.
     """
-    if all(one.check != Check.DISK_FAILURE for one in member.remarks):
+    checks = {one.check for one in member.remarks}
+    has_failed = Check.DISK_FAILURE in checks
+    if not has_failed and not (member.store_error and Check.DISK_SPACE in checks):
         return NO_REASON
     without = replace(state, members=tuple(one for one in state.members if one is not member))
     impaired = {state.name_of(nodeid) for nodeid in index_impairments(state)}
@@ -65,7 +67,9 @@ def _find_blocked_primary(state: ClusterState, member: Member) -> Reason:
         if replicas.record and _would_serve_without(
             state.name_of(member.nodeid), replicas.record, view, impaired
         ):
-            return ReasonCode.TEXT(text=f"its failed disk blocked the primary of {name}")
+            return ReasonCode.TEXT(
+                text=f"its {'failed' if has_failed else 'full'} disk blocked the primary of {name}"
+            )
     return NO_REASON
 
 
