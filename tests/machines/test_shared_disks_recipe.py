@@ -93,7 +93,7 @@ def test_services_start_on_fresh_nodes(lab: StorageLab) -> None:
     array.shell(ARRAY)
     with ThreadPoolExecutor() as pool:
         list(pool.map(start_node, (first, second)))
-    first.wait_until("journalctl -u standfastd | grep -c member.online | grep -qx 2")
+    first.shell("standfast wait")
     follow(first, read_example("disks-failover"))
     await_service(lab, "db", first)
     follow(first, read_example("disks-gfs2"))
