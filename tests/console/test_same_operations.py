@@ -75,7 +75,6 @@ STEPS = (
     "standfast constraint set new colocate db required=0",
     "standfast constraint remove new colocate db",
     "standfast service delete new --yes",
-    "standfast service create-nfs f --device LABEL=f --mount /srv/f --address 192.0.2.9 --clients a -n --force",
     "standfast balancer create front autostart=0 address=127.0.3.1 port=80 servers=127.0.3.2",
     "standfast balancer add front 127.0.3.3",
     "standfast balancer weight front 127.0.3.3 2",
@@ -124,6 +123,7 @@ EXCUSED = {
     **dict.fromkeys(("history", "plan", "fence why", "fence test", "config get", "storage check"), _QUERY),
     "storage quorum-disk list": _QUERY,
     "service check": _QUERY,
+    "service create-nfs": _DISKS,
     "service reload": "it needs a server that can reload, and these services are scripts",
     **dict.fromkeys(("replica adopt", "replica mirror", "replica promote", "replica reseed"), _DATA),
     **dict.fromkeys(

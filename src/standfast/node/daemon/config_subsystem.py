@@ -15,7 +15,7 @@ _DECIDING_CALLS = (OperateService, DrainNode, SetAttribute, ChangeMaintenance, C
 
 
 class ConfigSubsystem(Subsystem):
-    """Watches the local cluster.conf for edits, and offers each version and decision to the boot server of a diskless node."""
+    """Watches the local cluster.conf for edits, and offers versions and decisions to the boot server of a diskless node."""
 
     def __init__(self, runtime: DaemonRuntime) -> None:
         self._runtime = runtime

@@ -1,4 +1,4 @@
-"""On a diskless node: offer the configuration and the decisions to the boot servers, and track whether one has stored them."""
+"""On a diskless node: offer the configuration and decisions to the boot servers, and track whether one has stored them."""
 
 import asyncio
 from collections.abc import Callable
