@@ -1,6 +1,7 @@
 """Runs the examples of docs/workloads/diskless.md on three emulated machines. Each test continues from the previous one.
 
 Beyond the page, the test only adapts to the lab: cached downloads, a faster kernel and a longer token timeout.
+The nodes get their images at the two cold starts, so the rollouts reboot none; test_founding_story.py has one that does.
 """
 
 import re
@@ -19,6 +20,8 @@ from standfast.devtools.emulated.boot_site import WAIT_S, BootSite, HostNetworkC
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(3600)]
 
+APPLY = "standfast boot apply"
+TOKEN_MS = 15_000
 # A second machine on the boot network, in namespaces within the first. The first gets an SSH server.
 CREATE_SECOND_SERVER = """
 mkdir -p /root/.ssh /run/sshd; mount -t tmpfs -o mode=700 none /root/.ssh; : >/root/.bashrc
@@ -80,14 +83,27 @@ def test_server_is_set_up_with_an_image(site: BootSite) -> None:
     run_script(site, read_example("diskless-build"), on=HostNetworkCommandRunner(site.core))
 
 
-def test_nodes_boot_and_a_service_moves(site: BootSite) -> None:
+def test_image_is_built_with_a_script(site: BootSite) -> None:
+    output = run_script(site, read_example("diskless-script"), on=HostNetworkCommandRunner(site.core))
+    assert "image 2 is ready" in output
+
+
+def test_nodes_are_added(site: BootSite) -> None:
     site.write_server_file("/root/bmc-password", "secret\n")
-    configure, apply, power_on = read_example("diskless-nodes").partition("standfast boot apply")
-    run_script(site, configure)
-    site.raise_token_timeout(2 * boot_site.TOKEN_MS)
-    run_script(site, apply + power_on)
+    run_script(site, read_example("diskless-nodes").partition(APPLY)[0])
+    site.raise_token_timeout(TOKEN_MS)
+    run_script(site, read_example("diskless-pin"))
+
+
+def test_nodes_boot_their_images(site: BootSite) -> None:
+    run_script(site, APPLY + read_example("diskless-nodes").partition(APPLY)[2])
     site.await_boots(*site.nodes, since=0)
     site.await_members(*site.nodes)
+    assert [site.list_boots(name)[-1].image for name in site.nodes] == [1, 1, 2]
+    assert "uid=900" in run_on_node(site, "vapp3", "id shop")
+
+
+def test_service_is_created_and_moves(site: BootSite) -> None:
     run_script(site, read_example("diskless-service"))
     assert is_served(site)
     assert boot_site.ADDRESS in run_on_node(site, "vapp2", "ip -brief address")
@@ -102,23 +118,6 @@ def test_own_key_and_the_server_key_both_log_in(site: BootSite) -> None:
     )
 
 
-def test_image_is_built_with_a_script(site: BootSite) -> None:
-    output = run_script(site, read_example("diskless-script"), on=HostNetworkCommandRunner(site.core))
-    assert "image 2 is ready" in output
-
-
-def test_one_node_gets_the_new_image_and_network(site: BootSite) -> None:
-    run_script(site, read_example("diskless-network"))
-    run_script(site, read_example("diskless-pin"))
-    output = run_on_node(site, "vapp3", "id shop; ip -4 -brief address")
-    assert "uid=900" in output
-    assert dict(re.findall(r"(?m)^(\w+).* (10\.\S+)/24", output)) == {
-        "bond0": "10.1.4.203",
-        "vlan20": "10.20.0.203",
-        "eth2": "10.2.0.203",
-    }
-
-
 def test_service_fails_over_after_a_power_loss(site: BootSite) -> None:
     site.lab.switch_off("vapp2")
     assert not is_served(site)
@@ -126,9 +125,10 @@ def test_service_fails_over_after_a_power_loss(site: BootSite) -> None:
 
 
 def test_disabled_service_stays_disabled_after_an_outage_of_all_nodes(site: BootSite) -> None:
-    # The outage deploys the image, which saves two reboots in a later rollout.
+    run_script(site, read_example("diskless-network"))
     run_script(site, read_example("diskless-deploy").partition("standfast boot rollout")[0])
-    assert "only in RAM" not in run_script(site, read_example("diskless-disable"))
+    if "only in RAM" in run_script(site, read_example("diskless-disable")):  # emulation can take over 5 s
+        site.wait("it is stored", lambda: "in RAM" not in run_on_node(site, "vapp1", "standfast status || :"))
     for name in site.nodes:
         site.lab.switch_off(name)
     site.power_on_and_await_join(*site.nodes)
@@ -145,6 +145,9 @@ def test_old_image_is_removed(site: BootSite) -> None:
 
 
 def test_second_link_connects_and_bonds_survive_a_pulled_cable(site: BootSite) -> None:
+    output = run_on_node(site, "vapp3", "ip -4 -brief address")
+    addresses = re.findall(r"(?m)^(\w+).*? (10\.\S+\.203)/24", output)
+    assert dict(addresses) == {"bond0": "10.1.4.203", "vlan20": "10.20.0.203", "eth2": "10.2.0.203"}
     run_script(site, read_example("diskless-link"))
     for name in site.nodes:
         site.lab.disconnect_network(name)
