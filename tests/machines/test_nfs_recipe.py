@@ -16,13 +16,16 @@ from standfast.devtools.emulated.storage_lab import DISK, Machine, StorageLab, b
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(1800)]
 
 # Each record is its own number. The file is allocated first, so that a full disk does not affect it.
+# The writer is an ordinary user: fs.protected_regular denies a squashed root its own file in a sticky directory.
 WRITER = """import fcntl, itertools, os, sys, time
 name = sys.argv[1]
+open("/run/pause", "a").close()
+os.setuid(1000)
 file = os.open(f"/mnt/{name}/shared/{name}", os.O_RDWR | os.O_CREAT | os.O_SYNC, 0o666)
 fcntl.lockf(file, fcntl.LOCK_EX)
 os.write(file, bytes(65536))
 for number in itertools.count():
-    with open("/run/pause", "w") as pause:
+    with open("/run/pause") as pause:
         fcntl.flock(pause, fcntl.LOCK_SH)
         os.pwrite(file, b"%7d\\n" % number, 8 * number)
     print(number, flush=True)
