@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 from tests.contract.agents.apart import server_apart, shell
 from tests.contract.agents.standing import Bench
+from tests.support.waiting import eventually
 
 from standfast.wire.resource_state import ResourceState, find_resource_state
 
@@ -16,6 +17,11 @@ PREPARE = "mount -t tmpfs none /var/lib; mount -m -t tmpfs -o size=70m none /mnt
 RECORDS = "/mnt/files/.clumanager/nfs"
 FILL = "cat /dev/zero >>/mnt/files/big"
 FAIL_EXPORTFS = "#!/bin/sh\nexit 1\n"
+STATD = """#!/bin/sh
+trap 'rm "$0.registered"; exit' TERM
+mkfifo "$0.requests"; : >"$0.registered"
+read request <>"$0.requests"
+"""
 
 
 @pytest.fixture(name="bench")
@@ -54,6 +60,16 @@ def test_without_a_reserve_the_server_runs_with_a_copy_of_its_records(bench: Ben
 def test_export_table_stays_writable_after_the_disk_has_failed(bench: Bench) -> None:
     succeed(bench, "nfsserver", "start")
     assert shell(bench, "mount -o remount,ro /mnt/files; touch /var/lib/nfs/etab.tmp") == ""
+
+
+def test_stop_leaves_statd_registered_so_that_lockd_does_not_wait_for_it(bench: Bench) -> None:
+    statd, registration = bench.programs / "rpc.statd", bench.programs / "rpc.statd.registered"
+    statd.write_text(STATD)
+    statd.chmod(0o755)
+    succeed(bench, "nfsserver", "start")
+    assert eventually(registration.exists)
+    succeed(bench, "nfsserver", "stop")
+    assert registration.exists()
 
 
 def test_monitor_fails_if_the_server_answers_only_null_calls(bench: Bench) -> None:

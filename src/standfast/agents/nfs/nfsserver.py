@@ -7,6 +7,7 @@ Source: nfsd(7), rpc.nfsd(8), rpc.mountd(8), rpc.statd(8), nfsdcld(8).
 
 import os
 import shutil
+import signal
 import sys
 from collections.abc import Mapping
 from contextlib import suppress
@@ -224,8 +225,9 @@ def _stop_server(env: Mapping[str, str], out: TextIO) -> None:
         _stop_helpers(env, out)
         return
     try:
-        # First, so that lockd cannot have the records of its clients deleted as it exits.
-        stop_server(build_helper_environment(env, "rpc.statd"), out)
+        # First, so that lockd cannot have the records of its clients deleted as it exits. After SIGKILL, it stays
+        # registered with rpcbind, and lockd is refused at once. Otherwise lockd waits a minute for each client.
+        stop_server(build_helper_environment(env, "rpc.statd"), out, number=signal.SIGKILL)
         _stop_nfsd_threads(env)
         _stop_helpers(env, out)
         export_table.remove_export_record(env, PROBE_EXPORT)
