@@ -26,6 +26,7 @@ from standfast.wire.control.replicas import CopyStatus, FailoverRisk, ReplicaSta
 from standfast.wire.health import Severity, WarningFields
 from standfast.wire.legacy.warnings import decode_worry_subjects
 from standfast.wire.replica_agent import ReplicaReport, ReplicaState
+from standfast.wire.resource_state import ResourcePart, ResourceState
 
 DOMAIN = (
     '<failoverdomains><failoverdomain name="d" ordered="1"><failoverdomainnode name="node3" priority="1"/>'
@@ -333,6 +334,15 @@ def test_summary_of_a_large_cluster_lists_only_what_needs_attention():
     assert max(map(len, lines)) <= 80
     assert all(map(str.isprintable, lines))
     assert render_summary(status, SummaryStyle(shows_all=True)).count("  running  ") == 700
+
+
+def test_only_the_complete_summary_lists_the_parts_of_resources():
+    status = get_status(play(rm=DB))
+    state = ResourceState(resource="nfsserver:files", parts=(ResourcePart("10.1.4.9", "client", "NFSv3"),))
+    status = replace(status, services=(replace(status.services[0], resources=(state,)),))
+    line = "nfsserver:files  10.1.4.9: client (NFSv3)"
+    assert line in render_summary(status, SummaryStyle(shows_all=True))
+    assert line not in render_summary(status, SummaryStyle())
 
 
 def test_standby_plan_names_an_earlier_failure_on_its_target():

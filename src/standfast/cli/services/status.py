@@ -17,7 +17,12 @@ from standfast.wire.bans import Ban, list_bans
 from standfast.wire.control.capacity import describe_capacity
 from standfast.wire.control.maintenance import MAINTENANCE_NOTE
 from standfast.wire.control.protocol import PERMANENT, UNTIL_FULL_STOP, ServiceStatus, Status
-from standfast.wire.control.status_rows import collect_node_attributes, list_all_rows, list_notable_rows
+from standfast.wire.control.status_rows import (
+    collect_node_attributes,
+    list_all_rows,
+    list_notable_rows,
+    list_resource_parts,
+)
 from standfast.wire.node_maintenance import index_maintained_services, list_nodes_in_maintenance
 from standfast.wire.storage_overview import list_storage_states
 
@@ -33,7 +38,7 @@ _TRANSITIONAL_STATES = frozenset({"starting", "stopping", "recoverable", "recove
     "standfast status",
     Argument("[<options>...]"),
     Option("--summary", "Use the layout for a terminal, even if the output is a pipe or a file"),
-    Option("--all", "Like --summary, with every service, problem and node attribute"),
+    Option("--all", "Like --summary, with every service, problem, resource state and node attribute"),
     Option("--watch", "Follow the cluster until Ctrl-C, also across daemon restarts"),
     *(option for option in load_command("clustat").options if "-h" not in option.flags),
     synopsis=["[<options>]"],
@@ -125,7 +130,7 @@ def main(
         out.write(
             render_clones_and_attributes(answer)
             + render_storage_summary(answer)
-            + _render_resource_parts(answer)
+            + _render_table(answer, ("Resource", "State"), list_resource_parts(answer))
             + render_warnings_and_notes(answer)
         )
     return status
@@ -152,16 +157,6 @@ def render_clones_and_attributes(status: Status) -> str:
 def render_storage_summary(status: Status) -> str:
     """Return a line for each storage item and one for application locks, or "" if the cluster uses neither."""
     return _render_table(status, ("Storage", "State"), list_storage_states(status.storage, status.locks))
-
-
-def _render_resource_parts(status: Status) -> str:
-    rows = [
-        (one.resource, f"{part.name}: {part.state}" + (f" ({part.detail})" if part.detail else ""))
-        for service in list_all_rows(status)
-        for one in service.resources
-        for part in one.parts
-    ]
-    return _render_table(status, ("Resource", "State"), rows)
 
 
 def _render_table(status: Status, titles: tuple[str, str], rows: Sequence[tuple[str, str]]) -> str:

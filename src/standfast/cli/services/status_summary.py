@@ -23,7 +23,7 @@ from standfast.text import format_bytes, format_duration, replace_unprintable
 from standfast.wire.bans import Ban
 from standfast.wire.control.capacity import describe_capacity
 from standfast.wire.control.protocol import NodeStatus, Status
-from standfast.wire.control.status_rows import collect_node_attributes
+from standfast.wire.control.status_rows import collect_node_attributes, list_resource_parts
 from standfast.wire.endpoints import EndpointCondition
 from standfast.wire.health import CauseKind, NodeCondition, Problem, Remedy, ServiceCondition, Severity
 from standfast.wire.replica_agent import ReplicaState
@@ -75,6 +75,7 @@ def render_summary(status: Status, style: SummaryStyle) -> str:
         _render_nodes(status, services, style),
         _render_services(services, status.time_s, style),
         _render_table(("STORAGE", "STATE"), list_storage_states(status.storage, status.locks), style),
+        _render_table(("RESOURCE", "STATE"), list_resource_parts(status) if style.shows_all else (), style),
     ]
     return "\n\n".join("\n".join(lines) for lines in sections if lines) + "\n"
 

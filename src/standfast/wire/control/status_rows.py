@@ -29,6 +29,16 @@ def list_notable_rows(status: Status) -> list[ServiceStatus]:
     return [row for row in list_all_rows(status) if not is_covered(row)]
 
 
+def list_resource_parts(status: Status) -> list[tuple[str, str]]:
+    """Return the resource and a description of each reported part, such as a real server or an export."""
+    return [
+        (one.resource, f"{part.name}: {part.state}" + (f" ({part.detail})" if part.detail else ""))
+        for service in list_all_rows(status)
+        for one in service.resources
+        for part in one.parts
+    ]
+
+
 def group_instances(rows: Iterable[ServiceStatus]) -> dict[str, list[ServiceStatus]]:
     """Return the copies and primaries of each clone."""
     instances: dict[str, list[ServiceStatus]] = {}
