@@ -57,6 +57,6 @@ def _list_clients() -> list[ResourcePart]:
 
 def _read_text(path: Path) -> str:
     try:
-        return path.read_text(errors="replace").strip()
+        return path.read_text(errors="replace").rstrip("\0").strip()  # nlm_end_grace ends with a NUL
     except OSError:
         return ""
