@@ -23,8 +23,9 @@ BACKSTORES = "/sys/kernel/config/target/core/fileio_0"
 ARRAY = f"""modprobe -a target_core_file iscsi_target_mod
 group=/sys/kernel/config/target/iscsi/iqn.2005-03.com.example:array/tpgt_1; lun=0
 for serial in a b; do
-  store={BACKSTORES}/$serial; mkdir -p $store $group/lun/lun_$lun; truncate -s 1G /dev/shm/$serial
-  echo fd_dev_name=/dev/shm/$serial,fd_dev_size={128 << 20} >$store/control; echo 1 >$store/enable
+  store={BACKSTORES}/$serial; mkdir -p $store $group/lun/lun_$lun; truncate -s 1G /var/lun-$serial
+  echo fd_dev_name=/var/lun-$serial,fd_buffered_io=1,fd_dev_size={128 << 20} >$store/control
+  echo 1 >$store/enable
   echo $serial >$store/wwn/vpd_unit_serial; ln -s $store $group/lun/lun_$lun/disk; lun=$((lun + 1))
 done
 cd $group/attrib; echo 0 >authentication; echo 1 >generate_node_acls; echo 0 >demo_mode_write_protect
@@ -49,7 +50,8 @@ def lab() -> Iterator[StorageLab]:
 def follow(machine: Machine, example: str) -> str:
     """Run commands of the manual, and confirm their plans."""
     script = re.sub(r"(?m)^standfast .*", r"\g<0> --yes", example.replace("\\\n", ""))
-    return machine.shell(f"exec 2>&1; export SYSTEMCTL_SKIP_SYSV=1; {script}")  # saves slow reloads
+    setup = "exec 2>&1; export SYSTEMCTL_SKIP_SYSV=1"  # saves slow reloads
+    return machine.shell(f"{setup}; {script}", timeout_s=1500)  # gfs2_jadd syncs each block
 
 
 def connect_disks(machine: Machine) -> None:
@@ -127,7 +129,8 @@ def test_export_grows_under_its_client(lab: StorageLab) -> None:
     follow(first, read_example("disks-grow-export"))
     client.shell(f"iscsiadm --mode session --rescan; echo end | dd of={EXPORTED} bs=1M seek=199 conv=fsync")
     assert first.shell("dd if=/dev/san/disk1 bs=1M skip=199 iflag=direct | head -1") == "end"
-    client.shell("iscsiadm --mode node --logout; ! dmesg | grep 'conn error'")
+    assert "conn error" not in client.shell("dmesg")
+    client.shell("iscsiadm --mode node --logout")
 
 
 def test_lost_path_is_reported_and_moves_nothing(lab: StorageLab) -> None:
@@ -145,10 +148,11 @@ def test_lost_path_is_reported_and_moves_nothing(lab: StorageLab) -> None:
 def test_services_leave_a_node_that_has_lost_its_disks(lab: StorageLab) -> None:
     first, second, array = lab.machines
     array.shell(CUT.format("10.1.4.12"))
-    assert "Input/output error" in second.run(WRITE).stderr
+    second.run(WRITE)  # the journal's write fails, which fsync need not report
     for service in ADDRESSES:
         await_service(lab, service, first)
     await_condition(first, "gfs2", "/srv/web", "failed")
+    assert "Input/output error" in second.run(WRITE).stderr
     assert "/srv/web has failed: it has withdrawn" in first.run("standfast status").stdout
     assert count_power_cuts(lab) == 0
 
