@@ -53,6 +53,7 @@ class _Growth:
         self._planned = self._rescan_disks(GrowthStep.RESCAN, self._before)
         self._size = growth_plan.compute_new_size(self._planned, size)
         self._takes_all = not size
+        self._needs_refresh = growth_plan.may_be_active_on_several_nodes(users)
 
     def plan_steps(self) -> Iterator[Step]:
         """Yield the steps, from the lowest layer to the highest."""
@@ -78,12 +79,12 @@ class _Growth:
         self._rescan_disks(GrowthStep.RESIZE_MAPS, self._planned)
 
     def _extend_volume(self) -> None:
-        device, volume = self._before.device, self._before.volume
+        device = self._before.device
         size = 0 if self._takes_all else self._size
         self._current = self._request_step(GrowthStep.EXTEND_VOLUME, self._path, self._node, size=size)[
             self._node
         ]
-        if volume and volume.is_shared:  # by device, since a node can have it active and not mounted
+        if self._needs_refresh:  # by device, since a node can have it active and not mounted
             users = self._request_step(GrowthStep.REFRESH_VOLUME, device)
             growth_plan.require_equal_sizes(device, {node: one.size for node, one in users.items()})
 

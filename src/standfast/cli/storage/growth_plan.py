@@ -35,6 +35,13 @@ def choose_growing_node(path: str, users: Mapping[str, StorageLayers]) -> str:
     return (*mounted, *users)[0]
 
 
+def may_be_active_on_several_nodes(users: Mapping[str, StorageLayers]) -> bool:
+    """Return whether other nodes must reload an extended volume. That is also possible without lvmlockd."""
+    return len(users) > 1 or any(
+        one.file_system == "gfs2" or (one.volume and one.volume.is_shared) for one in users.values()
+    )
+
+
 def apply_disk_sizes(layers: StorageLayers, seen: Mapping[str, tuple[DiskSize, ...]]) -> StorageLayers:
     """Return the layers with the disk sizes that each node has read. Raises RefusedError if they differ or shrink."""
     disks = []

@@ -9,6 +9,7 @@ from standfast.cli.storage.growth_plan import (
     apply_disk_sizes,
     choose_growing_node,
     compute_new_size,
+    may_be_active_on_several_nodes,
     parse_size,
 )
 from standfast.errors import RefusedError
@@ -63,6 +64,13 @@ def test_impossible_size_is_refused(layers, disks, requested, message):
 
 def test_node_with_the_mount_makes_the_changes():
     assert choose_growing_node("/dev/x", {"a": PLAIN, "b": replace(PLAIN, file_system="xfs")}) == "b"
+
+
+def test_volume_is_refreshed_wherever_it_may_be_active():
+    assert may_be_active_on_several_nodes(dict.fromkeys("ab", LAYERS))
+    assert may_be_active_on_several_nodes({"a": replace(LAYERS, file_system="gfs2")})
+    assert may_be_active_on_several_nodes({"a": replace(LAYERS, volume=replace(VOLUME, is_shared=True))})
+    assert not may_be_active_on_several_nodes({"a": replace(LAYERS, file_system="ext4")})
 
 
 def test_local_file_systems_with_one_name_are_refused():
