@@ -340,10 +340,11 @@ def _deactivate(env: Mapping[str, str], group: str, volume: str, out: TextIO) ->
             )
 
 
-def _list_mappings(group: str, volume: str) -> list[str]:
+def list_mappings(group: str, volume: str, sysfs: Path = Path("/sys")) -> list[str]:
     """Return the device mapper's names for one volume, or with "" for all, including their internal layers."""
     pattern = "-".join(re.escape(name.replace("-", "--")) or "[^-].*" for name in (group, volume))
-    names = map(read_attribute, Path("/sys/block").glob("dm-*/dm/name"))
+    devices = (one for one in sysfs.glob("block/dm-*/dm") if read_attribute(one / "uuid").startswith("LVM-"))
+    names = (read_attribute(one / "name") for one in devices)
     return sorted(name for name in names if re.fullmatch(f"{pattern}(-[^-]+)?", name))
 
 
@@ -358,7 +359,7 @@ def _deactivate_without_disks(env: Mapping[str, str], group: str, volume: str) -
         return False  # an earlier release takes over the tag only from a fenced node
     is_locked = f"lvm_{group}" in list_kernel_lockspaces()
     previous: list[str] = []
-    while (names := _list_mappings(group, "" if is_locked else volume)) and names != previous:
+    while (names := list_mappings(group, "" if is_locked else volume)) and names != previous:
         for name in names:  # each pass frees the next layer
             run_program(("dmsetup", "remove", "--retry", name), package="dmsetup")
         previous = names
@@ -374,7 +375,7 @@ def _stop(env: Mapping[str, str], out: TextIO) -> None:
     except OperationError as failure:
         if _is_activation_shared(env):
             return
-        if not (Path("/dev", group).exists() or _list_mappings(group, volume)):
+        if not (Path("/dev", group).exists() or list_mappings(group, volume)):
             _record_release(env, group)  # its tag may date from before a reboot
             raise
         if not _deactivate_without_disks(env, group, volume):
