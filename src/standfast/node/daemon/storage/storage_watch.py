@@ -17,6 +17,7 @@ INTERVAL_S = 1.0
 HUNG_AFTER_S = 30.0
 ITEMS_MAX = 48  # per node: they are part of the state that every joiner gets
 WARNINGS_MAX = 8  # leaves room for other health warnings
+MULTIPATH_ITEMS_MIN = 4  # further ones displace no other item or warning
 CHARS_MAX = 200
 LIST_MAX = 8  # devices or nodes per item
 
@@ -54,9 +55,14 @@ class StorageWatch:
                 self._threads[kind].start()
 
     def list_items(self, now_s: float) -> tuple[StorageItem, ...]:
-        """Return the report without blocking. The size limit drops healthy items first. `now_s` is monotonic."""
+        """Return the report without blocking. `now_s` is monotonic.
+
+        The size limit first drops all but a few multipath disks, of which a node can have hundreds, then healthy items.
+        """
         items = [item for thread in self._threads.values() for item in thread.list_items(now_s)]
         items.sort(key=lambda item: (not item.has_problem, item.kind, item.name))
+        surplus = set([item for item in items if item.kind == StorageKind.MULTIPATH][MULTIPATH_ITEMS_MIN:])
+        items.sort(key=lambda item: item in surplus)
         return tuple(items[:ITEMS_MAX])
 
 

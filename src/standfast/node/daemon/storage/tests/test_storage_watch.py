@@ -80,6 +80,15 @@ def test_size_limit_keeps_problems() -> None:
     assert items[0].detail == "x" * (CHARS_MAX - 1) + "…"
 
 
+def test_many_multipath_disks_hide_no_other_item() -> None:
+    disk = replace(MOUNT, kind=StorageKind.MULTIPATH, condition=Condition.DEGRADED)
+    quorum = replace(MOUNT, kind=StorageKind.QUORUM_DISK, condition=Condition.FAILED)
+    with watch_probes(lambda _: [*(replace(disk, name=f"d{n}") for n in range(99)), quorum, MOUNT]) as watch:
+        items = watch.list_items(0)
+    assert MOUNT in items
+    assert {one.storage_kind for _, one in list_storage_warnings(items)} == {disk.kind, quorum.kind}
+
+
 @pytest.mark.parametrize(("protocol", "expected"), [(2, ()), (3, (MOUNT,))])
 def test_report_enters_the_state_from_protocol_3(protocol: int, expected: tuple[StorageItem, ...]) -> None:
     state = replace(state_after(), protocol=protocol)
