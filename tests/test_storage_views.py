@@ -20,7 +20,7 @@ from standfast.node.daemon.health.health_subsystem import HealthEventRecorder
 from standfast.node.files.event_history import NodeHistory
 from standfast.wire.health import Severity
 from standfast.wire.ledger import LedgerLine
-from standfast.wire.storage import NodeStorage
+from standfast.wire.storage import Condition, NodeStorage
 from standfast.wire.storage_overview import build_storage_overview
 
 PLAIN = look(service("service:web"), joined=(1, 1, None))
@@ -55,9 +55,12 @@ def test_each_item_is_one_alert_and_only_unusable_data_is_critical() -> None:
     }
 
 
-def test_wait_for_the_cluster_fails_while_a_mount_is_unusable() -> None:
+def test_wait_for_the_cluster_awaits_a_blocked_mount_and_reports_a_failed_one() -> None:
     status = add_storage(look(service("service:web"), joined=(1, 1, 1)).status)
-    assert BLOCKED_MOUNT.summary in assess_progress(status, None, needs_all_nodes=True).problems[0]
+    assert BLOCKED_MOUNT.summary in assess_progress(status, None, needs_all_nodes=True).pending[0]
+    failed = replace(BLOCKED_MOUNT, condition=Condition.FAILED)
+    withdrawn = replace(status, storage=(NodeStorage(node="vapp1", items=(failed,)),))
+    assert failed.summary in assess_progress(withdrawn, None, needs_all_nodes=True).problems[0]
     assert assess_progress(status, ["service:web"], needs_all_nodes=False).healthy
 
 

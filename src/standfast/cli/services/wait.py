@@ -21,7 +21,7 @@ from standfast.wire.control.maintenance import MAINTENANCE_NOTE
 from standfast.wire.control.protocol import GetStatus, ServiceStatus, Status
 from standfast.wire.endpoints import EndpointCondition
 from standfast.wire.health import CauseKind, Problem, ProblemKind, Remedy, ServiceCondition
-from standfast.wire.storage import StorageKind
+from standfast.wire.storage import Condition, StorageKind
 
 DEFAULT_TIMEOUT_S = 300
 QUIET_S = (
@@ -214,12 +214,9 @@ def assess_progress(
         )
         problems += (f"{one.name}: {e.description}" for e in one.endpoints if e.has_problem)
         problems += (f"{one.name}: {state.problem}" for state in one.resources if state.is_outage)
-    problems += (
-        f"{report.node}: {item.summary}; {item.remedy}"
-        for report in status.storage
-        for item in report.items
-        if needs_all_nodes and item.kind == StorageKind.GFS2 and item.is_unusable and not pending
-    )
+    if needs_all_nodes:
+        pending += _describe_mounts(status, Condition.BLOCKED)
+        problems += () if pending else _describe_mounts(status, Condition.FAILED)
     problems += [f"the change of {name} is paused, because {why}" for name, why in paused.items()]
     return WaitOutcome(
         settled=not pending,
@@ -230,6 +227,16 @@ def assess_progress(
             one.name: one.owner for one in selected if one.condition == ServiceCondition.RUNNING and one.owner
         },
     )
+
+
+def _describe_mounts(status: Status, condition: Condition) -> list[str]:
+    """Describe each node's GFS2 mounts that are in a condition."""
+    return [
+        f"{report.node}: {item.summary}; {item.remedy}"
+        for report in status.storage
+        for item in report.items
+        if (item.kind, item.condition) == (StorageKind.GFS2, condition)
+    ]
 
 
 def _describe_failing_services(status: Status, failing: Collection[ServiceStatus]) -> list[str]:
