@@ -14,6 +14,7 @@ PIPEFS = "/var/lib/nfs/rpc_pipefs"
 
 @pytest.fixture(autouse=True)
 def _disk(machine: Machine) -> Iterator[None]:
+    machine.shell("systemctl start rpcbind")
     machine.shell("mkfs.ext4 -qF /dev/ram0; mount -m /dev/ram0 /srv/nfs; cp /etc/nfs.conf /tmp")
     yield
     machine.succeed("nfsclient", "stop", **EXPORT)
