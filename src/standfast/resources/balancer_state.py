@@ -14,7 +14,7 @@ class ServerState(StrEnum):
 
     UP = "up"
     DOWN = "down"
-    CHECKING = "checking"  # its first check has not finished, so it gets no clients yet
+    CHECKING = "checking"  # at the start it had not answered, or no server was listening yet
     UNKNOWN = "unknown"  # its check cannot run, and it goes on getting clients
     DRAINING = "draining"  # it gets no new clients, but has connections
     DRAINED = "drained"
@@ -28,6 +28,9 @@ WITHDRAWN = frozenset({ServerState.DRAINING, ServerState.DRAINED})
 def summarize_servers(servers: Sequence[ResourcePart], fallback: ResourcePart | None) -> ResourceState:
     """Return a load balancer's state: a warning if a server has failed, and an outage if none is left."""
     serving = sum(one.state in SERVING for one in servers)
+    parts = (*servers, *([fallback] if fallback else []))
+    if not serving and any(one.state == ServerState.CHECKING for one in servers):
+        return ResourceState(summary="checking the real servers", parts=parts, is_pending=True)
     drained = sum(one.state in WITHDRAWN for one in servers)
     down = [one.name for one in servers if one.state == ServerState.DOWN]
     unknown = [one for one in servers if one.state == ServerState.UNKNOWN]
@@ -48,7 +51,7 @@ def summarize_servers(servers: Sequence[ResourcePart], fallback: ResourcePart | 
         problem = f"the fallback server {fallback.name} is down"
     return ResourceState(
         summary=f"{serving} of {len(servers)} real servers up" + (f", {drained} drained" if drained else ""),
-        parts=(*servers, *([fallback] if fallback else [])),
+        parts=parts,
         problem=problem,
         remedy=remedy if problem else "",
         is_outage=not serving and not (has_fallback and drained == len(servers)),

@@ -31,6 +31,7 @@ class ResourceState(Struct, frozen=True, kw_only=True, omit_defaults=True):
     problem: str = ""
     remedy: str = ""
     is_outage: bool = False
+    is_pending: bool = False  # only the next monitor can tell whether it serves clients
     # The daemon fills in the remaining fields.
     service: ServiceName = ServiceName("")
     resource: str = ""  # TYPE:NAME
@@ -60,6 +61,7 @@ def find_resource_state(output: str) -> ResourceState | None:
         problem=_limit_text(state.problem),
         remedy=_limit_text(state.remedy),
         is_outage=state.is_outage and bool(state.problem),
+        is_pending=state.is_pending,
     )
 
 

@@ -81,6 +81,16 @@ def test_start_waits_for_one_server_that_can_take_clients(bench: Bench) -> None:
     assert (weights, state.problem) == ({drained: 0, slow: 1, silent: 0}, "")
 
 
+def test_server_that_starts_after_the_balancer_raises_no_alert(bench: Bench) -> None:
+    with socket.socket() as server:
+        server.bind(("127.0.0.1", 0))
+        given = {"servers": f"127.0.0.1:{server.getsockname()[1]}", "check_retries": "0"}
+        weights, state = call(bench, "start", **given)
+        assert (weights, state.problem, state.is_pending) == ({given["servers"]: 1}, "", True)
+        state = call(bench, "status", **given)[1]
+        assert (state.is_outage, state.is_pending) == (True, False)
+
+
 def test_check_that_cannot_run_withdraws_nobody(bench: Bench) -> None:
     weights, state = call(bench, "start", servers=A, check_command="/missing {host}")
     assert (weights, "cannot be checked" in state.problem) == ({A: 1}, True)

@@ -81,6 +81,14 @@ class _Balancer:
             one.name: self._judge_server(one, is_connected=one.host in connected) for one in self.servers
         }
         is_served = any(one.state in SERVING for one in parts.values())
+        if not (self.earlier or is_served):  # the service may start them next
+            for name, result in self.results.items():
+                if (
+                    name in self.active
+                    and result.outcome is CheckOutcome.UNREACHABLE
+                    and not is_silent(result)
+                ):
+                    parts[name] = ResourcePart(name, ServerState.CHECKING, parts[name].detail)
         self.virtual.apply_weights(entries, self._choose_weights(parts, is_served=is_served))
         state = summarize_servers(tuple(parts.values()), self._judge_fallback(is_served=is_served))
         with suppress(OSError):  # a full /run must not stop the balancing

@@ -214,6 +214,7 @@ def assess_progress(
         )
         problems += (f"{one.name}: {e.description}" for e in one.endpoints if e.has_problem)
         problems += (f"{one.name}: {state.problem}" for state in one.resources if state.is_outage)
+        pending += (f"{one.name}: {state.summary}" for state in one.resources if state.is_pending)
     if needs_all_nodes:
         pending += _describe_mounts(status, Condition.BLOCKED)
         problems += () if pending else _describe_mounts(status, Condition.FAILED)

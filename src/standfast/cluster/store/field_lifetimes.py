@@ -149,7 +149,7 @@ LIFETIMES: Mapping[str, Mapping[str, Lifetime]] = {
     "ReadinessFinding": _declare(_REPORT, "readiness resource cause remedy"),
     "NodeFact": _declare(_REPORT, "kind name value"),
     "Listener": _declare(_REPORT, "address port"),
-    "ResourceState": _declare(_REPORT, "summary parts problem remedy is_outage service resource"),
+    "ResourceState": _declare(_REPORT, "summary parts problem remedy is_outage is_pending service resource"),
     "ResourcePart": _declare(_REPORT, "name state detail has_failed"),
     "Remark": _declare(_REPORT, "service text check fields"),
     "WarningFields": _declare(_REPORT, "problem remedy link peers storage_kind storage_name"),
