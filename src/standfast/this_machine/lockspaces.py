@@ -24,7 +24,8 @@ from standfast.linux.mount_table import Mount, list_mounts
 from standfast.linux.programs import try_program
 from standfast.this_machine.dlm_state import DlmFiles
 from standfast.wire.gfs2_journals import describe_missing_journals
-from standfast.wire.storage import WITHDRAWAL_REMEDY, Condition, StorageItem, StorageKind
+from standfast.wire.gfs2_withdrawal import WITHDRAWAL_REMEDY
+from standfast.wire.storage import Condition, StorageItem, StorageKind
 
 DLM_TOOL_S_MAX = 5.0
 LISTING_BYTES_MAX = 256 * 1024

@@ -42,7 +42,6 @@ DISK_KINDS = frozenset({StorageKind.ISCSI, StorageKind.QUORUM_DISK, StorageKind.
 DATA_KINDS = frozenset({StorageKind.ISCSI, StorageKind.LOCKSPACE, StorageKind.VOLUME_GROUP, StorageKind.GFS2})
 """The kinds whose failure stops applications. The others provide redundancy."""
 MULTIPATH_REMEDY = "restore the connection to the storage, then check: standfast storage status"
-WITHDRAWAL_REMEDY = "repair the cause that dmesg shows, then reset that node: standfast fence node NODE"
 EVENT_PREFIX = "storage."  # followed by an item's new condition
 _KIND_TITLES: dict[str, str] = {
     StorageKind.ISCSI: "iSCSI disk",

@@ -13,7 +13,7 @@ from standfast.agents.storage import disks, drbd_state, gfs2
 from standfast.linux.block_device import read_attribute
 from standfast.linux.mount_table import Mount, list_mounts
 from standfast.this_machine.volume_groups import format_lvm_devices_file_hint
-from standfast.wire.storage import WITHDRAWAL_REMEDY
+from standfast.wire.gfs2_withdrawal import WITHDRAWAL_REMEDY
 
 DEVICE_PROVIDERS = ("lvm", "drbd", "drbd-replica", "iscsi-import")
 

@@ -12,8 +12,8 @@ from standfast.agents.storage.unmounting import should_keep_shared_boot_mount, u
 from standfast.conf.storage.dlm_model import SharedMount
 from standfast.linux.mount_table import Mount
 from standfast.this_machine.dlm_state import GFS2, DlmFiles
+from standfast.wire.gfs2_withdrawal import WITHDRAWAL_REMEDY
 from standfast.wire.paths import PREFIX_VARIABLE
-from standfast.wire.storage import WITHDRAWAL_REMEDY
 
 _DEVICE, _POINT = "/dev/shared/data", "/srv/data"
 
