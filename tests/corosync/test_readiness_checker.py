@@ -42,14 +42,16 @@ PREPARATION = r"""
 ip address add 10.1.4.2/24 dev eth0
 mkdir -p /srv/pages /srv/web /t /etc/guests
 echo '<domain type="qemu"><name>guest1</name></domain>' >/etc/guests/guest1.xml
-for file in /etc/init.d/reports /etc/init.d/httpd /usr/local/bin/reports /usr/local/sbin/ipvsadm /usr/local/sbin/iscsiadm; do
+for file in /etc/init.d/reports /etc/init.d/httpd /usr/local/bin/reports /usr/local/sbin/ipvsadm /usr/local/sbin/iscsiadm \
+  /usr/local/sbin/rpc.nfsd /usr/local/sbin/rpc.mountd /usr/local/sbin/exportfs; do
   cp /bin/true $file
 done
 printf '#!/bin/sh\necho "<config><resource name=\\"r0\\"/></config>"\n' >/usr/local/sbin/drbdadm
 chmod +x /usr/local/sbin/drbdadm
 for name in php-fpm php8.2-fpm; do printf '[Service]\nExecStart=/bin/sleep 1d\n' >/etc/systemd/system/$name.service; done
 mkfs.ext4 -q -L orders /dev/disk0; mkfs.ext4 -q -L files /dev/disk1; mkfs.ext4 -q -L data /dev/disk5
-vgcreate -q data /dev/disk2
+vgcreate -q data /dev/disk2; vgcreate -q san /dev/disk6
+mkfs.ext4 -q /dev/disk7; mkdir -p /dev/mapper; ln -s /dev/disk7 /dev/mapper/home
 for name in a b; do
   openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=$name -keyout /t/$name.key -out /t/$name.crt
 done
@@ -215,7 +217,7 @@ def _node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[BootedMachine]:
         node.install_free()
         node.power_on()
         eventually(lambda: node.unit("basic.target", "ActiveState") == "active", what="it has booted")
-        for index in range(6):
+        for index in range(8):
             (image := tmp_path_factory.mktemp("disk") / "image").touch()
             os.truncate(image, 16 * 2**20)
             words = ("losetup", "--find", "--show", *(["--read-only"] * (index == 3)), str(image))
@@ -239,6 +241,8 @@ def list_manual_services() -> list[str]:
         r"(?m)^(?:\$ |sudo )?standfast (?:service create (\w\S*) .*?--resource|resource add (\w\S*)) (.*)"
     )
     for page in list_pages():
+        for name in re.findall(r"(?m)^standfast service create-nfs (\w+)", read_page(page)):
+            services[page, name] = [f"{DISK} nfsserver"]
         for created, extended, text in re.findall(command, read_page(page).replace("\\\n", " ")):
             if " ref=" not in text:
                 services.setdefault((page, created or extended), []).append(
