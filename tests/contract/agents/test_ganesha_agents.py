@@ -185,7 +185,9 @@ def test_server_that_the_oldest_release_has_started_goes_on_with_today_s_agents(
     site.as_released(source, "nfsserver", "start")
     site.as_released(source, "nfsclient", "start", name=ONE, target=ONE)
     pid = site.pid
-    assert (site.serve("status"), site.serve("start"), site.share("status", ONE)) == ((0, ""),) * 3
+    assert (site.serve("status"), site.serve("start")) == ((0, ""),) * 2
+    status, output = site.share("status", ONE)
+    assert (status, '"state":"exported"' in output) == (0, True)
     assert site.share("start", TWO) == (0, "")
     assert site.share("start", TWO, more) == (0, "")
     assert (site.files(ONE), site.files(TWO), site.files(TWO, more)) == ([], [], [])
