@@ -28,8 +28,8 @@ SETTINGS = {
 
 def measure_longest_stall_s(lab: Lab, node: str, first_s: float) -> float:
     """Return the last stall before the one that cost the node its membership or the address; NaN if that was the first."""
-    survived_s, stall_s, losses = float("nan"), first_s, _count_losses(lab)
     time.sleep(PAUSE_S)
+    survived_s, stall_s, losses = float("nan"), first_s, _count_losses(lab)
     while True:
         lab.freeze(node)
         time.sleep(stall_s)
