@@ -14,7 +14,12 @@ from standfast.ids import NodeId
 from standfast.node.control.control_socket import ReplyCallback
 from standfast.node.control.storage_inspector import StorageInspector
 from standfast.wire.control.objections import NODE_S_MAX, GetObjections, Objection, Objections
-from standfast.wire.control.readiness import ANSWER_MARGIN_S, ReadinessAnswer, ReadinessQuestion
+from standfast.wire.control.readiness import (
+    ANSWER_MARGIN_S,
+    CheckReadiness,
+    ReadinessAnswer,
+    ReadinessQuestion,
+)
 from standfast.wire.control.reload import RELOAD_NODE_S_MAX, ReloadServers, ServersReloaded
 from standfast.wire.storage_inspection import GROWTH_NODE_S_MAX, GrowStorage, StorageFacts
 
@@ -47,7 +52,8 @@ class PeerQuestionHandler:
         session = self._get_participant().session
         me, view = session.me, session.view
         unreachable, silent = _build_substitute_answers(question, name)
-        if nodeid == me.nodeid:
+        # The results of a readiness check travel through the log, and even a local answer must not overtake them.
+        if nodeid == me.nodeid and not isinstance(question, CheckReadiness):
             self._tasks.create_task(self._answer_locally(question, reply))
         elif view is None or nodeid not in view.members or not self._can_all_nodes_read(question):
             reply(unreachable)
