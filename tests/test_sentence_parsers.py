@@ -37,3 +37,13 @@ def test_parser_is_used_only_where_no_fields_can_exist(parser: str, sources: dic
     users = {path for path, source in sources.items() if re.search(parser, source)}
     assert users
     assert users - ALLOWED[parser] == set()
+
+
+def test_console_and_takeover_do_not_search_the_text_of_a_finding(sources: dict[str, str]) -> None:
+    parser = re.compile(
+        r"\.text\.(?:startswith|endswith|removeprefix|removesuffix)\(|(?:search|match)\((?:\w+\.text|line)\)"
+    )
+    places = ("console/config/", "console/pages/editor/", "console/pages/fencing/", "operations/takeover/")
+    assert [
+        path for path, source in sources.items() if path.startswith(places) and parser.search(source)
+    ] == []

@@ -167,7 +167,7 @@ def test_failed_start_is_reported_and_rolled_back_and_a_stale_editor_merges(
     edit_text(admin, admin.get(f"{CONFIGURATION}/text").text, "</rm>", f"{typo}</rm>")
     review = admin.get(f"{CONFIGURATION}/plan").text
     assert "1 service will not start" in review
-    assert "/usr/bin/pyhton3 does not exist or is not executable on " + cluster.nodes[0].name in review
+    assert f"{cluster.nodes[0].name}: /usr/bin/pyhton3 does not exist" in review
     result = submit(admin, review, "apply", comment="ticket <42>").headers["location"]
     assert "/usr/bin/pyhton3" in ended(admin, result.rpartition("/")[2])
     assert f"Version {version + 1} is active, but not all services started" in admin.get(result).text

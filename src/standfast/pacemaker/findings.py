@@ -51,6 +51,7 @@ class Finding(Struct, frozen=True, kw_only=True):
     resources: tuple[str, ...] = ()
     scope: Scope = Scope.NONE
     node: str = ""
+    is_state: bool = False  # it concerns run-time state, which a takeover transfers and a plain import loses
 
     @property
     def affects_placement(self) -> bool:
@@ -65,6 +66,7 @@ class FindingLog:
         self._findings: dict[tuple[Source, Verdict, str, Scope, str], dict[str, None]] = {}
         self._used: set[tuple[Source, str]] = set()
         self._reported: set[Source] = set()
+        self._about_state: set[tuple[Source, str]] = set()
 
     def add_exact(self, source: Source, text: str, resources: Iterable[str] = ()) -> None:
         """Record a construct that keeps its meaning, or that has no effect in Pacemaker either."""
@@ -73,6 +75,11 @@ class FindingLog:
     def add_difference(self, source: Source, text: str, resources: Iterable[str] = ()) -> None:
         """Record a difference that does not change where resources run."""
         self._add(source, Verdict.DIFFERENT, text, resources, Scope.NONE)
+
+    def add_state_difference(self, source: Source, text: str) -> None:
+        """Record run-time state that cluster.conf cannot hold."""
+        self._about_state.add((source, text))
+        self.add_difference(source, text)
 
     def add_placement_difference(
         self, source: Source, text: str, resources: Iterable[str], scope: Scope = Scope.ANY
@@ -129,7 +136,15 @@ class FindingLog:
         """Return the findings in file order. A construct with a difference is not also listed as exact."""
         inexact = {source for source, verdict, *_ in self._findings if verdict is not Verdict.EXACT}
         found = (
-            Finding(verdict=verdict, source=source, text=text, resources=tuple(ids), scope=scope, node=node)
+            Finding(
+                verdict=verdict,
+                source=source,
+                text=text,
+                resources=tuple(ids),
+                scope=scope,
+                node=node,
+                is_state=(source, text) in self._about_state,
+            )
             for (source, verdict, text, scope, node), ids in self._findings.items()
             if verdict is not Verdict.EXACT or source not in inexact
         )

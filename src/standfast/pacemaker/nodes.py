@@ -126,7 +126,7 @@ def _translate_node(draft: Draft, node: NodeDraft, known: Node) -> None:
             _translate_mode(draft, node, setting)
         elif _AGENT_STATE.fullmatch(setting.name):
             draft.state.node_attributes.setdefault(node.name, {})[setting.name] = setting.value
-            draft.log.add_difference(
+            draft.log.add_state_difference(
                 setting.source,
                 "this node attribute is an agent's state, which cluster.conf does not hold; --takeover transfers it, "
                 "or use: standfast node attribute set",
@@ -146,7 +146,7 @@ def _translate_mode(draft: Draft, node: NodeDraft, setting: Setting) -> None:
         draft.log.add_exact(setting.source, f"{node.name} is not in {setting.name}")
     elif setting.name == "standby":
         draft.state.standby.append(node.name)
-        draft.log.add_difference(
+        draft.log.add_state_difference(
             setting.source, f"standby is not part of cluster.conf; run: standfast node standby {node.name}"
         )
     else:

@@ -85,7 +85,7 @@ def translate_properties(draft: Draft) -> None:
     for name, value in flatten_settings(draft.cib.properties).items():
         if not draft.properties.is_used(name) and (other := take(name)):
             draft.state.cluster_attributes[name] = value
-            log.add_difference(
+            log.add_state_difference(
                 other.source,
                 "this is not a Pacemaker option, so it is treated as an agent's state, which cluster.conf does not "
                 "hold; --takeover transfers it, or use: standfast node attribute set --cluster",

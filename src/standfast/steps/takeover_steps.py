@@ -124,7 +124,8 @@ def _check_configuration(
     else:
         others = [node for node in loaded.cluster.nodes if node.name != step.node]
         problems += asyncio.run(check_devices_of_running_nodes(others, paths.prefix))
-        found = replace(found, warnings=loaded.lines)
+        warnings = (f"cluster.conf: {one.text} [{one.code}]" for one in loaded.findings)
+        found = replace(found, warnings=tuple(warnings))
     return StepResult(facts=replace(facts, problems=tuple(problems)), takeover=found)
 
 

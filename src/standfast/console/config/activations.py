@@ -24,7 +24,6 @@ from standfast.wire.management.ricci import Right
 
 COMMENT_CHARS_MAX = 200
 KEPT_MAX = 200  # per cluster; nodes archive fewer versions
-_STORAGE_SECTIONS = ("dlm", "clvmd", "quorumd")
 _RECHECK_S = 0.5  # a quiet cluster sends no notification
 
 
@@ -139,7 +138,7 @@ class ActivationRunner:
             fail_counts=fail_counts,
             text_hash=hash_text(change.text),
             draft_hash=hash_text(draft_text),
-            changes_storage=any(one.startswith(_STORAGE_SECTIONS) for one in change.differences),
+            changes_storage=change.changes_storage,
         )
         self._records.put(task.id, activation)
         for old in self.list_activations(cluster)[:-KEPT_MAX]:

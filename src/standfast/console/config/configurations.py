@@ -18,7 +18,7 @@ from standfast.conf.syntax.document import Document
 from standfast.conf.syntax.parse import parse_or_report
 from standfast.console.config.drafts import parse_draft_text, restore_request_secrets
 from standfast.console.config.node_checks import NodeChecker
-from standfast.console.config.review import assign_findings, list_edited_services, parse_findings
+from standfast.console.config.review import assign_findings, has_storage_changes, list_edited_services
 from standfast.console.http_errors import ConflictError, NodeError, RequestError
 from standfast.console.nodes.clusters import ClusterRegistry
 from standfast.console.store.records import pin_released_name
@@ -30,7 +30,6 @@ from standfast.wire.management.ricci import ClusterFiles, ReadFiles
 
 FILE = "cluster.conf"
 ANSWER_S = 90.0  # a plan may take a minute
-_NO_DAEMON = "the daemon is not running"
 _PLAN_BYTES_MAX = 8 * 1024 * 1024
 
 
@@ -57,6 +56,7 @@ class PreparedChange(Struct, frozen=True):
     new: int
     text: str
     differences: tuple[str, ...]
+    changes_storage: bool = False
 
     @property
     def is_empty(self) -> bool:
@@ -133,17 +133,19 @@ class ConfigurationManager:
         change = _prepare_change(cluster, current, edited)
         if change.is_empty:
             return Review(change=change, plan=Plan(id="", old=change.old, new=change.old))
-        plan, output = await self._request_plan(cluster, change.text, asker)
+        checker = NodeChecker(self._commands, cluster, asker)
+        findings = await checker.validate(change.text, ANSWER_S)
+        warnings = [one for one in findings if one.level is Level.WARNING]
+        errors = tuple(one for one in findings if one.level is not Level.WARNING)
+        # Many warnings depend on the node, so only the node can tell which ones the active file has too.
+        earlier = await checker.validate(current.text, ANSWER_S) if warnings else ()
+        new, known = split_new_findings(warnings, earlier)
+        plan, output = (None, "") if errors else await self._request_plan(cluster, change.text, asker)
         if plan and not plan.refusals and (reason := self._find_unsupported_feature(current, change)):
             return Review(change=change, plan=replace(plan, refusals=(reason,)))
-        findings, rest = parse_findings(output)
-        warnings = [one for one in findings if one.level is Level.WARNING]
-        earlier: tuple[Finding, ...] = ()
-        if warnings:  # many depend on the node, so only the node can tell which ones the active file has too
-            _, output, _ = await self._run_plan_command(cluster, current.text, asker)
-            earlier, _ = parse_findings(output)
-        new, known = split_new_findings(warnings, earlier)
-        errors = tuple(one for one in findings if one.level is not Level.WARNING)
+        rest = "\n".join(
+            line for line in output.splitlines() if all(one.text not in line for one in warnings)
+        )
         if plan and (refused := [f"{one.text} [{one.code}]" for one in new if one.code in REFUSED_IN_EDITS]):
             plan = replace(plan, refusals=(*plan.refusals, *refused))
         missing = (
@@ -225,13 +227,13 @@ class ConfigurationManager:
             one.name for one in picture.nodes if one.daemon is not None and one.name != picture.spokesman
         ]
         for node in others[:2]:
-            if out or _NO_DAEMON not in err:
+            if out:  # otherwise, its daemon may have just stopped
                 break
             with suppress(NodeError):
                 out, err, status = await self._commands.run(
                     cluster, command, asker, within_s=ANSWER_S, node=node, stdin=text
                 )
-                err = err.replace("start this node", f"start {node}")
+                err = "".join(f"{node}: {line}\n" for line in err.splitlines())
         return out, err, status
 
     async def _fetch_document(self, cluster: str, asker: Requester, version: int | None = None) -> Document:
@@ -276,7 +278,8 @@ def _prepare_change(cluster: str, current: Document, edited: EditedConfiguration
             text = renumber_text(document, new)
         else:
             new = get_config_version(document)
-    return PreparedChange(cluster, version, new, text, _list_differences(current, text))
+    changes_storage = isinstance(document, Document) and has_storage_changes(current, document)
+    return PreparedChange(cluster, version, new, text, _list_differences(current, text), changes_storage)
 
 
 def renumber_text(document: Document, version: int) -> str:

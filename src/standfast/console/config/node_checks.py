@@ -7,9 +7,9 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.cli.config.check import FindingJsonRow
-from standfast.conf.checks.findings import Finding, SourcePosition, warning
+from standfast.conf.checks.findings import Finding, Level, SourcePosition
 from standfast.console.config.review import MISSING_PROGRAM
-from standfast.console.http_errors import RequestError
+from standfast.console.http_errors import NodeError, RequestError
 from standfast.console.work.commands import CommandRunner, Requester
 from standfast.decoding import UnreadableError, from_json
 
@@ -20,14 +20,14 @@ _CHECK_WITH_PROGRAMS = ("standfast", "check", "--json", "--programs", "-")
 
 
 class NodeChecker(Struct, frozen=True):
-    """Runs the validator on the nodes of one cluster for a user. A node that does not answer has no findings."""
+    """Runs the validator on the nodes of one cluster for a user."""
 
     commands: CommandRunner
     cluster: str
     asker: Requester
 
     async def list_findings(self, text: str) -> list[Finding]:
-        """Return one node's findings, all as warnings."""
+        """Return one node's findings, all as warnings, or none if it does not answer."""
         findings = await self._run_check(_CHECK_WITH_PROGRAMS, text)
         if findings is None:  # earlier releases have no --programs
             findings = await self._run_check(_CHECK, text)
@@ -42,16 +42,39 @@ class NodeChecker(Struct, frozen=True):
                 if finding.code == MISSING_PROGRAM:
                     missing.setdefault(finding, []).append(node)
         return {
-            replace(finding, text=finding.text.removesuffix("this node") + ", ".join(names)): names
+            replace(finding, text=f"{', '.join(names)}: {finding.text}"): names
             for finding, names in missing.items()
         }
 
+    async def validate(self, text: str, within_s: float) -> list[Finding]:
+        """Return the errors and warnings that one node would report when it activates the file. Raises RequestError."""
+        return await self._fetch_findings(_CHECK, text, "", within_s)
+
     async def _run_check(self, command: tuple[str, ...], text: str, node: str = "") -> list[Finding] | None:
         try:
-            out, _, _ = await self.commands.run(
-                self.cluster, command, self.asker, within_s=ANSWER_S, node=node, stdin=text
-            )
-            rows = from_json(out, tuple[FindingJsonRow, ...], bytes_max=_BYTES_MAX)
-        except (RequestError, UnreadableError):
+            findings = await self._fetch_findings(command, text, node, ANSWER_S)
+        except RequestError:
             return None
-        return [warning(SourcePosition(row.line, row.column), row.code, row.text) for row in rows]
+        return [replace(one, level=Level.WARNING) for one in findings]
+
+    async def _fetch_findings(
+        self, command: tuple[str, ...], text: str, node: str, within_s: float
+    ) -> list[Finding]:
+        out, err, _ = await self.commands.run(
+            self.cluster, command, self.asker, within_s=within_s, node=node, stdin=text
+        )
+        try:
+            rows = from_json(out, tuple[FindingJsonRow, ...], bytes_max=_BYTES_MAX)
+        except UnreadableError as failure:
+            raise NodeError(
+                f"the node could not validate the file: {err.strip() or failure}", code="node-unreadable"
+            ) from failure
+        return [
+            Finding(
+                Level.WARNING if row.level == Level.WARNING else Level.ERROR,
+                SourcePosition(row.line, row.column),
+                row.code,
+                row.text,
+            )
+            for row in rows
+        ]

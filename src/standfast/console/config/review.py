@@ -11,7 +11,7 @@ from itertools import islice
 
 from msgspec import Struct
 
-from standfast.conf.checks.findings import NOWHERE, Finding, Level, SourcePosition
+from standfast.conf.checks.findings import NOWHERE, Finding, SourcePosition
 from standfast.conf.syntax.document import Document, Element, walk
 from standfast.conf.syntax.service_elements import iter_services_with_clones, service_name
 
@@ -21,21 +21,8 @@ COMPARED_LINES_MAX = 20_000  # comparing is quadratic at worst, so a longer chan
 PREVENT_START = frozenset({"I100", "I101", "I102", "I140"})  # warnings about a service that starts on no node
 MISSING_PROGRAM = "I142"  # applies only to the nodes that report it
 
-_FINDING = re.compile(r"[^:\s]+(?::(\d+))?(?::(\d+))?: (warning|error): (.*) \[(\w+)\]")
+_STORAGE = ("dlm", "clvmd", "quorumd")
 _SECTIONS = re.compile(r"^(?:rm/(?:failoverdomains/|resources/)?|clusternodes/|fencedevices/)")
-
-
-def parse_findings(output: str) -> tuple[tuple[Finding, ...], str]:
-    """Split a command's error output into the validator's findings and the remaining text."""
-    findings, rest = [], []
-    for line in output.splitlines():
-        if found := _FINDING.fullmatch(line):
-            level = Level.WARNING if found[3] == "warning" else Level.ERROR
-            spot = SourcePosition(int(found[1] or 0), int(found[2] or 0))
-            findings.append(Finding(level, spot, found[5], found[4]))
-        else:
-            rest.append(line)
-    return tuple(findings), "\n".join(rest).strip()
 
 
 def assign_findings(document: Document, findings: Iterable[Finding]) -> dict[str, list[Finding]]:
@@ -62,6 +49,20 @@ def list_edited_services(old: Document, new: Document) -> list[str]:
         if [(one.name, one.attributes) for one in parts]
         != [(one.name, one.attributes) for one in before.get(name, ())]
     ]
+
+
+def has_storage_changes(old: Document, new: Document) -> bool:
+    """Whether the settings of DLM, shared volume groups or the quorum disk differ."""
+    before, after = (
+        [
+            (one.name, dict(one.attributes))
+            for name in _STORAGE
+            for section in document.root.elements(name)
+            for one in walk(section)
+        ]
+        for document in (old, new)
+    )
+    return before != after
 
 
 def _index_services(document: Document) -> dict[str, list[Element]]:

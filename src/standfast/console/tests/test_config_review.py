@@ -4,10 +4,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from standfast.conf.checks.findings import (
-    NOWHERE,
     SourcePosition,
-    error,
-    render_finding,
     split_new_findings,
     warning,
 )
@@ -17,7 +14,6 @@ from standfast.console.config.review import (
     assign_findings,
     compare_texts,
     list_edited_services,
-    parse_findings,
 )
 
 CONF = """<cluster name="c" config_version="1"><rm>
@@ -25,13 +21,6 @@ CONF = """<cluster name="c" config_version="1"><rm>
 <service name="a"><ip ref="10.0.0.1"/></service><service name="b"><script name="b" file="/b"/></service>
 <clone><service name="c"/></clone>
 </rm></cluster>"""
-
-
-@given(st.text(st.characters(categories=("L", "N", "P", "S")) | st.just(" ")), st.integers(0, 9))
-def test_findings_are_parsed_as_the_validator_prints_them(text: str, line: int) -> None:
-    findings = (warning(SourcePosition(line, line), "I109", text), error(NOWHERE, "I01", text))
-    output = "".join(f"{render_finding('cluster.conf', one)}\n" for one in findings)
-    assert parse_findings(f"{output}nothing was done\n") == (findings, "nothing was done")
 
 
 def test_warning_is_new_unless_it_only_moved() -> None:

@@ -33,7 +33,7 @@ from standfast.fencing.unverified import explain_unverified
 from standfast.fencing.watchdog_wait import add_watchdog_arguments
 from standfast.ids import NodeId
 from standfast.node.fencing.devices import FenceDeviceController
-from standfast.wire.control.fencing import FencePath, Proof
+from standfast.wire.control.fencing import FencePath, Proof, build_skipped_result
 
 FIRST_S = 60.0  # delay before a node's first automatic check; the devices are busy during startup
 ASK_MS_MAX = 30_000  # timeout of one query
@@ -299,12 +299,12 @@ async def query_device(
     if metadata is None:
         if devices.catalog.find_program(devices.catalog.resolve_agent(task.device)) is None:
             return Proof.FAILED, devices.catalog.explain_missing_agent(task.device.agent)
-        return Proof.UNPROVEN, "not checked: its agent does not list its actions"
+        return build_skipped_result("its agent does not list its actions")
     if agent_name(task.device.agent) in MANUAL:
-        return Proof.UNPROVEN, "not checked: the node is fenced manually"
+        return build_skipped_result("the node is fenced manually")
     has_status = "status" in metadata.actions
     if not has_status and "monitor" not in metadata.actions:
-        return Proof.UNPROVEN, "not checked: its agent supports only switching"
+        return build_skipped_result("its agent supports only switching")
     action = "status" if has_status else "monitor"
     answer = await devices.run_action(task, action, node.name, cancel, ASK_MS_MAX)
     if answer.exit_code != 0 and not (has_status and answer.exit_code == IS_OFF):

@@ -17,7 +17,7 @@ from standfast.node.agents.installed_fence_agents import FenceAgentCatalog, buil
 from standfast.node.fencing.device_checks import explain_why_fence_may_fail, query_device
 from standfast.node.fencing.devices import FenceDeviceController
 from standfast.node.services.gate import AgentCallGate
-from standfast.wire.control.fencing import FencePath, Proof
+from standfast.wire.control.fencing import FencePath, Proof, build_skipped_result
 
 
 @asynccontextmanager
@@ -85,7 +85,7 @@ async def _query(
     may_be_off: Callable[[AgentMetadata], bool],
 ) -> tuple[Proof, str]:
     if is_self_fencing(step):
-        return Proof.UNPROVEN, "not checked: self-fencing can be checked only after activation"
+        return build_skipped_result("self-fencing can be checked only after activation")
 
     async def is_plausible(agent: AgentMetadata, is_off: bool) -> bool:
         return not is_off or may_be_off(agent)

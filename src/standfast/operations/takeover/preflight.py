@@ -1,6 +1,5 @@
 """Checks that a running Pacemaker cluster can be taken over, without changing anything."""
 
-import re
 import secrets
 import shutil
 from collections.abc import Iterable, Iterator, Mapping
@@ -22,9 +21,6 @@ from standfast.wire.steps.node_steps import KEY_BYTES
 from standfast.wire.steps.takeover_steps import Journal, PacemakerFacts, Stage, TakeoverFacts
 
 REFUSAL = "the cluster cannot be taken over, so nothing was changed"
-_TRANSFERRED = re.compile(
-    "--takeover transfers it|^standby is not part"
-)  # differences of a plain import only
 _SET_VARIABLES = "copy those that they need to /etc/cluster/agents.env"
 _DLM = "DLM cannot run without corosync, and cannot fence without Pacemaker"
 _SBD = "sbd watches Pacemaker and holds the watchdog, and only a restart of corosync changes that"
@@ -50,10 +46,10 @@ def run_preflight(session: TakeoverSession) -> tuple[Journal, Translation]:
     problems += _list_pacemaker_problems(facts, translation)
     refuse_problems(REFUSAL, problems or list(handover.list_takeover_problems(cib, translation)))
     differences = (one for one in translation.findings if one.verdict is Verdict.DIFFERENT)
-    for line in describe_findings(one for one in differences if not _TRANSFERRED.search(one.text)):
+    for line in describe_findings(one for one in differences if not one.is_state):
         context.reporter.warn(line)
     for line in dict.fromkeys(line for found in session.facts.values() for line in found.warnings):
-        context.reporter.warn(line.replace(" warning:", "", 1))
+        context.reporter.warn(line)
     for line in describe_agent_variables(session.facts):
         context.reporter.warn(line)
     journal = Journal(

@@ -59,6 +59,8 @@ def test_state_is_returned_instead_of_written():
     translation = import_cib(nodes=node, properties="maintenance-mode=true redis_REPL_INFO=n1")
     assert find_elements(translation, "attribute") == ['<attribute name="site" value="a"/>']
     assert (translation.standby, translation.is_in_maintenance) == (("n1",), True)
+    state = {one.source.name for one in translation.findings if one.is_state}
+    assert state & {"site", "standby", "master-pg"} == {"standby", "master-pg"}
     assert translation.node_attributes == {"n1": {"master-pg": "1001"}}
     assert translation.cluster_attributes == {"redis_REPL_INFO": "n1"}
 

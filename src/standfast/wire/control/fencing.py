@@ -51,6 +51,19 @@ class FencePath(Struct, frozen=True, kw_only=True):
     text: str = ""  # why the device is not proven
     ms: int = 0
 
+    @property
+    def is_skipped(self) -> bool:
+        """Whether the device was not queried at all."""
+        return self.text.startswith(_SKIPPED)
+
+
+_SKIPPED = "not checked: "  # part of the protocol: nodes of all releases replicate it
+
+
+def build_skipped_result(reason: str) -> tuple[Proof, str]:
+    """Return the `proof` and `text` of a FencePath whose device cannot be queried."""
+    return Proof.UNPROVEN, _SKIPPED + reason
+
 
 class NodeFencePath(Struct, frozen=True, kw_only=True):
     """A row of `standfast fence test --json`: the result for one device of the named node."""

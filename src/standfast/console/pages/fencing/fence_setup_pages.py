@@ -123,8 +123,7 @@ async def _test_device(visit: RequestContext, text: str, device: str, node: str)
         (row.path for row in rows),
         key=lambda path: (path.proof is not Proof.FAILED, path.proof is Proof.PROVEN),
     )
-    is_skipped = path.text.startswith("not checked")
-    tone, word = ("unknown", "Not tested") if is_skipped else _VERDICTS[path.proof]
+    tone, word = ("unknown", "Not tested") if path.is_skipped else _VERDICTS[path.proof]
     detail = path.text or f"it answers, and the outlet is named {node}"
     return DeviceTestResult(tone, word, f"From {tester}: {detail}" if tester else detail)
 

@@ -156,12 +156,12 @@ def test_result_shows_the_storage_only_after_a_change_to_it(visitor, changes_sto
     [
         ({"vapp1": NO_DAEMON}, 2, ">Activate<"),
         ({"vapp1": NO_DAEMON, "vapp2": NodeError("timed out", code="node-silent")}, 3, ">Activate<"),
-        ({one.name: NO_DAEMON for one in NODES}, 3, "start vapp3 with: standfast node start"),
-        ({"vapp1": ("", "permission denied\n", 1)}, 1, "permission denied"),
+        ({one.name: NO_DAEMON for one in NODES}, 3, "vapp3: the daemon is not running"),
+        ({"vapp1": ("", "any other text\n", 1)}, 2, ">Activate<"),
     ],
     ids=["one daemon down", "second node silent", "all daemons down", "other error"],
 )
-def test_review_asks_another_node_only_if_the_daemon_is_down(visitor, failures, asked, shown):
+def test_review_asks_another_node_if_one_returns_no_plan(visitor, failures, asked, shown):
     edit(visitor, *EDIT_DB)
     visitor.commands.failures = failures
     assert shown in visitor.get(f"{HERE}/plan")[1]
