@@ -23,10 +23,10 @@ from tests.processes.daemon.test_service_commands import FAIL_ON_REQUEST
 from tests.processes.ricci.test_ricci_agent import agent, new_code
 from tests.support.waiting import eventually
 
-from standfast.cli.ledger.ledger_files import read_ledger
 from standfast.command_line.remote_table import REMOTE_FORMS
 from standfast.command_line.table import get_canonical_name
 from standfast.ledger.line_fields import get_requester_fields
+from standfast.operations.ledger_files import read_ledger
 from standfast.operations.services.selection import SETTLED
 from standfast.wire.management.ricci import Right
 

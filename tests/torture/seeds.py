@@ -32,6 +32,7 @@ from tests.torture.postgresql import trial as database_trial
 from tests.torture.postgresql.trial import DatabaseTrial, create_database
 from tests.torture.postgresql.workload import DatabaseWorkload
 from tests.torture.recovery import await_recovery
+from tests.torture.report.isolated_faults import check_isolated_faults
 from tests.torture.report.judge import check_report
 from tests.torture.statements.judge import check_statements
 from tests.torture.statements.lost_node import check_statements_before_fencing
@@ -40,6 +41,7 @@ from tests.torture.workload import Variant, Workload
 
 COMMANDS_MAX = 32  # running at the same time
 LOST_NODE_INTERVAL = 2  # in rounds
+ISOLATED_FAULT_INTERVAL = 3
 
 
 class Kind(NamedTuple):
@@ -152,6 +154,8 @@ def run_rounds(
         if number % LOST_NODE_INTERVAL == 0 and kind.await_recovery:
             check_statements_before_fencing(trial, Random(f"{seed}/{number}/lost"))
             kind.await_recovery(trial)
+        if number % ISOLATED_FAULT_INTERVAL == 0 and kind.await_recovery is await_recovery:
+            check_isolated_faults(trial, Random(f"{seed}/{number}/isolated"))
         counts["round"] += 1
         if time.monotonic() > deadline:
             return

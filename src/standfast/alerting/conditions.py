@@ -84,7 +84,8 @@ def _may_be_dead(node: NodeStatus) -> bool:
     """Return True for a victim, unless its machine responds and nobody fences it, as while its daemon restarts."""
     if node.fencing is None:
         return False
-    return not node.online or node.fencing.phase in (FencingPhase.RUNNING, FencingPhase.FAILED)
+    is_being_fenced = node.fencing.phase in (FencingPhase.RUNNING, FencingPhase.FAILED)
+    return not node.online or is_being_fenced or node.fencing.is_expelled
 
 
 def _assess_row(row: ServiceStatus, lost: frozenset[str], *, is_managed: bool) -> ServiceStatus:

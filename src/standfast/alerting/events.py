@@ -1,4 +1,4 @@
-"""Merges the fencing and the outages that have one root cause into one event, and decides when to send it.
+"""Merges the fencing and the outages of an incident into one event, and decides when to send it.
 
 Pure.
 """
@@ -11,7 +11,6 @@ from standfast.alerting.alerts import LASTING_MS, Alert, Key, News
 from standfast.wire.health import Severity
 
 HOLD_MS_MAX = 60_000  # how long an event waits for the other services that its cause has stopped
-GAP_MS_MAX = 3000  # occurrences with one origin that are this close have the same cause
 LISTED_MAX = 5  # further outages that the text of an event describes
 REMEMBERED_MS = 10 * 60_000  # an event is sent well within this time after its problem has ended
 
@@ -20,6 +19,7 @@ class Occurrence(Struct, frozen=True, kw_only=True):
     """The fencing of a node or the unplanned outage of a service. `until_ms` is None while it lasts."""
 
     key: Key
+    incident: int  # the same number for all occurrences of one incident
     subject: str
     origin: str  # the node or service whose fault is the root cause
     from_ms: int
@@ -35,12 +35,15 @@ def describe_outage(service: str, duration: str, node: str) -> str:
 
 
 def list_due_groups(occurrences: Iterable[Occurrence], now_ms: int) -> list[list[Occurrence]]:
-    """Return the finished occurrences that should be sent now, grouped by root cause and ordered by their end.
+    """Return the finished occurrences that should be sent now, grouped by incident and ordered by their end.
 
     A group is due LASTING_MS after its last end, by when the event log also has the individual nodes' reports.
     """
     due: list[tuple[int, list[Occurrence]]] = []
-    for group in _group_by_cause(occurrences, now_ms):
+    groups: dict[int, list[Occurrence]] = {}
+    for one in occurrences:
+        groups.setdefault(one.incident, []).append(one)
+    for group in groups.values():
         ends = [one.until_ms for one in group if one.until_ms is not None]
         is_complete = len(ends) == len(group) and now_ms >= max(ends) + LASTING_MS
         if is_complete or (ends and now_ms >= min(ends) + HOLD_MS_MAX):
@@ -83,17 +86,3 @@ def track_reported_outages(known: Mapping[str, int], alerts: Iterable[Alert], no
         if alert.is_told and alert.severity is Severity.DOWN:
             found.update({name: max(alert.seen_ms, found.get(name, 0)) for name in alert.reported})
     return found
-
-
-def _group_by_cause(occurrences: Iterable[Occurrence], now_ms: int) -> list[list[Occurrence]]:
-    """Group the occurrences that have the same origin and overlap in time."""
-    groups: list[list[Occurrence]] = []
-    latest: dict[str, tuple[list[Occurrence], int]] = {}
-    for one in sorted(occurrences, key=lambda one: one.from_ms):
-        group, until_ms = latest.get(one.origin, ([], 0))
-        if not group or one.from_ms > until_ms + GAP_MS_MAX:
-            group = []
-            groups.append(group)
-        group.append(one)
-        latest[one.origin] = group, max(until_ms, now_ms if one.until_ms is None else one.until_ms)
-    return groups

@@ -267,7 +267,7 @@ def _describe_victim(node: NodeStatus, fencing: FencingProgress, base: Problem) 
                 planned=True,
             )
             return _add_start_remedy(absent, node.name)
-        case FencingPhase.PENDING if node.online:
+        case FencingPhase.PENDING if node.online and not fencing.is_expelled:
             state = "its daemon is down"
             risk = "the node is fenced unless the daemon returns"
             waiting = replace(lost, severity=Severity.DANGER, state=state, cause="", risk=risk)

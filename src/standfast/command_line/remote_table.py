@@ -24,6 +24,7 @@ _VIEW, _CONFIG, _NODE, _SERVICE = Right.VIEW, Right.CONFIG, Right.NODE_CMD, Righ
 _CHANGE = "--yes --json --wait --timeout"
 _CLUSTAT = "-i -I -l -m -s -v -x -Q -f --json"
 _ANY_CONFIG = "-n --json --yes"  # every subcommand of `standfast config` accepts these
+_ANY_REPORT = "--since --until --u --service --node --user --incident --summary --verbose --json --html"
 _ANY_FENCE = "--json --last --yes"
 _SERVICE_OPERATION = RemoteForm(_SERVICE, f"<service> {_CHANGE}", dry_run="-n")
 _DRAIN = RemoteForm(_NODE, "<node> --yes --json --wait", dry_run="-n")
@@ -44,8 +45,8 @@ REMOTE_FORMS: tuple[tuple[str, RemoteForm], ...] = (
     ("standfast status", RemoteForm(_VIEW, f"--summary --all --watch {_CLUSTAT}")),
     ("standfast wait", RemoteForm(_VIEW, "<service> --timeout --json")),
     ("standfast doctor", RemoteForm(_VIEW, "--json")),
-    ("standfast report", RemoteForm(_VIEW, "--since --until --service --json --html")),
-    ("standfast history", RemoteForm(_VIEW, "-n --json")),
+    ("standfast report", RemoteForm(_VIEW, _ANY_REPORT)),
+    ("standfast history", RemoteForm(_VIEW, "-n --since --until --json")),
     ("standfast why", RemoteForm(_VIEW, "<service> <node> --at --json")),
     ("standfast why-not", RemoteForm(_VIEW, "<service> <node> --at --json")),
     ("standfast why-fenced", RemoteForm(_VIEW, "<node> --at --json")),

@@ -10,10 +10,17 @@ from msgspec.structs import replace
 
 from standfast.ledger.causes import REACTION_MS, trace_causes
 from standfast.ledger.last_alive import LastAliveIndex, ServiceEndTime
-from standfast.ledger.line_fields import get_reason, get_request
+from standfast.ledger.line_fields import get_expelling_service, get_reason, get_request
 from standfast.ledger.sentences import describe_root_cause
 from standfast.ledger.service_state import UP, Interruption
-from standfast.wire.ledger import DAEMON_STARTED, INTERNAL_ERROR, NODE_REMOVED, LedgerLine, RequestKind
+from standfast.wire.ledger import (
+    DAEMON_STARTED,
+    INTERNAL_ERROR,
+    NODE_REMOVED,
+    ORDERLY_EXITS,
+    LedgerLine,
+    RequestKind,
+)
 from standfast.wire.reasons import ReasonCode
 
 UNWATCHED_MS = 10_000  # a shorter absence fits between two status checks
@@ -33,6 +40,7 @@ class Absence(Struct, frozen=True, kw_only=True):
     unsure_ms: int = 0  # the absence may have begun up to this much earlier
     is_planned: bool = False  # an orderly stop, a requested restart of the daemon, or a fencing drill
     is_removed: bool = False  # it ends with the removal of the node from cluster.conf
+    failed_service: str = ""  # the service whose failure got the node expelled
 
 
 def find_absences(
@@ -98,6 +106,21 @@ def exclude_removed_nodes(
     return [line for line in lines if line.id not in gone]
 
 
+def exclude_refuted_losses(lines: Sequence[LedgerLine]) -> Sequence[LedgerLine]:
+    """Drop what the loser of a fence race recorded about the winner, which was never absent and so never rejoins."""
+    claims: dict[str, list[str]] = {}  # by lost node: the IDs of its loss and its pending fencing
+    refuted: set[str] = set()
+    for line in lines:
+        if line.event == "member.lost":
+            claims.setdefault(line.subject, []).append(line.id)
+        elif line.event in (DAEMON_STARTED, "member.joined", "member.online", "fence.done"):
+            claims.pop(line.subject, None)
+            refuted.update(claims.pop(line.node, ()) if line.event == "fence.done" else ())
+        elif line.event.startswith("fence.") and line.subject in claims:
+            claims[line.subject].append(line.id)
+    return [line for line in lines if line.id not in refuted] if refuted else lines
+
+
 def _build_absence(
     first: LedgerLine, from_ms: int, until_ms: int | None, lines: Sequence[LedgerLine]
 ) -> Absence:
@@ -107,23 +130,32 @@ def _build_absence(
         why = str(get_reason(chain[0]))
     if first.event == DAEMON_STARTED and not first.unsure_ms:
         why = "its daemon was not running"
-    if _has_crashed(first.subject, from_ms, until_ms, lines):
+    exits = _list_daemon_exits(first.subject, from_ms, until_ms, lines)
+    if any(one.detail == INTERNAL_ERROR for one in exits):
         why = "its daemon exited with an internal error"
     is_planned = first.event == "member.lost" and get_reason(first).code is ReasonCode.FENCE_DRILL
     is_planned |= first.event == "member.left"
+    if first.event == DAEMON_STARTED and not first.unsure_ms and exits and exits[0].text in ORDERLY_EXITS:
+        why, is_planned = exits[0].text, True  # no quorum remained to record that it left
     if request := _find_restart_request(first, from_ms, until_ms, lines):
         why, is_planned = describe_root_cause((request,)), True
-    return Absence(node=first.subject, from_ms=from_ms, until_ms=until_ms, why=why, is_planned=is_planned)
+    return Absence(
+        node=first.subject,
+        from_ms=from_ms,
+        until_ms=until_ms,
+        why=why,
+        is_planned=is_planned,
+        failed_service=get_expelling_service(first),
+    )
 
 
-def _has_crashed(node: str, from_ms: int, until_ms: int | None, lines: Sequence[LedgerLine]) -> bool:
-    """Return True if an absence began with an internal error of the node's daemon."""
+def _list_daemon_exits(
+    node: str, from_ms: int, until_ms: int | None, lines: Sequence[LedgerLine]
+) -> list[LedgerLine]:
+    """Return the exits of a node's daemon at the beginning of an absence."""
     last_ms = from_ms + REACTION_MS if until_ms is None else min(until_ms, from_ms + REACTION_MS)
     start, end = (bisect_left(lines, ms, key=attrgetter("at_ms")) for ms in (from_ms, last_ms))
-    return any(
-        (one.event, one.subject, one.detail) == ("daemon.ended", node, INTERNAL_ERROR)
-        for one in lines[start:end]
-    )
+    return [one for one in lines[start:end] if (one.event, one.subject) == ("daemon.ended", node)]
 
 
 def _find_restart_request(

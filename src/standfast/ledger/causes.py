@@ -8,9 +8,10 @@ from standfast.conf.instances import get_configured_name
 from standfast.ids import ServiceName
 from standfast.ledger.legacy.causes import infer_service_cause
 from standfast.ledger.line_fields import get_reason, get_request
-from standfast.ledger.service_state import STATES
+from standfast.ledger.service_state import STATES, UP
 from standfast.wire.ledger import (
     DAEMON_STARTED,
+    PARTS_RUN,
     PARTS_STOP,
     STOPPED_ALONE,
     WAIT_ENDED,
@@ -54,6 +55,9 @@ def trace_causes(line: LedgerLine, lines: Sequence[LedgerLine]) -> tuple[LedgerL
     at = _find_event_index(line, lines)
     while len(found) < STEPS_MAX:
         earlier = _find_direct_cause(found[0], lines, at)
+        # What triggers a retry explains its success, but not that the service still fails.
+        if line.event not in UP and _is_failed_start(found):
+            earlier = _find_failure_before_retries(found[0].subject, lines, at) or earlier
         if earlier is None or (earlier > at and lines[earlier] in found):
             break
         at = earlier
@@ -66,6 +70,34 @@ def trace_causes(line: LedgerLine, lines: Sequence[LedgerLine]) -> tuple[LedgerL
         )
         found[:0] = [] if loss is None else [lines[loss]]
     return tuple(found)
+
+
+def _is_failed_start(chain: Sequence[LedgerLine]) -> bool:
+    return [one.event for one in chain[:2]] == ["service.starting", "service.recoverable"]
+
+
+def _find_failure_before_retries(service: str, lines: Sequence[LedgerLine], at: int) -> int | None:
+    """Find the first failure since a service last ran, if its start at index `at` follows a retry delay."""
+    first, is_retry = None, False
+    for n in (n for n in range(at - 1, -1, -1) if lines[n].subject == service):
+        event = lines[n].event
+        is_retry |= lines[n].wait == WaitKind.RETRY
+        if (
+            event in UP
+            or event in ("service.disabled", "service.forgotten")
+            or (event in STATES and not is_retry)
+        ):
+            break
+        if event == "service.recoverable":
+            first = n
+    return first
+
+
+def _find_unfinished_change(service: str, lines: Sequence[LedgerLine], at: int) -> int | None:
+    """Find the start of the replacement of resources during which a running service failed."""
+    events = STATES | {PARTS_STOP, PARTS_RUN, "service.changed"}
+    last = find_last_index(lines, at, lambda one: one.subject == service and one.event in events)
+    return last if last is not None and lines[last].event == PARTS_STOP else None
 
 
 def _find_event_index(line: LedgerLine, lines: Sequence[LedgerLine]) -> int:
@@ -102,7 +134,7 @@ def _find_service_cause(line: LedgerLine, lines: Sequence[LedgerLine], at: int) 
     """Find the cause of a service event. All steps of a request name the request, and the chain includes each of them."""
     kind = None if line.cause is None else line.cause.kind
     if kind == CauseKind.FAILURE:
-        return None
+        return _find_unfinished_change(line.subject, lines, at)
     own = find_last_index(
         lines, at, lambda earlier: earlier.subject == line.subject and earlier.event in STATES
     )

@@ -1,61 +1,255 @@
-"""Groups the outages of a crash loop into one incident."""
+"""Builds incidents: one record for all the losses of service or redundancy that have the same root cause.
 
+The commands, the alerts and the console render these records, and group nothing themselves. Pure.
+"""
+
+from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
+from itertools import takewhile
+from operator import attrgetter
+from typing import NamedTuple
 
+from msgspec import Struct
 from msgspec.structs import replace
 
-from standfast.ledger.outage_shares import OutageShare, sum_shares
-from standfast.ledger.report import Outage, Step
+from standfast.conf.instances import get_configured_name
+from standfast.ids import ServiceName
+from standfast.ledger.absences import Absence
+from standfast.ledger.crash_loops import STABLE_MS, merge_repeated_outages
+from standfast.ledger.legacy.report import complete_report
+from standfast.ledger.report import (
+    Fencing,
+    NewConfig,
+    OperatorAction,
+    Outage,
+    QuorumLoss,
+    Report,
+    list_downtimes,
+)
+from standfast.ledger.storage_periods import StoragePeriod
 
-STABLE_MS = 30_000  # a service that has run this long has recovered; its next failure is a new incident
-CAUSES_MAX = 5  # further causes listed for one incident
+GAP_MS = 3000  # periods with one origin that are this close have the same cause
+DETECTION_MS = 60_000  # maximum time from a node's failure to the loss of quorum that it causes
+_NO_END_MS = 2**62
 
-
-def merge_repeated_outages(outages: Iterable[Outage]) -> list[Outage]:
-    """Return the ordered outages with each series of failures of one service merged into one."""
-    groups: list[list[Outage]] = []
-    latest: dict[tuple[str, int], list[Outage]] = {}
-    for outage in outages:
-        key = outage.service, outage.running
-        group = latest.get(key)
-        if group is None or not _is_repeated_failure(group[-1], outage):
-            group = latest[key] = []
-            groups.append(group)
-        group.append(outage)
-    return [_merge_outages(group) if len(group) > 1 else group[0] for group in groups]
-
-
-def _is_repeated_failure(before: Outage, outage: Outage) -> bool:
-    if not (before.is_failure and outage.is_failure) or before.until_ms is None:
-        return False
-    return outage.from_ms - outage.unsure_ms - before.until_ms < STABLE_MS
+_Period = Outage | Fencing | Absence | QuorumLoss | StoragePeriod
 
 
-def _iter_shares(group: Sequence[Outage]) -> Iterator[OutageShare]:
-    """Yield the shares of all outages, with each repeated failure counted as the incident's root cause."""
-    for outage in group:
-        yield from (replace(root, why=group[0].why) for root in outage.shares[:1])
-        yield from outage.later_shares
+class Incident(Struct, frozen=True, kw_only=True):
+    """A loss of service or redundancy. It ends when all that it affects has recovered; until then `until_ms` is None."""
+
+    from_ms: int
+    until_ms: int | None
+    root: _Period  # the period that shows the root cause
+    is_planned: bool  # an operator or the scheduler intended all of it
+    outages: tuple[Outage, ...]
+    degraded: tuple[Outage, ...]
+    fencings: tuple[Fencing, ...]
+    absences: tuple[Absence, ...]
+    quorum_losses: tuple[QuorumLoss, ...]
+    storage: tuple[StoragePeriod, ...]
+    request: OperatorAction | None = None  # the request that began it
+    change: NewConfig | None = None  # the configuration change that led to it
+    actions: tuple[
+        OperatorAction, ...
+    ] = ()  # later requests about its services, its nodes or the configuration
+
+    @property
+    def origin(self) -> str:
+        """The node, service or storage item whose fault is the root cause; "" if the incident was planned."""
+        if self.is_planned:
+            return ""
+        if isinstance(self.root, Outage):
+            return _get_service(self.root.origin or self.root.service)
+        return self.root.item if isinstance(self.root, StoragePeriod) else self.root.node
+
+    @property
+    def downtimes(self) -> list[Outage]:
+        """The outages and degraded periods in order, with each crash loop as one."""
+        return merge_repeated_outages(list_downtimes(self.outages, self.degraded))
+
+    @property
+    def services(self) -> set[str]:
+        """The configured names of the affected services."""
+        return {_get_service(one.service) for one in (*self.outages, *self.degraded)}
+
+    @property
+    def nodes(self) -> set[str]:
+        """The nodes that failed, or on which a service was interrupted."""
+        periods: tuple[Fencing | Absence | QuorumLoss | StoragePeriod, ...]
+        periods = (*self.fencings, *self.absences, *self.quorum_losses, *self.storage)
+        sources = {one.source for one in (*self.outages, *self.degraded) if one.source}
+        return sources | {one.node for one in periods}
+
+    def is_open_at(self, at_ms: int) -> bool:
+        """Return True if the incident had begun and not yet ended at this time."""
+        return self.from_ms <= at_ms and (self.until_ms is None or at_ms <= self.until_ms)
 
 
-def _merge_outages(group: Sequence[Outage]) -> Outage:
-    """Sum up the downtime. The first cause is the incident's; the latest other causes become its troubles."""
-    first = group[0]
-    causes: dict[str, Step] = {}
-    for outage in group:
-        for step in (Step(outage.from_ms, outage.why), *outage.troubles):
-            causes.setdefault(step.text, step)
-    return replace(
-        group[-1],
-        from_ms=first.from_ms,
-        source=first.source,
-        why=first.why,
-        count=len(group),
-        ms=sum(one.ms for one in group),
-        unsure_ms=sum(one.unsure_ms for one in group),
-        less_ms=sum(one.less_ms for one in group),
-        planned_ms=sum(one.planned_ms for one in group),
-        shares=sum_shares(_iter_shares(group)),
-        troubles=tuple(causes.values())[1:][-CAUSES_MAX:],
-        steps=tuple(step for one in group for step in one.steps),
+class _Link(NamedTuple):
+    """Two periods belong to one incident if they have links with the same kind and name whose times overlap."""
+
+    kind: str
+    name: str
+    from_ms: int = 0
+    until_ms: int = _NO_END_MS
+
+
+def build_incidents(report: Report) -> list[Incident]:
+    """Return the incidents in a report of any release, oldest first. Each of its periods is in exactly one."""
+    report = complete_report(report)
+    periods: list[_Period] = [*report.absences, *report.fencings, *report.blackouts, *report.storage]
+    periods += (*report.outages, *report.degraded)
+    periods.sort(key=attrgetter("from_ms"))
+    return [
+        _add_operator_changes(_build_incident(group), report) for group in _group_periods(periods, report)
+    ]
+
+
+def find_open_outage(incidents: Iterable[Incident], service: str) -> tuple[Incident, Outage] | None:
+    """Return the latest outage or degraded period of a configured service that has not ended, with its incident."""
+    found = (
+        (incident, one)
+        for incident in incidents
+        for one in (*incident.outages, *incident.degraded)
+        if one.until_ms is None and _get_service(one.service) == service
     )
+    return max(found, key=lambda pair: pair[1].from_ms, default=None)
+
+
+def _group_periods(periods: Sequence[_Period], report: Report) -> Iterable[list[_Period]]:
+    """Return the groups of periods that are linked directly or through others, in the order of `periods`."""
+    leaders = list(range(len(periods)))
+
+    def find_leader(index: int) -> int:
+        while leaders[index] != index:
+            leaders[index] = leaders[leaders[index]]
+            index = leaders[index]
+        return index
+
+    latest: dict[
+        tuple[str, str], tuple[int, int]
+    ] = {}  # the last period of each run of links, and the run's end
+    for link, index in sorted(
+        (link, n) for n, one in enumerate(periods) for link in _iter_links(one, report)
+    ):
+        before, end_ms = latest.get(link[:2], (index, link.until_ms))
+        if link.from_ms <= end_ms + GAP_MS:
+            leaders[find_leader(index)] = find_leader(before)
+        latest[link[:2]] = index, max(end_ms, link.until_ms)
+    groups: dict[int, list[_Period]] = defaultdict(list)
+    for index, period in enumerate(periods):
+        groups[find_leader(index)].append(period)
+    return groups.values()
+
+
+def _iter_links(period: _Period, report: Report) -> Iterator[_Link]:
+    from_ms, until_ms = period.from_ms, _get_end_ms(period)
+    if isinstance(period, Outage):
+        yield from _iter_outage_links(period)
+    elif isinstance(period, StoragePeriod):
+        yield _Link("storage", period.why or period.item, from_ms, until_ms)
+    else:
+        yield _Link("origin", period.node, from_ms, until_ms)
+    if isinstance(period, Absence) and not period.is_planned:
+        yield _Link("simultaneous losses", "", from_ms - period.unsure_ms, from_ms)
+        if period.failed_service:
+            yield _Link("service", _get_service(period.failed_service), from_ms, from_ms)
+            yield _Link("origin", period.failed_service, from_ms, from_ms)
+    elif isinstance(period, QuorumLoss):
+        yield _Link("simultaneous losses", "", from_ms, from_ms)
+        absent = [
+            one for one in report.absences if one.from_ms <= from_ms + GAP_MS and from_ms <= _get_end_ms(one)
+        ]
+        if absent and from_ms - absent[-1].from_ms <= DETECTION_MS:
+            yield _Link("origin", absent[-1].node, from_ms, from_ms)
+
+
+def _iter_outage_links(outage: Outage) -> Iterator[_Link]:
+    """Yield the links of an outage. One that lasts does not absorb later faults of another service or of a node."""
+    from_ms, origin = outage.from_ms, outage.origin
+    began_as_planned = bool(outage.shares) and outage.shares[0].is_planned
+    if began_as_planned and origin and not _is_service(origin):  # a node's fault is no effect of the request
+        yield _Link("origin", origin, from_ms, _get_end_ms(outage))
+        return
+    if root := outage.request or outage.root_id:
+        yield _Link("root", root)
+    elif not outage.is_failure:
+        yield _Link("text", outage.why, from_ms, from_ms)
+    if not origin:
+        return
+    is_own = _get_service(origin) == _get_service(outage.service)
+    until_ms = _get_end_ms(outage) if is_own or began_as_planned else from_ms
+    if outage.is_failure:
+        until_ms += STABLE_MS - GAP_MS
+    yield _Link("origin", origin, from_ms - (outage.unsure_ms if is_own else 0), until_ms)
+    if _is_service(origin):  # the instances of a clone that fail together
+        yield _Link("service", _get_service(origin), from_ms, from_ms)
+
+
+def _build_incident(periods: Sequence[_Period]) -> Incident:
+    downtimes = [one for one in periods if isinstance(one, Outage)]
+    absences = tuple(one for one in periods if isinstance(one, Absence))
+    planned = [one.is_planned for one in periods if isinstance(one, Outage | Absence)]
+    until_ms = max(map(_get_end_ms, periods))
+    return Incident(
+        from_ms=periods[0].from_ms,
+        until_ms=None if until_ms == _NO_END_MS else until_ms,
+        root=min(periods, key=_rank_as_root),
+        is_planned=bool(planned) and all(planned),
+        outages=tuple(one for one in downtimes if not one.wanted),
+        degraded=tuple(one for one in downtimes if one.wanted),
+        fencings=tuple(one for one in periods if isinstance(one, Fencing)),
+        absences=absences,
+        quorum_losses=tuple(one for one in periods if isinstance(one, QuorumLoss)),
+        storage=tuple(one for one in periods if isinstance(one, StoragePeriod)),
+    )
+
+
+def _rank_as_root(period: _Period) -> int:
+    """Return a sort key that puts a cause before its effects, which can have earlier estimated times."""
+    if isinstance(period, Absence) and not period.is_planned:
+        return 1 if period.failed_service else 0
+    if isinstance(period, Outage):
+        is_own = _get_service(period.origin) == _get_service(period.service)
+        return 0 if is_own else 4 if period.is_planned else 3
+    return 2
+
+
+def _add_operator_changes(incident: Incident, report: Report) -> Incident:
+    root, subjects = incident.root, incident.services | incident.nodes
+    request = change = None
+    if isinstance(root, Outage):
+        request = next((one for one in report.deeds if root.request and one.request == root.request), None)
+        cause = root.request or _find_preceding_request(root, report.outages)
+        change = next((one for one in report.configs if cause and one.request == cause), None)
+    actions = tuple(
+        one
+        for one in report.deeds
+        if one is not request
+        and incident.is_open_at(one.at_ms)
+        and (one.is_config_change or _get_service(one.subject) in subjects)
+    )
+    return replace(incident, request=request, change=change, actions=actions)
+
+
+def _find_preceding_request(failure: Outage, outages: Iterable[Outage]) -> str | None:
+    """Return the ID of the request that restarted a service which then failed before it had become stable."""
+    earlier = takewhile(lambda one: one.from_ms < failure.from_ms, outages if failure.is_failure else ())
+    own = [one for one in earlier if one.service == failure.service]
+    return own[-1].request if own and failure.from_ms - _get_end_ms(own[-1]) < STABLE_MS else None
+
+
+def _get_end_ms(period: _Period) -> int:
+    end_ms = period.ended_ms if isinstance(period, Fencing) else period.until_ms
+    if end_ms is None and isinstance(period, Outage):
+        end_ms = period.restored_ms
+    return _NO_END_MS if end_ms is None else end_ms
+
+
+def _get_service(name: str) -> str:
+    return get_configured_name(ServiceName(name))
+
+
+def _is_service(name: str) -> bool:
+    return ":" in name

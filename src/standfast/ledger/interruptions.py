@@ -25,7 +25,7 @@ from standfast.ledger.service_state import (
 )
 from standfast.wire import ledger
 from standfast.wire.reason_encoding import encode_reason
-from standfast.wire.reasons import DAEMON_HUNG, ReasonCode
+from standfast.wire.reasons import DAEMON_HUNG, EXPULSIONS, ReasonCode
 
 MISSED_MS = 10_000  # maximum time until a node failure is detected and logged
 RECOVERY_MS_MIN = 200  # a service that resumed for less than this has not recovered
@@ -56,6 +56,7 @@ class _OutageTracker:
         self._now: dict[str, State] = {}
         self._successors: dict[str, str] = {}  # the new names of renamed services
         self._daemon_start_ms: dict[str, int] = {}
+        self._killed_ms: dict[str, int] = {}  # by node: when its daemon killed its services
         self._maintenance = find_maintenance_periods(lines)
         self._last_ms = 0
         self._log = LogContinuityTracker()
@@ -253,6 +254,9 @@ class _OutageTracker:
         """Apply a node event: a loss, a return, or the node's report about itself."""
         if line.event == "member.lost":
             self._log.record_node_loss(line)
+            self._handle_expulsion(line)
+        elif line.event == "services.killed":
+            self._killed_ms[line.subject] = line.at_ms
         if line.event == "member.lost" and get_reason(line) in (ReasonCode.UNRESPONSIVE(), DAEMON_HUNG):
             asleep_ms = self._woke.silent_ms if self._woke and line.at_ms - self._woke.at_ms < SOON_MS else 0
             end_ms = line.at_ms - line.silent_ms
@@ -298,6 +302,17 @@ class _OutageTracker:
                 line.node, line
             )  # a node that fences is alive, even if its victim reported it lost
 
+    def _handle_expulsion(self, loss: ledger.LedgerLine) -> None:
+        """Begin the outages of a lost node's services if it has killed them. It reports that only when it returns."""
+        killed_ms = self._killed_ms.pop(loss.subject, None)
+        if killed_ms is None and get_reason(loss).code not in EXPULSIONS:
+            return
+        end = ServiceEndTime(killed_ms or loss.at_ms, 0)
+        for service, _ in self._list_services_on(loss.subject):
+            self._now[service] = ServiceDown(
+                begin_interruption(service, loss, loss.subject, end), is_assumed=True
+            )
+
     def _list_services_on(self, node: str) -> list[tuple[str, ServiceUp]]:
         """Return the services running on a node, except incoming migrations, which may still be on the source."""
         return [
@@ -309,6 +324,7 @@ class _OutageTracker:
     def _handle_daemon_start(self, line: ledger.LedgerLine) -> None:
         """Handle a daemon start: the node's services may have stopped since the previous daemon exited."""
         self._daemon_start_ms[line.subject] = line.at_ms
+        self._killed_ms.pop(line.subject, None)
         since_ms = line.at_ms - line.took_ms if line.took_ms else self._last_ms
         if line.subject in self._online:
             self._online.discard(line.subject)

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from standfast.ledger.legacy import text as legacy_text
 from standfast.wire.ledger import LedgerLine, Requester, RequestKind
 from standfast.wire.reason_encoding import decode_reason
-from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
+from standfast.wire.reasons import EXPULSIONS, NO_REASON, Reason, ReasonCode
 
 _OPERATION_TEMPLATES = {
     RequestKind.DRAIN: "put {} in standby",
@@ -29,6 +29,13 @@ def extract_stop_reason(reason: Reason) -> Reason:
     """Return the reason for the stop that preceded a start. Any other reason is returned unchanged."""
     inner = reason.arguments.get("reason")
     return inner if reason.code is ReasonCode.START_AFTER_STOP and isinstance(inner, Reason) else reason
+
+
+def get_expelling_service(line: LedgerLine) -> str:
+    """Return the service whose failure got the node of a `member.lost` line expelled; "" for any other line."""
+    if line.event != "member.lost" or (reason := get_reason(line)).code not in EXPULSIONS:
+        return ""
+    return str(reason.arguments.get("service", ""))
 
 
 def get_migration_route(line: LedgerLine) -> str:

@@ -8,15 +8,18 @@ from standfast.ledger.outage_shares import is_planned_stop
 from standfast.ledger.service_state import FAILURE_EVENTS, Interruption
 from standfast.wire.ledger import STOPPED_ALONE, WAIT_BEGAN, CauseKind, LedgerLine, WaitKind
 
+_FAULTS = FAILURE_EVENTS | {"service.failed", "member.lost", "fence.done"}
 _get_time = attrgetter("at_ms")
 
 
 def find_outage_origin(outage: Interruption, chain: Sequence[LedgerLine], lines: Sequence[LedgerLine]) -> str:
     """Return the subject of the root cause in `chain` or, if that was planned, of whatever prolonged the outage."""
     if not is_planned_stop(chain):
-        return _get_faulty_subject(chain[0])
+        is_requested = is_planned_stop(chain[:1])
+        faults = (line for line in chain if is_requested and line.event in _FAULTS)
+        return _get_faulty_subject(next(faults, chain[0]))
     for line in outage.lines[1:]:
-        if line.event in FAILURE_EVENTS or line.event in ("service.failed", "member.lost", "fence.done"):
+        if line.event in _FAULTS:
             return line.subject
     first = bisect_left(lines, outage.first.at_ms, key=_get_time)
     end = len(lines) if outage.until_ms is None else bisect_right(lines, outage.until_ms, key=_get_time)

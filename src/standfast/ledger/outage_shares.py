@@ -18,7 +18,7 @@ from msgspec.structs import replace
 from standfast.conf.instances import get_configured_name, is_copy
 from standfast.ids import ServiceName
 from standfast.ledger.causes import NODE_RETURNS, OPERATOR_EVENTS
-from standfast.ledger.line_fields import get_reason
+from standfast.ledger.line_fields import get_expelling_service, get_reason
 from standfast.ledger.sentences import describe_failure, describe_root_cause, get_requester
 from standfast.ledger.service_state import FAILURE_EVENTS, STATES, Interruption
 from standfast.ledger.unknown_time import UNSURE_MS
@@ -167,12 +167,23 @@ class OutageDivider:
                 continue
             at_ms = line.at_ms
             if base.is_planned and _is_fault(line):
-                base, at_ms = OutageShare(_describe_fault(line), is_planned=False), at_ms - line.silent_ms
+                base, at_ms = (
+                    OutageShare(self._describe_setback(line, until_ms), is_planned=False),
+                    at_ms - line.silent_ms,
+                )
             elif not base.is_planned and (request := self._find_disable_request(line)):
                 base = OutageShare(describe_root_cause((request, line)), is_planned=True)
             if line.event in STATES:
                 stopped_ms, before = min(line.at_ms, before.at_ms + line.took_ms), line
             yield _Turn(at_ms, base)
+
+    def _describe_setback(self, line: LedgerLine, until_ms: int) -> str:
+        """Describe the time after a fault. A failed stop waits for an operator, unless it gets its node fenced."""
+        if line.event != "service.failed":
+            return _describe_fault(line)
+        losses = _select_period(self._faults.get(line.node, ()), line.at_ms, until_ms)
+        is_fenced = line.subject in map(get_expelling_service, losses)
+        return f"waiting for {'fencing' if is_fenced else 'an operator'} after {describe_failure(line)}"
 
     def _find_disable_request(self, line: LedgerLine) -> LedgerLine | None:
         """Return the request that disabled the service in this line, if any."""
@@ -230,8 +241,6 @@ def _is_fault(line: LedgerLine) -> bool:
 def _describe_fault(line: LedgerLine) -> str:
     if line.event == ENDPOINT_FAILED:
         return f"after it failed on {line.node}: {line.text}"
-    if line.event == "service.failed":
-        return f"waiting for an operator after {describe_failure(line)}"
     if line.event in FAILURE_EVENTS:
         return f"after {describe_failure(line)}"
     return f"after the loss of {line.node or line.subject}"

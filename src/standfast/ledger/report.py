@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from standfast.conf.instances import get_configured_name, is_copy
 from standfast.ids import ServiceName
-from standfast.ledger.absences import Absence, find_absences
+from standfast.ledger.absences import Absence, exclude_refuted_losses, find_absences
 from standfast.ledger.causes import trace_causes
 from standfast.ledger.clone_outages import get_outage_subject, merge_clone_outages
 from standfast.ledger.clone_shortfalls import Shortfall, clip_interruption, find_shortfalls
@@ -26,7 +26,16 @@ from standfast.ledger.sentences import describe_event, describe_failure, get_req
 from standfast.ledger.service_state import FAILURE_EVENTS, Interruption
 from standfast.ledger.storage_periods import StoragePeriod, find_storage_periods
 from standfast.ledger.unknown_time import UNSURE_MS, UnknownPeriod, find_unknown_periods
-from standfast.wire.ledger import DAEMON_STARTED, PLANNED, RENAMED, CauseKind, LedgerLine, Requester
+from standfast.wire.ledger import (
+    DAEMON_STARTED,
+    ENDPOINT_CHECKED,
+    ENDPOINT_FAILED,
+    PLANNED,
+    RENAMED,
+    CauseKind,
+    LedgerLine,
+    Requester,
+)
 
 
 class Step(Struct, frozen=True):
@@ -64,11 +73,15 @@ class Outage(Struct, frozen=True, kw_only=True):
     running: int = 0  # of a degraded clone: how many copies ran, of `wanted`
     wanted: int = 0
     setback: str = ""  # the first failure during planned work, such as "its stop failed on vapp2"
+    setback_event: str = ""  # that failure with the name of the service and the agent's message
     origin: str = ""  # of an unplanned outage: the node or service whose fault caused it
     request: str | None = (
         None  # the ID of the request that is the root cause, or ""; None from an earlier release
     )
     is_end_unknown: bool = False  # it may have ended unnoticed, and `ms` is the part that is known
+    root_id: str = ""  # the ID of the event that is the root cause
+    last_id: str = ""  # the ID of its last event
+    kept_running: bool = False  # only an endpoint has shown the outage
 
     @property
     def later_shares(self) -> tuple[OutageShare, ...]:
@@ -86,6 +99,7 @@ class Fencing(Struct, frozen=True, kw_only=True):
     how: str
     attempts: tuple[Step, ...]
     is_cancelled: bool = False  # the node joined or left in time, or rejoined without a recorded result
+    is_confirmed: bool = False  # an operator declared that the node is off
 
 
 class QuorumLoss(Struct, frozen=True, kw_only=True):
@@ -139,6 +153,8 @@ class NewConfig(Struct, frozen=True, kw_only=True):
     version: int = 0
     caller: str = ""  # with `command`, the parts of `operator`
     command: str = ""
+    request: str = ""  # its ID
+    previous_version: int = 0
 
     @property
     def requester(self) -> str:
@@ -196,10 +212,11 @@ def build_report(lines: Sequence[LedgerLine], since_ms: int, until_ms: int, serv
 
     found = [one for one in outages if is_reported(one.service, one)]
     end_ms = max(until_ms, lines[-1].at_ms) if lines else until_ms
-    away = tuple(one for one in find_absences(lines, since_ms, end_ms, told) if one.from_ms <= until_ms)
+    upheld = exclude_refuted_losses(lines)
+    away = tuple(one for one in find_absences(upheld, since_ms, end_ms, told) if one.from_ms <= until_ms)
     unknown = find_unknown_periods(lines, outages, away, since_ms, until_ms)
     nodes = set() if service else {one.node for one in away}  # a daemon's crash loop may have been folded
-    fencings, blackouts = _list_fencings(lines, since_ms), _list_quorum_losses(lines, since_ms)
+    fencings, blackouts = _list_fencings(upheld, since_ms), _list_quorum_losses(lines, since_ms)
     if service:
         away = tuple(_narrow_absence(one, service) for one in away)
     services = _list_known_services(lines, until_ms, service)
@@ -335,12 +352,17 @@ def _build_outage(
     shares = divider.divide_outage(one, causes, one.from_ms + one.compute_duration_ms(until_ms))
     troubles = [line for line in one.lines[1:] if line.event in _TROUBLES]
     is_planned = all(share.is_planned for share in shares)
+    setback = troubles[0] if troubles and shares[0].is_planned else None
     return Outage(
-        setback=describe_failure(troubles[0]) if troubles and shares[0].is_planned else "",
+        setback=describe_failure(setback) if setback else "",
+        setback_event=describe_event(setback, setback.subject) if setback else "",
         is_planned=is_planned,
         origin="" if is_planned else find_outage_origin(one, causes, lines),
         shares=shares,
         request=causes[0].request,
+        root_id=causes[0].id,
+        last_id=one.lines[-1].id,
+        kept_running=all(line.event in (ENDPOINT_FAILED, ENDPOINT_CHECKED) for line in one.lines),
         planned_ms=sum(share.ms for share in shares if share.is_planned),
         restored_ms=restored_ms,
         is_failure=one.first.event in FAILURE_EVENTS and one.first.outcome != PLANNED,
@@ -401,6 +423,7 @@ def _build_fencing(told: Sequence[LedgerLine], ended: LedgerLine | None) -> Fenc
         ended_ms=None if ended is None else ended.at_ms,
         why=first.text,
         is_cancelled=is_cancelled,
+        is_confirmed=ended is not None and not is_cancelled and get_fence_outcome(ended)[0] == "override",
         how=how,
         attempts=tuple(
             Step(
@@ -442,6 +465,8 @@ def _build_config_change(line: LedgerLine, asked: Mapping[str, LedgerLine]) -> N
         changes=line.words,
         node="" if by is None else by.node,
         version=get_new_version(line),
+        previous_version=line.previous_version,
+        request=request,
         caller="" if by is None else get_requester(by),
         command="" if by is None else get_requester_fields(by).command,
     )

@@ -123,11 +123,12 @@ def _describe_request(found: ServiceLocation) -> str:
     command = get_requester_fields(first).command
     is_indirect = any(line.event in STATES and line.subject != found.service for line in found.steps)
     is_indirect |= bool(first.told_by) or any(line.event == WAIT_ENDED for line in found.steps)
-    what = f"to {describe_operation(first)}" if is_indirect else "for it"
-    asked = f"{get_requester(first)} asked {what}{f' with: {command}' if command else ''}"
     failures = (line for line in found.steps if line.event == "service.recoverable")
     failed = next((line.node for line in failures if line.subject == found.service), "")
-    return f"{asked}, and it failed on {failed}" if failed and found.node else asked
+    is_indirect |= bool(failed) and found.state != "started"
+    what = f"to {describe_operation(first)}" if is_indirect else "for it"
+    asked = f"{get_requester(first)} asked {what}{f' with: {command}' if command else ''}"
+    return f"{asked}, and it failed on {failed}" if failed else asked
 
 
 def describe_wait(lines: Sequence[LedgerLine], found: ServiceLocation) -> str:

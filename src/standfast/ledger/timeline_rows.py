@@ -6,7 +6,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.conf.instances import is_copy
-from standfast.ledger.absences import Absence
+from standfast.ledger.absences import Absence, exclude_refuted_losses
 from standfast.ledger.clone_outages import get_outage_subject
 from standfast.ledger.report import Outage, Report
 from standfast.ledger.service_state import UP
@@ -37,8 +37,10 @@ class TimelineRow(Struct, frozen=True):
 
 def build_rows(lines: Sequence[LedgerLine], report: Report) -> tuple[TimelineRow, ...]:
     """Return the rows of a report's services, and then those of its nodes."""
+    affected = {get_outage_subject(one.service) for one in (*report.outages, *report.degraded)}
+    services = sorted({*report.services, *affected})  # with those that have been deleted since
     return (
-        *build_service_rows(lines, report.services, report.outages, report.since_ms, report.until_ms),
+        *build_service_rows(lines, services, report.outages, report.since_ms, report.until_ms),
         *build_node_rows(lines, report.since_ms, report.until_ms, report.absences),
     )
 
@@ -53,7 +55,11 @@ def build_service_rows(
     """Return a row for each service, showing its nodes and its outages."""
     rows: list[TimelineRow] = []
     starts: dict[str, list[tuple[int, str]]] = {}
+    removed_ms: dict[str, dict[str, int]] = {}  # by service and instance; `until_ms` while it exists
     for line in lines:
+        if line.event.startswith("service."):
+            end_ms = line.at_ms if line.event == "service.forgotten" else until_ms
+            removed_ms.setdefault(get_outage_subject(line.subject), {})[line.subject] = min(end_ms, until_ms)
         if line.event in UP:
             label = _COPIES if is_copy(line.subject) else line.node
             starts.setdefault(get_outage_subject(line.subject), []).append((line.at_ms, label))
@@ -64,7 +70,8 @@ def build_service_rows(
         places, broken = starts.get(service, []), by_service.get(service, [])
         if places or broken:
             segments = _build_service_segments(places, broken, until_ms)
-            rows.append(TimelineRow(service, _clip_segments(segments, since_ms, until_ms)))
+            end_ms = max(removed_ms.get(service, {}).values(), default=until_ms)
+            rows.append(TimelineRow(service, _clip_segments(segments, since_ms, end_ms)))
     return tuple(rows)
 
 
@@ -73,7 +80,7 @@ def build_node_rows(
 ) -> tuple[TimelineRow, ...]:
     """Return a row for each node, showing when it was an active member, lost or off."""
     turns: dict[str, list[tuple[int, bool, str]]] = {}
-    for line in lines:
+    for line in exclude_refuted_losses(lines):
         if line.event == "member.online":
             turns.setdefault(line.subject, []).append((line.at_ms, True, "in the cluster"))
         elif line.event == NODE_REMOVED and line.subject in turns:
@@ -81,16 +88,24 @@ def build_node_rows(
         elif line.event in ("member.lost", "member.left"):
             word = "lost" if line.event == "member.lost" else "left"
             turns.setdefault(line.subject, []).append((line.at_ms - line.silent_ms, False, word))
-    for absence in absences:  # when all nodes lose power, none of them logs the loss of another
+    planned = set()
+    for absence in absences:
         known = turns.get(absence.node, [])
         before = [turn for turn in known if absence.until_ms is None or turn[0] < absence.until_ms]
-        if before and before[-1][1] and before[-1][0] < absence.from_ms:
-            known.insert(len(before), (absence.from_ms, False, "offline"))
+        online = max((n for n, turn in enumerate(before) if turn[1]), default=-1)
+        if before and (online < 0 or before[online][0] <= absence.from_ms):
+            # The absence has the better estimate. When all nodes lose power, none of them logs the loss of another.
+            word = "offline" if before[-1][1] else before[online + 1][2]
+            known[online + 1 : len(before)] = [(absence.from_ms, False, word)]
+        if absence.is_planned:
+            planned.add((absence.node, absence.from_ms))
     rows = []
     for name, known in sorted(turns.items()):
         ends = [at_ms for at_ms, _, _ in known[1:]] + [until_ms]
         stretches = [
-            TimelineSegment(from_ms=at_ms, until_ms=end_ms, is_up=is_up, label=word)
+            TimelineSegment(
+                from_ms=at_ms, until_ms=end_ms, is_up=is_up, label=word, is_planned=(name, at_ms) in planned
+            )
             for (at_ms, is_up, word), end_ms in zip(known, ends, strict=True)
             if word != _REMOVED
         ]

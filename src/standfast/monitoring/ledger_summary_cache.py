@@ -11,7 +11,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Generic, TypeVar
 
-from standfast.cli.ledger.ledger_files import read_with_initial_states
+from standfast.operations.ledger_files import read_with_initial_states
 from standfast.wire.ledger import DAY_MS, LedgerLine, make_log_file_name, select_log_files
 from standfast.wire.paths import paths_under
 

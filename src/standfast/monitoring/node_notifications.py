@@ -6,7 +6,7 @@ takes over the role does repeat them, because its predecessor may have failed be
 Pure.
 """
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -22,22 +22,19 @@ from standfast.alerting.events import (
 from standfast.alerting.problem_text import describe_remedy
 from standfast.alerting.status_problems import assess_status
 from standfast.ledger.causes import trace_causes
-from standfast.ledger.clone_outages import merge_clone_outages
-from standfast.ledger.incidents import STABLE_MS
-from standfast.ledger.interruptions import find_interruptions
-from standfast.ledger.outage_origin import find_outage_origin
-from standfast.ledger.outage_shares import OutageDivider
+from standfast.ledger.crash_loops import STABLE_MS, group_repeated_outages
+from standfast.ledger.incidents import Incident, build_incidents
+from standfast.ledger.report import Outage, build_report
 from standfast.ledger.sentences import describe_event, describe_root_cause
-from standfast.ledger.service_state import FAILURE_EVENTS, Interruption
 from standfast.monitoring.daemon_poll import PollResult, get_local_node_name
 from standfast.monitoring.history_metrics import is_node_fenced_event
 from standfast.wire.control.monitoring import Link
 from standfast.wire.control.protocol import Status
 from standfast.wire.health import Place, Problem, ProblemKind, Severity
-from standfast.wire.ledger import ENDPOINT_CHECKED, ENDPOINT_FAILED, LedgerLine
+from standfast.wire.ledger import LedgerLine
 
 EVENTS_BACK_MS = 3600 * 1000  # older events are not reported
-EVENTS_MAX = 200  # each event costs a scan of the event log, so only the newest are reported
+EVENTS_MAX = 200  # only the newest fencings and outages are reported
 # A new reporting node looks back this far, because its predecessor's failure is detected late.
 HANDOVER_MS = 120_000
 
@@ -105,11 +102,18 @@ def update_alert_state(
 
 
 def list_occurrences(lines: Sequence[LedgerLine], since_ms: int) -> tuple[Occurrence, ...]:
-    """Return the fencings since `since_ms`, and the outages that were not wholly planned."""
+    """Return the fencings since `since_ms`, and the outages that were not wholly planned, each with its incident."""
+    if not lines:
+        return ()
+    # The earlier start shows whether the first failures continue a crash loop.
+    report = build_report(lines, since_ms - 2 * STABLE_MS, lines[-1].at_ms)
+    incidents = build_incidents(report)
+    latest = {one.service: one.last_id for one in report.outages}
     fencings = [line for line in lines if line.at_ms >= since_ms and is_node_fenced_event(line)]
     found = [
         Occurrence(
             key=line.id,
+            incident=next((n for n, one in enumerate(incidents) if _has_fencing(one, line)), -number),
             subject=line.subject,
             origin=line.subject,
             from_ms=line.at_ms - line.took_ms,
@@ -118,57 +122,49 @@ def list_occurrences(lines: Sequence[LedgerLine], since_ms: int) -> tuple[Occurr
             cause=describe_root_cause(chain) if len(chain := trace_causes(line, lines)) > 1 else "",
             is_fencing=True,
         )
-        for line in fencings[-EVENTS_MAX:]
+        for number, line in enumerate(fencings[-EVENTS_MAX:], 1)
     ]
-    return (*found, *_iter_unplanned_outages(lines, since_ms))
-
-
-def _iter_unplanned_outages(lines: Sequence[LedgerLine], since_ms: int) -> Iterator[Occurrence]:
-    outages = merge_clone_outages(find_interruptions(lines), lines)
-    latest = {one.service: one for one in outages}
-    repeated = set(_iter_repeated_failures(outages))
-    recent = [
-        one
-        for one in outages
+    outages = [
+        _build_outage_occurrence(one, number, is_latest=latest[one.service] == one.last_id)
+        for number, incident in enumerate(incidents)
+        for one in _list_reported_outages(incident)
         if (one.until_ms or one.from_ms) >= since_ms
-        and (one.target or one.until_ms is None)
-        and one.first.id not in repeated
     ]
-    divider = OutageDivider(lines)
-    for one in recent[-EVENTS_MAX:]:
-        chain, until_ms = trace_causes(one.first, lines), one.until_ms or lines[-1].at_ms
-        shares = divider.divide_outage(one, chain, until_ms)
-        cause = next((share.why for share in shares if not share.is_planned), None)
-        if cause is None or chain[0].id in repeated:
-            continue
-        kept_running = all(line.event in (ENDPOINT_FAILED, ENDPOINT_CHECKED) for line in one.lines)
-        node = one.target if latest[one.service] is one and not kept_running else ""
-        yield Occurrence(
-            key=f"{one.service} {one.lines[-1].id}",
-            subject=one.service,
-            origin=find_outage_origin(one, chain, lines),
-            from_ms=one.from_ms,
-            until_ms=one.until_ms,
-            text=describe_outage(one.service, _format_outage_duration(one, until_ms), node),
-            cause=cause,
-        )
+    return (*found, *outages[-EVENTS_MAX:])
 
 
-def _iter_repeated_failures(outages: Iterable[Interruption]) -> Iterator[str]:
-    """Yield the IDs of a crash loop's failures, except the first. The loop itself is reported as a lasting problem."""
-    stable_at_ms: dict[str, int] = {}
-    for outage in outages:
-        if outage.first.event not in FAILURE_EVENTS:
-            continue
-        if outage.from_ms < stable_at_ms.get(outage.service, 0):
-            yield outage.first.id
-        if outage.until_ms is not None:
-            stable_at_ms[outage.service] = outage.until_ms + STABLE_MS
+def _has_fencing(incident: Incident, result: LedgerLine) -> bool:
+    nodes = {one.node for one in incident.absences} | {one.node for one in incident.fencings}
+    return result.subject in nodes and incident.is_open_at(result.at_ms)
 
 
-def _format_outage_duration(outage: Interruption, until_ms: int) -> str:
+def _list_reported_outages(incident: Incident) -> list[Outage]:
+    """Return the unplanned outages, without the repetitions of a crash loop, which is reported as a lasting problem."""
+    repeated = {one.root_id for group in group_repeated_outages(incident.outages) for one in group[1:]}
+    return [
+        one
+        for one in incident.outages
+        if not one.is_planned and (one.target or one.until_ms is None) and one.root_id not in repeated
+    ]
+
+
+def _build_outage_occurrence(outage: Outage, incident: int, *, is_latest: bool) -> Occurrence:
+    node = outage.target if is_latest and not outage.kept_running else ""
+    return Occurrence(
+        key=f"{outage.service} {outage.last_id}",
+        incident=incident,
+        subject=outage.service,
+        origin=outage.origin,
+        from_ms=outage.from_ms,
+        until_ms=outage.until_ms,
+        text=describe_outage(outage.service, _format_outage_duration(outage), node),
+        cause=next(share.why for share in outage.shares if not share.is_planned),
+    )
+
+
+def _format_outage_duration(outage: Outage) -> str:
     """Return the length of an outage, as a range if it is uncertain by a second or more."""
-    ms = outage.compute_duration_ms(until_ms)
+    ms = outage.ms
     if outage.unsure_ms + outage.less_ms < 1000:
         return f"{ms / 1000:.1f} s"
     return f"{max(0, ms - outage.less_ms) / 1000:.1f} to {(ms + outage.unsure_ms) / 1000:.1f} s"

@@ -182,6 +182,7 @@ class FencingProgress(Struct, frozen=True, kw_only=True):
     cause: str
     failures: int = 0
     device: str = ""  # that failed last
+    is_expelled: bool = False  # its daemon has killed its services and exited
 
 
 class Severity(IntEnum):

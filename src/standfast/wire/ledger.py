@@ -42,6 +42,11 @@ WAIT_ENDED = "wait.ended"  # that obstacle is gone; `cause` is what removed it
 RENAMED = "service.renamed"  # the service replaces `source`, which had the same resources
 NODE_REMOVED = "config.node-removed"  # a new cluster.conf no longer has this node
 INTERNAL_ERROR = "internal error"  # the `detail` of a daemon.ended line after a crash
+ORDERLY_EXITS = (  # stored markers in the `text` of a daemon.ended line; never reword them
+    "it left the cluster",
+    "it received a shutdown signal",
+    "it stopped during maintenance, and left its services running",
+)
 FOLDED = "failures.folded"  # replaces the events of a service that kept failing for the next `took_ms`
 CLONE_RESIZED = "clone.resized"  # a new cluster.conf asks for `wanted` copies
 
@@ -153,6 +158,7 @@ class LedgerLine(Struct, frozen=True, kw_only=True, omit_defaults=True):
     operation: str = ""  # of a request: a service's Operation, a RequestKind, or "" for any other
     target: str = ""  # the node to which a request sends a service
     version: int = 0  # of the cluster.conf that was activated
+    previous_version: int = 0  # of the one that it replaced
     has_fields: bool = False  # an empty field is really empty, so the text is never parsed
 
 

@@ -332,4 +332,6 @@ class ReasonCode(Enum):
 
 
 DAEMON_HUNG = ReasonCode.TEXT(text="its daemon does not answer, although its corosync does")
+EXPULSIONS = frozenset({ReasonCode.KILLED, ReasonCode.FENCED_ON_FAIL, ReasonCode.HARD_RECOVERY})
+"""The reasons for a node's loss after which its daemon kills its services and exits."""
 NO_REASON = ReasonCode.TEXT(text="")

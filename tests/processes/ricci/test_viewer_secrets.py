@@ -30,6 +30,7 @@ VALUES = {  # by placeholder; a new one fails the test until it has a value here
     "service": "app",
     "service=node": "app=vapp1",
     "time": "1s",
+    "user": "root",
     "version": "1",
     "word": "fence_lab",
 }

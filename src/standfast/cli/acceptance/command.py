@@ -13,7 +13,6 @@ from standfast.cli.acceptance.report import describe_result, render_report
 from standfast.cli.acceptance.steps import StepRunner
 from standfast.cli.cluster.operation import OPERATION_OPTIONS, CommandRun, OperationResult, run_command
 from standfast.cli.fencing.standfast_fence import REJOIN_S_MAX, FenceRefusedError
-from standfast.cli.ledger.ledger_files import read_with_preceding_month
 from standfast.cli.ledger.query_context import make_query_context
 from standfast.cli.ledger.report import build_report_document
 from standfast.cli.rhcs.clustat import fetch_raw_status
@@ -22,6 +21,7 @@ from standfast.cli.services.wait import TIMEOUT
 from standfast.command_line.declaration import Command, Invocation, Option, UsageError
 from standfast.errors import StandfastError
 from standfast.operations.daemon_client import make_daemon_client
+from standfast.operations.ledger_files import read_with_preceding_month
 from standfast.operations.services.attributes import write_attribute
 from standfast.this_machine.conf_file import replace_file
 from standfast.wire.attributes import AttributeKind, NodeAttribute

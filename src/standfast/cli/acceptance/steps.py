@@ -11,7 +11,6 @@ from msgspec.structs import replace
 from standfast.cli.acceptance.endpoint_watch import PAUSE_S, EndpointWatch
 from standfast.cli.acceptance.record import Measurement, RunRecord, Step
 from standfast.cli.fencing.standfast_fence import fetch_node_fencing, has_rejoined
-from standfast.cli.ledger.ledger_files import read_with_preceding_month
 from standfast.cli.ledger.query_context import make_query_context
 from standfast.cli.rollout import obstacles
 from standfast.cli.rollout.cluster_client import ANSWER_S_MAX, ClusterClient
@@ -25,6 +24,7 @@ from standfast.ledger.report import build_report
 from standfast.linux.waiting import wait_for_no_obstacle, wait_until
 from standfast.operations.config.archive import read_file_or_local_conf
 from standfast.operations.daemon_client import describe_unexpected_response, make_daemon_client
+from standfast.operations.ledger_files import read_with_preceding_month
 from standfast.operations.services.selection import resolve_node_name
 from standfast.operations.services.service_operation import fetch_planned_moves
 from standfast.resources.endpoint import list_endpoints

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from msgspec import Struct
 
 from standfast.cli.doctor.findings import Finding, Grade
-from standfast.cli.ledger.ledger_files import read_ledger
+from standfast.operations.ledger_files import read_ledger
 from standfast.wire.health import STALL_MS_MIN, STALLED
 from standfast.wire.ledger import DAY_MS, WOKE, LedgerLine
 

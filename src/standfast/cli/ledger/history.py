@@ -6,9 +6,9 @@ from time import localtime, strftime
 
 from msgspec import json
 
-from standfast.cli.ledger.ledger_files import read_back_until_enough
 from standfast.cli.ledger.query_context import QueryContext, list_recent_caveats, make_query_context
 from standfast.cli.service_state import qualify_service_name
+from standfast.cli.times import TimeError, parse_end_time, parse_past_time
 from standfast.command_line.declaration import JSON, Command, Invocation, Option
 from standfast.conf.instances import get_configured_name
 from standfast.errors import UnreachableError
@@ -17,6 +17,7 @@ from standfast.operations.daemon_client import (
     describe_unexpected_response,
     make_daemon_client,
 )
+from standfast.operations.ledger_files import read_back_until_enough, read_ledger
 from standfast.text import format_table, join_printable_lines, replace_unprintable
 from standfast.wire.control.protocol import GetHistory, History, HistoryLine
 from standfast.wire.ledger import LedgerLine
@@ -40,8 +41,12 @@ def _parse_line_count(text: str) -> int:
 @Command(
     PROGRAM,
     Option(
-        "-n <lines>", f"Number of events to show (default: {LINES})", convert=_parse_line_count, default=LINES
+        "-n <lines>",
+        f"Number of events to show (default: {LINES}, or all with --since)",
+        convert=_parse_line_count,
     ),
+    Option("--since <time>", 'Show the events from this time on: 22:00, "2026-12-22 22:00", 30m, 8h or 3d'),
+    Option("--until <time>", "Show the events up to this time, in the same format"),
     Option(
         "--output <service>", "Show the output of the service's last failed agent on this node; requires root"
     ),
@@ -55,8 +60,14 @@ def main(args: Invocation, ask: DaemonRequestSender | None = None, here: QueryCo
     here = here or make_query_context(args.environ)
     if args.output is not None:
         return _print_failure_output(args, here)
-    last, status = args.n, 0
-    known = _read_logged_history(here, last)
+    last, status = args.n or (LINES if args.since is None else LINES_MAX), 0
+    try:
+        until_ms = here.now_ms() if args.until is None else parse_end_time(args.until, here.now_ms())
+        since_ms = 0 if args.since is None else parse_past_time(args.since, until_ms)
+    except TimeError as error:
+        args.print_error(error)
+        return 1
+    known = _read_logged_history(here.prefix, since_ms, until_ms, last)
     try:
         answer = ask(GetHistory(last), timeout_s=ANSWER_S_MAX)
     except UnreachableError as error:
@@ -67,7 +78,12 @@ def main(args: Invocation, ask: DaemonRequestSender | None = None, here: QueryCo
     if not isinstance(answer, History):
         args.print_error(describe_unexpected_response(answer))
         return 1
-    answer = History(_merge_histories(answer.lines, known.lines)[-last:])
+    own = [
+        one
+        for one in answer.lines
+        if (args.since is None or since_ms <= one.at_ms) and (args.until is None or one.at_ms <= until_ms)
+    ]
+    answer = History(_merge_histories(own, known.lines)[-last:])
     args.out.write(json.encode(answer).decode() + "\n" if args.json else render_history(answer))
     args.err.writelines(
         f"{args.command_name}: {replace_unprintable(note)}\n" for note in list_recent_caveats(here)
@@ -101,9 +117,12 @@ def _print_failure_output(args: Invocation, here: QueryContext) -> int:
     return 0
 
 
-def _read_logged_history(here: QueryContext, last: int) -> History:
+def _read_logged_history(prefix: str, since_ms: int, until_ms: int, last: int) -> History:
     """Read the history from the local event log, which includes missed events copied from other nodes."""
-    lines, _, _ = read_back_until_enough(here.prefix, here.now_ms(), lambda lines, _: len(lines) >= last)
+    if since_ms:
+        lines, _ = read_ledger(prefix, since_ms, until_ms)
+    else:
+        lines, _, _ = read_back_until_enough(prefix, until_ms, lambda lines, _: len(lines) >= last)
     return History(
         tuple(
             HistoryLine(

@@ -1,17 +1,20 @@
 """Shared code of the history queries: resolves times and names, and loads the facts for a point in time."""
 
+import shlex
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from msgspec import Struct
 
-from standfast.cli.ledger import ledger_files
 from standfast.cli.ledger.report_text import describe_event_log_gap
 from standfast.cli.times import format_local_time, parse_past_time
 from standfast.conf.instances import get_configured_name, is_copy
 from standfast.errors import UnreachableError
 from standfast.ids import ServiceName
+from standfast.ledger.causes import trace_causes
+from standfast.ledger.sentences import get_requester
 from standfast.ledger.service_location import list_known_nodes, list_known_services, locate_service
+from standfast.operations import ledger_files
 from standfast.operations.daemon_client import DaemonRequestSender, extract_status
 from standfast.text import describe_unknown_node, match_node_name
 from standfast.wire.control.protocol import GetStatus, Status
@@ -154,6 +157,8 @@ def resolve_instances(known: FactsAtTime, name: str, *, may_be_node: bool = Fals
     found = (
         [name] if name in names else [one for one in names if get_configured_name(ServiceName(one)) == name]
     )
+    if not found and (deletion := _describe_deletion(known.lines, name)):
+        raise QueryError(deletion)
     if not found:
         names = {get_configured_name(ServiceName(one)) for one in names}
         trouble = f"{known.status_error}; " if known.status_error else ""
@@ -178,6 +183,21 @@ def elide_middle_lines(lines: Sequence[str]) -> list[str]:
         return [*lines]
     half = LINES_SHOWN_MAX // 2
     return [*lines[:half], f"  … {left_out} more, which --json shows", *lines[half + left_out :]]
+
+
+def _describe_deletion(lines: Sequence[LedgerLine], service: str) -> str:
+    """Return when and by whom a service was removed from the configuration; "" if that is not its last event."""
+    own = (one for one in reversed(lines) if one.event.startswith("service."))
+    last = next((one for one in own if get_configured_name(ServiceName(one.subject)) == service), None)
+    if last is None or last.event != "service.forgotten":
+        return ""
+    chain, name = trace_causes(last, lines), service.removeprefix("service:")
+    change = next((one for one in chain if one.event == "config.activated"), None)
+    by = f" by {get_requester(chain[0])}" if change and chain[0].event == "operator.asked" else ""
+    return (
+        f'service "{name}" was removed{by} at {format_local_time(last.at_ms)}{f" ({change.text})" if change else ""}; '
+        f"see its history with: standfast report --service {shlex.quote(name)}"
+    )
 
 
 def _list_ongoing_power_losses(here: QueryContext, at_ms: int) -> list[LedgerLine]:

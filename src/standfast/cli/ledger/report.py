@@ -1,4 +1,4 @@
-"""standfast report: a one-page summary of current problems, outages, fencings and changes."""
+"""standfast report: the incidents, current problems, downtime and changes of a period."""
 
 from collections.abc import Callable, Sequence
 from pathlib import Path
@@ -6,14 +6,17 @@ from pathlib import Path
 from msgspec import Struct, json, to_builtins
 from msgspec.structs import replace
 
-from standfast.cli.ledger.ledger_files import (
-    find_last_heartbeat_ms,
-    find_ledger_start_ms,
-    list_ledger_warnings,
-    read_with_preceding_month,
+from standfast.cli.ledger import incident_report
+from standfast.cli.ledger.incident_report import ReportFilter, encode_incident, wrap_entry
+from standfast.cli.ledger.query_context import QueryContext, QueryError, make_query_context
+from standfast.cli.ledger.report_text import (
+    DAY_MS,
+    describe_event_log_gap,
+    describe_isolation,
+    format_title,
+    list_service_totals,
+    render_report_text,
 )
-from standfast.cli.ledger.query_context import QueryContext, make_query_context
-from standfast.cli.ledger.report_text import DAY_MS, describe_event_log_gap, format_title, render_report_text
 from standfast.cli.rhcs import clustat
 from standfast.cli.service_state import qualify_service_name
 from standfast.cli.services.status import render_warnings_and_notes
@@ -24,17 +27,27 @@ from standfast.cli.times import (
     parse_end_time,
     parse_past_time,
 )
-from standfast.command_line.declaration import JSON, Command, Invocation, Option
+from standfast.command_line.declaration import JSON, Command, Invocation, Option, UsageError
 from standfast.conf.instances import get_configured_name
 from standfast.errors import RefusedError, StandfastError
 from standfast.ids import ServiceName
 from standfast.ledger.absences import exclude_removed_nodes
 from standfast.ledger.clone_outages import get_outage_subject
-from standfast.ledger.incidents import merge_repeated_outages
+from standfast.ledger.crash_loops import merge_repeated_outages
+from standfast.ledger.incident_text import build_timeline, shorten_names
+from standfast.ledger.incidents import Incident, build_incidents
 from standfast.ledger.isolation import NO_DAEMON, cut_rows, mark_unknown, mark_unknown_without_quorum
 from standfast.ledger.report import Report, build_report, is_selected
+from standfast.ledger.service_location import list_known_nodes
 from standfast.ledger.timeline_rows import build_node_rows, build_rows
 from standfast.linux.control_client import parse_status
+from standfast.operations.ledger_files import (
+    find_last_heartbeat_ms,
+    find_ledger_start_ms,
+    list_ledger_warnings,
+    read_with_preceding_month,
+)
+from standfast.text import describe_unknown_node, join_printable_lines, match_node_name
 from standfast.wire.control.protocol import Status
 from standfast.wire.control.status_rows import list_all_rows
 from standfast.wire.ledger import Gap, LedgerLine
@@ -47,10 +60,21 @@ PROGRAM = "standfast report"
     PROGRAM,
     Option("--since <time>", 'Start of the period: 22:00, "2026-12-22 22:00", 30m, 8h or 3d (default: 24h)'),
     Option("--until <time>", "End of the period, in the same format (default: now)"),
+    Option("--u <time>", key="until"),  # an abbreviation that --user would make ambiguous
     Option("--service <service>", "Report on this service only", default=""),
+    Option("--node <node>", "List only the incidents and requests that concern this node", default=""),
+    Option(
+        "--user <user>", "List only this user's requests, and the incidents that they belong to", default=""
+    ),
+    Option(
+        "--incident <time>",
+        'Show the timeline of the incident that began or was open at this time, or of the "last" one',
+    ),
+    Option("--summary", "List the incidents, as on a terminal, even if the output is a pipe or a file"),
+    Option("--verbose", "List every outage by service, and every fencing and change, as in piped output"),
     JSON,
     Option("--html <file>", "Write a self-contained HTML page with a timeline; - is standard output"),
-    exclusive=("--json", "--html"),
+    exclusive=("--json", "--html", "--summary", "--verbose"),
     getopt=True,
 )
 def main(
@@ -62,21 +86,29 @@ def main(
     """Print or write the report; `ask` is as for clustat."""
     here = here or make_query_context(args.environ)
     prefix, now_ms = here.prefix, here.now_ms()
+    needs_incidents = bool(args.node or args.user or args.incident is not None)
+    if needs_incidents and (args.verbose or args.html is not None):
+        raise UsageError("--node, --user and --incident cannot be combined with --verbose or --html")
     try:
-        until_ms = now_ms if args.until is None else parse_end_time(args.until, now_ms)
-        since_ms = until_ms - DAY_MS if args.since is None else parse_past_time(args.since, until_ms)
-        if since_ms >= until_ms:
-            raise TimeError("--since must be earlier than --until")
-        ledger = read_with_preceding_month(prefix, since_ms, now_ms)
-        service = _resolve_service_name(args.service, ledger[0])
-    except (TimeError, StandfastError) as failure:
+        since_ms, until_ms, at_ms = _parse_times(args, now_ms)
+        lines, gap = read_with_preceding_month(prefix, since_ms, now_ms)
+        chosen = ReportFilter(
+            service=_resolve_service_name(args.service, lines),
+            node=_resolve_node_name(args.node, lines),
+            user=args.user,
+        )
+    except (TimeError, QueryError, StandfastError) as failure:
         args.print_error(failure)
         return 1
-    past = build_report_document(prefix, ask, ledger, (since_ms, until_ms), service)
+    past = build_report_document(prefix, ask, (lines, gap), (since_ms, until_ms), chosen.service)
+    width = width or min(120, clustat.make_display_environment(args.out).columns())
+    if args.incident is not None:
+        return _print_timelines(args, past, chosen, at_ms, width)
     if args.json:
-        args.out.write(json.encode(_as_json(past, ledger[1])).decode() + "\n")
+        args.out.write(json.encode(_as_json(past, gap, chosen)).decode() + "\n")
     elif args.html is None:
-        args.out.write(past.as_text(width or min(120, clustat.make_display_environment(args.out).columns())))
+        is_summary = needs_incidents or args.summary or (args.out.isatty() and not args.verbose)
+        args.out.write(past.as_summary(chosen, now_ms, width) if is_summary else past.as_text(width))
     elif args.html == "-":
         args.out.write(past.as_html())
     else:
@@ -96,11 +128,58 @@ class ReportDocument(Struct, frozen=True, kw_only=True):
     heading: str
     now: Sequence[str]
     remarks: Sequence[str]
+    service: str  # that `page` is limited to, or ""
+    cluster_page: Report  # `page` for all services, so that a filter does not change an incident
 
     @property
     def problems(self) -> list[str]:
         """`now` for display. Its texts are those of the piped status, which calls a node in standby drained."""
         return [text.replace(": it is drained ", ": it is in standby ") for text in self.now]
+
+    @property
+    def caveats(self) -> list[str]:
+        """The remarks, and since when this node has been cut off from the cluster."""
+        return [text for text in (*self.remarks, describe_isolation(self.page)) if text]
+
+    def list_incidents(self, chosen: ReportFilter) -> list[Incident]:
+        """Return the selected incidents, oldest first."""
+        return [
+            one
+            for one in build_incidents(self.cluster_page)
+            if chosen.selects_incident(one, self.cluster_page)
+        ]
+
+    def as_summary(self, chosen: ReportFilter, now_ms: int, width: int) -> str:
+        """Render the incidents, followed by the current problems, the total downtimes and the requests."""
+        page, incidents = self.cluster_page, self.list_incidents(chosen)
+        lines = [
+            self.heading,
+            *(line for text in self.caveats for line in wrap_entry("", f"({text})", width)),
+        ]
+        lines += incident_report.render_incident_list(incidents, page, width)
+        sections = {
+            "Now": self.problems or ["no problems"],
+            "Downtime": list_service_totals(self.page),
+            "Lost locks": [
+                f"{len(page.lost_locks)} in all; at {format_local_time(last.at_ms)}, {last.text}"
+                for last in page.lost_locks[-1:]
+            ],
+        }
+        for title, texts in sections.items():
+            if texts and not (chosen.node or chosen.user):
+                lines += [
+                    "",
+                    title,
+                    *(line for text in texts for line in wrap_entry("  - ", shorten_names(text), width)),
+                ]
+        actions = chosen.select_actions(page, incidents)
+        limit = incident_report.ACTIONS_MAX if chosen == ReportFilter() else len(actions)
+        lines += [*incident_report.render_actions(actions, page, width, limit), ""]
+        if unplanned := [one for one in incidents if not one.is_planned]:
+            lines.append(
+                f"Timeline of an incident: {incident_report.format_timeline_command(unplanned[-1], now_ms)}"
+            )
+        return join_printable_lines([*lines, "All details: standfast report --verbose"])
 
     def as_text(self, width: int) -> str:
         """Render the report as plain text."""
@@ -113,7 +192,12 @@ class ReportDocument(Struct, frozen=True, kw_only=True):
         from standfast.cli.ledger.report_html import render_html
 
         return render_html(
-            self.page, self.lines, heading=self.heading, now=self.problems, remarks=self.remarks
+            self.page,
+            self.lines,
+            heading=self.heading,
+            now=self.problems,
+            remarks=self.remarks,
+            incidents=self.list_incidents(ReportFilter(service=self.service)),
         )
 
 
@@ -130,12 +214,18 @@ def build_report_document(
     status, trouble = _fetch_status(ask)
     if status is not None:
         lines = exclude_removed_nodes(lines, {member.name for member in status.nodes}, since_ms)
-    page = build_report(lines, since_ms, until_ms, service)
-    nodes = build_node_rows(lines, since_ms, until_ms, page.absences)
-    if status is not None:
-        page = mark_unknown_without_quorum(page, nodes, status)
-    elif (alive_ms := find_last_heartbeat_ms(prefix)) is not None:
-        page = mark_unknown(page, (row.name for row in nodes), alive_ms, NO_DAEMON)
+
+    def build_page(selected: str) -> Report:
+        page = build_report(lines, since_ms, until_ms, selected)
+        nodes = build_node_rows(lines, since_ms, until_ms, page.absences)
+        if status is not None:
+            return mark_unknown_without_quorum(page, nodes, status)
+        alive_ms = find_last_heartbeat_ms(prefix)
+        return (
+            page if alive_ms is None else mark_unknown(page, (row.name for row in nodes), alive_ms, NO_DAEMON)
+        )
+
+    page = build_page(service)
     now = [trouble] if status is None else _list_current_problems(status, service)
     lacking = (
         describe_event_log_gap(gap),
@@ -144,6 +234,8 @@ def build_report_document(
     )
     return ReportDocument(
         page=page,
+        service=service,
+        cluster_page=build_page("") if service else page,
         lines=lines,
         heading=format_title(page, "The cluster" if status is None else f"Cluster {status.cluster}"),
         now=now,
@@ -180,6 +272,52 @@ def _resolve_service_name(name: str, lines: Sequence[LedgerLine]) -> str:
     return service
 
 
+def _resolve_node_name(name: str, lines: Sequence[LedgerLine]) -> str:
+    """Return the node's full name. Raises QueryError if the event log never mentions it."""
+    if not name:
+        return ""
+    nodes = list_known_nodes(lines)
+    if (node := match_node_name(name, nodes)) is None:
+        raise QueryError(describe_unknown_node(name, nodes))
+    return node
+
+
+def _parse_times(args: Invocation, now_ms: int) -> tuple[int, int, int | None]:
+    """Return the start and end of the period, and the time given to --incident. Raises TimeError."""
+    at_ms = None if args.incident in (None, "last") else parse_past_time(args.incident, now_ms)
+    until_ms = now_ms if args.until is None else parse_end_time(args.until, now_ms)
+    since_ms = (
+        min(at_ms or until_ms, until_ms) - DAY_MS
+        if args.since is None
+        else parse_past_time(args.since, until_ms)
+    )
+    if since_ms >= until_ms:
+        raise TimeError("--since must be earlier than --until")
+    return since_ms, until_ms, at_ms
+
+
+def _print_timelines(
+    args: Invocation, past: ReportDocument, chosen: ReportFilter, at_ms: int | None, width: int
+) -> int:
+    """Print the incidents at a time, or the last unplanned one if `at_ms` is None."""
+    incidents = past.list_incidents(chosen)
+    if at_ms is None:
+        found, when = [one for one in incidents if not one.is_planned][-1:], "in that period"
+    else:
+        found, when = incident_report.select_incidents_at(incidents, at_ms), f"at {format_local_time(at_ms)}"
+    if not found:
+        args.print_error(f"no incident is recorded {when}; list them with: standfast report --since 7d")
+        return 1
+    if args.json:
+        records = [{**encode_incident(one), "steps": build_timeline(one, past.lines)} for one in found]
+        args.out.write(json.encode({"incident_records": records, "remarks": past.caveats}).decode() + "\n")
+    else:
+        args.out.write(
+            "\n".join(incident_report.render_timeline(one, past.page, past.lines, width) for one in found)
+        )
+    return 0
+
+
 def _fetch_status(ask: Callable[[bool], bytes]) -> tuple[Status | None, str]:
     try:
         return parse_status(ask(False)), ""
@@ -193,11 +331,16 @@ def _describe_late_log_start(begins_ms: int | None, since_ms: int) -> str:
     return "" if begins_ms <= since_ms else f"this node's event log begins at {format_local_time(begins_ms)}"
 
 
-def _as_json(past: ReportDocument, gap: Gap | None) -> dict[str, object]:
-    page = past.page
+def _as_json(past: ReportDocument, gap: Gap | None, chosen: ReportFilter) -> dict[str, object]:
+    page, incidents = past.page, past.list_incidents(chosen)
+    records = list(map(encode_incident, incidents))
+    if chosen.node or chosen.user:
+        actions = chosen.select_actions(past.cluster_page, incidents)
+        return {"incident_records": records, "deeds": actions, "remarks": past.caveats}
     return {
         **to_builtins(page),
         "incidents": to_builtins([replace(one, steps=()) for one in merge_repeated_outages(page.outages)]),
+        "incident_records": records,
         "now": past.now,
         "gap": to_builtins(gap),
         "remarks": past.remarks,

@@ -5,7 +5,9 @@ from html import escape
 from time import localtime, strftime
 
 from standfast.cli.ledger import report_text
-from standfast.ledger.incidents import merge_repeated_outages
+from standfast.ledger.crash_loops import merge_repeated_outages
+from standfast.ledger.incident_text import summarize_incident
+from standfast.ledger.incidents import Incident
 from standfast.ledger.instance_names import describe_instance, replace_instance_names
 from standfast.ledger.isolation import cut_rows
 from standfast.ledger.report import Outage, QuorumLoss, Report, Step, list_downtimes
@@ -51,6 +53,7 @@ def render_html(
     now: Sequence[str],
     remarks: Iterable[str],
     lead: str = "",
+    incidents: Iterable[Incident] = (),
 ) -> str:
     """Return the report as HTML. `now` lists the current problems, and `lead` is HTML that follows the heading."""
     at = report_text.TimeFormatter(report.since_ms, report.until_ms)
@@ -60,6 +63,11 @@ def render_html(
         f"<title>{escape(heading)}</title><style>{_STYLE}</style>\n<h1>{escape(heading)}</h1>",
         lead,
         *(f"<p class=quiet>{escape(remark)}</p>" for remark in remarks),
+        render_table(
+            "Incidents",
+            ("When", "What happened"),
+            [(at(one.from_ms), escape(summarize_incident(one))) for one in incidents if not one.is_planned],
+        ),
         "<h2>Now</h2>",
         f"<ul class=bad>{''.join(f'<li>{escape(text)}</li>' for text in now)}</ul>"
         if now

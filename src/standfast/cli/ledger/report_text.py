@@ -7,7 +7,7 @@ from time import localtime, strftime
 from standfast.conf.instances import get_configured_name, is_primary
 from standfast.ids import ServiceName
 from standfast.ledger.absences import UNWATCHED_MS, Absence
-from standfast.ledger.incidents import merge_repeated_outages
+from standfast.ledger.crash_loops import merge_repeated_outages
 from standfast.ledger.instance_names import replace_instance_names
 from standfast.ledger.isolation import ISOLATION_REASONS, get_known_end_ms
 from standfast.ledger.report import Fencing, Outage, QuorumLoss, Report, Step, follow_renames, list_downtimes
@@ -178,15 +178,37 @@ def _render_periods(
     return lines
 
 
-def _render_services(report: Report, at: TimeFormatter, width: int) -> list[str]:
-    lines: list[str] = []
+def list_service_totals(report: Report) -> list[str]:
+    """Return a line with the total downtime of each service that was interrupted, degraded or not monitored."""
+    return [
+        f"{_format_subject(service)}: {_summarize_service(*periods)}"
+        for service, periods in _group_by_service(report).items()
+    ]
+
+
+def describe_isolation(report: Report) -> str:
+    """Return since when and why this node does not know the state of the services; "" if it does."""
+    why = next((one.why for one in report.unknown if one.why in ISOLATION_REASONS), "")
+    since = TimeFormatter(report.since_ms, report.until_ms)(report.unknown_since_ms or 0)
+    return (
+        why
+        and f"the state of all services has been unknown since {since}: {why}; run standfast report on another node"
+    )
+
+
+def _group_by_service(report: Report) -> dict[str, tuple[list[Outage], list[UnknownPeriod]]]:
     affected: dict[str, tuple[list[Outage], list[UnknownPeriod]]] = {}
     for one in merge_repeated_outages(list_downtimes(report.outages, report.degraded)):
         affected.setdefault(follow_renames(one.service, one.from_ms, report.renames), ([], []))[0].append(one)
     for period in (one for one in report.unknown if one.why not in ISOLATION_REASONS):
-        affected.setdefault(follow_renames(period.service, period.from_ms, report.renames), ([], []))[
-            1
-        ].append(period)
+        name = follow_renames(period.service, period.from_ms, report.renames)
+        affected.setdefault(name, ([], []))[1].append(period)
+    return affected
+
+
+def _render_services(report: Report, at: TimeFormatter, width: int) -> list[str]:
+    lines: list[str] = []
+    affected = _group_by_service(report)
     for service, (incidents, unknown) in affected.items():
         former = [
             one.old for one in report.renames if follow_renames(one.new, one.at_ms, report.renames) == service
@@ -215,8 +237,7 @@ def _render_services(report: Report, at: TimeFormatter, width: int) -> list[str]
     title = f"no interruption recorded until {since}" if since else "not interrupted"
     if whole and (report.unknown_since_ms or report.until_ms) > report.since_ms:
         lines.append(_wrap_item(f"{title}: {', '.join(whole)}", width))
-    if why := next((one.why for one in report.unknown if one.why in ISOLATION_REASONS), ""):
-        text = f"the state of all services has been unknown since {since}: {why}; run standfast report on another node"
+    if text := describe_isolation(report):
         lines.append(_wrap_item(text, width))
     return lines or ["  none"]
 

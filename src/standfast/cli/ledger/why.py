@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from standfast.alerting.status_problems import assess_status
 from standfast.cli.ledger.history import render_history
+from standfast.cli.ledger.incident_report import render_open_incidents
 from standfast.cli.ledger.query_context import (
     ANSWER_S_MAX,
     FactsAtTime,
@@ -175,6 +176,9 @@ def main(args: Invocation, ask: DaemonRequestSender | None = None, here: QueryCo
         args.print_error(f"{replace_unprintable(known.status_error)}; showing the last known state")
     args.out.write(json.encode(found).decode() + "\n" if args.json else replace_instance_names(text))
     if not args.json:
+        if args.out.isatty() and args.node is None:
+            name = "" if args.service is None else qualify_service_name(args.service)
+            args.out.write(render_open_incidents(known.lines, known.at_ms, name, here.now_ms()))
         args.err.write(join_printable_lines(f"{args.command_name}: {note}" for note in known.notes))
     return 1 if known.status_error else 0
 

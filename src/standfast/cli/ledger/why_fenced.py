@@ -9,7 +9,6 @@ from msgspec.structs import replace
 from standfast.cli.fencing import standfast_fence
 from standfast.cli.fencing.fence_text import format_seconds, is_last_contact_detection_time
 from standfast.cli.ledger import query_context
-from standfast.cli.ledger.ledger_files import read_back_until_enough
 from standfast.cli.times import TimeError, format_local_time
 from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option
 from standfast.errors import UnreachableError
@@ -17,6 +16,7 @@ from standfast.ledger.fencing_timeline import FencingTimeline, find_last_fencing
 from standfast.ledger.instance_names import replace_instance_names
 from standfast.ledger.service_location import list_known_nodes
 from standfast.operations.daemon_client import DaemonRequestSender, make_daemon_client
+from standfast.operations.ledger_files import read_back_until_enough
 from standfast.text import (
     describe_unknown_node,
     join_printable_lines,

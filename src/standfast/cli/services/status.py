@@ -24,6 +24,7 @@ from standfast.wire.control.status_rows import (
     list_resource_parts,
 )
 from standfast.wire.node_maintenance import index_maintained_services, list_nodes_in_maintenance
+from standfast.wire.paths import PREFIX_VARIABLE
 from standfast.wire.storage_overview import list_storage_states
 
 PROGRAM = "standfast status"
@@ -87,7 +88,12 @@ def _show_summary(args: Invocation, out: TextIO, err: TextIO, screen: clustat.Di
         shows_all="--all" in args.argv,
     )
     try:
-        out.write(render_summary(parse_status(clustat.fetch_raw_status(local=False)), style))
+        status = parse_status(clustat.fetch_raw_status(local=False))
+        if any(one.place.page == "services" and not one.planned for one in status.problems or ()):
+            from standfast.cli.services.status_incidents import load_incident_details
+
+            status = load_incident_details(status, args.environ.get(PREFIX_VARIABLE, ""))
+        out.write(render_summary(status, style))
     except StandfastError as error:
         err.write(f"{PROGRAM}: {error}\n")
         if error.code == "daemon-timeout" and (saved := screen.remembered()):

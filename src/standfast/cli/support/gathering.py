@@ -11,7 +11,6 @@ from threading import Thread
 from msgspec import Struct
 
 from standfast.cli.ledger import report
-from standfast.cli.ledger.ledger_files import read_with_preceding_month
 from standfast.cli.rhcs import clustat
 from standfast.cli.support import node_diagnostics
 from standfast.cli.support.archive import ArchiveEntry
@@ -24,6 +23,7 @@ from standfast.conf.syntax.parse import BYTES_MAX, parse_or_report
 from standfast.decoding import UnreadableError
 from standfast.errors import UnreachableError
 from standfast.operations.daemon_client import DaemonRequestSender, extract_status, make_daemon_client
+from standfast.operations.ledger_files import read_with_preceding_month
 from standfast.text import format_table
 from standfast.this_machine.conf_file import read_file
 from standfast.this_machine.node_settings import find_node_name

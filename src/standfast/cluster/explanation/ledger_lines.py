@@ -278,7 +278,11 @@ def _build_change_line(
     if change.event == "member.away":  # the host may have rebooted before its loss was detected
         return replace(line, unsure_ms=late.ms + late.unsure_ms)
     if change.event == "config.activated":
-        line = replace(line, version=applied.after.config.config_version)
+        line = replace(
+            line,
+            version=applied.after.config.config_version,
+            previous_version=applied.before.config.config_version,
+        )
     decisions: dict[str, type[ActivateConfig | AdvanceMaintenance | SetLock | SetDrained]] = {
         "config.activated": ActivateConfig,
         "maintenance.on": AdvanceMaintenance,

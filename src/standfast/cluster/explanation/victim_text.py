@@ -8,6 +8,7 @@ from standfast.fencing.requested_fencing import find_running_fence_request
 from standfast.ids import NodeId
 from standfast.wire.control.maintenance import NOT_FENCED, describe_omitted_node
 from standfast.wire.health import FencingPhase, FencingProgress
+from standfast.wire.reasons import EXPULSIONS
 from standfast.wire.remedy_names import rename_commands
 
 SERVICES_MAX = 4  # more waiting services are counted instead of named
@@ -71,7 +72,8 @@ def build_fencing_progress(victim: Victim, state: ClusterState, *, is_decided: b
         phase = FencingPhase.RUNNING
     elif victim.hold_until_ms is None:
         phase = FencingPhase.MANUAL
-    return FencingProgress(phase=phase.value, cause=cause)
+    is_expelled = victim.reason.code in EXPULSIONS and state.member(victim.nodeid) is None
+    return FencingProgress(phase=phase.value, cause=cause, is_expelled=is_expelled)
 
 
 def describe_fencing_remedy(name: str) -> str:

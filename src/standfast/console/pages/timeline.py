@@ -23,7 +23,6 @@ from standfast.ledger.timeline_rows import TimelineRow
 from standfast.text import format_duration
 from standfast.wire.control.protocol import Status
 
-HUES = 8  # of nodes, by their names; the style sheet has as many
 SPANS = (("6h", "6 hours"), ("24h", "24 hours"), ("7d", "7 days"), ("30d", "30 days"))
 TICKS_MAX = 6
 LANES_MAX = 30  # for services; of more, those with the most downtime are drawn
@@ -49,9 +48,7 @@ class LaneSegment(Struct, frozen=True, kw_only=True):
 
     x: float
     width: float
-    hue: int
-    is_up: bool
-    is_planned: bool
+    state: str  # up, down, planned, degraded or unknown
     label: str
     text: str
 
@@ -103,11 +100,6 @@ def build_chart(report: TimelineReport, search: str = "") -> Chart:
     if first_ms - since_ms > (report.until_ms - since_ms) / 10:
         since_ms = first_ms - (report.until_ms - first_ms) // 20
     length = max(1, report.until_ms - since_ms)
-    names = sorted(
-        {bar.label for row in report.timeline if ":" in row.name for bar in row.stretches if bar.is_up}
-        | {row.name for row in report.timeline if ":" not in row.name}
-    )
-    hues = {name: number % HUES for number, name in enumerate(names)}
     rows = [row for row in report.timeline if contains_words(shorten_service_name(row.name), search)]
     services = sorted((row for row in rows if ":" in row.name), key=lambda row: make_natural_key(row.name))
     if len(services) > LANES_MAX:
@@ -117,7 +109,7 @@ def build_chart(report: TimelineReport, search: str = "") -> Chart:
         degraded[period.service] += period.ms - period.planned_ms
     lanes = []
     for row in (*services[:LANES_MAX], *(row for row in rows if ":" not in row.name)):
-        bars = _build_segments(row, hues, since_ms, length)
+        bars = _build_segments(row, report, since_ms, length)
         word, is_whole = _summarize_lane(report, row, degraded[row.name]), _sum_unplanned_ms(row) < QUIET_MS
         lanes.append(Lane(name=label_service(row.name), word=word, is_whole=is_whole, bars=bars))
     step = next((s for s in _STEPS_MS if length / s <= TICKS_MAX), length)
@@ -129,22 +121,49 @@ def build_chart(report: TimelineReport, search: str = "") -> Chart:
 
 
 def _build_segments(
-    row: TimelineRow, hues: dict[str, int], since_ms: int, length: int
+    row: TimelineRow, report: TimelineReport, since_ms: int, length: int
 ) -> tuple[LaneSegment, ...]:
-    return tuple(
-        LaneSegment(
-            x=round(100 * (one.from_ms - since_ms) / length, 3),
-            width=round(max(0.25, 100 * (one.until_ms - one.from_ms) / length), 3),
-            hue=hues.get(one.label if ":" in row.name else row.name, 0),
-            is_up=one.is_up,
-            is_planned=one.is_planned,
-            label=one.label
-            if 100 * (one.until_ms - one.from_ms) / length > len(one.label) * LETTER_PERCENT
-            else "",
-            text=label_services_in(one.text or one.label or "down"),
+    """Return the segments of a lane in drawing order, in which a worse state covers a better one."""
+
+    def build(from_ms: int, until_ms: int, state: str, text: str) -> LaneSegment:
+        from_ms = max(from_ms, since_ms)
+        width = 100 * (until_ms - from_ms) / length
+        has_label = state == "up" and ":" in row.name and width > (len(text) + 1) * LETTER_PERCENT
+        return LaneSegment(
+            x=round(100 * (from_ms - since_ms) / length, 3),
+            width=round(max(0.25, width), 3),
+            state=state,
+            label=text if has_label else "",
+            text=label_services_in(text),
+        )
+
+    segments = [build(one.from_ms, one.until_ms, "up", one.label) for one in row.stretches if one.is_up]
+    segments += (
+        build(one.from_ms, one.until_ms, "unknown", one.why)
+        for one in report.unknown
+        if get_outage_subject(one.service) == row.name
+    )
+    segments += (
+        build(one.from_ms - one.unsure_ms, one.from_ms, "unknown", one.why)
+        for one in report.absences
+        if one.node == row.name and is_uncertain(one)
+    )
+    segments += (
+        build(one.from_ms, one.from_ms + one.ms, "degraded", one.why)
+        for one in report.degraded
+        if one.service == row.name and not one.is_planned
+    )
+    segments += (
+        build(
+            one.from_ms,
+            one.until_ms,
+            "planned" if one.is_planned else "down",
+            one.text or one.label or "down",
         )
         for one in row.stretches
+        if not one.is_up
     )
+    return tuple(segments)
 
 
 def _summarize_lane(report: TimelineReport, row: TimelineRow, degraded_ms: int) -> str:

@@ -1,4 +1,4 @@
-"""The event list of the "History" page: one entry for each cause, with the outages that it led to.
+"""The event list of the "History" page: one entry for each incident, request and change.
 
 Pure.
 """
@@ -16,9 +16,9 @@ from standfast.console.pages.badges import Badge, get_storage_badge, label_servi
 from standfast.console.pages.timeline import QUIET_MS, TimelineReport, contains_words, is_uncertain
 from standfast.ids import ServiceName
 from standfast.ledger.absences import Absence
-from standfast.ledger.incidents import merge_repeated_outages
+from standfast.ledger.incidents import Incident, build_incidents
 from standfast.ledger.isolation import NO_QUORUM, get_known_end_ms
-from standfast.ledger.legacy.report import complete_action, is_caused_by
+from standfast.ledger.legacy.report import CAUSE_MS, complete_report
 from standfast.ledger.outage_shares import OutageShare
 from standfast.ledger.report import (
     UNRECORDED_FENCING,
@@ -27,7 +27,6 @@ from standfast.ledger.report import (
     Outage,
     QuorumLoss,
     Step,
-    list_downtimes,
 )
 from standfast.ledger.storage_periods import StoragePeriod
 from standfast.ledger.unknown_time import MAINTENANCE, UnknownPeriod
@@ -35,9 +34,6 @@ from standfast.text import format_duration
 
 EVENTS_PER_PAGE = 100
 EFFECTS_MAX = 10  # shown in one entry; a search finds the others
-CAUSE_MS = 5000  # an outage is listed with a cause only if they begin within this time
-
-_Cause = Fencing | QuorumLoss | Absence | OperatorAction
 
 
 class Event(Struct, frozen=True, kw_only=True):
@@ -58,7 +54,7 @@ class Event(Struct, frozen=True, kw_only=True):
 def list_events(report: TimelineReport, search: str = "") -> tuple[Event, ...]:
     """Return the report's events that contain all words of `search`, newest first."""
     found = []
-    for event in _iter_events(replace(report, deeds=tuple(map(complete_action, report.deeds)))):
+    for event in _iter_events(replace(report, deeds=complete_report(report).deeds)):
         words = _join_words(event)
         effects = [one for one in event.effects if contains_words(f"{words} {_join_words(one)}", search)]
         if effects or contains_words(words, search):
@@ -96,46 +92,54 @@ def _iter_events(report: TimelineReport) -> Iterator[Event]:
             unmonitored.setdefault(request, []).append(replace(event, why=""))
         else:
             yield event
-    caused: dict[_Cause, list[Outage]] = {}
-    for group in _group_outages(merge_repeated_outages(list_downtimes(report.outages, report.degraded))):
-        if cause := _find_cause(group, report):
-            caused.setdefault(cause, []).extend(group)
-        else:
-            yield replace(_build_outage_event(group[0]), effects=_build_effects(group[1:]))
-    absences = list(report.absences)
-    for fencing in report.fencings:
-        effects = _build_effects(caused.get(fencing, ()))
-        if absence := next(
-            (one for one in reversed(absences) if _coincides(one, fencing.node, fencing.from_ms)), None
-        ):
-            absences.remove(absence)
-            effects += _build_effects(caused.get(absence, ()))
-            if fencing.ended_ms is not None:  # until then the node is lost, not offline
-                why = "" if absence.why == fencing.why else absence.why
-                effects = (replace(_build_absence_event(absence, report), why=why), *effects)
-        yield replace(_build_fencing_event(fencing), effects=effects)
-    for loss in report.blackouts:
-        lasted = _format_period(loss.from_ms, loss.until_ms, report.until_ms)
-        unknown = _iter_unknown_events(
-            (one for one in report.unknown if one.why == NO_QUORUM), report.until_ms
-        )
-        unknown_effects = [replace(one, why="") for one in unknown] if loss.until_ms is None else []
-        yield Event(
-            at_ms=loss.from_ms,
-            subject=loss.node,
-            text=f"{'has had' if loss.until_ms is None else 'had'} no quorum for {lasted}",
-            badge=Badge("bad", "No quorum"),
-            why=loss.text,
-            effects=(*unknown_effects, *_build_effects(caused.get(loss, ()))),
-        )
-    for absence in absences:
-        effects = _build_effects(caused.get(absence, ()))
-        yield replace(_build_absence_event(absence, report), effects=effects)
-    yield from _iter_storage_and_config_events(report)
+    caused: dict[OperatorAction, list[Outage]] = {}
+    for incident in build_incidents(report):
+        has_lost_node = bool(incident.absences or incident.fencings or incident.quorum_losses)
+        if incident.request and not incident.request.is_config_change and not has_lost_node:
+            caused.setdefault(incident.request, []).extend(incident.downtimes)
+        elif events := _list_incident_events(incident, report):
+            yield replace(events[0], effects=tuple(events[1:]))
+    yield from _iter_lock_and_config_events(report)
     for action, following in zip_longest(report.deeds, report.deeds[1:]):
         if not action.is_config_change and (action in caused or not _is_preparation(action, following)):
             event = _build_operator_event(action, caused.get(action, ()), report)
             yield replace(event, effects=(*event.effects, *unmonitored.get(action, ())))
+
+
+def _list_incident_events(incident: Incident, report: TimelineReport) -> list[Event]:
+    """Return the events of an incident, beginning with the one that names its cause."""
+    events = list(map(_build_fencing_event, incident.fencings))
+    fencings = {one.node: one for one in incident.fencings}
+    for loss in incident.quorum_losses:
+        events += _list_quorum_events(loss, report)
+    for absence in incident.absences:
+        event, fencing = _build_absence_event(absence, report), fencings.get(absence.node)
+        if fencing is None or fencing.ended_ms is not None:  # until then the node is lost, not offline
+            events.append(replace(event, why="") if fencing and absence.why == fencing.why else event)
+    for period in incident.storage:
+        events.append(
+            replace(_build_storage_event(period, report.until_ms), why="" if events else period.why)
+        )
+    root, downtimes = incident.root, incident.downtimes
+    if isinstance(root, Outage):
+        first = next((one for one in downtimes if one.service == root.service), downtimes[0])
+        downtimes.remove(first)
+        events.insert(0, _build_outage_event(first))
+    return [*events, *_build_effects(downtimes)]
+
+
+def _list_quorum_events(loss: QuorumLoss, report: TimelineReport) -> list[Event]:
+    """Return the event of a loss of quorum and, while it lasts, those of the states that are unknown as a result."""
+    lasted = _format_period(loss.from_ms, loss.until_ms, report.until_ms)
+    unknown = (one for one in report.unknown if one.why == NO_QUORUM and loss.until_ms is None)
+    event = Event(
+        at_ms=loss.from_ms,
+        subject=loss.node,
+        text=f"{'has had' if loss.until_ms is None else 'had'} no quorum for {lasted}",
+        badge=Badge("bad", "No quorum"),
+        why=loss.text,
+    )
+    return [event, *(replace(one, why="") for one in _iter_unknown_events(unknown, report.until_ms))]
 
 
 def _find_maintenance_request(unknown: Event, actions: Sequence[OperatorAction]) -> OperatorAction | None:
@@ -153,54 +157,6 @@ def _is_preparation(action: OperatorAction, following: OperatorAction | None) ->
     return all(
         getattr(action, name) == getattr(following, name) for name in ("operator", "command", "subject")
     )
-
-
-def _group_outages(outages: Iterable[Outage]) -> list[list[Outage]]:
-    """Group the ordered outages that begin together for the same reason. Separate services fail separately."""
-    groups: list[dict[str, Outage]] = []
-    latest: dict[str, dict[str, Outage]] = {}
-    for outage in outages:
-        group = latest.get(outage.why)
-        if (
-            group is None
-            or (outage.is_failure and _get_service(outage.service) not in map(_get_service, group))
-            or outage.service in group
-            or outage.from_ms - next(iter(group.values())).from_ms > CAUSE_MS
-        ):
-            group = latest[outage.why] = {}
-            groups.append(group)
-        group[outage.service] = outage
-    return [list(group.values()) for group in groups]
-
-
-def _get_service(name: str) -> str:
-    return get_configured_name(ServiceName(name))
-
-
-def _find_cause(group: Sequence[Outage], report: TimelineReport) -> _Cause | None:
-    """Return the request, or the loss of a node or of quorum, that led to a group of outages."""
-    first = group[0]
-    if first.is_failure:
-        return None
-    for action in reversed(report.deeds):
-        is_near = 0 <= first.from_ms - action.at_ms <= CAUSE_MS and not action.is_config_change
-        if is_near and is_caused_by(first, action):
-            return action
-    sources = {one.source for one in group if not one.planned_ms}
-    losses: tuple[Fencing | QuorumLoss | Absence, ...] = (
-        *report.fencings,
-        *report.blackouts,
-        *report.absences,
-    )
-    return next(
-        (one for one in losses if one.node in sources and abs(one.from_ms - first.from_ms) <= CAUSE_MS), None
-    )
-
-
-def _coincides(absence: Absence, node: str, at_ms: int) -> bool:
-    """Return True if the node was absent at this time. Its loss is detected only after the token timeout."""
-    has_ended = absence.until_ms is not None and absence.until_ms < at_ms - CAUSE_MS
-    return absence.node == node and absence.from_ms <= at_ms + CAUSE_MS and not has_ended
 
 
 def _format_period(from_ms: int, until_ms: int | None, now_ms: int) -> str:
@@ -269,10 +225,7 @@ def _build_operator_event(action: OperatorAction, outages: Sequence[Outage], rep
     )
 
 
-def _iter_storage_and_config_events(report: TimelineReport) -> Iterator[Event]:
-    for first, *others in _group_storage_periods(report.storage, report.until_ms):
-        effects = tuple(_build_storage_event(one, report.until_ms) for one in others)
-        yield replace(_build_storage_event(first, report.until_ms), why=first.why, effects=effects)
+def _iter_lock_and_config_events(report: TimelineReport) -> Iterator[Event]:
     for loss in report.lost_locks:
         yield Event(
             at_ms=loss.at_ms, subject="A lock", text="was lost", badge=Badge("warn", "Lock"), why=loss.text
@@ -285,19 +238,6 @@ def _iter_storage_and_config_events(report: TimelineReport) -> Iterator[Event]:
             badge=Badge("hint", "Configuration"),
             why="; ".join(filter(None, (*map(shorten_change, config.changes.split("; ")), config.operator))),
         )
-
-
-def _group_storage_periods(periods: Iterable[StoragePeriod], now_ms: int) -> list[list[StoragePeriod]]:
-    """Group the periods that have the same cause and begin before the first of them has ended."""
-    groups: list[list[StoragePeriod]] = []
-    latest: dict[str, list[StoragePeriod]] = {}
-    for period in sorted(periods, key=lambda one: one.from_ms):
-        group = latest.get(period.why)
-        if group is None or not period.why or period.from_ms > (group[0].until_ms or now_ms):
-            group = latest[period.why] = []
-            groups.append(group)
-        group.append(period)
-    return groups
 
 
 def _build_storage_event(period: StoragePeriod, now_ms: int) -> Event:
@@ -359,6 +299,8 @@ def _build_outage_event(outage: Outage, *, has_cause: bool = True) -> Event:
     causes = [outage.why] if has_cause else []
     causes += (step.text for step in outage.troubles[-1:])
     causes += (_describe_share(share, outage) for share in outage.later_shares)
+    if QUIET_MS <= outage.unsure_ms < outage.ms:
+        causes.append(f"its state was unknown for {format_duration(outage.unsure_ms)} before")
     return Event(
         at_ms=outage.from_ms,
         subject=label_service(outage.service),

@@ -1,7 +1,7 @@
 """Finds fencings and unplanned failovers in the clusters' event logs, however briefly they lasted."""
 
 import asyncio
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 
 from msgspec import Struct
@@ -16,7 +16,8 @@ from standfast.console.store.database import Database, StoreError
 from standfast.console.store.records import Records
 from standfast.console.work.commands import CommandRunner, Requester
 from standfast.decoding import UnreadableError, from_json
-from standfast.ledger.report import Fencing, Outage
+from standfast.ledger.incidents import build_incidents
+from standfast.ledger.report import Report
 from standfast.wire.management.ricci import Right
 
 INTERVAL_MS = 20_000  # minimum time between two reports of a cluster
@@ -27,15 +28,6 @@ RECENT_MS = 2 * 60_000  # a cluster's first report is history, except for events
 ANSWER_S = 60.0
 _POLLS_PER_CHANGE = 2  # the first report may come before the event is logged
 _REQUESTER = Requester(account="the console", host="", rights=frozenset({Right.VIEW}))
-
-
-class _Report(Struct, frozen=True, kw_only=True):
-    """The relevant fields of `standfast report --json`."""
-
-    since_ms: int
-    until_ms: int
-    outages: tuple[Outage, ...] = ()
-    fencings: tuple[Fencing, ...] = ()
 
 
 class ReportedEvents(Struct, frozen=True, kw_only=True):
@@ -95,7 +87,7 @@ class EventPoller:
         command = ("standfast", "report", "--json", "--since", f"{minutes}m")
         try:
             output, _, _ = await self._commands.run(cluster.id, command, _REQUESTER, within_s=ANSWER_S)
-            report = from_json(output, _Report, bytes_max=4 * OUTPUT_CHARS_MAX)
+            report = from_json(output, Report, bytes_max=4 * OUTPUT_CHARS_MAX)
         except (RequestError, UnreadableError):
             return []  # retried after the interval
         known = {
@@ -125,52 +117,39 @@ def _is_known(one: Occurrence, ended_ms: Mapping[str, Sequence[int]]) -> bool:
     )
 
 
-def _list_occurrences(report: _Report, cluster_id: str) -> Iterator[Occurrence]:
-    """Yield the completed fencings, the failovers that a failure caused, and the other outages with the same origin."""
-    for fencing in report.fencings:
-        if fencing.ended_ms is not None and not fencing.is_cancelled:
-            yield Occurrence(
-                key=f"{cluster_id}\n{fencing.node}\n{fencing.ended_ms}",
-                subject=fencing.node,
-                origin=fencing.node,
-                from_ms=fencing.from_ms,
-                until_ms=fencing.ended_ms,
-                text=f"{fencing.how} ({fencing.why})",
-                is_fencing=True,
-            )
-    latest = {one.service: one for one in report.outages}
-    unplanned = [one for one in report.outages if not one.is_planned and (one.target or one.until_ms is None)]
-    failovers = [one for one in unplanned if _is_failover(one, report.fencings)]
-    for outage in unplanned:
-        if not any(one is outage or _share_cause(one, outage) for one in failovers):
+def _list_occurrences(report: Report, cluster_id: str) -> Iterator[Occurrence]:
+    """Yield the completed fencings and the unplanned outages of each incident with a lost node or a failover."""
+    latest_ms = {one.service: one.from_ms for one in report.outages}
+    for number, incident in enumerate(build_incidents(report)):
+        for fencing in incident.fencings:
+            if fencing.ended_ms is not None and not fencing.is_cancelled:
+                yield Occurrence(
+                    key=f"{cluster_id}\n{fencing.node}\n{fencing.ended_ms}",
+                    incident=number,
+                    subject=fencing.node,
+                    origin=fencing.node,
+                    from_ms=fencing.from_ms,
+                    until_ms=fencing.ended_ms,
+                    text=f"{fencing.how} ({fencing.why})",
+                    is_fencing=True,
+                )
+        unplanned = [
+            one for one in incident.outages if not one.is_planned and (one.target or one.until_ms is None)
+        ]
+        restarts = {one.root_id for one in unplanned if one.is_failure and one.target == one.source} - {""}
+        if not incident.fencings and not any(
+            one.is_failure and one.target != one.source for one in unplanned
+        ):
             continue
-        node = outage.target if latest[outage.service] is outage else ""
-        has_lost_node = _has_lost_node(outage, report.fencings)
-        yield Occurrence(
-            key=f"{cluster_id}\n{outage.service}\n{outage.until_ms}",
-            subject=outage.service,
-            origin=outage.origin or (outage.source if has_lost_node else outage.service),
-            from_ms=outage.from_ms,
-            until_ms=outage.until_ms,
-            text=describe_outage(outage.service, f"{outage.ms / 1000:.1f} s", node),
-            cause=outage.why,
-        )
-
-
-def _is_failover(outage: Outage, fencings: Iterable[Fencing]) -> bool:
-    return _has_lost_node(outage, fencings) or (outage.is_failure and outage.target != outage.source)
-
-
-def _has_lost_node(outage: Outage, fencings: Iterable[Fencing]) -> bool:
-    return any(one.node == outage.source and _overlaps(outage, one.from_ms, one.ended_ms) for one in fencings)
-
-
-def _share_cause(one: Outage, other: Outage) -> bool:
-    """Return True if two outages overlap and have the same origin, which earlier releases do not report."""
-    return bool(one.origin) and one.origin == other.origin and _overlaps(one, other.from_ms, other.until_ms)
-
-
-def _overlaps(outage: Outage, from_ms: int, until_ms: int | None) -> bool:
-    return (outage.until_ms is None or from_ms <= outage.until_ms) and (
-        until_ms is None or outage.from_ms <= until_ms
-    )
+        for outage in (one for one in unplanned if one.root_id not in restarts):
+            node = outage.target if latest_ms[outage.service] == outage.from_ms else ""
+            yield Occurrence(
+                key=f"{cluster_id}\n{outage.service}\n{outage.until_ms}",
+                incident=number,
+                subject=outage.service,
+                origin=outage.origin or incident.origin,
+                from_ms=outage.from_ms,
+                until_ms=outage.until_ms,
+                text=describe_outage(outage.service, f"{outage.ms / 1000:.1f} s", node),
+                cause=outage.why,
+            )

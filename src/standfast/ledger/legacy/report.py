@@ -2,10 +2,28 @@
 
 from msgspec.structs import replace
 
+from standfast.ledger.absences import Absence
 from standfast.ledger.legacy import text as legacy_text
 from standfast.ledger.line_fields import describe_operation
-from standfast.ledger.report import NewConfig, OperatorAction, Outage
+from standfast.ledger.report import Fencing, NewConfig, OperatorAction, Outage, QuorumLoss, Report
 from standfast.wire.ledger import LedgerLine
+
+CAUSE_MS = 5000  # an outage is attributed to a request or a node's loss only if they begin within this time
+
+
+def complete_report(report: Report) -> Report:
+    """Return a report with the requests and origins by which incidents are built."""
+    actions = (
+        one if one.request else replace(one, request=f"legacy-{number}")
+        for number, one in enumerate(map(complete_action, report.deeds))
+    )
+    report = replace(report, deeds=tuple(actions))
+    return replace(
+        report,
+        configs=tuple(map(complete_config_change, report.configs)),
+        outages=tuple(_complete_outage(one, report) for one in report.outages),
+        degraded=tuple(_complete_outage(one, report) for one in report.degraded),
+    )
 
 
 def complete_action(action: OperatorAction) -> OperatorAction:
@@ -23,13 +41,6 @@ def complete_action(action: OperatorAction) -> OperatorAction:
     )
 
 
-def is_caused_by(outage: Outage, action: OperatorAction) -> bool:
-    """Return True if a request is the root cause of an outage. An earlier release says so only in its text."""
-    if outage.request and action.request:
-        return outage.request == action.request
-    return outage.request is None and outage.why.endswith(f"asked to {action.operation}")
-
-
 def complete_config_change(change: NewConfig) -> NewConfig:
     """Return a configuration change with the fields that an earlier release does not send."""
     if change.version:
@@ -37,3 +48,23 @@ def complete_config_change(change: NewConfig) -> NewConfig:
     requester = legacy_text.parse_requester(change.operator)
     version = legacy_text.parse_new_version(change.text)
     return replace(change, version=version, caller=requester.caller, command=requester.command)
+
+
+def _complete_outage(outage: Outage, report: Report) -> Outage:
+    if outage.request is None:
+        near = (one for one in reversed(report.deeds) if 0 <= outage.from_ms - one.at_ms <= CAUSE_MS)
+        named = (one.request for one in near if outage.why.endswith(f"asked to {one.operation}"))
+        outage = replace(outage, request=next(named, ""))
+    if outage.origin or outage.is_planned:
+        return outage
+    if outage.is_failure:
+        return replace(outage, origin=outage.service)
+    losses: tuple[Fencing | QuorumLoss | Absence, ...] = (
+        *report.fencings,
+        *report.blackouts,
+        *report.absences,
+    )
+    is_lost = any(
+        one.node == outage.source and abs(one.from_ms - outage.from_ms) <= CAUSE_MS for one in losses
+    )
+    return replace(outage, origin=outage.source) if is_lost and not outage.request else outage

@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from standfast.cli.ledger.ledger_files import list_ledger_warnings, read_ledger
+from standfast.operations.ledger_files import list_ledger_warnings, read_ledger
 from standfast.wire.ledger import DAY_MS, GAP_FILE, LedgerLine, encode_line, make_log_file_name
 
 LAST = 3 * DAY_MS

@@ -4,11 +4,13 @@ from msgspec.structs import replace
 
 from standfast.console.pages.actions.consequences import ServiceEffect, build_plan_effects
 from standfast.console.pages.badges import Badge, label_services_in
-from standfast.console.pages.timeline import TimelineReport
+from standfast.console.pages.timeline import TimelineReport, build_chart
 from standfast.console.pages.timeline_events import EFFECTS_MAX, list_events
 from standfast.ledger.absences import Absence
 from standfast.ledger.report import Fencing, OperatorAction, Outage, QuorumLoss, Step
 from standfast.ledger.storage_periods import StoragePeriod
+from standfast.ledger.tests.small_ledgers import START_MS, told
+from standfast.ledger.timeline_rows import TimelineRow, TimelineSegment, build_node_rows
 from standfast.ledger.unknown_time import MAINTENANCE, UnknownPeriod
 from standfast.wire.control.protocol import Move, Moves
 
@@ -164,3 +166,33 @@ def test_disk_that_fails_on_several_nodes_is_one_entry():
         ["disk failed on vapp1 for 10 s so far: EIO"],
         ["disk failed on vapp1 for 2.0 s: EIO", "disk failed on vapp2 for 1.0 s"],
     ]
+
+
+def test_chart_marks_unknown_and_degraded_time():
+    row = TimelineRow(
+        "service:kv", (TimelineSegment(from_ms=0, until_ms=50_000, is_up=True, label="copies"),)
+    )
+    unknown = (UnknownPeriod("copy:kv@vapp3", 5000, 10_000, MAINTENANCE),)
+    (lane,) = build_chart(replace(LOST, timeline=(row,), unknown=unknown)).lanes
+    assert [(one.state, one.x, one.width) for one in lane.bars] == [
+        ("up", 0, 100),
+        ("unknown", 10, 10),
+        ("degraded", 20, 80),
+    ]
+
+
+def test_chart_and_list_give_an_isolated_node_the_same_downtime():
+    online = "member.online", "vapp3", {}
+    lines = told((0, *online), (40, "member.lost", "vapp3", {"silent_ms": 30_000}), (77, *online))
+    span = START_MS, START_MS + 90_000
+    absences = (Absence(node="vapp3", from_ms=START_MS + 40_000, until_ms=START_MS + 77_000, why=SILENT),)
+    report = TimelineReport(
+        since_ms=span[0],
+        until_ms=span[1],
+        absences=absences,
+        timeline=build_node_rows(lines, *span, absences),
+    )
+    assert (build_chart(report).lanes[0].word, list_events(report)[0].text) == (
+        "down 37 s",
+        "was offline for 37 s",
+    )

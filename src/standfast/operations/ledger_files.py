@@ -5,6 +5,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from standfast.ledger.last_states import find_last_states
+from standfast.ledger.late_fence_results import apply_late_fence_results
 from standfast.ledger.operator_calls import merge_operator_calls
 from standfast.ledger.probed_losses import correct_probed_losses
 from standfast.wire import ledger
@@ -29,7 +30,9 @@ def read_ledger(
             ledger.read_lines(_read_bytes_or_empty(directory / ledger.make_log_file_name(day, number)))
         )
     lines = ledger.merge_log_lines(line for line in found if since_ms <= line.at_ms <= until_ms)
-    return correct_probed_losses(merge_operator_calls(lines)), _read_gap_file(directory)
+    return apply_late_fence_results(correct_probed_losses(merge_operator_calls(lines))), _read_gap_file(
+        directory
+    )
 
 
 def read_with_preceding_month(

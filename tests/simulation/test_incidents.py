@@ -1,0 +1,117 @@
+"""Each isolated fault is one incident on every node, and the commands give the same account of it."""
+
+from random import Random
+
+import pytest
+from msgspec.structs import replace
+from tests.simulation.test_recorded_causes import WEB, LoggedCluster
+
+from standfast.alerting.status_problems import complete_status
+from standfast.cli.services.status_incidents import add_incident_details
+from standfast.cluster.explanation.status import build_cluster_status
+from standfast.devtools.simulation.faults import fault as faults
+from standfast.devtools.simulation.rules.incident_reporting import check_one_incident_per_fault
+from standfast.devtools.simulation.run import run_world
+from standfast.devtools.simulation.scenario import Scenario, Scheduled
+from standfast.devtools.simulation.world import World
+from standfast.ledger.incident_text import summarize_incident
+from standfast.ledger.incidents import build_incidents
+from standfast.ledger.service_location import describe_state_cause, locate_service
+from standfast.wire.ledger import merge_log_lines
+
+INTERVAL_MS = 70_000
+CLUSTERS = (
+    {"nodes": 3},
+    {"nodes": 2, "two_node": True},
+    {"nodes": 3, "structural": True, "policy": 2, "post_fail_delay_s": 2},
+)
+FILES = (
+    '<service name="files" hardrecovery="1"><colocate service="web"/><script name="f" file="/f"/></service>'
+)
+
+
+def draw_isolated_faults(seed: int) -> Scenario:
+    rng, cluster = Random(seed), CLUSTERS[seed % len(CLUSTERS)]
+    nodes = range(1, cluster["nodes"] + 1)
+    drawn = [
+        faults.Crash(rng.choice(nodes), 8000),
+        faults.Cut((rng.choice(nodes),), 8000),
+        faults.Freeze(rng.choice(nodes), 8000),
+        faults.KillDaemon(rng.choice(nodes), 1000),
+        faults.AskVotes(1, "kill", 0, 2, 8000),
+        faults.PowerCut(tuple(rng.randint(3000, 5000) for _ in nodes)),
+        faults.ServiceDies(rng.randrange(3)),
+        faults.CrashLoop(rng.randrange(3), 8000),
+        faults.InstanceDies(rng.choice(nodes), 0),
+    ]
+    rng.shuffle(drawn)
+    schedule = tuple(Scheduled(20_000 + n * INTERVAL_MS, fault) for n, fault in enumerate(drawn))
+    return Scenario(
+        seed=seed, services=3, schedule=schedule, faults_end_ms=len(drawn) * INTERVAL_MS, **cluster
+    )
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_each_isolated_fault_is_one_incident_on_every_node(seed: int) -> None:
+    world = World(draw_isolated_faults(seed))
+    world.ledgers.is_kept = True
+    assert run_world(world).violations == ()
+    merged = world.ledgers.merged_log()
+
+    def judge(lines):
+        return check_one_incident_per_fault(world.scenario, world.chronicle, lines, world.time.now_ms).because
+
+    for own in world.ledgers.lines.values():  # a node keeps its own times, and fetches what it has missed
+        assert judge(merge_log_lines({line.id: line for line in (*merged, *own)}.values())) == ""
+    assert judge([line for line in merged if line.event != "member.online"])
+
+
+def read_status(cluster: LoggedCluster):
+    return build_cluster_status(
+        cluster.world.machines[1].daemon, cluster.state.wall_s, addresses={}, clients=0
+    )
+
+
+def test_services_of_an_expelled_node_are_down_from_the_kill() -> None:
+    cluster = LoggedCluster(WEB, FILES)
+    cluster.tell(
+        "fencing by hand", "ask -r service:web by=1 on=2", "time 40000", "stop_fails service:files 2"
+    )
+    cluster.tell("ask -R service:files by=1", "time 28000")
+    status = read_status(cluster)
+    cluster.tell("fenced 2 ok by=1")
+
+    _, incident = build_incidents(cluster.build_report())
+    assert summarize_incident(incident) == (
+        "an operator on node1 asked to restart files, but files failed on node2, and may still run there: exit 1; "
+        "node2 was fenced; down: files 28 s, web 28 s"
+    )
+    assert incident.outages[0].shares[-1].why == "waiting for fencing after its stop failed on node2"
+
+    first, victim, third = status.nodes
+    delayed = replace(victim, online=True, fencing=replace(victim.fencing, phase="pending"))
+    status = complete_status(replace(status, nodes=(first, delayed, third)), (), None)
+    assert {one.name: one.condition for one in status.services}["service:web"] == "waiting"
+    assert "lost, waiting to be fenced" in [one.state for one in status.problems]
+
+
+def test_retries_and_later_changes_alter_neither_the_cause_nor_the_start() -> None:
+    cluster = LoggedCluster(WEB)
+    broken = WEB.replace("<script", '<require attribute="site" equals="b"/><script')
+    cluster.write(2, "site", "b")
+    cluster.tell("start_fails service:web 1,2,3")
+    cluster.update(broken)
+    began_s = read_status(cluster).problems[0].since_s
+    cluster.tell("time 5000")
+    cluster.update(broken, '<service name="other"/>')
+    cluster.tell("time 400000")
+
+    assert "version 2 of" in describe_state_cause(locate_service(cluster.read_log(), "service:web"))
+    assert read_status(cluster).problems[0].since_s == began_s
+    (incident,) = build_incidents(cluster.build_report())
+    problem = add_incident_details(read_status(cluster), [incident]).problems[0]
+    assert problem.advice.startswith("this began with version 2 by ")
+    assert problem.advice.endswith("undo it and all later changes with: standfast config rollback 1")
+
+    cluster.tell("works service:web", "time 900000")
+    assert {one.failing_since_s for one in read_status(cluster).services} == {0}

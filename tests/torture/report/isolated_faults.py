@@ -1,0 +1,66 @@
+"""Injects single faults into a recovered cluster. Each must be exactly one incident with that cause, on every node."""
+
+import json
+import time
+from random import Random
+
+from tests.torture.expectations import FROZEN
+from tests.torture.judge import Violation
+from tests.torture.operations import FENCING_WAIT_S, inject_fault
+from tests.torture.recovery import await_recovery
+from tests.torture.report.judge import CHECK_INTERVAL_S, SYNC_TIMEOUT_S, TOLERANCE_S
+from tests.torture.trial import Trial
+from tests.torture.workload import map_servers
+
+from standfast.ledger.crash_loops import STABLE_MS
+
+CALM_S = 5.0  # separates a fault from the incidents before it
+
+
+def check_isolated_faults(trial: Trial, rng: Random) -> None:
+    """Crash a server, and then power off its node; raises Violation."""
+    services = map_servers(trial.expected.services)
+    monitored = [
+        one
+        for one in sorted(trial.list_running())
+        if trial.expected.get_flag(FROZEN, services.get(one, "")) is False and one in services
+    ]
+    if not monitored:
+        return
+    server = rng.choice(monitored)
+    trial.watch(STABLE_MS / 1000 + CHECK_INTERVAL_S)  # an earlier crash would make this one part of its loop
+
+    since_s, instance = time.time(), trial.judge.last_writes[server].instance
+    trial.is_idle = False
+    inject_fault(trial, server, "crash")
+    trial.watch(CHECK_INTERVAL_S, until=lambda: trial.judge.last_writes[server].instance != instance)
+    _check_incident(trial, since_s, f"service:{services[server]}")
+    trial.watch(CALM_S)
+
+    since_s, node = time.time(), trial.judge.last_writes[server].node
+    trial.is_idle = False
+    trial.switch_power(node, "off")
+    trial.watch(FENCING_WAIT_S, until=lambda: trial.judge.last_writes[server].node != node)
+    _check_incident(trial, since_s, node)
+
+
+def _check_incident(trial: Trial, since_s: float, origin: str) -> None:
+    await_recovery(trial)
+    deadline = time.monotonic() + SYNC_TIMEOUT_S
+    for node in trial.names:
+        while (found := _list_origins(trial, node, since_s)) != [origin]:
+            if time.monotonic() > deadline:
+                trial.log(trial.nodes.run_command(node, "standfast", "report", "--summary").stdout)
+                raise Violation(f"wrong report on {node}: one fault of {origin} gives the incidents {found}")
+            trial.watch(1)
+    trial.counts["isolated fault"] += 1
+
+
+def _list_origins(trial: Trial, node: str, since_s: float) -> list[str]:
+    result = trial.nodes.run_command(node, "standfast", "report", "--json")
+    records = json.loads(result.stdout)["incident_records"] if result.returncode == 0 else ()
+    return [
+        one["origin"]
+        for one in records
+        if not one["is_planned"] and one["from_ms"] / 1000 > since_s - TOLERANCE_S
+    ]
