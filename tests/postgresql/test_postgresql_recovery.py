@@ -8,7 +8,13 @@ from pathlib import Path
 
 import pytest
 from msgspec import structs
-from tests.contract.agents.postgresql_archive import PlainArchive, await_archived, write_segments
+from tests.contract.agents.postgresql_archive import (
+    BackRestArchive,
+    PlainArchive,
+    await_archived,
+    is_supported_by_pgbackrest,
+    write_segments,
+)
 from tests.contract.agents.postgresql_copies import (
     BINDIR,
     MARKS,
@@ -61,6 +67,13 @@ class Primary:
         self.copy.call("start")
         self.copy.promote()
 
+    def change_paths(self, paths: dict[str, str]) -> None:
+        copy = self.copy
+        copy.call("stop")
+        copy.parameters |= paths
+        copy.data = Path(copy.parameters["directory"])
+        copy.work = copy.data.with_name(f"{copy.data.name}.standfast")
+
     def back_up(self, *options: str) -> None:
         login = ("-h", self.copy.folder, "-p15432")
         run_as_postgres(f"{BINDIR}/pg_basebackup", "-cfast", "--no-sync", *login, *options, "-D", self.base)
@@ -75,8 +88,10 @@ class Primary:
 
 
 @contextmanager
-def open_primary(template: Path, arrange: Callable[[Copy], None] = lambda _: None) -> Iterator[Primary]:
-    archive = PlainArchive()
+def open_primary(
+    template: Path, arrange: Callable[[Copy], None] = lambda _: None, kind: type[PlainArchive] = PlainArchive
+) -> Iterator[Primary]:
+    archive = kind()
 
     def prepare(copy: Copy) -> None:
         archive.prepare(copy)
@@ -85,6 +100,11 @@ def open_primary(template: Path, arrange: Callable[[Copy], None] = lambda _: Non
     with open_copies(template, 1, prepare=prepare) as (copy,):
         copy.reach(ReplicaState.PRIMARY)
         yield Primary(copy, archive)
+
+
+def set_absolute_socket(copy: Copy) -> None:
+    """pg_upgrade cannot use a relative socket directory."""
+    copy.write_include("socket.conf", f"unix_socket_directories = '{copy.folder}'\n")
 
 
 def read_files(directory: Path) -> dict[Path, bytes]:
@@ -215,7 +235,7 @@ def test_upgrade_keeps_the_volumes_and_archives_only_new_wal(
         pytest.skip("there is no later version")
 
     def arrange(copy: Copy) -> None:
-        copy.write_include("socket.conf", f"unix_socket_directories = '{copy.folder}'\n")  # for pg_upgrade
+        set_absolute_socket(copy)
         if is_in_place:
             mount_data_and_link_wal(copy)
 
@@ -233,9 +253,7 @@ def test_upgrade_keeps_the_volumes_and_archives_only_new_wal(
         identity = primary.run(DataAction.UPGRADE, other_paths=paths).identity
         primary.run(DataAction.MIGRATE_SETTINGS, other_paths=paths)
         archived, old_paths = primary.archive.list_names(), {name: copy.parameters[name] for name in paths}
-        copy.parameters |= paths
-        copy.data = Path(copy.parameters["directory"])
-        copy.work = copy.data.with_name("data.standfast")
+        primary.change_paths(paths)
         primary.install(identity)
         assert (primary.read_rows(), describe_layout(copy)) == ("1", layout)
         await_archived(copy, primary.archive, write_segments(copy, 2))
@@ -245,3 +263,32 @@ def test_upgrade_keeps_the_volumes_and_archives_only_new_wal(
         primary.run(DataAction.CONFIRM, other_paths=old_paths, replaced=(old,))
         assert len([*location.rglob("PG_*")]) == 1
         assert [path.parent.parent for path in copy.folder.rglob("pg_control")] == [copy.data]
+
+
+@pytest.mark.parametrize(
+    ("kind", "name"), [(BackRestArchive, "new"), (BackRestArchive, "data"), (PlainArchive, "new")]
+)
+def test_backup_tool_alone_recovers_the_writes_after_a_reverted_upgrade(
+    template: Path, new_bindir: Path, kind: type[PlainArchive], name: str
+) -> None:
+    if Path(BINDIR) == new_bindir or not is_supported_by_pgbackrest():
+        pytest.skip("needs a later version, and a pgBackRest that knows this one")
+    with open_primary(template, set_absolute_socket, kind) as primary:
+        copy, old, before = primary.copy, primary.copy.order.identity, dict(primary.copy.parameters)
+        paths = {"bindir": str(new_bindir), "directory": str(copy.folder / name)}
+        primary.archive.take_backup(copy)
+        await_archived(copy, primary.archive, write_segments(copy, 1))
+        primary.run(DataAction.CHECK_UPGRADE, other_paths=paths)
+        copy.call("stop")
+        identity = primary.run(DataAction.UPGRADE, other_paths=paths).identity
+        primary.run(DataAction.MIGRATE_SETTINGS, other_paths=paths)
+        primary.change_paths(paths)
+        primary.install(identity)
+        write_segments(copy, 2)
+
+        primary.change_paths(before)
+        primary.install(
+            f"{old}/1f", token="1f", source_identity=old, old_token=TOKEN, timeline=4, other_paths=paths
+        )
+        await_archived(copy, primary.archive, write_segments(copy, 3))
+        assert primary.archive.recover_rows() == "1 3"

@@ -176,7 +176,8 @@ def test_pgbackrest_restores_by_command_and_by_hand() -> None:
                 f"select pg_create_restore_point('before-{number}')", f"insert into t values ({number})"
             )
         site.run(
-            f"standfast replica restore db --command '{tool} --pg1-path=%p restore' --target-name before-3 --yes"
+            f"standfast replica restore db --command '{tool} --pg1-path=%p --target-timeline=current restore' "
+            "--target-name before-3 --yes"
         )
         site.assert_rows("1 2")
         site.run(f"{AS_POSTGRES} {tool} check", "standfast replica confirm db --yes")

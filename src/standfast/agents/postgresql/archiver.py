@@ -17,7 +17,7 @@ from functools import partial
 from pathlib import Path
 
 from standfast.agents.contract import Exit, OperationError, log_line
-from standfast.agents.postgresql import archive, layout, restore_filter, wal_spool
+from standfast.agents.postgresql import archive, history_files, layout, restore_filter, wal_spool
 from standfast.agents.postgresql.archive_module import ModuleArchiver
 from standfast.agents.postgresql.instance import Instance, read_text, switch_user
 from standfast.agents.postgresql.observation import read_newest_history
@@ -93,11 +93,23 @@ def _is_archived(instance: Instance, name: str) -> bool:
     return False
 
 
+def _is_name_taken(instance: Instance, name: str) -> bool:
+    """Return whether the archive is known to have any file of this name. Raises OperationError if it hangs."""
+    settings = instance.state.archive_settings
+    assert settings
+    if path := find_guarded_path(settings.command, name):
+        return path.exists()
+    with restore_filter.fetch_file(instance, settings.restore_command or "false", name, FILE_S_MAX) as path:
+        return path is not None
+
+
 def _archive_file(instance: Instance, module: ModuleArchiver, name: str) -> None:
     """Archive a file unless it is gone, or archiving is off. Raises OperationError."""
     settings = instance.state.archive_settings
     assert settings
     if settings.mode == "off" or not (wal_spool.locate_spool(instance) / name).exists():
+        return
+    if history_files.is_skipped(instance, name) and _is_name_taken(instance, name):
         return
     push = module.push if settings.library else partial(_run_archive_command, instance, settings.command)
     try:

@@ -6,6 +6,8 @@ from collections import Counter
 from collections.abc import Collection
 from pathlib import Path
 
+from msgspec import structs
+
 from standfast.agents.contract import Exit, OperationError
 from standfast.agents.postgresql import history_files, layout, offline_server, staging
 from standfast.agents.postgresql.instance import (
@@ -122,9 +124,11 @@ def mark_data(instance: Instance, token: str) -> None:
     update_file(instance.data / DECLARATION_FILE, f"{token}\n")
 
 
-def install_data(instance: Instance, step: ReplaceData) -> DataFacts:
+def install_data(instance: Instance, other: Instance, step: ReplaceData) -> DataFacts:
     """Make the declared data this node's copy, on a timeline that the database has not used. It can be repeated."""
     offline_server.require_stopped(instance)
+    # Pending WAL of another major version then stays with its data. This version's archive may never accept it.
+    instance.order = structs.replace(instance.order, identity=step.identity)
     staging.finish_move(instance)
     staged = instance.relocate(layout.locate_stage(instance, STAGE))
     if step.old_token:
@@ -142,7 +146,13 @@ def install_data(instance: Instance, step: ReplaceData) -> DataFacts:
             "restore_command": "false",
             "recovery_target_timeline": "current",
         }
-        offline_server.recover_to_new_timeline(instance, settings, range(timeline + 1, step.timeline + 1))
+        skipped = range(timeline + 1, step.timeline + 1)
+        if step.old_token:
+            replaced = instance.relocate(layout.locate_stage(instance, f"replaced-{step.token}"))
+            history_files.archive_skipped(
+                instance, replaced if other.data == instance.data else other, skipped
+            )
+        offline_server.recover_to_new_timeline(instance, settings, skipped)
     elif control.is_shut_down and control.identity != step.identity:
         offline_server.run_single_user(instance, {})  # data from elsewhere lack the agent's role
     history_files.fill_gaps(instance)

@@ -8,6 +8,7 @@ Source: the PostgreSQL documentation, "Timelines"; pg_controldata(1).
 
 import re
 
+from standfast.agents.postgresql import wal_spool
 from standfast.agents.postgresql.instance import Instance, read_text, update_file
 from standfast.agents.postgresql.observation import locate_history_file, read_history, read_newest_history
 from standfast.agents.postgresql.timelines import cut_history_file, is_on_timeline, parse_history, parse_lsn
@@ -38,6 +39,24 @@ def fill_gaps(instance: Instance) -> None:
             write_history_file(
                 instance, timeline, cut_history_file(text, timeline) if timeline in ancestors else PLACEHOLDER
             )
+
+
+def archive_skipped(instance: Instance, abandoned: Instance, timelines: range) -> None:
+    """Have the agent archive a history file for each timeline of abandoned data.
+
+    The archive may have refused those of another major version, and a recovery ends silently at the first missing
+    number. Their own files are preferred to placeholders, because a duplicate must be identical.
+    """
+    for timeline in timelines:
+        path = locate_history_file(abandoned, timeline)
+        wal_spool.add_due_file(
+            instance, path.name, cut_history_file(read_text(path), timeline) or PLACEHOLDER
+        )
+
+
+def is_skipped(instance: Instance, name: str) -> bool:
+    """Return whether a file name is that of the history of a timeline that the copy has skipped."""
+    return is_history_file(name) and read_text(instance.data / "pg_wal" / name) == PLACEHOLDER
 
 
 def replace_history(instance: Instance, timeline: int, text: str) -> None:

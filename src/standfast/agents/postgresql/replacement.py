@@ -118,7 +118,7 @@ def _work(instance: Instance, other: Instance, step: ReplaceData) -> None:
         elif step.action is DataAction.UPGRADE:
             facts = upgrade.upgrade_data(instance, other, step)
         else:
-            facts = declared_data.install_data(instance, step)
+            facts = declared_data.install_data(instance, other, step)
     except (OperationError, OSError) as error:
         facts = DataFacts(error=str(error))
         if step.action is not DataAction.INSTALL:

@@ -147,6 +147,13 @@ def copy_to_spool(instance: Instance, name: str) -> bool:
     return True
 
 
+def add_due_file(instance: Instance, name: str, text: str) -> None:
+    """Have the agent archive a text file that is not in pg_wal."""
+    _create_spool(locate_spool(instance))
+    update_file(locate_spool(instance) / name, text)
+    mark_due(instance, name)
+
+
 def mark_due(instance: Instance, name: str) -> None:
     """Have the agent archive a file of the spool."""
     directory = locate_spool(instance) / _STATUS

@@ -375,6 +375,7 @@ def _install(context: ClusterContext, database: Database, journal: Replacement) 
     step = ReplaceData(
         action=DataAction.INSTALL,
         parameters=database.parameters | journal.paths,
+        other_paths=journal.old_paths,
         token=journal.token,
         identity=journal.identity,
         source_identity=journal.source_identity,

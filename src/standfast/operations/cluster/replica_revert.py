@@ -41,7 +41,8 @@ class RevertReplacement(Struct, frozen=True, kw_only=True):
             return ClusterResult(f"The {plan.journal.kind} of {name} is canceled")
         replacement.carry_out(context, plan)
         return ClusterResult(
-            f"{name} has its old data again. To delete the others, run: standfast replica confirm {name}"
+            f"{name} has its old data again. Take a new backup. "
+            f"To delete the other data, run: standfast replica confirm {name}"
         )
 
 

@@ -55,7 +55,7 @@ def iter_replacement_actions(status: Status, clone: ReplicaStatus, values: Value
         ActionField(
             name="command",
             label="Command that restores a backup into %p",
-            hint="pgbackrest --stanza=main --pg1-path=%p %t restore",
+            hint="pgbackrest --stanza=main --pg1-path=%p %t --target-timeline=current restore",
             is_required=True,
         ),
         ActionField(name="restore-command", label="Command that fetches WAL", hint="cp /srv/wal/%f %p"),
