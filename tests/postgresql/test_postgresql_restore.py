@@ -110,7 +110,7 @@ def test_plain_backup_is_restored_reverted_and_confirmed() -> None:
             f"{AS_POSTGRES} /usr/lib/postgresql/15/bin/initdb -N --wal-segsize=1 {share}/other",
         )
         target = site.query("insert into t values (2)", "select clock_timestamp()")
-        site.query("insert into t values (3)")
+        site.query("insert into t values (3)", "create unlogged table cache as select 1")
         # A test restore has taken the next timeline.
         site.run(f"printf '1\\t0/1\\tnone\\n' >{wal}/00000003.history")
 
@@ -131,6 +131,7 @@ def test_plain_backup_is_restored_reverted_and_confirmed() -> None:
             "wait; standfast cluster maintenance off --yes",
         )
         assert ("the restore is unfinished" in refusal, "canceled" in refusal) == (True, False)
+        assert "empty the unlogged tables postgres.public.cache" in refusal
         site.interrupt(paused, "Stopping all copies")
         status = site.run("standfast status || :")
         assert ("the restore is unfinished" in status, "service enable" in status) == (True, False)
@@ -235,6 +236,14 @@ def test_upgrade_is_checked_resumed_and_reverted_or_confirmed(directory: str, ne
             site.cluster.power_cycle()
             site.cluster.start()
             site.run("standfast wait --timeout 120 || :")
+        else:
+            site.query(
+                "create unlogged table cache as select 1",
+                "create subscription feed connection 'host=/nonexistent' publication p with (connect = false)",
+            )
+            refusal = site.refuse(upgrade.removesuffix(" --yes"))
+            assert "empty the unlogged tables postgres.public.cache" in refusal
+            assert "disable the subscriptions postgres.feed" in refusal
         site.run(upgrade)
         site.assert_rows("1")
         assert site.query(show_version, "show work_mem", node="node2").split() == [version, "5MB"]

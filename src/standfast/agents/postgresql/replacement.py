@@ -43,7 +43,11 @@ def _open_instance(parameters: dict[str, str]) -> Instance:
 def _perform_step(instance: Instance, other: Instance, step: ReplaceData) -> DataFacts:
     match step.action:
         case DataAction.INSPECT:
-            return declared_data.inspect_data(instance, other, step)
+            facts = declared_data.inspect_data(instance, other, step)
+            if step.recovery.command and facts.is_running and not instance.is_standby():
+                with suppress(OperationError):  # a damaged database must not prevent its restore
+                    return upgrade.inspect_losses(instance, facts)
+            return facts
         case DataAction.INSPECT_UPGRADE:
             return upgrade.add_requirements(
                 instance, other, declared_data.inspect_data(instance, other, step)

@@ -46,6 +46,7 @@ from standfast.agents.postgresql.instance import (
 from standfast.agents.postgresql.offline_server import LOG, STAGE
 from standfast.decoding import UnreadableError, from_json
 from standfast.linux.waiting import wait_until
+from standfast.wire.steps.postgresql_losses import SUBSCRIPTIONS_QUERY, UNLOGGED_QUERY, abbreviate_names
 from standfast.wire.steps.replacements import DataFacts, ReplaceData
 
 QUERY_S_MAX = 60.0
@@ -89,15 +90,24 @@ def add_requirements(old: Instance, new: Instance, facts: DataFacts) -> DataFact
             )
     files = set[str]()
     if old.find_postmaster() and not old.is_standby():
-        for name in sql.query_row(old, _CLUSTER, _Cluster).databases:
-            conninfo = f"{sql.build_local_conninfo(old)} dbname={sql.quote_value(name)}"
-            files.update(sql.run_sql(old, _NEEDED_FILES, conninfo, QUERY_S_MAX).splitlines())
+        files.update(_query_databases(old, _NEEDED_FILES))
+        facts = inspect_losses(old, facts)
     version = offline_server.read_programs_version(new)
     return structs.replace(
         facts,
         other_version=version,
         needed_files=tuple(sorted(files - {""})),
         has_own_volumes=_has_own_volumes(old),
+    )
+
+
+def inspect_losses(instance: Instance, facts: DataFacts) -> DataFacts:
+    """Return the facts with what a replacement of a running server's data would lose. Raises OperationError."""
+    subscriptions = sql.run_sql(instance, SUBSCRIPTIONS_QUERY, limit_s=QUERY_S_MAX).splitlines()
+    return structs.replace(
+        facts,
+        unlogged_tables=abbreviate_names(list(_query_databases(instance, UNLOGGED_QUERY))),
+        subscriptions=abbreviate_names(subscriptions),
     )
 
 
@@ -159,6 +169,13 @@ def migrate_settings(old: Instance, new: Instance) -> None:
         if new.config.is_relative_to("/etc/postgresql"):  # Debian would start the server at boot
             update_file(new.config.with_name("start.conf"), "# Standfast runs this server.\nmanual\n")
         os.sync()
+
+
+def _query_databases(instance: Instance, query: str) -> Iterator[str]:
+    """Yield the rows of a query in each database."""
+    for name in sql.query_row(instance, _CLUSTER, _Cluster).databases:
+        conninfo = f"{sql.build_local_conninfo(instance)} dbname={sql.quote_value(name)}"
+        yield from sql.run_sql(instance, query, conninfo, QUERY_S_MAX).splitlines()
 
 
 def _archive_remaining_wal(old: Instance) -> None:

@@ -30,6 +30,7 @@ from standfast.operations.daemon_client import ANSWER_S_MAX
 from standfast.wire.control.config import GetPlan
 from standfast.wire.control.config_plan import Plan
 from standfast.wire.protocol_versions import ENDPOINTS_SINCE, IN_PLACE_SINCE
+from standfast.wire.steps.postgresql_losses import add_losses, describe_unlogged_loss
 from standfast.wire.steps.postgresql_steps import (
     CheckPostgresqlTarget,
     InspectPostgresql,
@@ -170,7 +171,7 @@ def _plan_handover(context: ClusterContext, request: AdoptPostgresql, nodes: tup
     return AdoptionPlan(
         summary="",
         changes=changes,
-        consequence="restarts PostgreSQL",
+        consequence=add_losses("restarts PostgreSQL", server.unlogged_tables),
         diff=change.diff,
         nodes=nodes,
         edit=edit,
@@ -283,6 +284,7 @@ def _describe_plan(
             f"stop the unused database and rename it to {server.directory}.unused on", with_unused
         ),
         f"restart PostgreSQL {server.version} on {own} as service {request.name}, listening on all addresses",
+        *describe_unlogged_loss(server.unlogged_tables),
         *describe_action("keep the data of the standby, and restart it on", takeover.kept),
         "add the role standfast_replication, and allow it in pg_hba.conf over TLS",
         *([f"add the virtual IP {request.address} to the primary"] if request.address else []),

@@ -13,6 +13,7 @@ from standfast.operations.cluster import replacement
 from standfast.operations.cluster.context import ClusterContext, ClusterResult
 from standfast.operations.cluster.replacement import Database, ReplacementPlan
 from standfast.wire.control.replicas import get_base_identity, make_declared_identity
+from standfast.wire.steps.postgresql_losses import add_losses
 from standfast.wire.steps.replacements import (
     TABLESPACE_STAGE,
     DataAction,
@@ -44,7 +45,7 @@ class RestoreDatabase(Struct, frozen=True, kw_only=True):
         request = sha256(json.encode(self)).hexdigest()[:16]
         if journal := replacement.find_resumable(database, ReplacementKind.RESTORE, request):
             return replacement.plan_resumption(database, journal)
-        node, facts = self._choose_node(database), _inspect_nodes(context, database)
+        node, facts = self._choose_node(database), _inspect_nodes(context, database, self.recovery)
         if problems := [f"{name}: {one.obstacle}" for name, one in facts.items() if one.obstacle]:
             raise StandfastError("\n".join(problems), code="nodes-unfit")
         if facts[node].has_tablespaces and not self.recovery.spares_tablespaces():
@@ -60,14 +61,18 @@ class RestoreDatabase(Struct, frozen=True, kw_only=True):
             )
         journal = replacement.begin_journal(database, ReplacementKind.RESTORE, request, node, facts)
         goal = _GOALS[kind].format(target)
+        tables, subscriptions = facts[node].unlogged_tables, facts[node].subscriptions
+        setback = f"set back the subscriptions {subscriptions}, whose publishers do not send the discarded changes again"
         changes = (
             f"restore a backup into a staging directory on {node}, and recover it to {goal}",
             f"stop all copies of {database.name}",
             f"make the recovered data the primary on {node}, and keep its old data until you confirm",
             *replacement.describe_lost_slots(database),
+            *([f"empty the unlogged tables {tables}, whose rows are in no backup"] if tables else ()),
+            *([setback] if subscriptions else ()),
             *replacement.describe_reseeds(database, node),
         )
-        consequence = "discards every write after the target"
+        consequence = add_losses("discards every write after the target", tables, subscriptions)
         return ReplacementPlan(
             summary="", changes=changes, consequence=consequence, database=database, journal=journal
         )
@@ -120,7 +125,7 @@ class DeclareData(Struct, frozen=True, kw_only=True):
         if database.is_enabled:
             text = f"{name} is enabled; before you change its data, run: standfast service disable {name}"
             raise StandfastError(text, code="request-failed")
-        facts = _inspect_nodes(context, database)
+        facts = _inspect_nodes(context, database, Recovery())
         if problem := _describe_unusable_data(database, node, facts):
             raise StandfastError(problem, code="nodes-unfit")
         replacement.warn_of_obstacles(context, facts, node)
@@ -158,8 +163,8 @@ class DeclareData(Struct, frozen=True, kw_only=True):
         )
 
 
-def _inspect_nodes(context: ClusterContext, database: Database) -> dict[str, DataFacts]:
-    step = ReplaceData(action=DataAction.INSPECT, parameters=database.parameters)
+def _inspect_nodes(context: ClusterContext, database: Database, recovery: Recovery) -> dict[str, DataFacts]:
+    step = ReplaceData(action=DataAction.INSPECT, parameters=database.parameters, recovery=recovery)
     return replacement.run_on_nodes(context, database.nodes, step)
 
 

@@ -13,6 +13,7 @@ from standfast.operations.cluster import replacement
 from standfast.operations.cluster.context import ClusterContext, ClusterResult
 from standfast.operations.cluster.replacement import Database, ReplacementPlan
 from standfast.operations.config.change import ChangeConfig
+from standfast.wire.steps.postgresql_losses import add_losses, describe_unlogged_loss
 from standfast.wire.steps.replacements import DataAction, DataFacts, ReplaceData, Replacement, ReplacementKind
 
 
@@ -55,6 +56,8 @@ class UpgradeDatabase(Struct, frozen=True, kw_only=True):
         )
         replacement.run_on_nodes(context, database.nodes, step)
         journal = replacement.begin_journal(database, ReplacementKind.UPGRADE, request, node, facts)
+        tables, subscriptions = facts[node].unlogged_tables, facts[node].subscriptions if old < 17 else ""
+        disabling = f"disable the subscriptions {subscriptions}, which lose their tables and positions"
         changes = (
             f"stop all copies of {database.name}",
             f"copy the data from PostgreSQL {old} to {new} with pg_upgrade on {node}, whose checks have passed",
@@ -64,12 +67,14 @@ class UpgradeDatabase(Struct, frozen=True, kw_only=True):
                 f"{line}, unless they are logical ones" if old >= 17 else line
                 for line in replacement.describe_lost_slots(database)
             ),
+            *describe_unlogged_loss(tables),
+            *([disabling] if subscriptions else ()),
             *replacement.describe_reseeds(database, node),
         )
         return ReplacementPlan(
             summary="",
             changes=changes,
-            consequence="stops the database while its files are copied",
+            consequence=add_losses("stops the database while its files are copied", tables, subscriptions),
             diff=change.diff,
             database=database,
             journal=replace(

@@ -19,9 +19,10 @@ from standfast.steps.postgresql.account import ServerAccount, build_refusal
 from standfast.steps.postgresql.units import find_server_unit
 from standfast.steps.postgresql.volumes import check_layout
 from standfast.wire.steps.node_steps import MESSAGE_BYTES_MAX
+from standfast.wire.steps.postgresql_losses import UNLOGGED_QUERY, abbreviate_names
 from standfast.wire.steps.postgresql_steps import PostgresqlServer
 
-DATABASES_MAX = 500  # whose extensions are checked; each takes a connection
+DATABASES_MAX = 500  # whose extensions and tables are checked; each takes a connection
 
 _PROBLEMS = """select problem from (values
     (current_setting('server_version_num')::int < 150000, 'it is older than PostgreSQL 15; upgrade it'),
@@ -146,6 +147,16 @@ def inspect_server(postmaster: Postmaster) -> PostgresqlServer:
     facts = from_json(postmaster.run_sql(_FACTS), _Facts, bytes_max=MESSAGE_BYTES_MAX)
     if problems := list(check_layout(data, filter(None, (wal_directory, *facts.tablespaces)))):
         raise build_refusal(heading, *problems)
+    libraries = _query_databases(postmaster, facts.databases[:DATABASES_MAX], _LIBRARIES)
+    unlogged, warnings = _query_databases(postmaster, libraries, UNLOGGED_QUERY), list(facts.warnings)
+    if unknown := abbreviate_names([name for name in facts.databases if name not in unlogged]):
+        warnings.append(
+            f"the databases {unknown} were not inspected; any unlogged tables in them will be emptied"
+        )
+    with suppress(OSError):  # the kernel has no security module
+        warnings += describe_lost_confinement(
+            read_proc_file(postmaster.pid, "attr/current").decode(errors="replace")
+        )
     return PostgresqlServer(
         user=account.name,
         bindir=str(postmaster.program.parent),
@@ -157,24 +168,34 @@ def inspect_server(postmaster: Postmaster) -> PostgresqlServer:
         port=facts.port,
         size=facts.size,
         needed_files=facts.needed_files,
-        warnings=facts.warnings,
+        warnings=tuple(warnings),
         timeline=facts.timeline,
         sync_standbys=facts.sync_standbys,
         slots_max=facts.slots_max,
         wal_directory=wal_directory,
         tablespaces=facts.tablespaces,
         shared_files=facts.shared_files,
-        libraries=_list_libraries(postmaster, facts.databases[:DATABASES_MAX]),
+        libraries=tuple(sorted({file for files in libraries.values() for file in files})),
+        unlogged_tables=abbreviate_names([name for names in unlogged.values() for name in names]),
     )
 
 
-def _list_libraries(postmaster: Postmaster, databases: Iterable[str]) -> tuple[str, ...]:
-    """Return the shared libraries that the server or one of these databases uses."""
-    files = set[str]()
+def describe_lost_confinement(label: str) -> list[str]:
+    """Return the warning for a server whose process has this security label, if SELinux confines it."""
+    warning = (
+        "SELinux will no longer confine the server, so confined clients such as httpd cannot use its socket; "
+        "connect them to the virtual IP"
+    )
+    return [warning] if ":postgresql_t:" in label else []
+
+
+def _query_databases(postmaster: Postmaster, databases: Iterable[str], query: str) -> dict[str, list[str]]:
+    """Return the rows of a query in each database that pg_hba.conf admits the server's user to."""
+    rows = {}
     for database in databases:
-        with suppress(RefusedError):  # pg_hba.conf need not admit the server's user to every database
-            files.update(postmaster.run_sql(_LIBRARIES, database).splitlines())
-    return tuple(sorted(files))
+        with suppress(RefusedError):
+            rows[database] = postmaster.run_sql(query, database).splitlines()
+    return rows
 
 
 def _verify_postmaster(pid: int) -> Postmaster | None:

@@ -81,6 +81,7 @@ class PostgresqlServer(Struct, frozen=True, kw_only=True):
     tablespaces: dict[str, int] = {}  # the size at each location
     shared_files: tuple[str, ...] = ()  # the agent copies these even if they are in `needed_files`
     libraries: tuple[str, ...] = ()  # the files that its settings, extensions and slots load
+    unlogged_tables: str = ""  # the names for the plan
     # Of the node that has returned this record, or that receives it in ReleasePostgresql.
     setup: NodeSetup = NodeSetup()
     slot_changes: SlotChanges = SlotChanges()

@@ -129,6 +129,8 @@ class DataFacts(Struct, frozen=True, kw_only=True, omit_defaults=True):
     needs_recovery: bool = False
     kept: tuple[KeptData, ...] = ()
     needed_files: tuple[str, ...] = ()
+    unlogged_tables: str = ""  # of a running primary: the names for the plan
+    subscriptions: str = ""
     has_tablespaces: bool = False
     has_own_volumes: bool = False  # which a directory with the new version in its name would not use
     obstacle: str = ""  # why new data cannot be put beside these, unless they have the step's `identity`

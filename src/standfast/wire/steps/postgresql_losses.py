@@ -1,0 +1,38 @@
+"""What a PostgreSQL database loses in an adoption, upgrade or restore, and how a plan says so.
+
+Source: the PostgreSQL documentation, CREATE TABLE ("UNLOGGED") and "Logical Replication", "Upgrade".
+"""
+
+from collections.abc import Sequence
+
+NAMES_MAX = 20  # in a plan line
+
+# pg_relation_size would wait for a table's lock. A sequence that belongs to a table is reset with it.
+UNLOGGED_QUERY = """select format('%I.%s', current_database(), c.oid::regclass) from pg_class c
+    where relpersistence = 'u' and (pg_stat_file(pg_relation_filepath(c.oid), true)).size > 0
+        and (relkind = 'r' or relkind = 'S' and not exists(select from pg_depend
+            where classid = c.tableoid and objid = c.oid and deptype in ('a', 'i')))
+    order by 1"""
+"""Lists the unlogged tables with data, and the unlogged sequences, of one database. A secondary's start resets them."""
+
+SUBSCRIPTIONS_QUERY = """select format('%I.%I', datname, subname)
+    from pg_subscription join pg_database d on d.oid = subdbid order by 1"""
+
+
+def abbreviate_names(names: Sequence[str]) -> str:
+    """Return the first NAMES_MAX names and the number of the others, or "" if there are none."""
+    others = len(names) - NAMES_MAX
+    return ", ".join(names[:NAMES_MAX]) + (f" and {others} more" if others > 0 else "")
+
+
+def describe_unlogged_loss(tables: str) -> list[str]:
+    """Return the plan line for unlogged tables, if there are any."""
+    remedy = "to keep their rows, first dump them or run ALTER TABLE ... SET LOGGED"
+    return [f"empty the unlogged tables {tables}; {remedy}"] if tables else []
+
+
+def add_losses(consequence: str, tables: str, subscriptions: str = "") -> str:
+    """Return what a plan needs consent for, including its losses."""
+    losses = (tables and "empties unlogged tables", subscriptions and "makes subscriptions miss changes")
+    *first, last = consequence, *filter(None, losses)
+    return f"{', '.join(first)}, and {last}" if first else last
