@@ -1,5 +1,6 @@
 """What the inspection of a real server finds before its adoption."""
 
+import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -11,9 +12,10 @@ from tests.contract.agents.postgresql_copies import (
     run_as_postgres,
 )
 
+from standfast.errors import RefusedError
 from standfast.steps.postgresql.server import Postmaster, describe_lost_confinement, find_postmaster
 from standfast.steps.postgresql.steps import run_step
-from standfast.wire.steps.postgresql_steps import InspectPostgresql
+from standfast.wire.steps.postgresql_steps import CheckPostgresqlTarget, InspectPostgresql
 
 pytestmark = [*MARKS, pytest.mark.system]
 
@@ -39,3 +41,22 @@ def test_unlogged_data_and_uninspected_databases_are_named(server: Postmaster, t
 def test_only_a_confined_server_gets_the_selinux_warning() -> None:
     assert describe_lost_confinement("system_u:system_r:postgresql_t:s0\0")
     assert not describe_lost_confinement("system_u:system_r:unconfined_service_t:s0\0")
+
+
+def test_repmgrd_is_refused_unless_it_manages_other_data(server: Postmaster, tmp_path: Path) -> None:
+    program, config, step = (
+        server.data / "repmgrd",
+        server.data / "repmgr.conf",
+        InspectPostgresql(str(server.data)),
+    )
+    program.symlink_to("/usr/bin/tail")
+    config.write_text("data_directory='/srv/other'\n")
+    with subprocess.Popen([program, "-f", config], user="postgres", stdout=subprocess.DEVNULL) as process:
+        try:
+            found = run_step(step, tmp_path).postgresql
+            config.write_text(f"data_directory = '{server.data}'\n")
+            for refused in (step, CheckPostgresqlTarget(found)):
+                with pytest.raises(RefusedError, match=f"repmgrd .process {process.pid}"):
+                    run_step(refused, tmp_path)
+        finally:
+            process.kill()

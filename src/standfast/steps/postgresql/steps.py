@@ -9,6 +9,7 @@ from standfast.steps.postgresql import handover as postgresql_handover
 from standfast.steps.postgresql.account import build_refusal
 from standfast.steps.postgresql.patroni import Patroni
 from standfast.steps.postgresql.replication import inspect_setup
+from standfast.steps.postgresql.repmgr import require_no_repmgrd
 from standfast.steps.postgresql.server import inspect_server, is_installed_by_root, list_postmasters
 from standfast.steps.postgresql.target import check_target
 from standfast.wire.steps.node_steps import StepResult
@@ -73,6 +74,7 @@ def _select_server(directory: str, state_dir: Path) -> PostgresqlServer:
         # First, because Patroni's standby cluster would otherwise be refused as a mere standby.
         patroni = Patroni(data, running[data].account)
         patroni.inspect()
+        require_no_repmgrd(data, running[data].account)
         return replace(inspect_server(running[data]), setup=inspect_setup(running[data], patroni))
     warning = "an interrupted adoption has stopped the server; this command resumes it"
     return replace(stopped[data], warnings=(warning, *stopped[data].warnings))

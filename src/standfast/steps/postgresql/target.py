@@ -14,6 +14,7 @@ from standfast.linux.systemd import find_systemd
 from standfast.steps.postgresql.account import ServerAccount, build_refusal
 from standfast.steps.postgresql.patroni import Patroni
 from standfast.steps.postgresql.replication import describe_unfit_standby, inspect_setup
+from standfast.steps.postgresql.repmgr import require_no_repmgrd
 from standfast.steps.postgresql.server import Postmaster, find_postmaster
 from standfast.steps.postgresql.units import find_server_unit, list_server_units, parse_debian_cluster
 from standfast.steps.postgresql.volumes import can_create, check_seed, check_volumes, has_entries, is_movable
@@ -32,6 +33,7 @@ def check_target(server: PostgresqlServer, detached: NodeSetup | None) -> tuple[
     account, data = ServerAccount(server.user), Path(server.directory)
     if problem := _check_version(server, account):
         raise build_refusal("it cannot hold a copy:", problem)
+    require_no_repmgrd(data, account)
     patroni, postmaster = Patroni(data, account), find_postmaster(server.directory)
     setup, problems = NodeSetup(patroni=patroni.inspect()), list[str]()
     is_used = has_entries(data, account)
