@@ -138,7 +138,7 @@ def test_plain_backup_is_restored_reverted_and_confirmed() -> None:
         assert "resume the interrupted restore" in site.run(paused)
         site.assert_rows("1 2")
         site.assert_archiving()
-        assert "not confirmed" in site.refuse(restore(target, "other"))
+        assert "to undo it, run: standfast replica revert db" in site.refuse(restore(target, "other"))
         status = site.run("standfast status", node="node2")
         assert ("the restore is not confirmed" in status, "reseed" in status) == (True, False)
 
@@ -176,12 +176,20 @@ def test_pgbackrest_restores_by_command_and_by_hand() -> None:
             site.query(
                 f"select pg_create_restore_point('before-{number}')", f"insert into t values ({number})"
             )
+        discarded = site.query("select clock_timestamp()")
         site.run(
             f"standfast replica restore db --command '{tool} --pg1-path=%p --target-timeline=current restore' "
             "--target-name before-3 --yes"
         )
         site.assert_rows("1 2")
         site.run(f"{AS_POSTGRES} {tool} check", "standfast replica confirm db --yes")
+
+        later = f"standfast replica restore db --command '{tool} --pg1-path=%p restore' --target-time '{discarded}'"
+        assert "add --target-timeline 2" in site.refuse(f"{later} --yes")
+        site.run(
+            f"{later} --target-timeline 2 --yes", "standfast replica confirm db --yes", f"{later} --dry-run"
+        )
+        site.assert_rows("1 2 3")
 
         assert "is enabled" in site.refuse("standfast replica declare db node1 --yes")
         site.run(

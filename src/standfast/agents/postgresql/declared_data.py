@@ -9,7 +9,7 @@ from pathlib import Path
 from msgspec import structs
 
 from standfast.agents.contract import Exit, OperationError
-from standfast.agents.postgresql import history_files, layout, offline_server, staging
+from standfast.agents.postgresql import discarded_periods, history_files, layout, offline_server, staging
 from standfast.agents.postgresql.instance import (
     DECLARATION_FILE,
     HOLDING,
@@ -48,6 +48,7 @@ def inspect_data(instance: Instance, other: Instance, step: ReplaceData) -> Data
         is_running=instance.find_postmaster() is not None,
         needs_recovery=any((instance.data / name).exists() for name in ("recovery.signal", "backup_label")),
         kept=tuple(KeptData(str(one.data), one.read_control_file().identity) for one in kept),
+        discarded=discarded_periods.list_periods(instance),
         has_tablespaces=bool(layout.list_tablespaces(instance.data)),
         obstacle="" if identity in ("", step.identity) else describe_obstacle(instance, instance),
         is_done=True,
@@ -156,6 +157,7 @@ def install_data(instance: Instance, other: Instance, step: ReplaceData) -> Data
     elif control.is_shut_down and control.identity != step.identity:
         offline_server.run_single_user(instance, {})  # data from elsewhere lack the agent's role
     history_files.fill_gaps(instance)
+    discarded_periods.end_period(instance)
     if control.identity != step.identity:
         mark_data(instance, step.token)
     update_file(instance.data / "standby.signal", "")

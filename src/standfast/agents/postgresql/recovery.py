@@ -14,6 +14,7 @@ from pathlib import Path
 from standfast.agents.contract import Exit, OperationError
 from standfast.agents.postgresql import (
     archive,
+    discarded_periods,
     history_files,
     layout,
     offline_server,
@@ -54,6 +55,7 @@ _SWITCH_WAL = """
     select pg_switch_wal() where current_setting('archive_mode') <> 'off';
 """
 _LAST_COMMIT = re.compile(r"last completed transaction was at log time (.*)")
+_STOP_TIME = re.compile(r"recovery stopping .*, time (.*)")
 
 
 def restore_backup(instance: Instance, step: ReplaceData) -> DataFacts:
@@ -67,6 +69,7 @@ def restore_backup(instance: Instance, step: ReplaceData) -> DataFacts:
         _check_end(instance, staged, step.recovery, log, archived=archived, backup_time=backup_time)
         if instance.read_control_file().identity:
             copy_settings(instance, staged)
+        discarded_periods.begin_period(instance, staged, step, _find_end_time(log, backup_time).timestamp())
         staging.prepare_activation(instance, STAGE)
     else:
         staged, log = instance, _recover(instance, instance, step)
@@ -165,6 +168,14 @@ def _read_checkpoint_time(staged: Instance) -> datetime:
         raise OperationError(
             Exit.GENERIC, "the backup's control file is damaged; choose another backup"
         ) from None
+
+
+def _find_end_time(log: str, backup_time: datetime) -> datetime:
+    """Return the time of the record at which a recovery has stopped, or else the latest time that it has reached."""
+    for text in (*_STOP_TIME.findall(log), *_LAST_COMMIT.findall(log)):
+        with suppress(ValueError):
+            return datetime.fromisoformat(text)
+    return backup_time
 
 
 def _check_end(

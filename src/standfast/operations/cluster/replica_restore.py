@@ -55,10 +55,8 @@ class RestoreDatabase(Struct, frozen=True, kw_only=True):
             )
             raise StandfastError(text, code="request-failed")
         kind, target = self.recovery.target or ("", "")
-        if kind == "time" and datetime.fromisoformat(target).timestamp() > time.time():
-            raise StandfastError(
-                f"{target} is in the future; choose an earlier target", code="request-failed"
-            )
+        if kind == "time":
+            self._check_time(target, facts[node])
         journal = replacement.begin_journal(database, ReplacementKind.RESTORE, request, node, facts)
         goal = _GOALS[kind].format(target)
         tables, subscriptions = facts[node].unlogged_tables, facts[node].subscriptions
@@ -94,6 +92,20 @@ class RestoreDatabase(Struct, frozen=True, kw_only=True):
             "Check the data and take a new backup, then run one of:\n"
             f"  standfast replica confirm {name}\n  standfast replica revert {name}"
         )
+
+    def _check_time(self, target: str, facts: DataFacts) -> None:
+        target_s = datetime.fromisoformat(target).timestamp()
+        if target_s > time.time():
+            raise StandfastError(
+                f"{target} is in the future; choose an earlier target", code="request-failed"
+            )
+        for period in () if self.recovery.timeline else facts.discarded:
+            if period.start_s < target_s < period.end_s:
+                text = (
+                    f"an earlier restore has discarded the writes at {target}; "
+                    f"to recover them, add --target-timeline {period.timeline}"
+                )
+                raise StandfastError(text, code="request-failed")
 
     def _choose_node(self, database: Database) -> str:
         clone = database.clone

@@ -117,6 +117,14 @@ class KeptData(Struct, frozen=True):
     identity: str
 
 
+class DiscardedPeriod(Struct, frozen=True):
+    """The Unix times whose writes a restore has discarded, and the timeline that has them."""
+
+    timeline: Timeline
+    start_s: float
+    end_s: float = 0  # 0 until the restored data are installed
+
+
 class DataFacts(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The data on a node, or the state of the background work on them."""
 
@@ -129,6 +137,7 @@ class DataFacts(Struct, frozen=True, kw_only=True, omit_defaults=True):
     needs_recovery: bool = False
     kept: tuple[KeptData, ...] = ()
     needed_files: tuple[str, ...] = ()
+    discarded: tuple[DiscardedPeriod, ...] = ()  # oldest restore first
     unlogged_tables: str = ""  # of a running primary: the names for the plan
     subscriptions: str = ""
     has_tablespaces: bool = False
@@ -182,7 +191,8 @@ def describe_journal(journal: Replacement, clone: ReplicaStatus) -> tuple[str, s
             f"once all copies are seeded, {confirm}",
         )
     if journal.is_finished:
-        return f"the {kind} is not confirmed", f"check the data, then {confirm}"
+        undo = f"; to undo it, {revert}" if kind in (ReplacementKind.RESTORE, ReplacementKind.UPGRADE) else ""
+        return f"the {kind} is not confirmed", f"check the data, then {confirm}{undo}"
     remedy = f"unless its command is running, repeat it, or {revert}"
     if kind is ReplacementKind.REVERT:
         remedy = f"unless its command is running, {revert}"
