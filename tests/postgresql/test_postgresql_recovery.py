@@ -248,9 +248,11 @@ def test_upgrade_keeps_the_volumes_and_archives_only_new_wal(
         copy.query("alter table t set tablespace s", "insert into t values (1)")
         assert primary.run(DataAction.INSPECT_UPGRADE, other_paths=paths).has_own_volumes == is_in_place
         await_archived(copy, primary.archive, set())
+        with pytest.raises(RefusedError, match="omit --clone"):  # tmpfs has no reflinks
+            primary.run(DataAction.CHECK_UPGRADE, other_paths=paths, clones_files=True)
         primary.run(DataAction.CHECK_UPGRADE, other_paths=paths)
         copy.call("stop")
-        identity = primary.run(DataAction.UPGRADE, other_paths=paths).identity
+        identity = primary.run(DataAction.UPGRADE, other_paths=paths, jobs=2).identity
         primary.run(DataAction.MIGRATE_SETTINGS, other_paths=paths)
         archived, old_paths = primary.archive.list_names(), {name: copy.parameters[name] for name in paths}
         primary.change_paths(paths)

@@ -207,7 +207,7 @@ def test_upgrade_is_checked_resumed_and_reverted_or_confirmed(directory: str, ne
     version = (
         subprocess.check_output([new_bindir / "pg_config", "--version"], text=True).split()[1].split(".")[0]
     )
-    upgrade = f"standfast replica upgrade db --bindir {new_bindir} --yes"
+    upgrade = f"standfast replica upgrade db --bindir {new_bindir} --jobs 2 --yes"
     show_version = "select current_setting('server_version_num')::int / 10000"
     with open_site(directory) as site:
         wal, space = site.share / "wal", "/var/lib/space"

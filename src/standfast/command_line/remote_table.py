@@ -181,7 +181,7 @@ REMOTE_FORMS: tuple[tuple[str, RemoteForm], ...] = (
         requires="--command", dry_run="-n",
     )),
     ("standfast replica upgrade", RemoteForm(
-        _CONFIG, "<service> --directory --yes --json", requires="--bindir", dry_run="-n",
+        _CONFIG, "<service> --directory --jobs --clone --yes --json", requires="--bindir", dry_run="-n",
     )),
     ("standfast replica declare", RemoteForm(_CONFIG, "<service> <node> --yes --json", dry_run="-n")),
     ("standfast replica revert", RemoteForm(_CONFIG, "<service> --yes --json", dry_run="-n")),

@@ -63,4 +63,5 @@ FULL_STOP_SINCE = 3  # a full stop can keep the active configuration
 JOINT_DRAIN_SINCE = 3  # a standby takes several nodes
 BULK_SINCE = 4  # service commands take several services
 REPLICA_DRY_RUN_SINCE = 4  # a forced promotion and a reseed have a dry run
+DATA_OPTIONS_SINCE = 5  # the steps on a database take its term, its settings and options for pg_upgrade
 PRIMARY_NAMES_SINCE = 4  # commands have their primary names

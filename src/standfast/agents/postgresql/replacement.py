@@ -53,7 +53,7 @@ def _perform_step(instance: Instance, other: Instance, step: ReplaceData) -> Dat
                 instance, other, declared_data.inspect_data(instance, other, step)
             )
         case DataAction.CHECK_UPGRADE:
-            upgrade.check_node(instance, other, step.needed_files)
+            upgrade.check_node(instance, other, step)
         case DataAction.MIGRATE_SETTINGS:
             upgrade.migrate_settings(instance, other)
         case DataAction.CANCEL:

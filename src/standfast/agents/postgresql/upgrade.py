@@ -1,8 +1,9 @@
 """Upgrades a copy to another major version. `old` and `new` are the copy with the paths of each version.
 
-pg_upgrade copies the files, so the old data stay usable. Source: pg_upgrade(1), initdb(1), pg_createcluster(1).
+pg_upgrade copies or clones the files, so the old data stay usable. Source: pg_upgrade(1), initdb(1), pg_createcluster(1).
 """
 
+import fcntl
 import os
 import re
 import shlex
@@ -53,6 +54,7 @@ QUERY_S_MAX = 60.0
 ARCHIVE_S_MAX = 300.0
 
 _BACKLOG = "WAL is waiting for the archive; see: standfast replica status"
+_FICLONE = 0x40049409  # ioctl_ficlone(2)
 _CHECK_STAGE = "upgrade-check"
 _PROGRAMS = """initdb pg_basebackup pg_config pg_controldata pg_ctl pg_dump pg_dumpall pg_resetwal pg_restore pg_rewind
     pg_upgrade psql vacuumdb"""
@@ -111,9 +113,9 @@ def inspect_losses(instance: Instance, facts: DataFacts) -> DataFacts:
     )
 
 
-def check_node(old: Instance, new: Instance, needed_files: Sequence[str]) -> None:
+def check_node(old: Instance, new: Instance, step: ReplaceData) -> None:
     """Raise OperationError with every reason why this node cannot run the new version. A primary also runs pg_upgrade."""
-    if problems := list(filter(None, _list_problems(old, new, needed_files))):
+    if problems := list(filter(None, _list_problems(old, new, step.needed_files))):
         raise OperationError(Exit.GENERIC, "\n  ".join(("it cannot be upgraded:", *problems)))
     is_primary = old.find_postmaster() and not old.is_standby()
     # Only the primary archives its remaining WAL after the stop.
@@ -121,10 +123,14 @@ def check_node(old: Instance, new: Instance, needed_files: Sequence[str]) -> Non
     if has_spool or archive.count_backlog(old) > archive.NORMAL_BACKLOG:
         raise OperationError(Exit.GENERIC, _BACKLOG)
     if is_primary:
+        if step.clones_files:
+            _check_cloning(old, new)
         update_file(old.work / _INITDB_OPTIONS, json.encode(_list_initdb_options(old)).decode())
         update_file(old.work / LOG, "")
         try:
-            _run_pg_upgrade(old, _create_cluster(old, new, old, _CHECK_STAGE), "--check")
+            _run_pg_upgrade(
+                old, _create_cluster(old, new, old, _CHECK_STAGE), "--check", *_list_options(step)
+            )
         finally:
             staging.discard_stage(old, _CHECK_STAGE)
 
@@ -141,7 +147,7 @@ def upgrade_data(old: Instance, new: Instance, step: ReplaceData) -> DataFacts:
         staged = _create_cluster(old, new, new, STAGE)
         # After a power loss, the stage's version tells which directories in the tablespaces to delete.
         staging.sync_volumes(old, staged.data)
-        _run_pg_upgrade(old, staged)
+        _run_pg_upgrade(old, staged, *_list_options(step))
     finally:
         update_file(old.data / "standby.signal", "")
     # Nothing can recover this WAL, and a second attempt would archive other files with the same names.
@@ -169,6 +175,23 @@ def migrate_settings(old: Instance, new: Instance) -> None:
         if new.config.is_relative_to("/etc/postgresql"):  # Debian would start the server at boot
             update_file(new.config.with_name("start.conf"), "# Standfast runs this server.\nmanual\n")
         os.sync()
+
+
+def _list_options(step: ReplaceData) -> list[str]:
+    return [f"--jobs={step.jobs}", *(["--clone"] if step.clones_files else ())]
+
+
+def _check_cloning(old: Instance, new: Instance) -> None:
+    """Raise OperationError unless every volume has reflinks. `pg_upgrade --check` tests only the old directory's."""
+    target = next(filter(Path.exists, (new.data, *new.data.parents)))
+    places = [(old.data, target), *((one, one) for one in layout.list_tablespaces(old.data).values())]
+    for source, destination in places:
+        with tempfile.TemporaryFile(dir=source) as original, tempfile.TemporaryFile(dir=destination) as clone:
+            try:
+                fcntl.ioctl(clone, _FICLONE, original.fileno())
+            except OSError as error:
+                text = f"files cannot be cloned into {destination} ({error.strerror}); omit --clone"
+                raise OperationError(Exit.GENERIC, text) from None
 
 
 def _query_databases(instance: Instance, query: str) -> Iterator[str]:

@@ -10,7 +10,7 @@ from standfast.ids import ServiceName
 from standfast.operations.cluster.replica_restore import DeclareData, RestoreDatabase
 from standfast.operations.cluster.replica_revert import ConfirmReplacement, RevertReplacement
 from standfast.operations.cluster.replica_upgrade import UpgradeDatabase
-from standfast.wire.steps.replacements import Recovery
+from standfast.wire.steps.replacements import JOBS_MAX, Recovery
 
 _SERVICE = Argument("<service>", "A replicated PostgreSQL database")
 _RESUME = "Repeat the command to resume it."
@@ -52,6 +52,12 @@ def _parse_lsn(text: str) -> str:
 def _parse_timeline(text: str) -> int:
     if not re.fullmatch(r"[1-9][0-9]{0,5}", text):
         raise ValueError("expected the number of a timeline")
+    return int(text)
+
+
+def _parse_jobs(text: str) -> int:
+    if not re.fullmatch(r"[1-9][0-9]{0,2}", text) or int(text) > JOBS_MAX:
+        raise ValueError(f"expected a number from 1 to {JOBS_MAX}")
     return int(text)
 
 
@@ -111,11 +117,23 @@ def _restore_backup(args: Invocation) -> int:
         "The new data directory (default: the current path with the new version in it, if that is on the same volumes)",
         convert=_parse_directory,
     ),
+    Option(
+        "--jobs <number>",
+        "Process this many databases or tablespaces at once (default: 1)",
+        convert=_parse_jobs,
+    ),
+    Option("--clone", "Clone the files instead of copying them, on a file system with reflinks"),
     *OPERATION_OPTIONS,
     description=f"Checks all nodes, runs pg_upgrade on the primary, and seeds the secondaries. {_RESUME}",
 )
 def _upgrade_database(args: Invocation) -> int:
-    request = UpgradeDatabase(service=_get_service(args), bindir=args.bindir, directory=args.directory or "")
+    request = UpgradeDatabase(
+        service=_get_service(args),
+        bindir=args.bindir,
+        directory=args.directory or "",
+        jobs=args.jobs or 1,
+        clones_files=bool(args.clone),
+    )
     return run_operation(args, request)
 
 

@@ -62,6 +62,7 @@ class Database(Struct, frozen=True, kw_only=True):
     standby_nodes: tuple[str, ...]  # online, but running no services
     is_enabled: bool
     journal: Replacement | None
+    protocol: int
 
     @property
     def service(self) -> ServiceName:
@@ -86,13 +87,13 @@ class ReplacementPlan(ClusterPlan, frozen=True, kw_only=True):
     journal: Replacement
 
 
-def open_database(context: ClusterContext, service: ServiceName) -> Database:
+def open_database(context: ClusterContext, service: ServiceName, since: int = DECLARATION_SINCE) -> Database:
     """Read a clone's state, and connect to its nodes. Raises StandfastError unless its data can be replaced now."""
     (clone,) = fetch_replicated_clones(context.ask, service)
     status, document = fetch_service_status(context), context.coordinator.read_config()
     resource = find_definition(document, _find_resource(document, clone.service)).element
     rows = [one for one in status.services or () if get_configured_name(one.name) == clone.service]
-    if status.protocol < DECLARATION_SINCE:
+    if status.protocol < since:
         raise StandfastError("a node runs an earlier release; upgrade all nodes first", code="upgrade-needed")
     _require_managed(status, clone.service)
     holders = [node for node in status.nodes if node.online and node.name in {c.node for c in clone.copies}]
@@ -104,6 +105,7 @@ def open_database(context: ClusterContext, service: ServiceName) -> Database:
         standby_nodes=tuple(n.name for n in holders if n.drained or n.manager_stopped or not n.manager),
         is_enabled=any(one.state != "disabled" for one in rows if one.is_copy),
         journal=find_journal(status, clone),
+        protocol=status.protocol,
     )
 
 

@@ -13,6 +13,7 @@ from standfast.operations.cluster import replacement
 from standfast.operations.cluster.context import ClusterContext, ClusterResult
 from standfast.operations.cluster.replacement import Database, ReplacementPlan
 from standfast.operations.config.change import ChangeConfig
+from standfast.wire.protocol_versions import DATA_OPTIONS_SINCE, DECLARATION_SINCE
 from standfast.wire.steps.postgresql_losses import add_losses, describe_unlogged_loss
 from standfast.wire.steps.replacements import DataAction, DataFacts, ReplaceData, Replacement, ReplacementKind
 
@@ -25,11 +26,16 @@ class UpgradeDatabase(Struct, frozen=True, kw_only=True):
     directory: str = (
         ""  # by default the current one, with the new version in its name if that keeps its volumes
     )
+    jobs: int = 1
+    clones_files: bool = False
 
     def plan(self, context: ClusterContext) -> ReplacementPlan:
         """Check all nodes, and run `pg_upgrade --check` on the primary."""
-        database = replacement.open_database(context, self.service)
-        request = sha256(json.encode(self)).hexdigest()[:16]
+        since = DATA_OPTIONS_SINCE if self.jobs > 1 or self.clones_files else DECLARATION_SINCE
+        database = replacement.open_database(context, self.service, since)
+        # The other options do not affect the result, so a resumption may change them.
+        goal = {"service": self.service, "bindir": self.bindir, "directory": self.directory}
+        request = sha256(json.encode(goal)).hexdigest()[:16]
         if journal := replacement.find_resumable(database, ReplacementKind.UPGRADE, request):
             return replacement.plan_resumption(database, journal)
         if database.absent_nodes or not database.clone.primary:
@@ -41,6 +47,8 @@ class UpgradeDatabase(Struct, frozen=True, kw_only=True):
             parameters=parameters,
             other_paths={"bindir": self.bindir},
             identity=database.clone.identity,
+            jobs=self.jobs,
+            clones_files=self.clones_files,
         )
         facts = replacement.run_on_nodes(context, database.nodes, step)
         old, new = _check_versions(facts, node)
@@ -58,9 +66,10 @@ class UpgradeDatabase(Struct, frozen=True, kw_only=True):
         journal = replacement.begin_journal(database, ReplacementKind.UPGRADE, request, node, facts)
         tables, subscriptions = facts[node].unlogged_tables, facts[node].subscriptions if old < 17 else ""
         disabling = f"disable the subscriptions {subscriptions}, which lose their tables and positions"
+        verb = "clone" if self.clones_files else "copy"
         changes = (
             f"stop all copies of {database.name}",
-            f"copy the data from PostgreSQL {old} to {new} with pg_upgrade on {node}, whose checks have passed",
+            f"{verb} the data from PostgreSQL {old} to {new} with pg_upgrade on {node}, whose checks have passed",
             f"set {', '.join(f'{name} to {path}' for name, path in paths.items())}",
             f"start the primary on {node}, and keep its old data until you confirm",
             *(
@@ -86,7 +95,7 @@ class UpgradeDatabase(Struct, frozen=True, kw_only=True):
         """Upgrade the primary's data, and put them into service."""
         database, name = plan.database, plan.database.name
         replacement.carry_out(
-            context, plan, while_stopped=lambda journal: _upgrade(context, database, journal)
+            context, plan, while_stopped=lambda journal: _upgrade(context, self, database, journal)
         )
         return ClusterResult(
             f"{name} is upgraded. Run vacuumdb --all --analyze-in-stages, update the extensions, "
@@ -139,7 +148,9 @@ def _check_versions(facts: Mapping[str, DataFacts], primary: str) -> tuple[int, 
     return old, new
 
 
-def _upgrade(context: ClusterContext, database: Database, journal: Replacement) -> str:
+def _upgrade(
+    context: ClusterContext, request: UpgradeDatabase, database: Database, journal: Replacement
+) -> str:
     context.reporter.report(f"Running pg_upgrade on {journal.node}")
     step = ReplaceData(
         action=DataAction.UPGRADE,
@@ -147,5 +158,7 @@ def _upgrade(context: ClusterContext, database: Database, journal: Replacement) 
         other_paths=journal.paths,
         token=journal.token,
         identity=journal.old_identity,
+        jobs=request.jobs,
+        clones_files=request.clones_files,
     )
     return replacement.run_step(context, journal.node, step).identity

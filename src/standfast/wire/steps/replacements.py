@@ -18,6 +18,7 @@ from standfast.wire.control.replicas import ReplicaStatus
 JOURNAL_PREFIX = "#replacement:"
 JOURNAL_BYTES_MAX = 4096  # the limit of any attribute
 REPLACED_MAX = 8  # identities in a journal; older data must be deleted by hand
+JOBS_MAX = 256
 TABLESPACE_STAGE = "pgsql_tmp.standfast/replacement"  # where a backup belongs, below a tablespace's location
 CANCELED = "another command has canceled this operation; see: standfast replica status"
 
@@ -94,7 +95,9 @@ class Recovery(Struct, frozen=True, kw_only=True):
         return "%t" in re.findall("%.", self.command) or TABLESPACE_STAGE in self.command
 
 
-class ReplaceData(Struct, frozen=True, tag="replace-data", kw_only=True, forbid_unknown_fields=True):
+class ReplaceData(
+    Struct, frozen=True, tag="replace-data", kw_only=True, forbid_unknown_fields=True, omit_defaults=True
+):
     """Act on this node's copy of a postgresql-replica resource, and return `data`. It can run any command."""
 
     action: DataAction
@@ -108,6 +111,9 @@ class ReplaceData(Struct, frozen=True, tag="replace-data", kw_only=True, forbid_
     old_token: Token = ""  # install the data that this replacement has moved aside
     recovery: Recovery = Recovery()
     needed_files: tuple[str, ...] = ()  # of extensions and libraries
+    # A node refuses the following fields before DATA_OPTIONS_SINCE.
+    jobs: Annotated[int, Meta(ge=1, le=JOBS_MAX)] = 1  # of pg_upgrade
+    clones_files: bool = False
 
 
 class KeptData(Struct, frozen=True):

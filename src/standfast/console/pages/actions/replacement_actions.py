@@ -24,7 +24,7 @@ def iter_replacement_actions(status: Status, clone: ReplicaStatus, values: Value
     ) -> Action:
         words = [entered[one.name] for one in fields if one.name == "source"]
         words += [
-            f"--{one.name}={entered[one.name]}"
+            "--clone" if one.name == "clone" else f"--{one.name}={entered[one.name]}"
             for one in fields
             if entered[one.name] and one.name != "source"
         ]
@@ -83,6 +83,8 @@ def iter_replacement_actions(status: Status, clone: ReplicaStatus, values: Value
                 is_required=True,
             ),
             ActionField(name="directory", label="New data directory"),
+            ActionField(name="jobs", label="Parallel jobs", hint="1"),
+            ActionField(name="clone", label="Files", choices={"": "Copy", "yes": "Clone (needs reflinks)"}),
             note=_KEPT_NOTE,
         )
     if not clone.primary:
