@@ -294,3 +294,25 @@ def test_backup_tool_alone_recovers_the_writes_after_a_reverted_upgrade(
         )
         await_archived(copy, primary.archive, write_segments(copy, 3))
         assert primary.archive.recover_rows() == "1 3"
+
+
+def test_prepared_upgrade_is_deleted_only_in_a_later_term(template: Path, new_bindir: Path) -> None:
+    if Path(BINDIR) == new_bindir:
+        pytest.skip("there is no later version")
+    with open_primary(template, set_absolute_socket) as primary:
+        copy, location = primary.copy, primary.create_tablespace("s")
+        paths = {"bindir": str(new_bindir), "directory": str(copy.folder / "new")}
+        copy.query("alter table t set tablespace s", "insert into t values (1)")
+        await_archived(copy, primary.archive, set())
+        primary.run(DataAction.CHECK_UPGRADE, other_paths=paths)
+        copy.call("stop")
+        primary.run(DataAction.UPGRADE, other_paths=paths, term=0)
+        copy.give_order()
+        copy.call("start")
+        copy.promote()
+        copy.reach(ReplicaState.PRIMARY)
+        assert len([*location.glob("PG_*")]) == 2
+
+        copy.give_order(is_primary=True, term=1)
+        copy.wait_for(lambda _: not (copy.folder / "new.standfast/replacement").exists())
+        assert (len([*location.glob("PG_*")]), primary.read_rows()) == (1, "1")

@@ -170,12 +170,19 @@ def install_data(instance: Instance, other: Instance, step: ReplaceData) -> Data
 
 def discard_preparation(instance: Instance, other: Instance) -> None:
     """Delete the stage with new data for `other`, and what pg_upgrade has put beside the live tablespaces for it."""
-    staged = other.relocate(layout.locate_stage(other, STAGE))
-    if other.data != instance.data and (version := staged.read_version()) != instance.read_version():
-        for location in layout.list_tablespaces(staged.data).values():
-            for directory in location.glob(f"PG_{version}_*"):
-                shutil.rmtree(directory)
+    if other.data != instance.data:
+        for directory in list_upgraded_tablespaces(instance, other):
+            shutil.rmtree(directory)
     staging.discard_stage(other, STAGE)
+
+
+def list_upgraded_tablespaces(instance: Instance, other: Instance) -> list[Path]:
+    """Return the directories that pg_upgrade has put beside the live tablespaces, for the stage of `other`."""
+    staged = other.relocate(layout.locate_stage(other, STAGE))
+    version, locations = staged.read_version(), layout.list_tablespaces(staged.data).values()
+    if version == instance.read_version():
+        return []
+    return [directory for location in locations for directory in location.glob(f"PG_{version}_*")]
 
 
 def delete_old_data(instance: Instance, other: Instance, step: ReplaceData) -> None:

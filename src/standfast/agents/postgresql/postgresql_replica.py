@@ -18,6 +18,7 @@ from standfast.agents.postgresql import (
     config_monitor,
     config_snapshots,
     layout,
+    leftovers,
     primary,
     processes,
     settings,
@@ -223,6 +224,7 @@ def _replicate(instance: Instance, out: TextIO) -> None:
     report = add_reachability(instance, add_service_conditions(instance, report))
     if not is_rebuilding:
         report = archive.maintain_archive(instance, report, out)
+        leftovers.discard_outdated_stage(instance)
     if _start_health_server(instance, out) and not report.problem:
         report = structs.replace(
             report, problem="the health check server has exited; check that health_port is free"

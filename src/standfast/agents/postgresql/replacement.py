@@ -12,7 +12,7 @@ from contextlib import suppress
 from msgspec import Struct, json, structs
 
 from standfast.agents.contract import Exit, OperationError, run_catching_errors
-from standfast.agents.postgresql import declared_data, processes, recovery, standby, upgrade
+from standfast.agents.postgresql import declared_data, leftovers, processes, recovery, standby, upgrade
 from standfast.agents.postgresql.instance import JSON_BYTES_MAX, Instance, read_text, switch_user, update_file
 from standfast.agents.postgresql.offline_server import LOG
 from standfast.decoding import UnreadableError, from_json
@@ -117,12 +117,13 @@ def _write_result(instance: Instance, step: ReplaceData, facts: DataFacts) -> No
 
 def _work(instance: Instance, other: Instance, step: ReplaceData) -> None:
     try:
-        if step.action is DataAction.RECOVER:
-            facts = recovery.restore_backup(instance, step)
-        elif step.action is DataAction.UPGRADE:
-            facts = upgrade.upgrade_data(instance, other, step)
-        else:
-            facts = declared_data.install_data(instance, other, step)
+        with leftovers.record_preparation(instance, other, step):
+            if step.action is DataAction.RECOVER:
+                facts = recovery.restore_backup(instance, step)
+            elif step.action is DataAction.UPGRADE:
+                facts = upgrade.upgrade_data(instance, other, step)
+            else:
+                facts = declared_data.install_data(instance, other, step)
     except (OperationError, OSError) as error:
         facts = DataFacts(error=str(error))
         if step.action is not DataAction.INSTALL:

@@ -32,7 +32,7 @@ from standfast.text import match_node_name
 from standfast.wire.control.protocol import Acknowledged, Status
 from standfast.wire.control.replicas import ChangeReplica, ReplicaAction, ReplicaStatus
 from standfast.wire.operations import Operation
-from standfast.wire.protocol_versions import DECLARATION_SINCE
+from standfast.wire.protocol_versions import DATA_OPTIONS_SINCE, DECLARATION_SINCE
 from standfast.wire.reasons import ReasonCode
 from standfast.wire.steps.replacements import (
     CANCELED,
@@ -218,6 +218,11 @@ def run_on_nodes(context: ClusterContext, nodes: Sequence[str], step: ReplaceDat
     return context.access.map(nodes, lambda node: run_step(context, node, step))
 
 
+def get_step_term(database: Database, journal: Replacement) -> int | None:
+    """Return the term for a step that prepares data, or None if a node would not understand it."""
+    return journal.term if database.protocol >= DATA_OPTIONS_SINCE else None
+
+
 def build_path_edit(service: str, paths: Mapping[str, str]) -> Edit:
     """Return the edit that sets parameters of the clone's resource."""
     return lambda document: set_resource(document, _find_resource(document, service), dict(paths))
@@ -281,6 +286,11 @@ def _commit(
         _discard_preparation(context, database, outdated)
     write_journal(context, database, journal)
     try:
+        if journal.kind is ReplacementKind.UPGRADE:  # the stage of an earlier attempt would prevent a seed
+            step = ReplaceData(
+                action=DataAction.CANCEL, parameters=database.parameters, other_paths=journal.paths
+            )
+            run_on_nodes(context, [node for node in database.nodes if node != journal.node], step)
         if while_running:
             journal = replace(journal, identity=while_running(journal))
         if _fetch_state(context, database)[0].term != journal.term:
@@ -389,7 +399,7 @@ def _install(context: ClusterContext, database: Database, journal: Replacement) 
 
 
 def _discard_preparation(context: ClusterContext, database: Database, journal: Replacement) -> None:
-    """End the node's work. If the node is offline, it has none, and the next replacement deletes its stage."""
+    """End the node's work. If the node is offline, it has none, and its agent deletes the stage later."""
     if journal.node in database.nodes and journal.kind is not ReplacementKind.REVERT:
         step = ReplaceData(
             action=DataAction.CANCEL,

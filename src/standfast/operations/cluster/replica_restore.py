@@ -206,6 +206,7 @@ def _recover(context: ClusterContext, database: Database, journal: Replacement, 
         parameters=database.parameters,
         token=journal.token,
         identity=journal.old_identity,
+        term=replacement.get_step_term(database, journal),
         timeline=journal.timeline,
         recovery=recovery,
     )

@@ -158,6 +158,7 @@ def _upgrade(
         other_paths=journal.paths,
         token=journal.token,
         identity=journal.old_identity,
+        term=replacement.get_step_term(database, journal),
         jobs=request.jobs,
         clones_files=request.clones_files,
     )
