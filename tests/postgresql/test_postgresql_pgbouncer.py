@@ -59,7 +59,8 @@ def test_switchovers_cause_no_client_error_and_a_long_transaction_does_not_hold_
             psql = build_psql_command("core", "port=6432")
             lab.core.run((*psql, "-c", CREATE_TABLE), check=True)
             admin = "/usr/bin/psql -X -h core -p 6432 -U postgres pgbouncer -c"
-            hook = ("hook", "name=pgbouncer", f"before_stop={admin} PAUSE", f"after_start={admin} RESUME")
+            resume = f"/bin/sh -c '! {admin} RESUME 2>&1 | grep -v -e ^RESUME -e not.paused'"
+            hook = ("hook", "name=pgbouncer", f"before_stop={admin} PAUSE", f"after_start={resume}")
             lab.node(NODES[0]).run(
                 ("standfast", "resource", "add", "postgresql-ip", *hook, "--wait"), check=True
             )
@@ -79,6 +80,8 @@ def test_switchovers_cause_no_client_error_and_a_long_transaction_does_not_hold_
                 numbers = [row.number for row in writer.rows]
                 assert numbers == list(range(1, len(numbers) + 1)), "an insert has failed"
 
+                assert "after_start of hook" not in lab.place.log("all").read_text()
+
                 sleeper = f"{shlex.join(psql)} -c 'select pg_sleep(600)' >/dev/null 2>&1 &"
                 lab.core.run(("sh", "-c", sleeper), check=True)
                 running = "select 1 from pg_stat_activity where wait_event = 'PgSleep'"
@@ -86,4 +89,7 @@ def test_switchovers_cause_no_client_error_and_a_long_transaction_does_not_hold_
                 switch_over()
             stored = lab.core.run((*psql, "-c", f"table {TABLE}"), check=True).stdout.split()
             assert {str(row.number) for row in writer.rows} <= set(stored)
-            assert "before_stop was killed at its deadline of 5 s" in lab.place.log("all").read_text()
+            assert (
+                'before_stop of hook "pgbouncer" was killed at its deadline of 5 s'
+                in lab.place.log("all").read_text()
+            )

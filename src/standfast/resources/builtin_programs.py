@@ -104,7 +104,11 @@ HOOK = AgentDeclaration(
     shortdesc="Commands with a deadline that run after the service starts and before it stops",
     parameters=(
         declare_name_parameter("A name for the hook", unique=True),
-        Parameter("after_start", "Absolute path and arguments; no shell is used", reconfig=True),
+        Parameter(
+            "after_start",
+            "Absolute path and arguments; no shell is used. Each monitor repeats it until it succeeds",
+            reconfig=True,
+        ),
         Parameter("before_stop", "Absolute path and arguments; no shell is used", reconfig=True),
         Parameter(
             "deadline",
@@ -115,7 +119,7 @@ HOOK = AgentDeclaration(
         ),
         Parameter("user", "User to run as (default: root)", reconfig=True),
     ),
-    actions=declare_actions(0, 0, (0, 60, 10)),
+    actions=declare_actions(0, 0, (0, 10, 20)),
     maxinstances=1,
     rules={
         "after_start": Rule(ParameterRole.START, check_command),

@@ -42,3 +42,13 @@ def test_failures_and_missed_deadlines_are_only_reported(tmp_path: Path, server:
     assert eventually(lambda: not Path("/proc", pid.read_text().strip(), "cwd").exists())
     status, text = bench.agent("hook", "start", name="pooler", after_start="/missing")
     assert (status, "could not be run: /missing is missing" in text) == (0, True)
+
+
+def test_monitor_repeats_a_failed_after_start_until_it_succeeds(tmp_path: Path, server: ForkServer) -> None:
+    bench, log = Bench(tmp_path, server), tmp_path / "log"
+    command = f"/bin/sh -c 'echo run >>{log}; test $(wc -l <{log}) = 3'"
+    results = [bench.agent("hook", one, name="h", after_start=command) for one in ("start", *["status"] * 3)]
+
+    assert "exited with status 1" in results[0][1]
+    assert results == [(0, results[0][1])] * 3 + [(0, "")]
+    assert log.read_text().split() == ["run"] * 3

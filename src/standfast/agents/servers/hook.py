@@ -1,6 +1,7 @@
 """The hook resource: commands that run when its service has started and before it stops, such as pausing a pooler.
 
 A command that fails or misses its deadline is reported, but never fails or holds up the service.
+Each monitor repeats a failed `after_start`.
 """
 
 import os
@@ -24,6 +25,7 @@ REMEDY = "run the command yourself if it is still needed, or change it with: sta
 
 
 def _locate_marker(env: Mapping[str, str]) -> Path:
+    """Return the file that exists while the hook is started. It has the warning of a failed `after_start`."""
     return contract.locate_resource_run_file(env, "hooks")
 
 
@@ -31,7 +33,8 @@ def _start(env: Mapping[str, str], out: TextIO) -> None:
     contract.require_parameter(env, "name", "pgbouncer")
     if not _locate_marker(env).exists():
         contract.write_file_atomically(_locate_marker(env), b"")
-        _run_hook(env, "after_start", out)
+        if failure := _run_after_start(env):
+            contract.warn(out, failure)
 
 
 def _stop(env: Mapping[str, str], out: TextIO) -> None:
@@ -40,17 +43,32 @@ def _stop(env: Mapping[str, str], out: TextIO) -> None:
         _locate_marker(
             env
         ).unlink()  # first, so that the next start runs its command even if this agent is killed
-        _run_hook(env, "before_stop", out)
+        if failure := _run_hook(env, "before_stop"):
+            contract.warn(out, failure)
 
 
-def _check_status(env: Mapping[str, str], _out: TextIO) -> None:
+def _check_status(env: Mapping[str, str], out: TextIO) -> None:
     if not _locate_marker(env).exists():
         raise OperationError(Exit.NOT_RUNNING, "the hook is not started")
+    if failure := _locate_marker(env).read_text(errors="replace"):
+        contract.warn(
+            out, failure
+        )  # the daemon clears the warning of a start only after a monitor has repeated it
+        _run_after_start(env)
 
 
-def _run_hook(env: Mapping[str, str], name: str, out: TextIO) -> None:
+def _run_after_start(env: Mapping[str, str]) -> str:
+    """Run `after_start`, and record and return its warning."""
+    failure = _run_hook(env, "after_start")
+    with suppress(OSError):  # a full disk must not fail the service
+        _locate_marker(env).write_text(failure, errors="replace")
+    return failure
+
+
+def _run_hook(env: Mapping[str, str], name: str) -> str:
+    """Run one of the commands, and return a warning if it fails."""
     if not (command := contract.parameter(env, name)):
-        return
+        return ""
     deadline_s = min(
         contract.read_integer_parameter(env, "deadline") or DEADLINE_S, contract.time_left_s(env) / 2
     )
@@ -62,13 +80,11 @@ def _run_hook(env: Mapping[str, str], name: str, out: TextIO) -> None:
             output.seek(max(0, output.tell() - OUTPUT_BYTES_MAX))
             text = collapse_to_line(output.read().decode(errors="replace"), OUTPUT_BYTES_MAX)
     except (OSError, ValueError, OperationError) as error:
-        contract.warn(out, f"{hook} could not be run: {error}; {REMEDY}")
-        return
+        return f"{hook} could not be run: {error}; {REMEDY}"
     if status is None:
-        contract.warn(out, f"{hook} was killed at its deadline of {deadline_s:g} s; {REMEDY}")
-    elif status:
-        output_text = f": {text.replace('; ', ', ')}" if text else ""
-        contract.warn(out, f"{hook} exited with status {status}{output_text}; {REMEDY}")
+        return f"{hook} was killed at its deadline of {deadline_s:g} s; {REMEDY}"
+    output_text = f": {text.replace('; ', ', ')}" if text else ""
+    return f"{hook} exited with status {status}{output_text}; {REMEDY}" if status else ""
 
 
 def _run_command(
