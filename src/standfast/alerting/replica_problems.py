@@ -5,11 +5,13 @@ Pure.
 
 from collections.abc import Collection, Iterable, Iterator
 
+from msgspec.structs import replace
+
 from standfast.alerting.problem_builder import build_warning, shorten_service_name
 from standfast.wire.control.protocol import ServiceStatus, Status
 from standfast.wire.control.replicas import ReplicaStatus
 from standfast.wire.health import Place, Problem, ProblemKind, Severity, WarningFields
-from standfast.wire.replica_agent import ConditionKind, ReplicaCondition
+from standfast.wire.replica_agent import ConditionKind, ReplicaCondition, ReplicaState
 from standfast.wire.steps.replacements import describe_journal, find_journal
 
 _STATES: dict[str, str] = {
@@ -59,7 +61,17 @@ def find_replacement_problems(status: Status, replica: ReplicaStatus) -> Iterato
         )
         is_advisory = journal.is_finished or not journal.has_stopped
         condition = ReplicaCondition(kind=kind, text=text, remedy=remedy, is_advisory=is_advisory)
-        yield _build_problem(replica.service, journal.node, condition)
+        problem = _build_problem(replica.service, journal.node, condition)
+        yield problem if is_advisory or replica.primary else replace(problem, severity=Severity.DOWN)
+
+
+def describe_data_loss(replica: ReplicaStatus) -> WarningFields | None:
+    """Return the cause and remedy for a PostgreSQL database whose copies have all lost their data."""
+    is_empty = all(copy.report and copy.report.state is ReplicaState.EMPTY for copy in replica.copies)
+    if not (is_empty and replica.identity and "postgresql-replica" in replica.agents):
+        return None
+    command = f"standfast replica restore {shorten_service_name(replica.service)} --command COMMAND"
+    return WarningFields("no copy has any data", f"unless their disks are merely unmounted, run: {command}")
 
 
 def list_stopped_for_replacement(status: Status) -> list[str]:

@@ -16,6 +16,7 @@ from standfast.alerting.problem_builder import (
     shorten_service_name,
 )
 from standfast.alerting.replica_problems import (
+    describe_data_loss,
     find_condition_problems,
     find_paused_changes,
     find_replacement_problems,
@@ -101,6 +102,12 @@ def find_service_problems(status: Status) -> ServiceProblems:
                 waiting[service.name] = row
         elif isinstance(service, CloneStatus) and not nodes and status.maintenance is None:
             _assess_missing_copies(service, rows, status, found)
+    for replica in status.replicas:
+        if replica.service in own and (loss := describe_data_loss(replica)):
+            text = f"{replica.service}: {loss.text}"
+            own[replica.service] = replace(
+                own[replica.service], text=text, cause=loss.problem, advice=loss.remedy
+            )
     _attribute_to_dependencies(status, own, waiting, found)
     replaced = list_stopped_for_replacement(status)  # enabling such a service is not the remedy
     found.problems.extend(

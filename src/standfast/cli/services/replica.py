@@ -4,6 +4,7 @@ from collections.abc import Iterator
 
 from msgspec import json
 
+from standfast.alerting.replica_problems import describe_data_loss
 from standfast.cli.service_state import qualify_service_name
 from standfast.cli.services.operation_runner import run_operation
 from standfast.cli.times import format_local_time
@@ -114,7 +115,9 @@ def format_replica_status(clone: ReplicaStatus) -> str:
     lines = (
         f"{clone.service}: policy {clone.policy}, term {clone.term}",
         *align_columns(rows),
-        f"Failover {clone.failover}: {clone.text}" if clone.primary else f"No primary: {clone.text}",
+        f"Failover {clone.failover}: {clone.text}"
+        if clone.primary
+        else f"No primary: {(describe_data_loss(clone) or clone).text}",
         *(
             f"Replication slots that a failover {effect}: {', '.join(names)}"
             for effect, names in (("keeps", clone.protected_slots), ("can lose", clone.unprotected_slots))

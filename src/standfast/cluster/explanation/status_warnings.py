@@ -228,6 +228,8 @@ def _list_handover_wait_warnings(state: ClusterState) -> Iterator[Problem]:
 def _list_repeated_failures(
     state: ClusterState, time_s: int, outdated: Collection[tuple[ServiceName, int]]
 ) -> Iterator[StatusWarning]:
+    """Yield one warning for each service. In a clone, it is that of the instance that has failed most often."""
+    worst: dict[ServiceName, tuple[int, StatusWarning]] = {}
     for fail_count in state.fail_counts:
         record = state.service(fail_count.service)
         if record is None or record.state in INACTIVE_STATES or fail_count.times < REPEATED_FAILURES_MIN:
@@ -241,7 +243,12 @@ def _list_repeated_failures(
             cause = convert_reason_to_cause(fail_count.text, node, fail_count.agent_failure, state.protocol)
             name = get_configured_name(record.name)
             problem = build_unstable_service_problem(name, fail_count.times, cause, text)
-            yield StatusWarning(record.name, replace(problem, since_s=fail_count.since_s))
+            if name not in worst or fail_count.times > worst[name][0]:
+                worst[name] = (
+                    fail_count.times,
+                    StatusWarning(record.name, replace(problem, since_s=fail_count.since_s)),
+                )
+    yield from (warning for _, warning in worst.values())
 
 
 def _describe_repeated_failure(fail_count: FailCount, state: ClusterState, time_s: int) -> str:
