@@ -149,6 +149,7 @@ REMEDIES = {
     "I461": "Add nodes to the clone's failover domain, or lower `sync_standbys`.",
     "I462": "Use power fencing or self-fencing in every fence method of that node.",
     "I463": "Set `replication` to `degrade`, and select DRBD's two hosts with a restricted failover domain.",
+    "I464": "Run `standfast service clone NAME primaries=1 replication=degrade`.",
     "I450": "Use an OCF agent that has the actions `promote` and `demote`, or remove `primaries`.",
     "I451": "Use at most 64 letters, digits, dots, hyphens and underscores.",
     "I453": "Use `primary` or `secondary`.",

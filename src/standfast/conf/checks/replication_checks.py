@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from standfast.conf.checks.findings import Finding, error
+from standfast.conf.checks.findings import Finding, error, warning
 from standfast.conf.fencing.fence_agent_quirks import agent_name
 from standfast.conf.model import Cluster, ResourceElement, Service, walk_resources
 from standfast.conf.policy_model import ReplicationPolicy
@@ -32,7 +32,8 @@ def map_database_directories(config: Cluster) -> dict[str, str]:
 
 
 def check_replication(root: Element, config: Cluster) -> Iterator[Finding]:
-    """Yield the findings about all replicated clones."""
+    """Yield the findings about all replicated clones, and about resources that need one."""
+    yield from _find_unreplicated_resources(root, config)
     for service in config.rm.services:
         if (clone := service.clone) is None or clone.replication is None:
             continue
@@ -71,3 +72,16 @@ def list_resource_types(element: ResourceElement) -> tuple[str, ...]:
     return tuple(
         kind for child in element.children for kind in (child.type.lower(), *list_resource_types(child))
     )
+
+
+def _find_unreplicated_resources(root: Element, config: Cluster) -> Iterator[Finding]:
+    """Yield only warnings, because earlier releases have stored such files."""
+    for service in config.rm.services:
+        if service.clone and service.clone.replication:
+            continue
+        name = service.name.partition(":")[2]
+        for kind in sorted({"drbd-replica", "postgresql-replica"} & {*list_resource_types(service.element)}):
+            text = f'<{kind}> in {name} cannot start outside a clone with primaries="1" and replication'
+            for element, _ in iter_services_with_clones(root.get_section("rm")):
+                if service_name(element) == name:
+                    yield warning(element.locate_attribute("name"), "I464", text)

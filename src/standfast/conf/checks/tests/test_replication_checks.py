@@ -45,3 +45,16 @@ def test_drbd_needs_a_degrading_pair(policy, count, is_valid):
 <clone primaries="1" replication="{policy}"><service name="d"><drbd-replica name="d" resource="r0"/></service></clone>
 </rm></cluster>"""
     assert ("I463" not in {one.code for one in load("cluster.conf", text.encode()).findings}) == is_valid
+
+
+@pytest.mark.parametrize(
+    ("wrapper", "is_reported"),
+    [("{}", True), ('<clone primaries="1">{}</clone>', True), (f"<clone {VALID}>{{}}</clone>", False)],
+)
+def test_replica_without_replication_is_a_warning(wrapper, is_reported):
+    nodes = "".join(f'<clusternode name="n{n}" nodeid="{n}"/>' for n in (1, 2))
+    service = wrapper.format('<service name="d"><postgresql-replica name="d" directory="/d"/></service>')
+    text = f'<cluster name="c" config_version="1"><clusternodes>{nodes}</clusternodes><rm>{service}</rm></cluster>'
+    loaded = load("cluster.conf", text.encode())
+    assert loaded.cluster
+    assert ("I464" in {one.code for one in loaded.findings}) == is_reported
