@@ -127,7 +127,11 @@ EXCUSED = {
     "service reload": "it needs a server that can reload, and these services are scripts",
     **dict.fromkeys(("replica adopt", "replica mirror", "replica promote", "replica reseed"), _DATA),
     **dict.fromkeys(
-        (f"replica {verb}" for verb in ("restore", "upgrade", "declare", "revert", "confirm")), _DATA
+        (
+            f"replica {verb}"
+            for verb in ("restore", "upgrade", "declare", "revert", "confirm", "set", "settings")
+        ),
+        _DATA,
     ),
     **dict.fromkeys(
         ("storage create", "storage grow", "storage enable", "storage disable", "storage quorum-disk init"),

@@ -25,6 +25,7 @@ from standfast.agents.postgresql import (
     timelines,
 )
 from standfast.agents.postgresql.instance import JSON_BYTES_MAX, Instance, LocalState
+from standfast.agents.postgresql.setting_changes import parse_values
 from standfast.agents.programs import REPORT_BYTES_MAX
 from standfast.agents.storage import drbd_state
 from standfast.cluster.replicas.replica_set import ReplicationRecord
@@ -148,6 +149,13 @@ REPLICATION_READERS = (
         ),
         read=plain(lambda data: parse_journal(data.decode(errors="replace"))),
         covers=("wire/steps/replacements.py:parse_journal",),
+    ),
+    Reader(
+        name="postgresql.auto.conf",
+        writer="PostgreSQL or its administrator",
+        bytes_max=JSON_BYTES_MAX,
+        sound=st.just(b"# comment\nwork_mem = '4MB'\napp.note = 'it''s'\njit off\n"),
+        read=plain(lambda data: parse_values(data.decode(errors="replace"))),
     ),
     Reader(
         name="a replica order",

@@ -46,6 +46,7 @@ EXCUSES = {
     "it discards acknowledged writes, or needs a second version of PostgreSQL; tests/machines runs it": (
         "replica restore, replica upgrade, replica declare, replica revert, replica confirm"
     ),
+    "it concerns only PostgreSQL's own files; tests/postgresql runs it": "replica set, replica settings",
     "it needs machines that reboot themselves; tests/corosync runs it": "reboot, rollout",
     "it needs further links, a quorum server, cluster storage or a boot server, which the test lacks": (
         "link *, reconfigure, quorum device *, storage *, boot *"

@@ -183,6 +183,8 @@ REMOTE_FORMS: tuple[tuple[str, RemoteForm], ...] = (
     ("standfast replica upgrade", RemoteForm(
         _CONFIG, "<service> --directory --jobs --clone --yes --json", requires="--bindir", dry_run="-n",
     )),
+    ("standfast replica set", RemoteForm(_CONFIG, "<setting> --reset --service --yes --json", dry_run="-n")),
+    ("standfast replica settings", RemoteForm(_CONFIG, "--service --json")),
     ("standfast replica declare", RemoteForm(_CONFIG, "<service> <node> --yes --json", dry_run="-n")),
     ("standfast replica revert", RemoteForm(_CONFIG, "<service> --yes --json", dry_run="-n")),
     ("standfast replica confirm", RemoteForm(_CONFIG, "<service> --yes --json", dry_run="-n")),

@@ -12,7 +12,15 @@ from contextlib import suppress
 from msgspec import Struct, json, structs
 
 from standfast.agents.contract import Exit, OperationError, run_catching_errors
-from standfast.agents.postgresql import declared_data, leftovers, processes, recovery, standby, upgrade
+from standfast.agents.postgresql import (
+    declared_data,
+    leftovers,
+    processes,
+    recovery,
+    setting_changes,
+    standby,
+    upgrade,
+)
 from standfast.agents.postgresql.instance import JSON_BYTES_MAX, Instance, read_text, switch_user, update_file
 from standfast.agents.postgresql.offline_server import LOG
 from standfast.decoding import UnreadableError, from_json
@@ -64,6 +72,13 @@ def _perform_step(instance: Instance, other: Instance, step: ReplaceData) -> Dat
             declared_data.discard_preparation(instance, other)
         case DataAction.CONFIRM:
             declared_data.delete_old_data(instance, other, step)
+        case (
+            DataAction.READ_SETTINGS
+            | DataAction.CHECK_SETTINGS
+            | DataAction.WRITE_SETTINGS
+            | DataAction.AWAIT_SETTINGS
+        ):
+            return DataFacts(settings=setting_changes.perform_step(instance, step), is_done=True)
         case DataAction.RECOVER | DataAction.UPGRADE | DataAction.INSTALL:
             return _await_worker(instance, step)
     return DataFacts(is_done=True)

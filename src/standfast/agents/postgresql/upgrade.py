@@ -23,6 +23,7 @@ from standfast.agents.postgresql import (
     offline_server,
     processes,
     rebuild,
+    setting_changes,
     sql,
     staging,
     wal_spool,
@@ -167,7 +168,7 @@ def migrate_settings(old: Instance, new: Instance) -> None:
     if new.data != old.data:
         create_work_directory(new)
     rebuild.save_local_includes(old)
-    for saved in old.work.glob("local-*"):
+    for saved in (*old.work.glob("local-*"), *old.work.glob(setting_changes.HISTORY)):
         update_file(new.work / saved.name, read_text(saved))
     if _has_new_config_directory(old, new):
         shutil.copytree(old.config.parent, new.config.parent, dirs_exist_ok=True)

@@ -89,13 +89,18 @@ class ReplacementPlan(ClusterPlan, frozen=True, kw_only=True):
 
 def open_database(context: ClusterContext, service: ServiceName, since: int = DECLARATION_SINCE) -> Database:
     """Read a clone's state, and connect to its nodes. Raises StandfastError unless its data can be replaced now."""
+    _require_managed(fetch_service_status(context), service)
+    return connect_database(context, service, since)
+
+
+def connect_database(context: ClusterContext, service: ServiceName, since: int) -> Database:
+    """Read a clone's state, and connect to its nodes. Raises StandfastError below the protocol version `since`."""
     (clone,) = fetch_replicated_clones(context.ask, service)
     status, document = fetch_service_status(context), context.coordinator.read_config()
     resource = find_definition(document, _find_resource(document, clone.service)).element
     rows = [one for one in status.services or () if get_configured_name(one.name) == clone.service]
     if status.protocol < since:
         raise StandfastError("a node runs an earlier release; upgrade all nodes first", code="upgrade-needed")
-    _require_managed(status, clone.service)
     holders = [node for node in status.nodes if node.online and node.name in {c.node for c in clone.copies}]
     context.access.connect(node.name for node in holders)
     return Database(

@@ -14,6 +14,7 @@ from standfast.wire.attributes import CLUSTER, AttributeKind, NodeAttribute
 from standfast.wire.bans import BAN_PREFIX, list_bans, make_ban_name
 from standfast.wire.control.protocol import Status
 from standfast.wire.control.replicas import ReplicaStatus
+from standfast.wire.steps.database_settings import SettingChange, SettingFacts, Settings
 
 JOURNAL_PREFIX = "#replacement:"
 JOURNAL_BYTES_MAX = 4096  # the limit of any attribute
@@ -76,6 +77,10 @@ class DataAction(StrEnum):
     MIGRATE_SETTINGS = "migrate-settings"  # to the directories of the new version
     CANCEL = "cancel"  # end the background work, and delete what it has prepared
     CONFIRM = "confirm"  # delete the data that were moved aside
+    READ_SETTINGS = "read-settings"
+    CHECK_SETTINGS = "check-settings"
+    WRITE_SETTINGS = "write-settings"  # on the primary
+    AWAIT_SETTINGS = "await-settings"  # on a secondary
     # These run in the background. Repeat the step until the result `is_done`.
     RECOVER = "recover"
     UPGRADE = "upgrade"
@@ -115,6 +120,8 @@ class ReplaceData(
     term: int | None = None  # a later promotion outdates the prepared data
     jobs: Annotated[int, Meta(ge=1, le=JOBS_MAX)] = 1  # of pg_upgrade
     clones_files: bool = False
+    settings: Settings = {}
+    history: tuple[SettingChange, ...] = ()  # to add to the copy's own
 
 
 class KeptData(Struct, frozen=True):
@@ -150,6 +157,7 @@ class DataFacts(Struct, frozen=True, kw_only=True, omit_defaults=True):
     has_tablespaces: bool = False
     has_own_volumes: bool = False  # which a directory with the new version in its name would not use
     obstacle: str = ""  # why new data cannot be put beside these, unless they have the step's `identity`
+    settings: SettingFacts = SettingFacts()
     is_done: bool = False
     progress: str = ""
     error: str = ""

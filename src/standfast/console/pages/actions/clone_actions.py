@@ -11,11 +11,16 @@ from standfast.conf.edit.postgresql_edits import AGENT
 from standfast.conf.instances import get_copy_node
 from standfast.console.cluster_picture import ClusterPicture
 from standfast.console.pages.actions.action import NO_VALUES, Action, ActionField, Values, supports_protocol
-from standfast.console.pages.actions.replacement_actions import iter_replacement_actions
+from standfast.console.pages.actions.replacement_actions import iter_replacement_actions, iter_setting_actions
 from standfast.console.pages.actions.service_actions import list_service_actions, list_state_actions
 from standfast.wire.control.protocol import CloneStatus, ServiceStatus
 from standfast.wire.control.replicas import ReplicaStatus
-from standfast.wire.protocol_versions import CLONES_SINCE, DECLARATION_SINCE, REPLICA_DRY_RUN_SINCE
+from standfast.wire.protocol_versions import (
+    CLONES_SINCE,
+    DATA_OPTIONS_SINCE,
+    DECLARATION_SINCE,
+    REPLICA_DRY_RUN_SINCE,
+)
 
 _PRIMARIES = {"": "None: all copies are equal", "1": "1", "2": "2"}
 
@@ -31,6 +36,8 @@ def list_clone_actions(
         actions = tuple(_iter_replica_actions(cluster, replica, values.get("node", "")))
         if AGENT in replica.agents and supports_protocol(cluster, DECLARATION_SINCE):
             actions += tuple(iter_replacement_actions(cluster.status, replica, values))
+        if AGENT in replica.agents and supports_protocol(cluster, DATA_OPTIONS_SINCE):
+            actions += tuple(iter_setting_actions(replica, values))
         return actions
     if isinstance(service, CloneStatus):
         unclone = ("standfast", "service", "unclone", label)

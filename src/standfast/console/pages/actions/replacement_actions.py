@@ -1,4 +1,4 @@
-"""The actions that restore or upgrade a replicated PostgreSQL database, and those that end such a replacement. Pure."""
+"""The actions that configure, restore or upgrade a replicated PostgreSQL database, or end a replacement. Pure."""
 
 from collections import defaultdict
 from collections.abc import Iterator
@@ -12,6 +12,40 @@ _KEPT_NOTE = (
     "The current data are kept until you confirm. After an interruption, repeat this with the same values."
 )
 _ACCESS_NOTE = "The node that runs the command needs root access to the others, through ssh or a pairing."
+
+
+def iter_setting_actions(clone: ReplicaStatus, values: Values) -> Iterator[Action]:
+    """Yield the actions that show and change the settings of a database."""
+    label, name, value = (
+        clone.service.removeprefix("service:"),
+        values.get("setting", ""),
+        values.get("value", ""),
+    )
+    yield Action(
+        key="database-settings",
+        name=clone.service,
+        verb="Show PostgreSQL settings",
+        title=f"Show the settings of {label} and their history",
+        arguments=("standfast", "replica", "settings", f"--service={label}"),
+        node=clone.primary or "",
+        notes=(_ACCESS_NOTE,),
+    )
+    if clone.primary:
+        change = ("--", f"{name}={value}") if value else (f"--reset={name}",)
+        yield Action(
+            key="database-set",
+            name=clone.service,
+            verb="Change PostgreSQL setting",
+            title=f"Change a setting of {label}",
+            arguments=("standfast", "replica", "set", f"--service={label}", *change),
+            node=clone.primary,
+            fields=(
+                ActionField(name="setting", label="Setting", hint="work_mem", is_required=True),
+                ActionField(name="value", label="Value, or empty to reset it", hint="64MB"),
+            ),
+            notes=("The servers are reloaded, but not restarted.", _ACCESS_NOTE),
+            has_slow_checks=True,
+        )
 
 
 def iter_replacement_actions(status: Status, clone: ReplicaStatus, values: Values) -> Iterator[Action]:

@@ -78,3 +78,21 @@ def test_upgrade_can_be_confirmed_when_its_checks_take_too_long_for_a_page(tmp_p
     text = visitor.get(f"{ONE}/do/upgrade?name=service:db&bindir=/opt/18/bin&preview=yes")[1]
     assert "did not complete the checks within 50 s" in text
     assert 'name="oath"' in text
+
+
+@pytest.mark.parametrize(
+    ("value", "word"), [("cp %p /srv", "archive_command=cp %p /srv"), ("", "--reset=archive_command")]
+)
+def test_setting_is_changed_or_reset_with_the_permission_to_configure(value, word):
+    actions = list_actions(protocol=5, values={"setting": "archive_command", "value": value})
+    change = actions["database-set"]
+    assert change.arguments[-1] == word
+    commands = (change.arguments, change.preview, actions["database-settings"].arguments)
+    assert set(map(get_required_permission, commands)) == {Right.CONFIG}
+
+
+def test_settings_are_offered_on_the_service_page(tmp_path):
+    visitor = Visitor(tmp_path, (make_cluster(protocol=5, replicas=(DATABASE,)),), NOW_MS)
+    assert "/do/database-set?" in visitor.get(f"{ONE}/services/service:db")[1]
+    assert 'name="setting"' in visitor.get(f"{ONE}/do/database-set?name=service:db")[1]
+    assert "standfast replica settings" in visitor.get(f"{ONE}/do/database-settings?name=service:db")[1]
