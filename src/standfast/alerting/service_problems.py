@@ -320,7 +320,9 @@ def _assess_replication(status: Status, found: ServiceProblems) -> None:
         if any(one.severity is Severity.DOWN for one in reported):  # it says that writes are blocked
             continue
         label = shorten_service_name(replica.service)
-        lacking = [copy.node for copy in replica.copies if not copy.is_primary and not copy.is_synchronous]
+        lacking = [
+            c.node for c in replica.copies if not (c.is_primary or c.is_synchronous or "nosync" in c.tags)
+        ]
         unready = {c.node for c in replica.copies if not c.is_primary and _has_promotion_blocker(c)}
         causes = [one for one in reported if one.node in unready and one.severity is Severity.DANGER]
         if causes and not replica.blocks_writes:

@@ -70,8 +70,21 @@ def _build_replication(clone: Element) -> Replication | None:
         "max_lag": parse_amount(clone.get("max_lag") or ""),
     }
     return Replication(
-        policy=ReplicationPolicy(policy), **{name: n for name, n in numbers.items() if n is not None}
+        policy=ReplicationPolicy(policy),
+        nosync=_read_nodes(clone, "nosync"),
+        noread=_read_nodes(clone, "noread"),
+        **{name: n for name, n in numbers.items() if n is not None},
     )
+
+
+def _read_nodes(clone: Element, name: str) -> tuple[str, ...]:
+    return tuple(sorted(set((clone.get(name) or "").replace(",", " ").split())))
+
+
+def uses_copy_purposes(config: Cluster) -> bool:
+    """Return True if a replicated clone has `nosync` or `noread`."""
+    settings = (one.clone.replication for one in config.rm.services if one.clone)
+    return any(one and (one.nosync or one.noread) for one in settings)
 
 
 def build_rules(element: Element) -> Iterator[Constraint | AttributeRule]:

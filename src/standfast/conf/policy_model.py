@@ -40,6 +40,8 @@ class Replication(Struct, frozen=True, kw_only=True, gc=False):
     policy: ReplicationPolicy
     sync_standbys: int = 1  # how many standbys a write waits for
     max_lag: int = 16 << 20  # bytes; a standby that is further behind has not caught up
+    nosync: tuple[str, ...] = ()  # nodes whose copies no write waits for
+    noread: tuple[str, ...] = ()  # nodes whose copies get no clients while they are secondaries
 
 
 class Clone(Struct, frozen=True, kw_only=True, gc=False):

@@ -37,6 +37,7 @@ class ReplicaOrder(Struct, frozen=True, kw_only=True, omit_defaults=True):
     discard: str = ""  # an operator's reseed: replace the data with this `data_id`, whatever its identity
     force: str = ""  # an operator's forced promotion: the data with this `data_id` are no longer UNCONFIRMED
     is_dropped: bool = False  # the primary does not use this standby, whose data may be arbitrarily old
+    refuses_reads: bool = False  # load balancers are to send this standby no clients
     missing_slots: tuple[str, ...] = ()  # in the primary's report, but not among this copy's `slots`
     is_unreachable: bool = False  # the primary reports this copy as `unreachable`
 

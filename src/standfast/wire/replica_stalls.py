@@ -16,9 +16,9 @@ def describe_stall(report: ReplicaReport | None) -> str:
 
 
 def list_lagging_secondaries(clone: ReplicaStatus) -> list[CopyStatus]:
-    """Return the running secondaries that could not take over from the primary yet."""
+    """Return the running secondaries that have not caught up with the primary yet."""
     others = (copy for copy in clone.copies if copy.report and not (copy.is_primary or copy.is_eligible))
-    return list(others) if clone.primary else []
+    return [copy for copy in others if not copy.is_ready_follower] if clone.primary else []
 
 
 def measure_progress(copy: CopyStatus, protocol: int) -> object:

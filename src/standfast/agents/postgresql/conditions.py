@@ -18,6 +18,7 @@ COMMITS_WAITING_S = 15  # the cluster drops a disconnected standby after 10 s
 NOT_STREAMING_S = 30
 LOG_TAIL_BYTES = 16384
 DROPPED_MARK = "dropped"  # in the agent's directory while the order has `is_dropped`
+NOREAD_MARK = "noread"  # likewise, for `refuses_reads`
 
 _STANDBY_NAMES = re.compile(r"ANY ([0-9]{1,9}) \((.*)\)")
 _RECEIVER_ERROR = re.compile(

@@ -22,7 +22,7 @@ from msgspec import Struct, json
 
 from standfast.agents.contract import OperationError, read_integer_parameter
 from standfast.agents.postgresql import sql
-from standfast.agents.postgresql.conditions import DROPPED_MARK
+from standfast.agents.postgresql.conditions import DROPPED_MARK, NOREAD_MARK
 from standfast.agents.postgresql.instance import Instance
 from standfast.agents.postgresql.standby import describe_unknown_data
 from standfast.decoding import UnreadableError
@@ -57,13 +57,24 @@ class Link(Struct, frozen=True):
 
 
 def choose_status(
-    target: str, role: str, read_link: Callable[[], Link], *, is_dropped: bool = False
+    target: str,
+    role: str,
+    read_link: Callable[[], Link],
+    *,
+    is_dropped: bool = False,
+    refuses_reads: bool = False,
 ) -> HTTPStatus:
     """Return the status for a request target. `role` is primary, replica or stopped."""
     path, _, query = target.partition("?")
     if (accepted := _ACCEPTED.get(path.strip("/"))) is None:
         return HTTPStatus.NOT_FOUND
     options = parse_qs(query)
+    if (
+        role == "replica"
+        and refuses_reads
+        and path.strip("/") not in {"health", "liveness", "readiness", "patroni", "cluster"}
+    ):
+        return HTTPStatus.SERVICE_UNAVAILABLE
     if role == "replica" and is_dropped and path.strip("/") in _FOR_READS and "lag" not in options:
         return HTTPStatus.SERVICE_UNAVAILABLE
     if role == "replica" and "replication_state" in options:
@@ -130,6 +141,10 @@ class HealthServer(socketserver.ThreadingTCPServer):
             return _STOPPED
         return "replica" if instance.is_standby() else _PRIMARY
 
+    def refuses_reads(self) -> bool:
+        """Return whether this node is in the clone's `noread`."""
+        return (self._instance.work / NOREAD_MARK).exists()
+
     def is_dropped(self) -> bool:
         """Return whether the primary has continued without this standby."""
         return (self._instance.work / DROPPED_MARK).exists()
@@ -164,7 +179,13 @@ class _RequestHandler(BaseHTTPRequestHandler):
         role = self.server.read_role()
         body = json.encode({"state": role} if role == _STOPPED else {"state": "running", "role": role})
         self.send_response_only(
-            choose_status(self.path, role, self.server.read_link, is_dropped=self.server.is_dropped())
+            choose_status(
+                self.path,
+                role,
+                self.server.read_link,
+                is_dropped=self.server.is_dropped(),
+                refuses_reads=self.server.refuses_reads(),
+            )
         )
         self.send_header("Content-Type", "application/json")
         self.end_headers()

@@ -26,7 +26,7 @@ from standfast.agents.postgresql import (
     standby,
     stopped_wal,
 )
-from standfast.agents.postgresql.conditions import DROPPED_MARK, add_service_conditions
+from standfast.agents.postgresql.conditions import DROPPED_MARK, NOREAD_MARK, add_service_conditions
 from standfast.agents.postgresql.instance import Instance, switch_user, update_file
 from standfast.agents.postgresql.liveness import check_liveness
 from standfast.agents.postgresql.reachability import add_reachability
@@ -243,6 +243,11 @@ def _publish_dropped_mark(instance: Instance) -> None:
             (instance.work / DROPPED_MARK).touch()
         else:
             (instance.work / DROPPED_MARK).unlink()
+    with suppress(OSError):
+        if instance.order.refuses_reads:
+            (instance.work / NOREAD_MARK).touch()
+        else:
+            (instance.work / NOREAD_MARK).unlink()
 
 
 def _converge(instance: Instance, out: TextIO) -> ReplicaReport:

@@ -10,7 +10,7 @@ from msgspec import json
 from standfast.cli.version import print_versions
 from standfast.command_line.declaration import Argument, Command, Invocation, Option, UsageError
 from standfast.conf.load import load
-from standfast.conf.policy_build import describe_policy_use
+from standfast.conf.policy_build import describe_policy_use, uses_copy_purposes
 from standfast.conf.syntax.parse import BYTES_MAX
 from standfast.errors import UnreachableError
 from standfast.operations.daemon_client import DaemonRequestSender, make_daemon_client
@@ -20,7 +20,12 @@ from standfast.resources.legacy.released_agents import find_unsupported_settings
 from standfast.wire.control.protocol import GetStatus, Status
 from standfast.wire.control.rollout import GetRollout, RolloutStatus
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
-from standfast.wire.protocol_versions import CLONES_SINCE, PACKED_SINCE, POWER_PROBE_SINCE
+from standfast.wire.protocol_versions import (
+    CLONES_SINCE,
+    COPY_PURPOSES_SINCE,
+    PACKED_SINCE,
+    POWER_PROBE_SINCE,
+)
 
 PROGRAM = "standfast version"
 FIRST = "0.1.0"
@@ -83,6 +88,8 @@ def _check_conf_compatibility(path: Path, protocol: int) -> Iterator[str]:
         return  # no release runs with it
     if protocol < CLONES_SINCE and (used := describe_policy_use(cluster)):
         yield f"{path} uses {used}, which that release would ignore; remove them first"
+    if protocol < COPY_PURPOSES_SINCE and uses_copy_purposes(cluster):
+        yield f"{path} uses nosync or noread, which that release would ignore; remove them first"
     if protocol < POWER_PROBE_SINCE and cluster.fence_daemon.power_probe:
         yield "that release does not support the power probe; run: standfast config set power_probe=0"
     if (

@@ -109,7 +109,9 @@ def format_replica_status(clone: ReplicaStatus) -> str:
                 report.history[-1].name if report.history else "-",
                 _format_position(report.position),
                 "-" if copy.lag is None else f"{copy.lag:,}",
-                "; ".join(_list_notes(clone, report)) if copy.report else "see: standfast status",
+                "; ".join((*copy.tags, *_list_notes(clone, report)))
+                if copy.report
+                else "see: standfast status",
             )
         )
     lines = (

@@ -3,12 +3,13 @@
 from collections.abc import Iterator, Mapping
 
 from standfast.cluster.replicas.availability import assess_standbys, find_stall
+from standfast.cluster.replicas.clone_view import index_replicated_clones
 from standfast.cluster.state import ClusterState
 from standfast.cluster.store.durable_store import ATTRIBUTE, Store, StoredRecord, select_kind
 from standfast.conf.model import Cluster
 from standfast.ids import NodeId
 from standfast.services.clones.promotion_score import make_replica_score_name
-from standfast.services.clones.standby_condition import make_condition_name, make_stall_name
+from standfast.services.clones.standby_condition import make_condition_name, make_noread_name, make_stall_name
 from standfast.wire.attributes import AttributeKind, NodeAttribute
 
 PlacementAttributes = Mapping[NodeId, Mapping[str, str]]
@@ -57,6 +58,9 @@ def build_placement_attributes(state: ClusterState, last: PlacementAttributes) -
         found.setdefault(nodeids[node], {})[make_condition_name(clone)] = condition
         if stall := find_stall(state.replicas[clone], node):
             found[nodeids[node]][make_stall_name(clone)] = stall
+    for clone, replicated in index_replicated_clones(state.config).items():
+        for node in sorted(nodeids.keys() & replicated.settings.noread):
+            found.setdefault(nodeids[node], {})[make_noread_name(clone)] = "1"
     if found == last:
         return last
     return {nodeid: last[nodeid] if last.get(nodeid) == new else new for nodeid, new in found.items()}

@@ -70,6 +70,7 @@ def _build_status(state: ClusterState, view: CloneView) -> ReplicaStatus:
     own = reports.get(primary or "", ReplicaReport())
     successors = [reports[copy.node] for copy in present if copy.node != primary]
     unprotected = list_lost_slots(own, successors) if successors else own.slots
+    tagged = {"nosync": view.settings.nosync, "noread": view.settings.noread}
     return ReplicaStatus(
         service=view.name,
         policy=view.settings.policy.value,
@@ -86,6 +87,8 @@ def _build_status(state: ClusterState, view: CloneView) -> ReplicaStatus:
                 is_eligible=node in replicas.scores and node != primary,
                 lag=lags.get(node) if node in reports else None,
                 report=reports.get(node),
+                tags=tuple(tag for tag, nodes in tagged.items() if node in nodes),
+                is_ready_follower=node in replicas.ready_followers,
             )
             for node in view.nodes
         ),

@@ -49,14 +49,17 @@ def list_replica_objections(state: ClusterState, nodeid: NodeId) -> Iterator[Obj
     for view, replicas in _iter_serving_clones(state):
         if node not in view.running or _assess_copy(replicas, node) is StandbyCondition.OUT_OF_SYNC:
             continue
-        others = {name for name, copy in view.copies.items() if name != node and copy.owner is not None}
+        unneeded = set(view.settings.nosync) - {view.owner}
+        if node in unneeded:
+            continue
+        others = {name for name, copy in view.copies.items() if copy.owner is not None} - {node, *unneeded}
         ready = others & replicas.scores.keys()  # includes the primary
         if len(ready) > view.settings.sync_standbys:
             continue
         if behind := others - ready:
             yield Objection(view.name, f"the copy on {join_nodes(behind)} has not caught up")
         elif not ready:
-            yield Objection(view.name, "no other copy is running")
+            yield Objection(view.name, f"no other copy is running{', except in nosync' if unneeded else ''}")
         elif view.settings.policy is ReplicationPolicy.STRICT:
             yield Objection(view.name, 'with replication="strict", writes would block without its copy')
 
@@ -83,7 +86,7 @@ def _assess_copy(replicas: ReplicaSet, node: str) -> StandbyCondition | None:
     record, fact = replicas.record, replicas.reports.get(node)
     if record is None or fact is None:
         return StandbyCondition.UNKNOWN
-    report, current = fact.report, (record.primary, *record.wait_for)
+    report, current = fact.report, (record.primary, *record.attached)
     if report.state in (ReplicaState.UNKNOWN, ReplicaState.RECOVERING):
         is_recorded = any(copy.node == node for copy in current)
         return StandbyCondition.UNKNOWN if is_recorded else StandbyCondition.OUT_OF_SYNC

@@ -44,7 +44,7 @@ class CatchUp(Struct, frozen=True):
 
 def measure_backlog(replicas: ReplicaSet, order: ReplicaOrder, report: ReplicaReport) -> int | None:
     """Return the percent of a rebuild or the bytes that a secondary has left, or None if it need not catch up."""
-    if not order.may_rebuild or order.node in replicas.scores:
+    if not order.may_rebuild or order.node in (*replicas.scores, *replicas.ready_followers):
         return None
     if _get_activity(report).is_rebuild:
         return 100 - (report.progress or 0)

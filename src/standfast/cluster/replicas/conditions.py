@@ -69,7 +69,8 @@ def omit_unpromotable_standbys(
         for copy in standbys
         if copy.node not in facts or find_promotion_blocker(facts[copy.node].report) is None
     ]
-    return ready if len(ready) >= settings.sync_standbys else list(standbys)
+    count = sum(copy.node not in settings.nosync for copy in ready)
+    return ready if count >= settings.sync_standbys else list(standbys)
 
 
 def select_fastest_candidates(candidates: Collection[str], reports: Reports, tolerance: int) -> list[str]:

@@ -32,7 +32,8 @@ def build_assignment(state: ClusterState, name: ServiceName, me: NodeId) -> Assi
         return None
     record = replicas.record
     is_settled = record and (record.standbys, record.guaranteed) == (record.wait_for, record.wait_count)
-    is_urgent = replicas.is_electing or not is_settled or len(replicas.scores) < len(view.running)
+    ready = len(replicas.scores) + len(replicas.ready_followers)
+    is_urgent = replicas.is_electing or not is_settled or ready < len(view.running)
     is_urgent = is_urgent or order.is_switchover or bool(order.missing_slots)
     return Assignment(key, order, is_urgent, view.copies[node].generation)
 
@@ -41,12 +42,12 @@ def build_order(state: ClusterState, view: CloneView, me: NodeId) -> ReplicaOrde
     """Return the order for this node's copy, or None while the record or the primary is uncertain."""
     replicas, node = state.replicas[view.name], state.name_of(me)
     record = replicas.record if replicas.is_verified else None
-    order = ReplicaOrder(node=node, nodes=view.nodes)
+    order = ReplicaOrder(node=node, nodes=view.nodes, refuses_reads=node in view.settings.noread)
     if record is not None:
         if not _is_record_stored(state, replicas, me):
             return None
         order = replace(order, identity=record.identity, term=record.term, revision=record.revision)
-        order = replace(order, is_dropped=all(one.node != node for one in (record.primary, *record.wait_for)))
+        order = replace(order, is_dropped=all(one.node != node for one in (record.primary, *record.attached)))
     if replicas.is_electing:
         force = record.primary.data_id if record and record.is_forced and record.primary.node == node else ""
         return replace(order, source=_find_catch_up_source(replicas, node), force=force)

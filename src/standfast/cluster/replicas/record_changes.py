@@ -74,7 +74,11 @@ def record_promotion(
 def change_setting(
     record: ReplicationRecord, standbys: Collection[DataCopy], settings: Replication
 ) -> ReplicationRecord:
-    """Return the record in which the primary is to use these standbys."""
+    """Return the record in which the primary is to use these standbys. It waits for none in `nosync`."""
+    record = replace(
+        record, followers=tuple(sorted(copy for copy in standbys if copy.node in settings.nosync))
+    )
+    standbys = [copy for copy in standbys if copy.node not in settings.nosync]
     record = replace(record, wait_for=tuple(sorted(standbys)), is_sole=record.is_sole and not standbys)
     if settings.policy is ReplicationPolicy.ASYNC:
         kept = tuple(copy for copy in record.standbys if copy in standbys)
@@ -119,15 +123,15 @@ def select_standbys(
     """
     own = facts.get(record.primary.node)
     if own is None or own.report.state is not ReplicaState.PRIMARY:
-        return list(record.wait_for)
+        return list(record.attached)
     lags = {link.node: link.lag for link in own.report.links}
-    selected = [copy for copy in record.wait_for if copy.node in running and copy.node not in facts]
+    selected = [copy for copy in record.attached if copy.node in running and copy.node not in facts]
     for node, fact in facts.items():
         report, copy = fact.report, DataCopy(node, fact.report.data_id)
         is_close = lags.get(node, own.report.position - report.position) <= settings.max_lag
         if report.state is ReplicaState.UNKNOWN:
-            copy = next((old for old in record.wait_for if old.node == node), copy)
-        if copy in record.wait_for:
+            copy = next((old for old in record.attached if old.node == node), copy)
+        if copy in record.attached:
             is_selected = is_close or settings.policy is not ReplicationPolicy.ASYNC
         else:
             is_streaming = report.state is ReplicaState.STREAMING and node in lags

@@ -36,6 +36,14 @@ class ReplicationRecord(Struct, frozen=True, kw_only=True):
     epoch_offset: int = 0  # added to the epoch in the record's version
     promotions: tuple[Promotion, ...] = ()  # for display; the latest ones, oldest first
     superseded: tuple[str, ...] = ()  # identities that declarations have replaced; such copies are reseeded
+    followers: tuple[
+        DataCopy, ...
+    ] = ()  # would be in `wait_for` but for `nosync`; no guarantee relies on them
+
+    @property
+    def attached(self) -> tuple[DataCopy, ...]:
+        """The secondaries that have caught up with the primary, and have not been dropped since."""
+        return (*self.wait_for, *self.followers)
 
 
 class ReplicaReported(Struct, frozen=True, tag=True, kw_only=True):
@@ -69,4 +77,5 @@ class ReplicaSet(Struct, frozen=True, kw_only=True):
     reports: dict[str, ReplicaReported] = {}  # the last one of each running copy
     discards: tuple[DataCopy, ...] = ()  # to be reseeded
     scores: dict[str, int] = {}
+    ready_followers: tuple[str, ...] = ()  # the record's followers within the lag limit, which have no score
     obstacle: Reason = NO_REASON  # why the election has no candidate

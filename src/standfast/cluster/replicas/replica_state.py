@@ -1,6 +1,6 @@
 """Advances the record, the election and the promotion scores of each replicated clone. Part of `apply`."""
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
 
 from msgspec.structs import replace
 
@@ -114,7 +114,7 @@ def _advance_record(state: ClusterState, view: CloneView) -> ClusterState:
         and not (replicas.is_verified and record and record.primary.node == owner)
     ):
         # It was found running, after maintenance or a restart of the daemons. Its first report completes the record.
-        standbys = record.wait_for if record and record.primary.node == owner else ()
+        standbys = record.attached if record and record.primary.node == owner else ()
         record = record_changes.begin_term(record, DataCopy(owner, ""), "")
         record = record_changes.change_setting(record, standbys, view.settings)
         return store_record(state, view.name, record, overrides=True)
@@ -142,6 +142,9 @@ def _update_scores(state: ClusterState, view: CloneView) -> ReplicaSet:
     is_electing = is_vacant and state.maintenance is None
     if is_electing != replicas.is_electing:
         replicas = replace(replicas, is_electing=is_electing, key=make_report_key(state))
+    followers = replicas.record.followers if replicas.record else ()
+    ready = tuple(copy.node for copy in _list_caught_up(replicas, view) if copy in followers)
+    replicas = replace(replicas, ready_followers=ready)
     if not is_electing:
         return replace(replicas, scores=_score_for_switchover(replicas, view), obstacle=NO_REASON)
     election, record = _hold_election(state, replicas, view), replicas.record
@@ -150,6 +153,7 @@ def _update_scores(state: ClusterState, view: CloneView) -> ReplicaSet:
     if state.protocol >= REPLICA_CONDITIONS_SINCE:
         reports = view.select_current_reports(replicas)
         fastest = select_fastest_candidates(fastest, reports, view.settings.max_lag)
+        fastest = [node for node in fastest if node not in view.settings.nosync] or fastest
         fastest = select_slot_holders(fastest, reports, record.primary.node if record else "")
     scores = {node: 2 if node == forced else int(node in fastest) for node in election.candidates}
     return replace(replicas, scores=scores, obstacle=election.obstacle)
@@ -180,11 +184,19 @@ def _score_for_switchover(replicas: ReplicaSet, view: CloneView) -> dict[str, in
     record = replicas.record
     if view.owner is None or record is None or record.primary.node != view.owner:
         return {}
-    scores, own = {view.owner: 1}, replicas.reports.get(view.owner)
+    ready = (
+        copy
+        for copy in _list_caught_up(replicas, view)
+        if copy in record.standbys and copy in record.wait_for
+    )
+    return {view.owner: 1} | {copy.node: 1 for copy in ready}
+
+
+def _list_caught_up(replicas: ReplicaSet, view: CloneView) -> Iterator[DataCopy]:
+    """Yield the healthy copies that stream from the primary within the lag limit."""
+    own = replicas.reports.get(view.owner or "")
     for link in () if own is None else own.report.links:
         if (fact := replicas.reports.get(link.node)) and fact.report.state is ReplicaState.STREAMING:
             copy, lag = DataCopy(link.node, fact.report.data_id), link.lag + fact.report.replay_lag
-            is_ready = lag <= view.settings.max_lag and find_promotion_blocker(fact.report) is None
-            if copy in record.standbys and copy in record.wait_for and is_ready:
-                scores[link.node] = 1
-    return scores
+            if lag <= view.settings.max_lag and find_promotion_blocker(fact.report) is None:
+                yield copy

@@ -33,7 +33,7 @@ from standfast.cluster.store.durable_store import (
 from standfast.conf.fencing.self_fencing import uses_self_fencing
 from standfast.conf.instances import get_configured_name
 from standfast.conf.model import Cluster
-from standfast.conf.policy_build import describe_policy_use
+from standfast.conf.policy_build import describe_policy_use, uses_copy_purposes
 from standfast.ids import ServiceName
 from standfast.resources.builtin_balancer import find_protocol_5_setting
 from standfast.services.instance_index import (
@@ -48,6 +48,7 @@ from standfast.wire.protocol_versions import (
     BALANCER_SINCE,
     CLONES_SINCE,
     CONFIRMED_STOP_SINCE,
+    COPY_PURPOSES_SINCE,
     DECLARATION_SINCE,
     ENDPOINTS_SINCE,
     EXCLUSION_SINCE,
@@ -144,6 +145,8 @@ def _list_config_features(config: Cluster) -> Iterator[Requirement]:
         yield Requirement(FAILBACK_DELAY_SINCE, "cluster.conf sets failback_delay")
     if setting := find_protocol_5_setting(config.rm):
         yield Requirement(BALANCER_SINCE, f"cluster.conf sets {setting} for a load balancer")
+    if uses_copy_purposes(config):
+        yield Requirement(COPY_PURPOSES_SINCE, "cluster.conf sets nosync or noread")
     if config.iscsi_imports:
         yield Requirement(STORAGE_SINCE, "cluster.conf imports iSCSI disks")
     if config.storage:

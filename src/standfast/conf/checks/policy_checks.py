@@ -185,7 +185,7 @@ def _check_clone(element: Element, node_count: int) -> Iterator[Finding]:
 
 def _check_replication_settings(clone: Element) -> Iterator[Finding]:
     standbys, lag = clone.get("sync_standbys"), clone.get("max_lag")
-    if (clone.get("replication"), standbys, lag) == (None, None, None):
+    if {standbys, lag, *map(clone.get, ("replication", "nosync", "noread"))} == {None}:
         return
     if read_keyword(clone, "replication") not in tuple(ReplicationPolicy):
         yield _report_value(clone, "replication", "degrade, strict or async")

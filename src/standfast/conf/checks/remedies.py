@@ -150,6 +150,8 @@ REMEDIES = {
     "I462": "Use power fencing or self-fencing in every fence method of that node.",
     "I463": "Set `replication` to `degrade`, and select DRBD's two hosts with a restricted failover domain.",
     "I464": "Run `standfast service clone NAME primaries=1 replication=degrade`.",
+    "I465": "Remove a node from `nosync`, or lower `sync_standbys`.",
+    "I466": "Write the name as in `<clusternode>`, or remove it from `nosync` and `noread`.",
     "I450": "Use an OCF agent that has the actions `promote` and `demote`, or remove `primaries`.",
     "I451": "Use at most 64 letters, digits, dots, hyphens and underscores.",
     "I453": "Use `primary` or `secondary`.",

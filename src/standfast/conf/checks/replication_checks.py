@@ -51,6 +51,12 @@ def check_replication(root: Element, config: Cluster) -> Iterator[Finding]:
             yield error(
                 spot, "I461", f"replicated clone {name} needs {count + 1} nodes, but has {len(nodes)}"
             )
+        elif count >= len(set(nodes).difference(clone.replication.nosync)):
+            yield error(
+                spot, "I465", f"replicated clone {name} needs {count + 1} nodes that are not in nosync"
+            )
+        for unknown in sorted({*clone.replication.nosync, *clone.replication.noread}.difference(nodes)):
+            yield error(spot, "I466", f'nosync or noread names "{unknown}", which holds no copy of {name}')
         is_degrading_pair = len(nodes) <= 2 and clone.replication.policy is ReplicationPolicy.DEGRADE
         if not is_degrading_pair and "drbd-replica" in list_resource_types(service.element):
             yield error(

@@ -363,6 +363,8 @@ SHAPES = {
             "replication": OWN,
             "sync_standbys": OWN,
             "max_lag": OWN,
+            "nosync": OWN,
+            "noread": OWN,
         }
     ),
     "service/colocate": ElementSchema(_CONSTRAINT),

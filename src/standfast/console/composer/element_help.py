@@ -63,6 +63,8 @@ POLICY_ELEMENTS = {
             "replication": ("Promote only copies with current data: degrade, strict or async", ""),
             "sync_standbys": ("The number of standbys that must confirm each write", "1"),
             "max_lag": ("How many bytes a standby may be behind and still count as caught up", "16M"),
+            "nosync": ("The nodes whose copies are never synchronous, separated by commas", ""),
+            "noread": ("The nodes whose secondaries get no read-only clients, separated by commas", ""),
         },
     ),
     "service/colocate": ElementDescription(

@@ -20,3 +20,8 @@ def make_condition_name(clone: ServiceName) -> str:
 def make_stall_name(clone: ServiceName) -> str:
     """Return the attribute that says why a copy with a condition will not catch up unaided, and what to do."""
     return f"stalled {clone}"
+
+
+def make_noread_name(clone: ServiceName) -> str:
+    """Return the attribute of the nodes in a clone's `noread`."""
+    return f"noread {clone}"

@@ -14,7 +14,11 @@ from msgspec.structs import replace
 from standfast.conf.instances import get_configured_name, is_copy, is_primary
 from standfast.conf.policy_model import AttributeRule, Constraint, Relation, Role
 from standfast.ids import NodeId, ServiceName
-from standfast.services.clones.standby_condition import StandbyCondition, make_condition_name
+from standfast.services.clones.standby_condition import (
+    StandbyCondition,
+    make_condition_name,
+    make_noread_name,
+)
 from standfast.services.scheduler.attribute_rules import Rank, describe_condition, rank_value
 from standfast.services.scheduler.bans import find_ban
 from standfast.services.scheduler.claims import NO_USAGE, get_active_node
@@ -407,7 +411,10 @@ class Constraints:
         """Return the StandbyCondition on the node, if the rule is a colocation with a secondary."""
         if rule.role is not Role.SECONDARY or rule.relation is not Relation.COLOCATE:
             return None
-        return self._attributes.get(nodeid, _NO_ATTRIBUTES).get(make_condition_name(rule.service))
+        values = self._attributes.get(nodeid, _NO_ATTRIBUTES)
+        if make_noread_name(rule.service) in values:
+            return StandbyCondition.OUT_OF_SYNC
+        return values.get(make_condition_name(rule.service))
 
     def _list_separated(self, name: ServiceName) -> list[ServiceRecord]:
         return [

@@ -53,6 +53,8 @@ class CopyStatus(Struct, frozen=True, kw_only=True):
     is_eligible: bool = False  # for a switchover, or in the current election
     lag: int | None = None  # bytes, as the primary sees it
     report: ReplicaReport | None = None
+    tags: tuple[str, ...] = ()  # nosync, noread
+    is_ready_follower: bool = False  # it has caught up, but `nosync` keeps it from being eligible
 
 
 class Promotion(Struct, frozen=True, kw_only=True):

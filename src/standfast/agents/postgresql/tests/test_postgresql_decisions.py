@@ -75,3 +75,11 @@ def test_health_check_status(target, role, link, status):
 )
 def test_dropped_standby_gets_no_reads_unless_the_check_sets_its_own_limit(target, status):
     assert choose_status(target, "replica", lambda: Link(lag=2**29), is_dropped=True) == status
+
+
+@pytest.mark.parametrize(
+    ("target", "role", "status"),
+    [("/replica?lag=1GB", "replica", 503), ("/health", "replica", 200), ("/read-only", "primary", 200)],
+)
+def test_noread_keeps_clients_only_from_a_secondary(target, role, status):
+    assert choose_status(target, role, lambda: Link(lag=0), refuses_reads=True) == status

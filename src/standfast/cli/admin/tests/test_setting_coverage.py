@@ -107,6 +107,8 @@ COMMANDS = {
 }
 VALUES = {  # where the type does not imply a valid value
     "keyfile": "/key",
+    "nosync": C,
+    "noread": C,
     "logfile": "/log",
     "override_path": "/fifo",
     "port": "5410",

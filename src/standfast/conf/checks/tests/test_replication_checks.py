@@ -18,6 +18,10 @@ VALID = 'primaries="1" replication="degrade"'
         ('replication="async"', "fence_apc", {"I460"}),
         (f'{VALID} copies="2"', "fence_apc", {"I460"}),
         (f'{VALID} sync_standbys="3"', "fence_apc", {"I461"}),
+        (f'{VALID} nosync="n3" noread="n2, n3"', "fence_apc", set()),
+        ('primaries="1" nosync="n3"', "fence_apc", {"I401"}),
+        (f'{VALID} nosync="n2,n3"', "fence_apc", {"I465"}),
+        (f'{VALID} noread="n4"', "fence_apc", {"I466"}),
         (VALID, "/usr/sbin/fence_brocade", {"I462"}),
     ],
 )
