@@ -25,8 +25,9 @@ from standfast.command_line.remote_access import (
 )
 from standfast.decoding import collapse_to_line
 from standfast.errors import StandfastError
-from standfast.node.control.caller_identity import ASKED_BY_VARIABLE, NAME_CHARS_MAX
+from standfast.node.control.caller_identity import NAME_CHARS_MAX
 from standfast.wire.management.ricci import CommandExited, Output, Right, RunCommand
+from standfast.wire.paths import ASKED_BY_VARIABLE
 from standfast.wire.steps.node_steps import STEP_COMMAND
 
 RUNNING_MAX = 32  # concurrent commands, including those whose console has disconnected

@@ -4,6 +4,7 @@ from collections.abc import Iterable
 
 from msgspec import Struct
 
+ASKED_BY_VARIABLE = "STANDFAST_ASKED_BY"  # on whose behalf a program runs a command
 PREFIX_VARIABLE = "STANDFAST_PREFIX"  # read by the programs' entry points only
 SEQUENCER_VARIABLE = "STANDFAST_SEQUENCER"  # in a lab without corosync: the socket of its own engine
 FILE_NAME_MAX = 200  # longest file name that is made from another name

@@ -51,9 +51,8 @@ def _check_status(env: Mapping[str, str], out: TextIO) -> None:
     if not _locate_marker(env).exists():
         raise OperationError(Exit.NOT_RUNNING, "the hook is not started")
     if failure := _locate_marker(env).read_text(errors="replace"):
-        contract.warn(
-            out, failure
-        )  # the daemon clears the warning of a start only after a monitor has repeated it
+        # The daemon clears the warning of a start only after a monitor has repeated it.
+        contract.warn(out, failure)
         _run_after_start(env)
 
 

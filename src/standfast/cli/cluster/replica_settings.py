@@ -17,7 +17,6 @@ from standfast.cli.times import format_local_time
 from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option, UsageError
 from standfast.decoding import collapse_to_line
 from standfast.ids import ServiceName
-from standfast.node.control.caller_identity import ASKED_BY_VARIABLE
 from standfast.operations.cluster.replica_settings import (
     ChangeSettings,
     DatabaseSettings,
@@ -25,6 +24,7 @@ from standfast.operations.cluster.replica_settings import (
     fetch_settings,
 )
 from standfast.text import align_columns
+from standfast.wire.paths import ASKED_BY_VARIABLE
 from standfast.wire.steps.database_settings import NAME_PATTERN, VALUE_CHARS_MAX, Settings
 
 _SERVICE = Option("--service <service>", "The database, if there are several")

@@ -36,9 +36,8 @@ class ReplicationRecord(Struct, frozen=True, kw_only=True):
     epoch_offset: int = 0  # added to the epoch in the record's version
     promotions: tuple[Promotion, ...] = ()  # for display; the latest ones, oldest first
     superseded: tuple[str, ...] = ()  # identities that declarations have replaced; such copies are reseeded
-    followers: tuple[
-        DataCopy, ...
-    ] = ()  # would be in `wait_for` but for `nosync`; no guarantee relies on them
+    # These would be in `wait_for` but for `nosync`. No guarantee relies on them.
+    followers: tuple[DataCopy, ...] = ()
 
     @property
     def attached(self) -> tuple[DataCopy, ...]:

@@ -18,13 +18,13 @@ from standfast.linux.process_table import read_process_stat
 from standfast.node.control.peer_credentials import PeerCredentials
 from standfast.wire.control.rollout import PROGRAM as ROLLOUT_WORKER
 from standfast.wire.ledger import Requester
+from standfast.wire.paths import ASKED_BY_VARIABLE
 
 COMMAND_CHARS_MAX = 200
 BYTES_MAX = 128 * 1024  # read limit for a process's command line and environment
 ANCESTORS_MAX = 16  # processes searched for the login, to cover nested shells
 NAME_CHARS_MAX = 64  # limit on a user or host name
 # The user on whose behalf a root program, such as ricci, acts.
-ASKED_BY_VARIABLE = "STANDFAST_ASKED_BY"
 ASKED_BY_CHARS_MAX = 200
 UNSET_LOGIN_UID = 2**32 - 1  # the loginuid of a process outside any login session
 

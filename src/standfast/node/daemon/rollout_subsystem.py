@@ -15,11 +15,11 @@ from standfast.cluster.participant_events import EntryDelivered, Event
 from standfast.cluster.rollout.rollout_state import RolloutReported
 from standfast.linux.file_replacement import open_descriptor
 from standfast.node.agents.process import ChildProcess
-from standfast.node.control.caller_identity import ASKED_BY_VARIABLE
 from standfast.node.control.rollout_handler import RolloutHandler
 from standfast.node.daemon.runtime import DaemonRuntime
 from standfast.node.daemon.startup_inputs import build_helper_environment
 from standfast.wire.control.rollout import PROGRAM, Rollout, RolloutChange, RolloutPhase, RolloutVerb
+from standfast.wire.paths import ASKED_BY_VARIABLE
 
 POLL_S = 0.25  # polling interval during a rollout
 

@@ -17,12 +17,11 @@ from msgspec import Struct
 
 from standfast.decoding import UnreadableError, collapse_to_line, from_json
 from standfast.errors import UnreachableError
-from standfast.node.control.caller_identity import ASKED_BY_VARIABLE
 from standfast.ricci.commands import UNIT_VARIABLES
 from standfast.ricci.daemon import ask_daemon
 from standfast.ricci.old.call import FunctionError
 from standfast.wire.control.protocol import LINE_BYTES_MAX, GetStatus, Status
-from standfast.wire.paths import PREFIX_VARIABLE, Paths, paths_under
+from standfast.wire.paths import ASKED_BY_VARIABLE, PREFIX_VARIABLE, Paths, paths_under
 
 WORDS_CHARS_MAX = 1000  # length limit for a failed command's message
 STATUS_S_MAX = 5.0  # timeout for the daemon's response

@@ -7,9 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from standfast.node.control.caller_identity import ASKED_BY_VARIABLE, COMMAND_CHARS_MAX, identify_caller
+from standfast.node.control.caller_identity import COMMAND_CHARS_MAX, identify_caller
 from standfast.node.control.peer_credentials import PeerCredentials
 from standfast.wire.control.rollout import PROGRAM
+from standfast.wire.paths import ASKED_BY_VARIABLE
 
 WAIT = "import sys; print('ready', flush=True); sys.stdin.read()"
 
