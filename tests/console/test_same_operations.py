@@ -123,6 +123,7 @@ EXCUSED = {
     **dict.fromkeys(("history", "plan", "fence why", "fence test", "config get", "storage check"), _QUERY),
     "storage quorum-disk list": _QUERY,
     "service check": _QUERY,
+    "service logs": _QUERY,
     "service create-nfs": _DISKS,
     "service reload": "it needs a server that can reload, and these services are scripts",
     **dict.fromkeys(("replica adopt", "replica mirror", "replica promote", "replica reseed"), _DATA),

@@ -29,6 +29,7 @@ NOT_LISTED = {
     "steps/takeover_steps.py": "its own record of corosync's setup, by read_typed_json alone",
     "cli/events.py": "an event script's input, which the daemon writes",
     "this_machine/facts.py": "a report of iproute2, by from_json alone",
+    "node/control/log_responder.py": "a Standfast program",
     "node/control/storage_inspector.py": "a Standfast program",
     "node/daemon/health/readiness_process.py": "a Standfast program",
     "this_machine/storage_inspection.py": "a question that the daemon has decoded and encoded again",

@@ -16,7 +16,7 @@ HERE = Path(__file__).parent
 EXCUSES = {
     "it only reads, but needs more than the view permission, or cannot be run remotely": (
         "history, plan, replay, support, service list, service show, constraint list, domain list, agent *, adopt, "
-        "fence device list, fence disk list, fence why, fence test, config get, names, "
+        "fence device list, fence disk list, fence why, fence test, config get, names, service logs, "
         "import *, storage check, storage quorum-disk list, "
         "alert list, alert test, /ccs_config_*, /ccs_test, /ccs_tool help, /ccs_tool ls*, "
         "/ccs_tool query, /ccs_tool upgrade, /clufindhostname, /cman_tool wait, /cman_tool status, "

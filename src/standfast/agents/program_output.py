@@ -7,7 +7,7 @@ disk, as /run is memory that all services need; a link below /run leads to it.
 import os
 import shutil
 import stat
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import BinaryIO, TextIO
@@ -26,6 +26,7 @@ LAST_LINE_CHARS_MAX = 120
 SECRET_CHARS_MIN = 8  # a shorter value in an environment file is masked only if its name marks it as a secret
 LOGS = "/var/log/cluster/resources"
 
+_LOG_LOCATIONS = "log-locations"  # in the run directory
 _APPEND = os.O_RDWR | os.O_APPEND | os.O_CLOEXEC | os.O_NOFOLLOW | os.O_NONBLOCK
 
 
@@ -35,6 +36,29 @@ def output_path(env: Mapping[str, str]) -> Path:
         return _locate_output_link(env).readlink()
     except OSError:
         return _locate_output_link(env)
+
+
+def list_output_files(env: Mapping[str, str]) -> tuple[Path, ...]:
+    """Return the files that may hold the resource's output, also from before the last boot."""
+    return tuple(dict.fromkeys((_locate_log_file(env), output_path(env))))
+
+
+def record_log_locations(env: Mapping[str, str], user: str, patterns: Sequence[str]) -> None:
+    """Record the user and the log files or directories of a starting server, for `standfast service logs`."""
+    if patterns:
+        with suppress(OSError):
+            data = os.fsencode("\0".join((user, *patterns)))
+            contract.write_file_atomically(contract.locate_resource_run_file(env, _LOG_LOCATIONS), data)
+
+
+def read_log_locations(env: Mapping[str, str]) -> tuple[str, list[str]]:
+    """Return the user and the log locations that the server's last start has recorded."""
+    try:
+        data = contract.locate_resource_run_file(env, _LOG_LOCATIONS).read_bytes()
+    except OSError:
+        return "", []
+    user, *patterns = os.fsdecode(data).split("\0")
+    return user, patterns
 
 
 def list_exclusive_output_files(env: Mapping[str, str]) -> tuple[str, ...]:
@@ -132,11 +156,8 @@ def read_last_line(env: Mapping[str, str]) -> str:
     return ""
 
 
-def _mask_secrets(env: Mapping[str, str], lines: Iterable[str]) -> list[str]:
-    """Mask the resource's secrets in a program's output, which appears in the status and the event log.
-
-    The daemon masks them too, but it does not know the environment file, and cannot recognize a truncated secret.
-    """
+def list_resource_settings(env: Mapping[str, str]) -> tuple[tuple[str, str], ...]:
+    """Return the names and values that can hold the resource's secrets: its parameters and its environment file."""
     secrets = list(contract.parameters(env).items())
     with suppress(OSError, ValueError):
         if (path := Path(contract.parameter(env, "environment_file"))).is_file():
@@ -146,7 +167,15 @@ def _mask_secrets(env: Mapping[str, str], lines: Iterable[str]) -> list[str]:
                 ("secret" if len(value) >= SECRET_CHARS_MIN else name, value)
                 for name, value in variables.items()
             )
-    return redact_agent_output("\n".join(lines), tuple(secrets), "").splitlines()
+    return tuple(secrets)
+
+
+def _mask_secrets(env: Mapping[str, str], lines: Iterable[str]) -> list[str]:
+    """Mask the resource's secrets in a program's output, which appears in the status and the event log.
+
+    The daemon masks them too, but it does not know the environment file, and cannot recognize a truncated secret.
+    """
+    return redact_agent_output("\n".join(lines), list_resource_settings(env), "").splitlines()
 
 
 def _read_tail_lines(file: BinaryIO, begins_at: int, bytes_max: int) -> list[str]:

@@ -312,6 +312,7 @@ def _apply_proposal(
             return finish_request(state, proposal.request, Code.SUCCESS)
         case cluster_proposal.SetDrained():
             state = leaving.set_drained(state, proposal.nodeid, drained=proposal.drained)
+            state = leaving.set_standby_reason(state, proposal.nodeid, proposal.reason)
             return finish_request(state, proposal.request, Code.SUCCESS)
         case _:
             return _apply_service_proposal(state, proposal)

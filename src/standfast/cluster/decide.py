@@ -378,7 +378,13 @@ def _decide_drain(state: ClusterState, request: cluster_state.DrainRequest) -> S
     ):
         return Answer(request=request.id, code=Code.DEPEND, because=text, text=text)
     because = ReasonCode.DRAIN_REQUESTED() if request.drained else ReasonCode.UNDRAIN_REQUESTED()
-    return SetDrained(request=request.id, nodeid=request.nodeid, drained=request.drained, because=because)
+    return SetDrained(
+        request=request.id,
+        nodeid=request.nodeid,
+        drained=request.drained,
+        because=because,
+        reason=request.reason,
+    )
 
 
 def _decide_leave(state: ClusterState, request: cluster_state.LeaveRequest) -> Proposal:

@@ -19,7 +19,7 @@ from standfast.services.scheduler.operator_advice import describe_hold, format_c
 from standfast.services.scheduler.placement import make_constraints
 from standfast.services.state import transitions
 from standfast.services.state.record import ServiceState
-from standfast.wire.protocol_versions import CANCELLABLE_STOP_SINCE, MANAGER_SINCE
+from standfast.wire.protocol_versions import CANCELLABLE_STOP_SINCE, MANAGER_SINCE, STANDBY_REASON_SINCE
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 
 
@@ -61,6 +61,14 @@ def set_drained(state: ClusterState, nodeid: NodeId, *, drained: bool) -> Cluste
     services = tuple(record.name for record in state.services if record.owner == nodeid)
     empty = (*others, Drained(nodeid, services))
     return replace(state, drained=tuple(sorted(empty, key=lambda other: other.nodeid)))
+
+
+def set_standby_reason(state: ClusterState, nodeid: NodeId, reason: str) -> ClusterState:
+    """Record why a node is in standby. An empty reason keeps the present one."""
+    if not reason or state.protocol < STANDBY_REASON_SINCE:
+        return state
+    drained = (replace(one, reason=reason) if one.nodeid == nodeid else one for one in state.drained)
+    return replace(state, drained=tuple(drained))
 
 
 def proceed_or_cancel_cluster_stop(state: ClusterState, *, proceed: bool) -> ClusterState:

@@ -180,6 +180,7 @@ class SetDrained(Struct, frozen=True, tag=True, kw_only=True):
     nodeid: NodeId
     drained: bool
     because: Reason
+    reason: str = ""  # the operator's own words
 
 
 class Tick(Struct, frozen=True, tag=True, kw_only=True):

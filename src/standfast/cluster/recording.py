@@ -15,10 +15,11 @@ from standfast.cluster.participant_effects import Effect
 from standfast.cluster.participant_events import EntryDelivered, Event
 from standfast.cluster.replication.ledger_sharing_entries import LedgerPage
 from standfast.cluster.replication.packed_entries import UNPACKED_BYTES_MAX
-from standfast.cluster.replication.query_entries import PeerAsked, SupportPage
+from standfast.cluster.replication.query_entries import PeerAnswered, PeerAsked, SupportPage
 from standfast.cluster.state import digest
 from standfast.decoding import UnreadableError, from_json
 from standfast.wire.control.readiness import CheckProposedServices
+from standfast.wire.control.service_logs import NodeLogs
 from standfast.wire.reason_encoding import decode_reason_hook, encode_reason
 
 FORMAT = 1  # line format version; raise it if an earlier release would misread the lines
@@ -101,6 +102,8 @@ def strip_bulk_payload(event: Event) -> Event:
             return replace(event, entry=replace(page, packed=""))
         case EntryDelivered(entry=SupportPage() as page):
             return replace(event, entry=replace(page, piece="", trouble=""))
+        case EntryDelivered(entry=PeerAnswered(answer=NodeLogs()) as answered):
+            return replace(event, entry=replace(answered, answer=NodeLogs()))
         case EntryDelivered(entry=PeerAsked(question=CheckProposedServices()) as asked):
             return replace(event, entry=replace(asked, question=CheckProposedServices(services=())))
         case _:

@@ -266,6 +266,7 @@ class DrainRequest(Struct, frozen=True, tag=True, kw_only=True):
     asked_by: NodeId
     nodeid: NodeId
     drained: bool
+    reason: str = ""
 
 
 QuorumRequest = ExpectedRequest | VotesRequest
@@ -362,6 +363,7 @@ class Drained(Struct, frozen=True):
 
     nodeid: NodeId
     services: tuple[ServiceName, ...] = ()
+    reason: str = ""  # the operator's own words
 
 
 class TokenBlock(Struct, frozen=True):

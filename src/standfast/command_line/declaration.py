@@ -159,6 +159,11 @@ class Invocation:
         """Whether both standard input and standard output are a terminal."""
         return self.stdin is not None and self.stdin.isatty() and self.out.isatty()
 
+    @property
+    def is_for_terminal(self) -> bool:
+        """Whether a person reads the output, so that it need not keep the format on which scripts rely."""
+        return self.out.isatty() and not self.values.get("json")
+
     def run_subcommand(self, *arguments: object, **keywords: object) -> int:
         """Call the next function on the way to the selected subcommand, and return its exit status."""
         self._depth += 1

@@ -22,6 +22,7 @@ from standfast.command_line.declaration import (
 from standfast.command_line.table import MAIN_PROGRAM, find_form, is_subcommand, list_subcommands
 from standfast.errors import StandfastError
 from standfast.linux.command_wrapper import run_cli_main
+from standfast.text import replace_unprintable
 
 USAGE_STATUS = 2
 
@@ -294,7 +295,7 @@ class _CommandLineParser:
 
 
 def _convert_value(parameter: Parameter, label: str, text: str) -> object:
-    invalid = f'invalid value "{text}" for {label}'
+    invalid = f'invalid value "{replace_unprintable(text)}" for {label}'
     if parameter.choices and text not in parameter.choices:
         raise UsageError(f"{invalid}; choose one of {', '.join(parameter.choices)}")
     try:

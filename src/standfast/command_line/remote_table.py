@@ -75,6 +75,7 @@ REMOTE_FORMS: tuple[tuple[str, RemoteForm], ...] = (
     ("clusvcadm", RemoteForm(_SERVICE, "-l -u -S -q --json")),
     # A script may print secrets that cluster.conf does not name.
     ("standfast history", RemoteForm(_SERVICE, "-n --json", requires="--output")),
+    ("standfast service logs", RemoteForm(_SERVICE, "<service> --node --lines --json")),
     ("standfast move", RemoteForm(_SERVICE, f"<service> <node> -m {_CHANGE}", dry_run="-n")),
     ("standfast service enable", RemoteForm(_SERVICE, f"<service> --node {_CHANGE}", dry_run="-n")),
     ("standfast service disable", _SERVICE_OPERATION),
@@ -98,7 +99,7 @@ REMOTE_FORMS: tuple[tuple[str, RemoteForm], ...] = (
     ("standfast reboot", RemoteForm(_NODE)),
     ("standfast drain", _DRAIN),
     ("standfast undrain", _DRAIN),
-    ("standfast node standby", _DRAIN),
+    ("standfast node standby", RemoteForm(_NODE, "<node> --reason --yes --json --wait", dry_run="-n")),
     ("standfast node unstandby", _DRAIN),
     ("standfast node maintenance on", _NODE_MAINTENANCE),
     ("standfast node maintenance off", _NODE_MAINTENANCE),
@@ -205,7 +206,7 @@ FILE_PLACEHOLDERS = frozenset({"file", "definition"})
 
 SLASH_PLACEHOLDERS = frozenset(
     {"address", "device", "directory", "label", "mountpoint", "name", "node=disk", "options"}
-    | {"node:name=value", "service", "service=node", "setting", "value"}
+    | {"node:name=value", "reason", "service", "service=node", "setting", "value"}
     | {"lsn", "shell-command"}  # the latter is only for forms that need the permission to configure
 )
 """Values that may contain a slash, because the command does not show or run a file of that name."""

@@ -118,6 +118,7 @@ SECTIONS: dict[str, tuple[tuple[str, ...], ...]] = {
         ("service", "Create, change, move and control services", "standfast.cli.services.service"),
         ("service list", "List the services with their states and resources", "standfast.cli.admin.services"),
         ("service show", "Show the settings and resources of a service", "standfast.cli.admin.services"),
+        ("service logs", "Show the end of a service's logs, from any node", "standfast.cli.services.logs"),
         ("service create", "Create a service with its resources, and start it", "standfast.cli.admin.services"),
         ("service create-nfs", "Create a service that exports a shared disk over NFS", "standfast.cli.admin.nfs"),
         ("service set", "Change the settings of a service", "standfast.cli.admin.services"),

@@ -117,6 +117,7 @@ SERVICE_ATTRIBUTES = (
         parse=read_integer,
         is_for_vm=False,
     ),
+    ServiceAttribute("description", "What the service is for; every user can read it in the status"),
 )
 
 

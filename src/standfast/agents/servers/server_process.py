@@ -123,6 +123,7 @@ def start_server(
         program_output.choose_output_file(
             env, command.output, _find_log_owner(command.user) if command.output else (-1, -1)
         )
+    program_output.record_log_locations(env, command.user, command.logs)
     logged = program_output.measure_log_sizes(command.logs)
     with program_output.open_output(program_output.output_path(env), out) as output:
         begins_at = output.seek(0, os.SEEK_END)

@@ -19,7 +19,7 @@ from standfast.command_line.declaration import YES, Argument, Command, Invocatio
 from standfast.operations.daemon_client import DaemonRequestSender
 from standfast.operations.services.standby import SetStandby, StandbyPlan, StandbyResult
 from standfast.text import replace_unprintable
-from standfast.wire.control.protocol import Moves
+from standfast.wire.control.protocol import NOTE_CHARS_MAX, Moves
 
 _NODES = Argument("<node>...", "With several nodes, each service moves only once")
 _PARAMETERS = (
@@ -61,14 +61,31 @@ _STANDBY_PARAMETERS = (
 )
 
 
-@Command("standfast node standby", *_STANDBY_PARAMETERS, exit_status=_EXIT_STATUS)
+def _parse_reason(text: str) -> str:
+    reason = " ".join(text.split())
+    if len(reason) > NOTE_CHARS_MAX or not reason.isprintable():
+        raise ValueError(f"expected printable text of at most {NOTE_CHARS_MAX} characters")
+    return reason
+
+
+@Command(
+    "standfast node standby",
+    Option("--reason <reason>", "A note that the status shows until the standby ends", convert=_parse_reason),
+    *_STANDBY_PARAMETERS,
+    exit_status=_EXIT_STATUS,
+)
 @Command("standfast node unstandby", *_STANDBY_PARAMETERS, exit_status=_EXIT_STATUS)
 def set_standby(args: Invocation, ask: DaemonRequestSender | None = None) -> int:
     """Put nodes in standby or take them out, asking first if that interrupts a service."""
     refresh_readiness(args, ask)
     return run_operation(
         args,
-        SetStandby(nodes=tuple(args.node), standby=args.subcommand == "standby", must_run=args.wait),
+        SetStandby(
+            nodes=tuple(args.node),
+            standby=args.subcommand == "standby",
+            must_run=args.wait,
+            reason=args.values.get("reason") or "",
+        ),
         show_plan=_show_standby_plan,
         confirm=_confirm_moves,
         show_result=_show_standby_result,

@@ -4,18 +4,15 @@ import os
 import shlex
 import subprocess
 from collections.abc import Iterable, Iterator, Mapping
-from pathlib import Path
 from threading import Thread
 
 from msgspec import Struct
 
 from standfast.conf.fencing.fence_option_names import SECRET_ENDS, normalize_option_name
-from standfast.conf.redact import collect_secrets, find_secrets_in_text
 from standfast.conf.syntax.document import Document, walk
-from standfast.conf.syntax.parse import BYTES_MAX, parse_or_report
 from standfast.linux.programs import SYSTEM_PATH, run_binary_program
-from standfast.this_machine.conf_file import read_file
-from standfast.wire.paths import PREFIX_VARIABLE, VERSION_SUFFIX, paths_under
+from standfast.this_machine.stored_secrets import read_stored_secrets
+from standfast.wire.paths import PREFIX_VARIABLE
 
 PASSWORD_S_MAX = 4.0  # timeout for reading a password file or running a password script
 
@@ -31,12 +28,9 @@ def collect_local_passwords(environ: Mapping[str, str]) -> Passwords:
     """Return the passwords of this machine. Raises OSError where a cluster.conf is there and cannot be read."""
     known: set[str] = set()
     sources: set[str] = set()
-    for file in _list_conf_files(environ.get(PREFIX_VARIABLE, "")):
-        data = read_file(str(file), BYTES_MAX)
-        known |= find_secrets_in_text(data.decode(errors="replace"))
-        found = parse_or_report(data)
-        if isinstance(found, Document):
-            known |= collect_secrets(found)
+    for secrets, found in read_stored_secrets(environ.get(PREFIX_VARIABLE, "")):
+        known |= secrets
+        if found is not None:
             sources |= set(_list_password_commands(found))
     told = _run_password_commands(sources, environ)
     missing = sorted(source for source, secret in told.items() if not secret)
@@ -46,15 +40,6 @@ def collect_local_passwords(environ: Mapping[str, str]) -> Passwords:
         for source in missing
     )
     return Passwords(frozenset(known | set(told.values())) - {""}, tuple(remarks))
-
-
-def _list_conf_files(prefix: str) -> Iterator[Path]:
-    """Yield cluster.conf, its backup and the stored versions that have been active."""
-    paths = paths_under(prefix)
-    conf, kept = Path(paths.cluster_conf), Path(paths.versions)
-    yield from (file for file in (conf, conf.with_name(f"{conf.name}.old")) if file.exists())
-    if kept.is_dir():
-        yield from sorted(file for file in kept.iterdir() if file.name.endswith(VERSION_SUFFIX))
 
 
 def _list_password_commands(document: Document) -> Iterator[str]:

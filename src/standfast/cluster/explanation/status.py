@@ -45,6 +45,8 @@ from standfast.cluster.store.stored_services import (
     list_autostart_defaults,
 )
 from standfast.conf.model import Cluster
+from standfast.conf.redact import redact_value
+from standfast.decoding import collapse_to_line
 from standfast.fencing.device_checks import filter_current_reports
 from standfast.ids import NodeId
 from standfast.services.clones.copy_set import CopySet
@@ -57,7 +59,7 @@ from standfast.services.state.handover import may_run_removed_resources
 from standfast.services.state.record import ServiceRecord, get_migration_target
 from standfast.services.state.recovery import list_counted_restarts
 from standfast.wire.control.capacity import CapacityUsage
-from standfast.wire.control.protocol import CloneStatus, NodeStatus, ServiceStatus, Status
+from standfast.wire.control.protocol import NOTE_CHARS_MAX, CloneStatus, NodeStatus, ServiceStatus, Status
 from standfast.wire.control.readiness import ServiceReadiness
 from standfast.wire.health import Check, FencingPhase, FencingProgress, Problem, WarningFields
 from standfast.wire.resource_state import ResourceState
@@ -142,6 +144,7 @@ def build_cluster_status(
         nodes=_build_node_statuses(node, config, addresses, time_s),
         services=services,
         capacity=capacity,
+        descriptions=_index_descriptions(config),
         readiness=readiness,
         clones=clones,
         replicas=replicas if clones else (),
@@ -168,6 +171,14 @@ def build_cluster_status(
         (*devices, *(one.problem for one in warnings), *not_ready),
         build_fence_report(node, (), time_s),
     )
+
+
+def _index_descriptions(config: Cluster) -> dict[str, str]:
+    return {
+        service.name: collapse_to_line(redact_value(text), NOTE_CHARS_MAX)
+        for service in config.rm.services
+        if (text := service.element.get("description"))
+    }
 
 
 def _build_unexplained_status(record: ServiceRecord, state: ClusterState) -> ServiceStatus:
@@ -244,6 +255,9 @@ def _build_node_statuses(
                 manager=is_active and _is_online(node, nodeid) and session.quorate is True,
                 victim=victim is not None,
                 drained=drained,
+                standby_reason="".join(d.reason for d in state.drained if d.nodeid == nodeid)
+                if state
+                else "",
                 manager_stopped=member is not None and member.manager_stopped,
                 drain_lifetime=find_freeze_or_drain_lifetime(state, DRAIN, str(nodeid))
                 if state and drained

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 from msgspec.structs import replace
 
-from standfast.cluster.leaving import set_drained
+from standfast.cluster.leaving import set_drained, set_standby_reason
 from standfast.cluster.maintenance.freeze_requests import (
     FreezeScope,
     awaits_operation,
@@ -85,6 +85,7 @@ def defer_standby_change(state: ClusterState, request: DrainRequest) -> ClusterS
         return state
     text = f"this takes effect later, because {describe_node_maintenance(state, request.nodeid)}"
     state = write_mark(state, request.nodeid, replace(mark, keeps_standby=request.drained))
+    state = set_standby_reason(state, request.nodeid, request.reason)
     return finish_request(state, request.id, Code.SUCCESS, text=ReasonCode.TEXT(text=text))
 
 

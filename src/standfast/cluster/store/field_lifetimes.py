@@ -214,7 +214,7 @@ LIFETIMES: Mapping[str, Mapping[str, Lifetime]] = {
         _UPDATE, "version old_version request asked_by deadline_ms waiting written failures"
     ),
     "Halt": _declare(_UPDATE, "version document asked_by begun keeps_members failure"),
-    "Drained": _declare(STORED, "nodeid services"),
+    "Drained": _declare(STORED, "nodeid services reason"),
     "Rollout": _declare(
         STORED, "order finished phase step boot stopped awaits is_cancelled lines told follows"
     ),

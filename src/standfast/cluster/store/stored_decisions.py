@@ -15,6 +15,7 @@ from standfast.cluster.entry import Hello, Joiner
 from standfast.cluster.maintenance.requests import restore_maintenance
 from standfast.cluster.membership import reevaluate_placement
 from standfast.cluster.replicas.replica_set import ReplicaRequest
+from standfast.cluster.replication.releases import encode_for_protocol, reset_newer_protocol_fields
 from standfast.cluster.rollout.rollout_drain import find_node_drained_by_rollout
 from standfast.cluster.state import (
     ClusterState,
@@ -62,7 +63,7 @@ from standfast.wire.control.maintenance import MaintenanceAction
 from standfast.wire.control.replicas import ReplicaAction
 from standfast.wire.control.rollout import Rollout
 from standfast.wire.operations import Code
-from standfast.wire.protocol_versions import STORE_SINCE
+from standfast.wire.protocol_versions import STANDBY_REASON_SINCE, STORE_SINCE
 
 
 def record_changes(before: ClusterState, state: ClusterState) -> ClusterState:
@@ -240,9 +241,14 @@ def _build_lock_record(state: ClusterState) -> StoredRecord:
     return StoredRecord(LOCK, temporary=YES if state.locked else "")
 
 
+def encode_drain(drained: Drained) -> str:
+    """Return the stored value of a standby. Without a reason, it is the value that earlier releases compute."""
+    return encode_for_protocol(drained, STANDBY_REASON_SINCE - 1, lossless=True).decode()
+
+
 def _build_drain_record(state: ClusterState, nodeid: NodeId) -> StoredRecord:
     """Return a node's drain record. A rollout's drain is temporary, because the rollout does not survive a full stop."""
-    value = next((json.encode(d).decode() for d in state.drained if d.nodeid == nodeid), "")
+    value = next((encode_drain(d) for d in state.drained if d.nodeid == nodeid), "")
     if find_node_drained_by_rollout(state) == nodeid:
         return StoredRecord(DRAIN, str(nodeid), temporary=value)
     return StoredRecord(DRAIN, str(nodeid), permanent=value)
@@ -254,4 +260,5 @@ def _restore_drain(state: ClusterState, record: StoredRecord) -> ClusterState:
         return state
     state = leaving.set_drained(state, nodeid, drained=bool(record.value))
     restored = replace(decode_value(record, Drained) or Drained(nodeid), nodeid=nodeid)
+    restored = reset_newer_protocol_fields(restored, state.protocol)
     return replace(state, drained=tuple(restored if d.nodeid == nodeid else d for d in state.drained))

@@ -29,10 +29,11 @@ from standfast.ids import NodeId, ServiceName
 from standfast.services.instance_index import resolve_instance_definitions
 from standfast.services.scheduler.targets import has_failed_in_place
 from standfast.services.state import transitions
+from standfast.services.state.definition_changes import omit_description
 from standfast.services.state.record import Goal, Intent, ServiceRecord, ServiceState
 from standfast.services.state.sorted_records import find_changed_records, upsert_record
 from standfast.wire.health import AgentFailure
-from standfast.wire.protocol_versions import STORED_RECORDS_SINCE, UNPROVEN_SINCE
+from standfast.wire.protocol_versions import DESCRIPTION_SINCE, STORED_RECORDS_SINCE, UNPROVEN_SINCE
 from standfast.wire.reason_encoding import decode_reason_hook
 from standfast.wire.reasons import ReasonCode
 
@@ -126,7 +127,9 @@ def _encode_values(state: ClusterState, service: ServiceRecord, values: dict[str
         if _STORED[name].unit is Unit.CLUSTER_TIME:
             encoded[name] = _shift_times(value, state.wall_s * 1000 - state.now_ms)
         elif _STORED[name].unit is Unit.DEFINITION:
-            encoded[name] = _digest_definition(state.config, service.name) if value > 0 else ""
+            encoded[name] = (
+                _digest_definition(state.config, service.name, state.protocol) if value > 0 else ""
+            )
     permanent = {name: value for name, value in encoded.items() if _STORED[name].is_permanent}
     return StoredRecord(
         FIELDS, service.name, permanent=_encode_json(permanent), temporary=_encode_json(encoded)
@@ -147,7 +150,10 @@ def _decode_record(state: ClusterState, service: ServiceRecord, record: StoredRe
             if _STORED[name].unit is Unit.CLUSTER_TIME:
                 values[name] = _shift_times(value, state.now_ms - state.wall_s * 1000)
             elif _STORED[name].unit is Unit.DEFINITION:
-                is_current = value == _digest_definition(state.config, service.name)
+                is_current = value in [
+                    _digest_definition(state.config, service.name, one)
+                    for one in (state.protocol, STORED_RECORDS_SINCE)
+                ]
                 values[name] = service.definition if is_current else _EARLIER_DEFINITION
         stored = convert({**values, "name": service.name}, ServiceRecord, dec_hook=decode_reason_hook)
         return stored if state.protocol >= UNPROVEN_SINCE else replace(stored, is_unproven=False)
@@ -211,5 +217,8 @@ def _shift_times(value: int | Iterable[int], offset_ms: int) -> int | list[int]:
     return value + offset_ms if isinstance(value, int) else [time_ms + offset_ms for time_ms in value]
 
 
-def _digest_definition(config: Cluster, name: ServiceName) -> str:
-    return digest_document(json.encode(resolve_instance_definitions(config).get(name)).decode())
+def _digest_definition(config: Cluster, name: ServiceName, protocol: int) -> str:
+    tree = resolve_instance_definitions(config).get(name)
+    if tree is not None and protocol >= DESCRIPTION_SINCE:
+        tree = omit_description(tree)
+    return digest_document(json.encode(tree).decode())

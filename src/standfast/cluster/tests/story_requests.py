@@ -96,6 +96,7 @@ def request_of(
                 asked_by=nodeid_of(options["by"]),
                 nodeid=nodeid_of(nodeid),
                 drained=verb == "drain",
+                reason=options.get("reason", ""),
             )
         case "fence_node", [nodeid, *how]:
             return _by_hand(world, number, nodeid_of(nodeid), nodeid_of(options["by"]), how)

@@ -82,7 +82,7 @@ def test_service_attribute_restarts_a_copy_only_as_declared(attribute, is_added)
     setting = f'{attribute.name}="{SERVICE_VALUES.get(attribute.name, "1")}"'
     old, new = (load_clone(), load_clone(service=setting))[:: 1 if is_added else -1]
     changes = compare_definitions(old, new, protocol=5)
-    assert (COPY in changes.redefined) == (attribute.name not in POLICY_ATTRIBUTES)
+    assert (COPY in changes.redefined) == (attribute.name not in {*POLICY_ATTRIBUTES, "description"})
     assert changes.may_interrupt(COPY) == (not attribute.reconfig)
     assert bool(compare_trees(build_root(old), build_root(new)).stop) == (not attribute.reconfig)
 

@@ -85,6 +85,17 @@ def test_status_says_what_survives_a_cold_start(asked, lifetime, runs):
     assert [node.drain_lifetime for node in cluster.status().nodes] == ["", "", PERMANENT]
 
 
+def test_reason_survives_a_cold_start_and_ends_with_its_standby():
+    cluster = Cluster(THREE)
+    cluster.tell("drain 3 by=1 reason=fan", "drain 3 by=1 reason=disk", "drain 3 by=1")
+    cluster.cold_start()
+    assert [node.standby_reason for node in cluster.status().nodes] == ["", "", "disk"]
+    assert [one.cause for one in cluster.status().problems if one.state == "in standby"] == ["disk"]
+    cluster.tell("undrain 3 by=1", "drain 3 by=1")
+    stored = [one.value for one in cluster.state().store if one.kind == "drain"]
+    assert stored == ['{"nodeid":3,"services":[]}']  # as earlier releases compute it
+
+
 def test_permanent_enable_outlasts_the_disable_of_a_shutdown_script():
     cluster = Cluster(THREE, "service db autostart=0")
     cluster.tell("ask -e db by=1 how=permanent", "ask -d db by=1")

@@ -66,6 +66,7 @@ from standfast.wire.control.readiness import CheckReadiness
 from standfast.wire.control.reload import ReloadServers
 from standfast.wire.control.replicas import ChangeReplica
 from standfast.wire.control.rollout import BeginRollout, ChangeRollout, GetRollout
+from standfast.wire.control.service_logs import ReadLogs
 from standfast.wire.control.support import GatherSupport
 from standfast.wire.control.why_not_elsewhere import GetAlternativeNodes
 from standfast.wire.storage_inspection import GrowStorage, InspectStorage, StorageQuestion
@@ -182,7 +183,14 @@ class CallHandler:
                 self.membership.change_membership(call, reply)
             case GetFencing() | FenceNode() | CheckFencing() | ConfirmFenced():
                 self._fencing.handle_call(call, reply, self._build_and_submit)
-            case GetObjections() | InspectStorage() | GrowStorage() | CheckReadiness() | ReloadServers():
+            case (
+                GetObjections()
+                | InspectStorage()
+                | GrowStorage()
+                | CheckReadiness()
+                | ReloadServers()
+                | ReadLogs()
+            ):
                 self._ask_nodes(call, reply)
             case GatherSupport():
                 self._support.handle_call(call, reply)
@@ -244,7 +252,9 @@ class CallHandler:
         return answer
 
     def _ask_nodes(
-        self, call: GetObjections | StorageQuestion | CheckReadiness | ReloadServers, reply: ReplyCallback
+        self,
+        call: GetObjections | StorageQuestion | CheckReadiness | ReloadServers | ReadLogs,
+        reply: ReplyCallback,
     ) -> None:
         if isinstance(call, CheckReadiness):
             self._readiness.handle_call(call, reply)

@@ -21,11 +21,12 @@ from standfast.wire.control.readiness import (
     ReadinessQuestion,
 )
 from standfast.wire.control.reload import RELOAD_NODE_S_MAX, ReloadServers, ServersReloaded
+from standfast.wire.control.service_logs import LOGS_NODE_S_MAX, NodeLogs, ReadLogs
 from standfast.wire.storage_inspection import GROWTH_NODE_S_MAX, GrowStorage, StorageFacts
 
 
 class PeerQuestionHandler:
-    """Serves GetObjections, storage questions, reloads and readiness checks, for local commands and for other nodes."""
+    """Serves objections, storage questions, reloads, logs and readiness checks, for local commands and other nodes."""
 
     def __init__(
         self,
@@ -35,6 +36,7 @@ class PeerQuestionHandler:
         check_readiness: Callable[[ReadinessQuestion], Awaitable[ReadinessAnswer]],
         reload_servers: Callable[[ReloadServers], Awaitable[ServersReloaded]],
         *,
+        read_logs: Callable[[ReadLogs], Awaitable[NodeLogs]],
         tasks: asyncio.TaskGroup,
     ) -> None:
         self._get_participant = get_participant
@@ -42,6 +44,7 @@ class PeerQuestionHandler:
         self._collect_objections = collect_objections
         self._check_readiness = check_readiness
         self._reload_servers = reload_servers
+        self._read_logs = read_logs
         self._inspector = StorageInspector()
         self._tasks = tasks
         self._numbers = count(1)
@@ -65,6 +68,8 @@ class PeerQuestionHandler:
                 wait_s = question.timeout_s + ANSWER_MARGIN_S
             elif isinstance(question, GrowStorage):
                 wait_s = GROWTH_NODE_S_MAX
+            elif isinstance(question, ReadLogs):
+                wait_s = LOGS_NODE_S_MAX
             asyncio.get_running_loop().call_later(wait_s, self._deliver_answer, number, silent)
             self._send(PeerAsked(id=number, nodeid=nodeid, question=question))
 
@@ -88,6 +93,8 @@ class PeerQuestionHandler:
             reply(Objections(objections))
         elif isinstance(question, ReadinessQuestion):
             reply(await self._check_readiness(question))
+        elif isinstance(question, ReadLogs):
+            reply(await self._read_logs(question))
         elif isinstance(question, ReloadServers):
             reply(await self._reload_servers(question))
         else:
@@ -121,6 +128,11 @@ def _build_substitute_answers(question: PeerQuestion, name: str) -> tuple[PeerAn
             ServersReloaded(
                 error="the node did not respond, so the outcome is unknown; see: standfast status"
             ),
+        )
+    if isinstance(question, ReadLogs):
+        return (
+            NodeLogs(error="it is offline, or a member is not upgraded yet; see: standfast status"),
+            NodeLogs(error=f"it did not respond within {LOGS_NODE_S_MAX:.0f} s; see: standfast status"),
         )
     wait_s = GROWTH_NODE_S_MAX if isinstance(question, GrowStorage) else NODE_S_MAX
     return (

@@ -22,6 +22,7 @@ from standfast.cluster.state import (
 )
 from standfast.cluster.store.stored_services import STORED_OPERATIONS
 from standfast.conf.instances import get_configured_name
+from standfast.decoding import collapse_to_line
 from standfast.ids import NodeId, ServiceName
 from standfast.node.control.call_answers import (
     build_acknowledgement,
@@ -111,6 +112,7 @@ class ServiceHandler:
                 asked_by=self._context.nodeid,
                 nodeid=nodeid,
                 drained=call.drained,
+                reason=collapse_to_line(call.reason, control.NOTE_CHARS_MAX),
             )
         outcomes: list[Outcome] = []
 

@@ -4,17 +4,12 @@ Each chunk is sent only after the previous one has been delivered, so that other
 """
 
 import asyncio
-import os
-import signal
-import sys
 from collections.abc import Callable, Sequence
 
 from standfast.cluster.entry import Entry
 from standfast.cluster.replication.query_entries import SupportPage, SupportRequested
-from standfast.linux.kernel_calls import create_memfd
-from standfast.node.agents.output import extract_last_line
-from standfast.node.agents.process import ChildProcess, terminate_group
-from standfast.wire.control.support import PART_BYTES_MAX, PROGRAM, WORD_CHARS_MAX
+from standfast.node.control.collector_process import run_collector
+from standfast.wire.control.support import PART_BYTES_MAX, PROGRAM
 
 PIECE_CHARS = 32 * 1024
 GATHER_S_MAX = 15.0  # timeout for the collector process, which also limits its own run time
@@ -53,7 +48,8 @@ class SupportResponder:
     async def _send_diagnostics(self, asked: SupportRequested) -> None:
         try:
             async with self._lock:
-                data, error = await self._run_collector(asked)
+                words = (PROGRAM, str(asked.past_s), str(min(asked.bytes_max, PART_BYTES_MAX)))
+                data, error = await run_collector(words, self._environment, GATHER_S_MAX)
                 pieces = [data[at : at + PIECE_CHARS] for at in range(0, len(data), PIECE_CHARS)] or [""]
                 for number, piece in enumerate(pieces, 1):
                     self._delivered.clear()
@@ -65,26 +61,3 @@ class SupportResponder:
             pass  # the log has stalled, and the requester has timed out too
         finally:
             self._waiting -= 1
-
-    async def _run_collector(self, asked: SupportRequested) -> tuple[str, str]:
-        """Run the collector and return (data, ""), or ("", error) if it fails."""
-        bytes_max = min(asked.bytes_max, PART_BYTES_MAX)
-        command = (sys.executable, "-m", PROGRAM, str(asked.past_s), str(bytes_max))
-        given, output = os.open(os.devnull, os.O_RDONLY | os.O_CLOEXEC), create_memfd("support")
-        try:
-            process = ChildProcess(command, environment=self._environment, given=given, output=output)
-            await asyncio.wait((process.ended,), timeout=GATHER_S_MAX)
-            if not process.ended.done():
-                process.signal(signal.SIGKILL)
-                assert process.pid is not None
-                await terminate_group(process.pid)
-                return "", f"data collection timed out after {GATHER_S_MAX:.0f} s"
-            printed = os.pread(output, WORD_CHARS_MAX, 0).decode(errors="replace")
-            if process.ended.result().status != 0:
-                return "", f"data collection failed: {extract_last_line(printed)}"
-            return printed.strip().rpartition("\n")[2], ""
-        except OSError as failure:
-            return "", f"data collection failed: {failure.strerror}"
-        finally:
-            os.close(given)
-            os.close(output)

@@ -28,6 +28,7 @@ from standfast.node.control.config_archive import ConfigArchiveReader
 from standfast.node.control.config_handler import ConfigHandler
 from standfast.node.control.control_socket import ControlServer
 from standfast.node.control.forecaster import Forecaster
+from standfast.node.control.log_responder import LogResponder
 from standfast.node.control.membership_handler import can_leave_gracefully
 from standfast.node.control.peer_credentials import find_operator_groups
 from standfast.node.control.peer_questions import PeerQuestionHandler
@@ -175,6 +176,9 @@ class Daemon:
             lambda: collect_shutdown_blockers(self._service_manager),
             self._readiness.answer_question,
             lambda call: reload_servers(self._service_manager, runtime.get_participant(), call),
+            read_logs=LogResponder(
+                runtime.get_participant, self._readiness.collect_needs, build_helper_environment(setup)
+            ).read_logs,
             tasks=tasks,
         )
         readiness = ReadinessHandler(runtime.get_participant, peers, self._readiness.collect_needs, tasks)

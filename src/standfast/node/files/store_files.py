@@ -38,6 +38,7 @@ from standfast.cluster.store.durable_store import (
     merge_stores,
     put_record,
 )
+from standfast.cluster.store.stored_decisions import encode_drain
 from standfast.decoding import UnreadableError
 from standfast.ids import BootId
 from standfast.linux import file_replacement, files
@@ -204,7 +205,7 @@ def _convert_from_legacy_format(decisions: _LegacyOperatorDecisions, stored: Sto
         *(StoredRecord(SERVICE, name, temporary=DISABLED) for name in decisions.disabled),
         *(StoredRecord(SERVICE, name, temporary=ENABLED) for name in decisions.enabled),
         *(StoredRecord(FREEZE, name, temporary=YES) for name in decisions.frozen),
-        *(StoredRecord(DRAIN, str(d.nodeid), permanent=json.encode(d).decode()) for d in decisions.drained),
+        *(StoredRecord(DRAIN, str(d.nodeid), permanent=encode_drain(d)) for d in decisions.drained),
         StoredRecord(LOCK, temporary=YES if decisions.locked else ""),
         StoredRecord(ROLLOUT, temporary=rollout),
     ):

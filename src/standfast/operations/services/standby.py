@@ -26,6 +26,7 @@ from standfast.wire.control.protocol import (
     ServiceStatus,
     Status,
 )
+from standfast.wire.protocol_versions import STANDBY_REASON_SINCE
 
 ANSWER_S_MAX = 10.0  # timeout for a plan or a status query
 PAUSE_S = 0.2  # polling interval
@@ -56,6 +57,7 @@ class SetStandby(Struct, frozen=True, kw_only=True):
     nodes: tuple[str, ...]
     standby: bool
     must_run: bool = False
+    reason: str = ""  # "" keeps the present one
 
     def plan(self, context: Context) -> StandbyPlan:
         """Return the moves, and the reasons why the nodes must stay up. Raises StandfastError."""
@@ -66,7 +68,17 @@ class SetStandby(Struct, frozen=True, kw_only=True):
         status = extract_status(context.ask(GetStatus(), timeout_s=ANSWER_S_MAX))
         drained = {node.name: node.drained for node in status.nodes}
         names = tuple(match_node_name(node, list(drained)) or node for node in self.nodes)
-        return StandbyPlan(forecast, any(drained.get(name) != self.standby for name in names), names)
+        if self.reason and status.protocol < STANDBY_REASON_SINCE:
+            text = (
+                "a node runs an earlier release, which cannot store a reason; see: standfast cluster version"
+            )
+            raise StandfastError(text, code="upgrade-needed")
+        is_new_reason = any(
+            self.reason not in ("", one.standby_reason) for one in status.nodes if one.name in names
+        )
+        return StandbyPlan(
+            forecast, is_new_reason or any(drained.get(name) != self.standby for name in names), names
+        )
 
     def execute(self, context: Context, plan: StandbyPlan) -> StandbyResult:
         """Change the nodes and report each move. Raises UnreachableError while it waits."""
@@ -82,7 +94,9 @@ class SetStandby(Struct, frozen=True, kw_only=True):
         if others:
             call = DrainNodes(nodename=first, drained=self.standby, plan=is_plan, others=tuple(others))
         answer = context.ask(
-            call, timeout_s=ANSWER_S_MAX if is_plan else None, progress=context.reporter.warn
+            replace(call, reason=self.reason),
+            timeout_s=ANSWER_S_MAX if is_plan else None,
+            progress=context.reporter.warn,
         )
         if not isinstance(answer, Moves):
             raise StandfastError(describe_unexpected_response(answer), code="request-failed")

@@ -20,7 +20,7 @@ from standfast.services.instance_index import index_instances, resolve_instance_
 from standfast.services.state.failed_nodes import clear_failures
 from standfast.services.state.record import ServiceRecord
 from standfast.services.state.restart_needed import find_redefined_services
-from standfast.wire.protocol_versions import DEFINITION_SINCE, IN_PLACE_SINCE
+from standfast.wire.protocol_versions import DEFINITION_SINCE, DESCRIPTION_SINCE, IN_PLACE_SINCE
 
 _RECONFIGURABLE = {
     kind: {p.name for p in agent.parameters if p.reconfig} for kind, agent in BUILTIN_AGENTS.items()
@@ -57,6 +57,10 @@ class DefinitionChanges(Struct, frozen=True, kw_only=True):
 def compare_definitions(old: Cluster, new: Cluster, protocol: int) -> DefinitionChanges:
     """Compare the definitions of all instances. Earlier protocol versions ignore the settings of a copy's <clone>."""
     before, after = resolve_instance_definitions(old), resolve_instance_definitions(new)
+    if protocol >= DESCRIPTION_SINCE:
+        before, after = (
+            {name: omit_description(tree) for name, tree in one.items()} for one in (before, after)
+        )
     previous, with_clone_settings = index_instances(old), protocol >= DEFINITION_SINCE
     clones = {
         name: (previous[name].clone, one.clone)
@@ -101,6 +105,11 @@ def omit_timeouts(element: ResourceElement) -> ResourceElement:
     return replace(
         element, attributes=attributes, actions=(), children=tuple(map(omit_timeouts, element.children))
     )
+
+
+def omit_description(tree: ResourceElement) -> ResourceElement:
+    """Return a service's resource tree without its description."""
+    return replace(tree, attributes=tuple(pair for pair in tree.attributes if pair[0] != "description"))
 
 
 def _keeps_serving(old: ResourceElement, new: ResourceElement) -> bool:

@@ -30,6 +30,7 @@ from standfast.wire.control.readiness import CheckReadiness, ReadinessAnswer, Se
 from standfast.wire.control.reload import ReloadServers, ServersReloaded
 from standfast.wire.control.replicas import ChangeReplica, ReplicaStatus
 from standfast.wire.control.rollout import RolloutCall, RolloutStatus
+from standfast.wire.control.service_logs import NodeLogs, ReadLogs
 from standfast.wire.control.support import ClusterSupportData, GatherSupport
 from standfast.wire.control.why_not_elsewhere import AlternativeNodes, GetAlternativeNodes
 from standfast.wire.endpoints import EndpointStatus
@@ -41,6 +42,7 @@ from standfast.wire.storage_inspection import GrowStorage, InspectStorage, Stora
 
 PROTOCOL_VERSION = 1
 LINE_BYTES_MAX = 32 * 1024 * 1024  # longest line on the control socket
+NOTE_CHARS_MAX = 200  # of the reason for a standby, and of a description in the status
 PERMANENT = "permanent"  # an operator's decision that survives a cold start
 UNTIL_FULL_STOP = "until-full-stop"  # one that is forgotten once the whole cluster has been off
 
@@ -107,6 +109,7 @@ class DrainNode(Struct, frozen=True, tag="drain", kw_only=True):
     nodename: str
     drained: bool
     plan: bool = False
+    reason: str = ""  # "" keeps the present one
 
 
 class DrainNodes(DrainNode, frozen=True, tag="drain-nodes", kw_only=True):
@@ -210,6 +213,7 @@ OperatorCall = (
     | GrowStorage
     | CheckReadiness
     | ReloadServers
+    | ReadLogs
     | GatherSupport
     | RolloutCall
     | FenceCall
@@ -276,6 +280,7 @@ class NodeStatus(Struct, frozen=True, kw_only=True):
     release: str = ""  # of its daemon; "" if it is unreachable or does not report one
     silent_s: int = 0  # Unix time since which it is unresponsive but may run services, or 0
     drain_lifetime: str = ""  # PERMANENT or UNTIL_FULL_STOP; "" if it is not drained
+    standby_reason: str = ""
     manager_stopped: bool = False  # its daemon votes and fences, but runs no services
     condition: str = ""  # a NodeCondition; see `Status.problems`
     fencing: FencingProgress | None = None  # of a victim
@@ -385,6 +390,7 @@ class Status(Struct, frozen=True, tag="status", kw_only=True):
     locks: LockSummary | None = None  # None if no node uses application locks
     readiness: tuple[ServiceReadiness, ...] = ()  # empty without quorum, and until a member has reported
     capacity: tuple[CapacityUsage, ...] = ()
+    descriptions: dict[str, str] = {}  # of the configured services that have one
     attributes: tuple[NodeAttribute, ...] = ()  # each after those that it overrides
     # Worst first. An earlier release sends None and no conditions; alerting.status_problems.assess_status adds both.
     problems: tuple[Problem, ...] | None = None
@@ -512,6 +518,7 @@ Answer = (
     | ClusterSupportData
     | Objections
     | ServersReloaded
+    | NodeLogs
     | StorageFacts
     | ReadinessAnswer
     | RolloutStatus
