@@ -1,11 +1,11 @@
 """One line on a terminal that says what a command is waiting for, and is erased afterwards."""
 
 import os
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from threading import Event, Lock, Thread
 from time import monotonic
-from typing import Self, TextIO
+from typing import Self
 
 from standfast.command_line.declaration import Invocation
 from standfast.text import replace_unprintable
@@ -17,8 +17,8 @@ _COLUMNS_DEFAULT = 80
 class ProgressLine:
     """Shows `text` and the elapsed time while its block runs. It prints nothing for a pipe, or with --json.
 
-    `poll` is called from another thread, and returns a more precise text or "". Within the block, all output must go
-    through `print_above`.
+    `poll` is called from another thread, and returns a more precise text or "". Within the block, any other output
+    needs `hide`.
     """
 
     def __init__(self, args: Invocation, text: str = "", poll: Callable[[], str] = str) -> None:
@@ -38,11 +38,12 @@ class ProgressLine:
             self._ended.set()
             self._draw("")
 
-    def print_above(self, text: str, stream: TextIO) -> None:
-        """Print a line that stays."""
+    @contextmanager
+    def hide(self) -> Iterator[None]:
+        """Erase the line, and keep it away while the block prints."""
         with self._lock:
             self._draw("")
-            print(replace_unprintable(text), file=stream, flush=True)
+            yield
 
     def _redraw_until_end(self) -> None:
         began = monotonic()

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, TextIO, TypeVar
 
-from standfast.command_line.table import get_canonical_name, get_module_name
+from standfast.command_line.table import get_canonical_name, get_module_name, get_recommended_name
 
 Handler = TypeVar("Handler", bound=Callable[..., int])
 
@@ -37,7 +37,9 @@ class Parameter:
         convert: Callable[[str], object] = str,
         default: object = None,
         required: bool = False,
+        can_abbreviate: bool = True,  # False if that would make an abbreviation of a released option ambiguous
     ) -> None:
+        self.can_abbreviate = can_abbreviate
         self.syntax, self.text, self.convert, self.default = syntax, text, convert, default
         self.flags = [word.rstrip(",").partition("[")[0] for word in syntax.split() if word.startswith("-")]
         self.placeholder = syntax.partition("<")[2].partition(">")[0]
@@ -89,6 +91,7 @@ class Command:
         synopsis: Sequence[str] = (),  # replaces the generated one
         exclusive: Sequence[str] = (),  # at most one of these options may be given
         extra_argument_hint: str = "",
+        with_arguments: str = "",  # the command that runs in place of this one if there are positional arguments
         getopt: bool = False,  # as in getopt(3), long options may be abbreviated and values may begin with "-"
         usage_status: int = 0,  # by default 2, or 1 with `getopt`
         raw_after: int | None = None,  # options are not recognized after this many positional arguments
@@ -96,7 +99,7 @@ class Command:
         | None = None,  # the subcommand that these words omit, or ""
     ) -> None:
         self.name, self.exit_status, self.synopsis = get_canonical_name(name), exit_status, synopsis
-        self.find_implied = find_implied
+        self.find_implied, self.with_arguments = find_implied, with_arguments
         self.paragraphs = description.split("\n\n") if description else []
         self.options = [one for one in parameters if isinstance(one, Option)]
         self.arguments = [one for one in parameters if isinstance(one, Argument)]
@@ -161,8 +164,9 @@ class Invocation:
 
     @property
     def is_for_terminal(self) -> bool:
-        """Whether a person reads the output, so that it need not keep the format on which scripts rely."""
-        return self.out.isatty() and not self.values.get("json")
+        """Whether a person reads the output, which is then free to change. The former command names keep theirs."""
+        name = self.command_name
+        return self.out.isatty() and not self.values.get("json") and get_recommended_name(name) == name
 
     def run_subcommand(self, *arguments: object, **keywords: object) -> int:
         """Call the next function on the way to the selected subcommand, and return its exit status."""

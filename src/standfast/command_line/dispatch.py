@@ -22,7 +22,6 @@ from standfast.command_line.declaration import (
 from standfast.command_line.table import MAIN_PROGRAM, find_form, is_subcommand, list_subcommands
 from standfast.errors import StandfastError
 from standfast.linux.command_wrapper import run_cli_main
-from standfast.text import replace_unprintable
 
 USAGE_STATUS = 2
 
@@ -126,6 +125,12 @@ class _CommandLineParser:
         args = self._args
         args.values["help"] = False
         errors = self._read_words()
+        if args.command.with_arguments and self._positional:
+            name, args.command_name = args.command_name, args.command.with_arguments
+            self._words, self._positional, self._options = list(reversed(args.argv)), [], []
+            errors, args.command_name = self._read_words(), name
+            if not self._positional:  # the word was the value of an option
+                errors.append(UsageError(f"missing argument <{args.command.arguments[0].placeholder}>"))
         if errors and (self._is_getopt or not args.help):
             raise errors[0]
         if args.help and not self._has_help_word:
@@ -242,6 +247,7 @@ class _CommandLineParser:
         if flag in known:
             return flag, known[flag]
         matches = sorted(name for name in known if self._is_getopt and flag[2:] and name.startswith(flag))
+        matches = [name for name in matches if known[name].can_abbreviate]
         if len(matches) == 1:
             return matches[0], known[matches[0]]
         if matches:
@@ -295,9 +301,11 @@ class _CommandLineParser:
 
 
 def _convert_value(parameter: Parameter, label: str, text: str) -> object:
-    invalid = f'invalid value "{replace_unprintable(text)}" for {label}'
+    invalid = f'invalid value "{text}" for {label}'
     if parameter.choices and text not in parameter.choices:
-        raise UsageError(f"{invalid}; choose one of {', '.join(parameter.choices)}")
+        from standfast.command_line.suggestions import describe_choices
+
+        raise UsageError(f"{invalid}; {describe_choices(text, parameter.choices)}")
     try:
         return parameter.convert(text)
     except ValueError as error:

@@ -32,7 +32,7 @@ _NODE_MAINTENANCE = RemoteForm(_NODE, "<node> --yes --json", dry_run="-n")
 
 
 def _edit(allows: str) -> RemoteForm:
-    return RemoteForm(_CONFIG, f"{allows} --force {_CHANGE}", dry_run="-n")
+    return RemoteForm(_CONFIG, f"{allows} --force --rollback-on-failure {_CHANGE}", dry_run="-n")
 
 
 _CONSTRAINT = _edit("<service> <prefer|require|colocate|separate|after> <target>")
@@ -42,7 +42,7 @@ REMOTE_FORMS: tuple[tuple[str, RemoteForm], ...] = (
     ("clustat", RemoteForm(_VIEW, _CLUSTAT)),
     ("ccs", RemoteForm(_VIEW, "<word>", requires="--json --lsfenceopts")),
     ("ccs", RemoteForm(_VIEW, "<word>", requires="--json --lsresourceopts")),
-    ("standfast status", RemoteForm(_VIEW, f"--summary --all --watch {_CLUSTAT}")),
+    ("standfast status", RemoteForm(_VIEW, f"<service> --summary --all --watch {_CLUSTAT}")),
     ("standfast wait", RemoteForm(_VIEW, "<service> --timeout --json")),
     ("standfast doctor", RemoteForm(_VIEW, "--json")),
     ("standfast report", RemoteForm(_VIEW, _ANY_REPORT)),
@@ -76,12 +76,12 @@ REMOTE_FORMS: tuple[tuple[str, RemoteForm], ...] = (
     # A script may print secrets that cluster.conf does not name.
     ("standfast history", RemoteForm(_SERVICE, "-n --json", requires="--output")),
     ("standfast service logs", RemoteForm(_SERVICE, "<service> --node --lines --json")),
-    ("standfast move", RemoteForm(_SERVICE, f"<service> <node> -m {_CHANGE}", dry_run="-n")),
+    ("standfast move", RemoteForm(_SERVICE, f"<service> <node> -m --preferred {_CHANGE}", dry_run="-n")),
     ("standfast service enable", RemoteForm(_SERVICE, f"<service> --node {_CHANGE}", dry_run="-n")),
     ("standfast service disable", _SERVICE_OPERATION),
     ("standfast service restart", _SERVICE_OPERATION),
     ("standfast service reload", RemoteForm(_SERVICE, "<service> --yes --json", dry_run="-n")),
-    ("standfast service cleanup", _SERVICE_OPERATION),
+    ("standfast service cleanup", RemoteForm(_SERVICE, f"<service> --all {_CHANGE}", dry_run="-n")),
     ("standfast service repair", _SERVICE_OPERATION),
     ("standfast service check", RemoteForm(_SERVICE, "<service> --accept --json")),
     ("standfast service unlock", RemoteForm(_SERVICE, "--json", dry_run="-n")),
@@ -100,7 +100,7 @@ REMOTE_FORMS: tuple[tuple[str, RemoteForm], ...] = (
     ("standfast drain", _DRAIN),
     ("standfast undrain", _DRAIN),
     ("standfast node standby", RemoteForm(_NODE, "<node> --reason --yes --json --wait", dry_run="-n")),
-    ("standfast node unstandby", _DRAIN),
+    ("standfast node unstandby", RemoteForm(_NODE, "<node> --all --yes --json --wait", dry_run="-n")),
     ("standfast node maintenance on", _NODE_MAINTENANCE),
     ("standfast node maintenance off", _NODE_MAINTENANCE),
     ("standfast daemon restart", RemoteForm(_NODE)),
@@ -120,12 +120,12 @@ REMOTE_FORMS: tuple[tuple[str, RemoteForm], ...] = (
 
     # A plan tells whether the file has the stored passwords, so it would confirm a guess.
     ("standfast plan", RemoteForm(_CONFIG, "<file> --json")),
-    ("standfast apply", RemoteForm(_CONFIG, f"<file> --plan --auto-version {_CHANGE}", dry_run="-n")),
+    ("standfast apply", RemoteForm(_CONFIG, f"<file> --plan --auto-version --rollback-on-failure {_CHANGE}", dry_run="-n")),
     ("standfast reconfigure", RemoteForm(_CONFIG, "<file> --yes")),
-    ("standfast config get", RemoteForm(_CONFIG, f"<key> {_ANY_CONFIG}")),
+    ("standfast config get", RemoteForm(_CONFIG, f"<key> --effective {_ANY_CONFIG}")),
     ("standfast config set", _edit("<setting>")),
     ("standfast config declare", _edit("<definition>")),
-    ("standfast config rollback", RemoteForm(_CONFIG, "<version> --yes --json", dry_run="-n")),
+    ("standfast config rollback", RemoteForm(_CONFIG, f"<version> {_CHANGE}", dry_run="-n")),
     # It runs the agents and password scripts that the file names.
     ("standfast fence test", RemoteForm(_CONFIG, f"<file> --node --device --may-be-off {_ANY_FENCE}")),
     ("standfast service create", _edit("<service> <setting> --resource")),

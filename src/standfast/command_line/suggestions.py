@@ -45,6 +45,9 @@ PCS_EQUIVALENTS = {
     "config checkpoint diff": "config diff",
     "config checkpoint restore": "config rollback",
     "config checkpoint view": "config show",
+    "config export": "config show",
+    "config revert": "config rollback",
+    "config undo": "config rollback",
     "config restore": "cluster restore",
     "configure": "config",
     "constraint colocation": "constraint add",
@@ -52,6 +55,7 @@ PCS_EQUIVALENTS = {
     "constraint delete": "constraint remove",
     "constraint location": "constraint add",
     "constraint order": "constraint add",
+    "constraint ref": "constraint list",
     "host auth": "node pair",
     "node delete": "node remove",
     "node fence": "fence node",
@@ -72,6 +76,7 @@ PCS_EQUIVALENTS = {
     "resource clear": "service clear",
     "resource clone": "service clone",
     "resource config": "service show",
+    "resource copy": "service show",
     "resource create": "service create",
     "resource debug-start": "service debug-start",
     "resource debug-stop": "service debug-stop",
@@ -79,12 +84,15 @@ PCS_EQUIVALENTS = {
     "resource describe": "agent describe",
     "resource disable": "service disable",
     "resource enable": "service enable",
+    "resource export": "service show",
+    "resource failback": "service move",
     "resource failcount": "service show",
     "resource freeze": "service freeze",
     "resource group": "service create",
     "resource group add": "resource add",
     "resource group remove": "resource remove",
     "resource list": "agent list",
+    "resource log": "service logs",
     "resource manage": "service unfreeze",
     "resource meta": "service set",
     "resource migrate": "service move",
@@ -92,6 +100,8 @@ PCS_EQUIVALENTS = {
     "resource op": "resource set",
     "resource promotable": "service clone",
     "resource refresh": "service cleanup",
+    "resource rebalance": "service move",
+    "resource relations": "constraint list",
     "resource relocate": "service move",
     "resource remove": "service delete",
     "resource restart": "service restart",
@@ -125,6 +135,20 @@ PCS_EQUIVALENTS = {
 
 _NOTES = {
     "resource disable": "It stops the whole service; a single resource cannot be disabled.",
+    "resource copy": 'Pass its settings to "standfast service create", or duplicate it in "standfast config edit".',
+    "resource export": 'Its XML is in "standfast config show".',
+    **dict.fromkeys(("resource failback", "resource rebalance"), "Add --preferred."),
+}
+_OPTION_HINTS = {
+    "service create --disabled": "to create it stopped, add autostart=0 after its name",
+    "service move --all": 'use --preferred to return all services to their preferred nodes, or "standfast node standby" '
+    "to empty a node",
+    **dict.fromkeys(
+        ("service logs -f", "service logs --follow"),
+        "to repeat it, run: watch standfast service logs SERVICE",
+    ),
+    **{f"node {verb} --all": f'did you mean "standfast cluster {verb}"?' for verb in ("start", "stop")},
+    **{f"cluster {verb} --all": "all nodes are the default" for verb in ("start", "stop")},
 }
 _PCS_GROUPS = {
     "service": "resource",
@@ -156,6 +180,10 @@ def describe_unknown_command(parent: str, words: Sequence[str]) -> str:
 
 def describe_unknown_option(command: Command, name: str, flag: str) -> str:
     """Return the error for an option that `command`, called as `name`, does not have."""
+    if hint := _OPTION_HINTS.get(f"{get_primary_name(name).partition(' ')[2]} {flag}"):
+        return f'unknown option "{flag}"; {hint}'
+    if command.with_arguments and flag in _list_flags(other := load_command(command.with_arguments)):
+        return f'option "{flag}" requires <{other.arguments[0].placeholder}>'
     for form in list_forms(name):
         if flag in _list_flags(load_command(form)):
             return f'option "{flag}" requires {form.rpartition(" ")[2]}'
@@ -166,6 +194,13 @@ def describe_unknown_option(command: Command, name: str, flag: str) -> str:
     found = _find_typo(word, long_flags) or get_close_matches(word, alike, 1, PREFIXED_LIKENESS_MIN)
     similar = [long_flags[one] for one in found]
     return f'unknown option "{flag}"{_format_question(similar)}'
+
+
+def describe_choices(word: str, choices: Sequence[str]) -> str:
+    """Return the remedy for a word that is not one of the choices."""
+    if "prefer" in choices and word in ("avoid", "avoids", "ban"):
+        return 'use "standfast service ban SERVICE NODE", and "standfast service clear" to undo it'
+    return f"choose one of {', '.join(choices)}"
 
 
 def _find_similar_commands(parent: str, word: str) -> list[str]:

@@ -6,7 +6,7 @@ from typing import Protocol
 
 from standfast.errors import StandfastError, UnreachableError
 from standfast.linux.control_client import send_daemon_request
-from standfast.wire.control.protocol import Acknowledged, Answer, Call, Failure, Status
+from standfast.wire.control.protocol import Acknowledged, Answer, Call, Failure, GetStatus, Status
 from standfast.wire.legacy.warnings import decode_fields
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 
@@ -34,6 +34,14 @@ def extract_status(answer: Answer) -> Status:
     raise UnreachableError(
         "unexpected response from the daemon", remedy="restart it", code="not-our-protocol"
     )
+
+
+def fetch_service_status(ask: DaemonRequestSender) -> Status:
+    """Return a status that includes the services. Raises StandfastError, for example without quorum."""
+    status = extract_status(ask(GetStatus(), timeout_s=ANSWER_S_MAX))
+    if status.services is None:
+        raise StandfastError(f"{status.unavailable}; see: standfast status", code="request-failed")
+    return status
 
 
 def describe_unexpected_response(answer: Answer) -> str:

@@ -10,6 +10,7 @@ from msgspec import json
 
 from standfast.cli.rhcs import clustat
 from standfast.cli.services import status
+from standfast.cli.services.status_summary import SummaryStyle, render_summary
 from standfast.cluster.explanation.status import build_cluster_status as status_of
 from standfast.cluster.participant import Participant
 from standfast.cluster.recording import RecordedEvent
@@ -151,7 +152,11 @@ def _print_state_at_time(player: Player, at_ms: int, out: TextIO, err: TextIO, *
     if node is None:
         return
     time_s = at_ms // 1000
-    line = encode_answer(status_of(node, time_s, addresses={}, clients=0))
+    found = status_of(node, time_s, addresses={}, clients=0)
+    if out.isatty() and not as_json:
+        out.write(render_summary(found, SummaryStyle(shows_all=True)))
+        return
+    line = encode_answer(found)
     screen = clustat.DisplayEnvironment(now_s=lambda: time_s)
     status.main(["--json"] if as_json else [], lambda _: line, out, err, screen)
 

@@ -1,10 +1,91 @@
 """Logs, descriptions and the path of a change on a terminal, with real daemons."""
 
+import os
+import pty
+import subprocess
+from contextlib import suppress
+
 import pytest
 from tests.processes.daemon.rig import rig
-from tests.processes.daemon.test_service_commands import run
+from tests.processes.daemon.test_service_commands import FAIL_ON_REQUEST, STANDFAST, run
+from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.timeout(600)
+
+
+def type_command(node, command, answers="", status=0):
+    """Run standfast on a terminal where the words of `answers` are typed, and return what it has written there."""
+    typist, terminal = pty.openpty()
+    streams, shown = dict.fromkeys(("stdin", "stdout", "stderr"), terminal), b""
+    with os.fdopen(typist, "r+b", buffering=0) as screen:
+        screen.write("".join(f"{one}\n" for one in (*answers.split(), "no")).encode())
+        process = subprocess.Popen([STANDFAST, *command.split()], env=node.environment, **streams)
+        os.close(terminal)
+        with suppress(OSError):  # the end of the output
+            while data := screen.read(4096):
+                shown += data
+    assert (process.wait(), shown.count(b"[yes/no]")) == (status, len(answers.split())), shown.decode()
+    return shown.decode()
+
+
+@pytest.fixture
+def stack():
+    """A cluster in which web runs with and after api, and api with and after db."""
+    with rig() as cluster:
+        services = cluster.service("db", FAIL_ON_REQUEST) + "".join(
+            cluster.service(name).replace(
+                "</service>", f'<colocate service="{leader}"/><after service="{leader}"/></service>'
+            )
+            for name, leader in (("api", "db"), ("web", "api"))
+        )
+        cluster.start(cluster.conf(services, join_s=120))
+        yield cluster
+
+
+def test_terminal_names_the_other_services(stack):
+    node = stack.owner("web")
+    other, pid = stack.other(node), node.pid_of("web")
+    assert "This also stops web, api." in type_command(node, "service disable db", "no", 1)
+    assert f"standfast service move db {other.name}" in type_command(
+        node, f"service move web {other.name}", status=249
+    )
+    assert ("api" in (shown := run(node, "status api")), "web" in shown) == (True, False)
+    assert node.pid_of("web") == pid
+
+
+def test_script_rolls_back_a_change_that_breaks_its_service(stack):
+    node, broken = stack.owner("web"), stack.script("broken", '[ "$1" = start ] && exit 1')
+    result = run(node, f"resource set web script file={broken} --yes --rollback-on-failure --json", 1)
+    assert (result["new"], result["rollback_version"], result["wait"]["healthy"]) == (2, 3, False)
+    assert node.runs("web")
+
+
+@pytest.mark.long
+def test_terminal_offers_the_rollback_only_for_its_own_change(stack):
+    node, broken = stack.owner("web"), stack.script("broken", '[ "$1" = start ] && exit 1')
+    change = f"resource set web script file={broken}"
+    assert "version 3 restores version 1" in type_command(node, change, "yes yes", 1)
+    assert "standfast config rollback 3" in type_command(node, change, "yes no")
+    type_command(node, "config set post_fail_delay=1")
+    run(node, "config rollback --dry-run")
+    assert node.status().config_version == 5
+    assert "rollback to version 4" in run(node, "config rollback --yes")
+
+
+@pytest.mark.long
+def test_commands_for_all_services_and_nodes(stack):
+    node = stack.owner("web")
+    other = stack.other(node)
+    run(node, f"constraint add db prefer {other.name} nofailback=1")
+    shown = type_command(node, "service move --preferred", "yes")
+    assert (f"web is running on {other.name}" in shown, other.runs("web")) == (True, True)
+    run(node, f"node standby {node.name}")
+    assert [run(node, "node unstandby --all --json")["changed"] for _ in range(2)] == [True, False]
+    os.kill(other.pid_of("web"), 9)
+    eventually(lambda: (row := node.service("web")).restarts and not row.under_way)
+    assert [len(run(node, "service cleanup --all --json")["services"]) for _ in range(2)] == [1, 0]
+    run(node, f"service ban api {node.name}")
+    assert [one["kind"] for one in run(node, "constraint list api --all --json")][-1] == "ban"
 
 
 def test_logs_description_and_reason_reach_another_node():

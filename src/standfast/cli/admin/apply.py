@@ -1,12 +1,14 @@
 """standfast plan and standfast apply: preview the effects of a new cluster.conf, and activate it as previewed."""
 
+from collections.abc import Collection
 from functools import partial
 
-from msgspec import json
+from msgspec import json, to_builtins
 
 from standfast.cli.admin.change import DRY_RUN, ChangeResult, change_config, report_change
+from standfast.cli.admin.change_outcome import ROLLBACK_ON_FAILURE, follow_change
 from standfast.cli.config.plan import NEW_FILE, StopError, activate_config, print_plan, read_valid_conf
-from standfast.cli.services.wait import WAIT_OPTIONS, print_wait_outcome, wait_until_settled
+from standfast.cli.services.wait import WAIT_OPTIONS
 from standfast.command_line.declaration import JSON, YES, Command, Invocation, Option, UsageError
 from standfast.conf.checks.machine import FactCollector
 from standfast.conf.edit.refusals import make_edit_error
@@ -21,6 +23,7 @@ from standfast.operations.config.documents import get_config_version, has_same_c
 from standfast.operations.daemon_client import ANSWER_S_MAX, DaemonRequestSender, make_daemon_client
 from standfast.this_machine.conf_file import read_file
 from standfast.this_machine.facts import collect_machine_facts
+from standfast.wire.control.config_plan import Plan
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 
 _AUTO_VERSION = Option(
@@ -47,6 +50,7 @@ _AUTO_VERSION = Option(
     _AUTO_VERSION,
     DRY_RUN,
     *WAIT_OPTIONS,
+    ROLLBACK_ON_FAILURE,
     description="Shows the plan and asks for confirmation. If the cluster has changed since then, the plan is refused.\n\n"
     "With --auto-version, it asks only if a service is interrupted, and --json prints a single object.",
     getopt=True,
@@ -66,7 +70,7 @@ def main(args: Invocation, ask: DaemonRequestSender | None = None, see: FactColl
                 args, ChangeResult(changed=False, old=version, new=version, dry_run=is_dry_run), None
             )
         if args.subcommand == "apply":
-            return activate_config(args, args.file, text, ask) or _wait_if_requested(args)
+            return activate_config(args, args.file, text, ask, partial(follow_activation, args, None))
         found = print_plan(args, args.file, text, ask)
     except StopError as stop:
         args.err.writelines(f"{line}\n" for line in stop.args)
@@ -90,13 +94,12 @@ def _is_active(args: Invocation, document: Document, ask: DaemonRequestSender) -
     return get_config_version(active) == get_config_version(document) and has_same_content(active, document)
 
 
-def _wait_if_requested(args: Invocation) -> int:
-    if not args.wait or args.dry_run:
-        return 0
-    outcome = wait_until_settled(args)
-    if args.json:
-        args.print_line(json.encode(outcome).decode())
-    print_wait_outcome(args, outcome)
+def follow_activation(args: Invocation, services: Collection[str] | None, plan: Plan | None) -> int:
+    """Follow the activation of a whole file and return the exit status. With --json, the outcome is a line of its own."""
+    outcome = follow_change(args, plan, services)
+    if args.json and outcome.wait is not None:
+        rollback = {"rollback_version": outcome.rollback_version} if outcome.rollback_version else {}
+        args.print_line(json.encode(to_builtins(outcome.wait) | rollback).decode())
     return outcome.exit_status
 
 

@@ -8,8 +8,8 @@ from collections.abc import Callable, Iterable, Sequence
 from msgspec import json
 
 from standfast.cli.admin.change import CHANGE_OPTIONS, FILE_OPTION, FORCE, change_config
+from standfast.cli.admin.change_outcome import ROLLBACK_ON_FAILURE
 from standfast.cli.admin.pacemaker_settings import explain_pacemaker_setting
-from standfast.cli.admin.preferred_move import PreferredMove
 from standfast.command_line.declaration import JSON, Argument, Invocation, UsageError
 from standfast.conf.edit.named_edits import MissingElementError, Settings
 from standfast.conf.edit.refusals import XML_NAME, check_xml_characters, make_edit_error
@@ -25,7 +25,7 @@ SETTING_HELP = (
 SETTINGS = Argument("[<setting>...]", SETTING_HELP)
 REQUIRED_SETTINGS = Argument("<setting>...", SETTING_HELP)
 SERVICE = Argument("<service>", "A service, or vm:NAME for a virtual machine")
-EDIT_OPTIONS = (*CHANGE_OPTIONS, FORCE)
+EDIT_OPTIONS = (*CHANGE_OPTIONS, ROLLBACK_ON_FAILURE, FORCE)
 LIST_OPTIONS = (JSON, FILE_OPTION)
 
 MISTAKE_CODES = frozenset(
@@ -46,7 +46,6 @@ _SETTING = re.compile(r"([^=@]+)([=@])(.*)", re.DOTALL)
 def run_edit(
     args: Invocation,
     edit: Callable[[Document], Document],
-    move: PreferredMove | None = None,
     *,
     service: str | None = None,
 ) -> int:
@@ -64,7 +63,7 @@ def run_edit(
         return edit(document)
 
     return change_config(
-        args, check_and_edit, services=[awaited] if awaited else [], refused_codes=MISTAKE_CODES, move=move
+        args, check_and_edit, services=[awaited] if awaited else [], refused_codes=MISTAKE_CODES
     )
 
 

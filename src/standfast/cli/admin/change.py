@@ -6,17 +6,18 @@ from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 
-from msgspec import Struct, json
+from msgspec import UNSET, Struct, UnsetType, json
 from msgspec.structs import replace
 
+from standfast.alerting.problem_builder import format_names
+from standfast.cli.admin.change_outcome import follow_change, is_wait_requested
 from standfast.cli.config.plan import render_plan
-from standfast.cli.services.wait import WAIT_OPTIONS, WaitOutcome, print_wait_outcome, wait_until_settled
+from standfast.cli.progress_line import ProgressLine
+from standfast.cli.services.wait import WAIT_OPTIONS, WaitOutcome
 from standfast.command_line.declaration import JSON, YES, Invocation, Option, UsageError
 from standfast.conf.edit.refusals import make_edit_error
-from standfast.conf.instances import get_configured_name
 from standfast.conf.syntax.document import Document
 from standfast.errors import StandfastError, UnreachableError
-from standfast.ids import ServiceName
 from standfast.linux.command_wrapper import INTERRUPTED
 from standfast.operations.config import active
 from standfast.operations.config.change import (
@@ -24,7 +25,6 @@ from standfast.operations.config.change import (
     ChangeConfig,
     ConfigChange,
     Edit,
-    FollowUp,
 )
 from standfast.operations.config.documents import (
     CONF_NAME,
@@ -53,6 +53,7 @@ class ChangeResult(Struct, frozen=True, kw_only=True):
     warnings: tuple[str, ...] = ()
     plan: Plan | None = None
     wait: WaitOutcome | None = None
+    rollback_version: int | UnsetType = UNSET  # the version that has undone the change
 
 
 class _Printer(Struct, frozen=True):
@@ -71,11 +72,10 @@ def change_config(
     *,
     services: Collection[str] | None = (),
     refused_codes: Collection[str] = (),
-    move: FollowUp | None = None,
 ) -> int:
     """Make a change, print its result and return the exit status. Options that `args` lacks count as not given."""
     try:
-        return report_change(args, make_change(args, edit, refused_codes=refused_codes, move=move), services)
+        return report_change(args, make_change(args, edit, refused_codes=refused_codes), services)
     except StandfastError as error:
         if args.values.get("json"):
             failure = {"changed": False, "diff": "", "code": error.code, "error": str(error)}
@@ -86,18 +86,17 @@ def change_config(
         return INTERRUPTED
 
 
-def make_change(
-    args: Invocation, edit: Edit, *, refused_codes: Collection[str] = (), move: FollowUp | None = None
-) -> ChangeResult:
+def make_change(args: Invocation, edit: Edit, *, refused_codes: Collection[str] = ()) -> ChangeResult:
     """Apply an edit to the cluster or to --file, and print its plan but not its result. Raises StandfastError.
 
     New validation warnings with one of `refused_codes` are errors unless --force is given.
-    `move` is confirmed with the plan, and made after the activation.
     """
-    context, operation = make_context(args), _build_operation(args, edit, refused_codes, move)
-    if operation.file is not None and args.values.get("wait"):
-        raise UsageError("--wait cannot be combined with --file")
-    with _suggest_file_option(args):
+    context, operation = make_context(args), _build_operation(args, edit, refused_codes)
+    if operation.file is not None and is_wait_requested(args):
+        raise UsageError(
+            f"{'--wait' if args.wait else '--rollback-on-failure'} cannot be combined with --file"
+        )
+    with _suggest_file_option(args), ProgressLine(args, "Planning the change"):
         change = operation.plan(context)
     operation.review(change)
     if change.changed and not args.values.get("dry_run"):
@@ -129,19 +128,14 @@ def report_change(args: Invocation, result: ChangeResult, services: Collection[s
     else:
         summary = f"\nVersion {result.new} is active on every member (previously version {result.old})"
     _print_lines(args, summary.split("\n"))
-    if args.values.get("wait") and not result.dry_run:
-        steps = result.plan.services if result.plan else ()
-        planned = {get_configured_name(ServiceName(step.service)) for step in steps}
-        outcome = wait_until_settled(args, None if services is None else {*services, *planned})
-        print_wait_outcome(args, outcome)
-        if outcome.problems and result.changed:
-            args.print_error(
-                f"the change remains active; undo it with: standfast config rollback {result.old}"
-            )
-        result = replace(result, wait=outcome)
+    status = 0
+    if not result.dry_run:
+        outcome = follow_change(args, result.plan, services)
+        result = replace(result, wait=outcome.wait, rollback_version=outcome.rollback_version or UNSET)
+        status = outcome.exit_status
     if args.values.get("json"):
         args.print_line(json.encode(result).decode())
-    return result.wait.exit_status if result.wait else 0
+    return status
 
 
 def print_change(args: Invocation, change: ConfigChange) -> None:
@@ -168,11 +162,19 @@ def review_change(args: Invocation, change: ConfigChange) -> None:
     print_change(args, change)
     if (plan := change.plan) is None:
         return
-    names = replace_unprintable(", ".join(name for name, _ in change.list_interruptions()))
-    lost = replace_unprintable(", ".join(one.service for one in plan.decisions if not one.renamed_to))
-    effects = [("interrupt", names)] if names else []
-    effects += [("discard", f"the decisions about {lost}")] if lost else []
-    failing = replace_unprintable(", ".join(dict.fromkeys(one.service for one in plan.obstacles)))
+    interruptions = dict(change.list_interruptions())
+    ending = [
+        one.service
+        for one in plan.services
+        if one.what == "stop" and not one.renamed_to and args.is_for_terminal
+    ]
+    groups = (
+        ("stop", "", ending),
+        ("interrupt", "", [name for name in interruptions if name not in ending]),
+        ("discard", "the decisions about ", [one.service for one in plan.decisions if not one.renamed_to]),
+    )
+    effects = [(verb, what + _join_names(args, names)) for verb, what, names in groups if names]
+    failing = _join_names(args, list(dict.fromkeys(one.service for one in plan.obstacles)))
     if failing and args.is_interactive and not args.values.get("json"):
         effects.append(("risk", f"a failed start of {failing}"))
     if not effects or args.values.get("dry_run") or args.values.get("yes"):
@@ -182,16 +184,17 @@ def review_change(args: Invocation, change: ConfigChange) -> None:
         raise make_edit_error(f"nothing was changed; to {do} without confirmation, add --yes")
 
 
-def _build_operation(
-    args: Invocation, edit: Edit, refused_codes: Collection[str], move: FollowUp | None
-) -> ChangeConfig:
+def _join_names(args: Invocation, services: list[str]) -> str:
+    return replace_unprintable(format_names(services) if args.is_for_terminal else ", ".join(services))
+
+
+def _build_operation(args: Invocation, edit: Edit, refused_codes: Collection[str]) -> ChangeConfig:
     return ChangeConfig(
         edit=edit,
         file=args.values.get("conf_file"),
         refused_codes=refused_codes,
         force=bool(args.values.get("force")),
         overwrites_local_edits=_is_applying_local_file(args),
-        follow_up=move,
         review=partial(review_change, args),
     )
 

@@ -11,6 +11,7 @@ from standfast.cli.admin.arguments import (
     run_removal,
 )
 from standfast.cli.admin.change import read_config
+from standfast.cli.admin.effective_values import EFFECTIVE, compute_cluster_settings
 from standfast.command_line.declaration import Argument, Command, Invocation
 from standfast.conf.edit import cluster_settings, link_edits
 from standfast.conf.redact import redact_document
@@ -56,14 +57,20 @@ def _set_settings(args: Invocation, *_: object) -> int:
 @Command(
     "standfast config get",
     Argument("[<key>...]", "The settings to show (default: all that are set)"),
+    EFFECTIVE,
     *LIST_OPTIONS,
 )
 def _print_settings(args: Invocation, *_: object) -> int:
-    conf = redact_document(read_config(args))
+    conf = redact_document(original := read_config(args))
     chosen = (cluster_settings.resolve_setting(conf, key) for key in args.key)
     values = {one.key: cluster_settings.read_setting(conf, one) for one in chosen}
     values = values or dict(cluster_settings.iter_cluster_settings(conf))
-    return print_listing(args, values, ((key, value or "(default)") for key, value in values.items()))
+    defaults = compute_cluster_settings(original) if args.effective or args.is_for_terminal else {}
+    values |= {key: None for key in defaults if key not in values and not args.key}
+    rows = ((key, value or f"{defaults.get(key, '')} (default)".lstrip()) for key, value in values.items())
+    return print_listing(
+        args, {key: value or defaults.get(key, value) for key, value in values.items()}, rows
+    )
 
 
 @Command(

@@ -1,5 +1,7 @@
 """standfast constraint and standfast domain: control where services run and in which order they start."""
 
+from collections.abc import Iterator
+
 from standfast.cli.admin.arguments import (
     EDIT_OPTIONS,
     LIST_OPTIONS,
@@ -11,12 +13,16 @@ from standfast.cli.admin.arguments import (
     split_names_and_settings,
 )
 from standfast.cli.admin.change import read_config
-from standfast.cli.admin.preferred_move import PreferredMove
-from standfast.command_line.declaration import Argument, Command, Invocation
+from standfast.cli.times import format_local_time
+from standfast.command_line.declaration import Argument, Command, Invocation, Option
 from standfast.conf.edit import constraint_edits, domain_edits
 from standfast.conf.edit.element_paths import get_display_name
 from standfast.conf.edit.service_edits import require_service
-from standfast.conf.syntax.values import read_flag
+from standfast.conf.instances import get_configured_name, is_primary
+from standfast.ids import ServiceName
+from standfast.operations.daemon_client import ANSWER_S_MAX, extract_status, make_daemon_client
+from standfast.wire.bans import list_bans
+from standfast.wire.control.protocol import GetStatus
 
 _CONSTRAINT = (
     SERVICE,
@@ -54,27 +60,44 @@ def _edit_constraint(args: Invocation) -> int:
     if args.subcommand == "remove":
         return run_removal(args, lambda conf: constraint_edits.remove_constraint(conf, spec))
     edit = constraint_edits.add_constraint if args.subcommand == "add" else constraint_edits.set_constraint
-    should_move = spec.kind == "prefer" and not read_flag(spec.settings.get("nofailback", ""))
-    move = PreferredMove(args, spec.service, spec.targets) if should_move else None
-    return run_edit(args, lambda conf: edit(conf, spec), move)
+    return run_edit(args, lambda conf: edit(conf, spec))
 
 
 @Command(
     "standfast constraint list",
     Argument("[<service>]", "List only this service's constraints"),
+    Option("--all", "Include bans, and other services' constraints that name <service>, as on a terminal"),
     *LIST_OPTIONS,
 )
 def _list_constraints(args: Invocation) -> int:
     conf = read_config(args)
     found = list(constraint_edits.iter_constraints(conf))
+    shows_all = args.all or args.is_for_terminal
+    found += _fetch_bans(args) if shows_all and args.conf_file is None else ()
     if args.service is not None:
         require_service(conf, args.service)
-        found = [one for one in found if one.service == args.service.removeprefix("service:")]
+        found = [
+            one
+            for one in found
+            if one.service == args.service.removeprefix("service:")
+            or (shows_all and one.refers_to(args.service))
+        ]
+    if args.is_for_terminal and not found:
+        args.print_line("No constraints")
     return print_listing(
         args,
         found,
         ((one.service, one.kind, " ".join((*one.targets, format_settings(one.settings)))) for one in found),
     )
+
+
+def _fetch_bans(args: Invocation) -> Iterator[constraint_edits.ConstraintSpec]:
+    status = extract_status(make_daemon_client(args.environ)(GetStatus(), timeout_s=ANSWER_S_MAX))
+    for ban in list_bans(status.attributes):
+        settings = {"for": "primary"} if is_primary(ban.service) else {}
+        settings |= {"until": format_local_time(ban.until_s * 1000)} if ban.until_s else {}
+        name = get_configured_name(ServiceName(ban.service)).removeprefix("service:")
+        yield constraint_edits.ConstraintSpec(name, "ban", (ban.node,), settings)
 
 
 @Command("standfast domain add", *_DOMAIN)

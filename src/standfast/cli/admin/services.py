@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 
-from msgspec import Struct
+from msgspec import Struct, to_builtins
 
 from standfast.alerting.service_summary import summarize_services
 from standfast.alerting.status_problems import assess_status
@@ -18,6 +18,7 @@ from standfast.cli.admin.arguments import (
     run_removal,
 )
 from standfast.cli.admin.change import read_config
+from standfast.cli.admin.effective_values import EFFECTIVE, compute_resource_times
 from standfast.cli.admin.resources import parse_resource, refuse_service_settings
 from standfast.cli.config.installed_agents import query_agent_metadata
 from standfast.cli.service_state import qualify_service_name
@@ -202,13 +203,20 @@ def _list_services(args: Invocation) -> int:
     return print_listing(args, summaries, [("SERVICE", "STATE", "NODES", "RESOURCES"), *rows])
 
 
-@Command(f"{PROGRAM} show", SERVICE, *LIST_OPTIONS)
+@Command(f"{PROGRAM} show", SERVICE, EFFECTIVE, *LIST_OPTIONS)
 def _show_service(args: Invocation) -> int:
-    conf = redact_document(read_config(args))
+    conf = redact_document(original := read_config(args))
     service = service_edits.require_service(conf, args.service)
     top = locate_element(conf, service.parent_path) if service.parent.name == CLONE else service
     definition = _build_definition(conf, top)
-    return print_listing(args, definition, ((line,) for line in _render_definition(definition)))
+    data, lines = to_builtins(definition), list(_render_definition(definition))
+    if args.effective or args.is_for_terminal:
+        times = data["effective"] = compute_resource_times(
+            original, qualify_service_name(args.service), args.environ
+        )
+        lines += ("", "Timeouts and intervals in force:") if times else ()
+        lines += (f"  {name} {format_settings(values)}" for name, values in times.items())
+    return print_listing(args, data, ((line,) for line in lines))
 
 
 def _refuse_resource_parameters(

@@ -1,4 +1,4 @@
-"""standfast config: prints an example, and lists, compares and rolls back to stored versions of cluster.conf."""
+"""standfast config: prints an example, and lists, shows and compares stored versions of cluster.conf."""
 
 import os
 from collections.abc import Mapping
@@ -9,11 +9,10 @@ from time import localtime, strftime
 
 from msgspec import Struct, json
 
-from standfast.cli.config.plan import StopError, activate_config
-from standfast.command_line.declaration import JSON, YES, Argument, Command, Invocation, Option
+from standfast.cli.config.plan import StopError
+from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option
 from standfast.conf.checks.findings import render_finding
 from standfast.conf.edit.diff import diff_configurations
-from standfast.conf.edit.versions import set_config_version
 from standfast.conf.example import EXAMPLE
 from standfast.conf.nodes import read_config_version
 from standfast.conf.redact import redact_document
@@ -89,20 +88,10 @@ def _print_example(args: Invocation, *_: object) -> int:
     Option("--show-secrets", "Print the file verbatim, including passwords (root only)"),
 )
 def _print_stored_config(args: Invocation, archive: ConfigArchive, _: DaemonRequestSender) -> int:
-    version = max(_list_stored_versions(archive)) if args.version is None else _parse_version(args.version)
-    document = _read_stored_version(archive, version)
+    version = max(_list_stored_versions(archive)) if args.version is None else parse_version(args.version)
+    document = read_stored_version(archive, version)
     args.out.write(document.text if args.show_secrets else _render_redacted(document))
     return 0
-
-
-@Command(
-    f"{PROGRAM} rollback", Argument("<version>"), Option("-n", "Show the plan and change nothing"), YES, JSON
-)
-def _roll_back(args: Invocation, archive: ConfigArchive, ask: DaemonRequestSender) -> int:
-    version = _parse_version(args.version)
-    return activate_config(
-        args, f"rollback to version {version}", _renumber_version(archive, version, ask), ask
-    )
 
 
 @Command(f"{PROGRAM} history", JSON)
@@ -112,7 +101,7 @@ def _print_history(args: Invocation, archive: ConfigArchive, _: DaemonRequestSen
     before: Document | None = None
     for version, since_s in _list_stored_versions(archive).items():
         try:
-            document = _read_stored_version(archive, version)
+            document = read_stored_version(archive, version)
         except StopError as damaged:  # e.g. after a power loss; the other versions remain usable
             lines.append(
                 StoredVersionInfo(version=version, since_s=since_s, changes=(f"damaged: {damaged}",))
@@ -153,13 +142,13 @@ def _print_history(args: Invocation, archive: ConfigArchive, _: DaemonRequestSen
     usage_status=2,
 )
 def _print_diff(args: Invocation, archive: ConfigArchive, ask: DaemonRequestSender) -> int:
-    wanted = [_parse_version(text) for text in (args.old, args.new) if text is not None]
-    after = wanted[1] if len(wanted) == 2 else _fetch_active_version(ask)
-    new = _read_stored_version(archive, after)
+    wanted = [parse_version(text) for text in (args.old, args.new) if text is not None]
+    after = wanted[1] if len(wanted) == 2 else fetch_active_version(ask)
+    new = read_stored_version(archive, after)
     if wanted:
-        old, name = _read_stored_version(archive, wanted[0]), f"version {wanted[0]}"
+        old, name = read_stored_version(archive, wanted[0]), f"version {wanted[0]}"
     else:
-        old, name = _read_stored_version(archive, LOCAL_FILE), str(archive.cluster_conf)
+        old, name = read_stored_version(archive, LOCAL_FILE), str(archive.cluster_conf)
     lines = unified_diff(
         _render_redacted(old).splitlines(),
         _render_redacted(new).splitlines(),
@@ -181,18 +170,13 @@ def _list_hidden_differences(old: Document, new: Document) -> list[str]:
     return ["only comments, layout or the order of attributes differ"]
 
 
-def _renumber_version(archive: ConfigArchive, version: int, ask: DaemonRequestSender) -> str:
-    """Return an old version's text, numbered one above the active version so that it can be proposed."""
-    return set_config_version(
-        _read_stored_version(archive, version, needs_secrets=True), _fetch_active_version(ask) + 1
-    ).text
-
-
-def _fetch_active_version(ask: DaemonRequestSender) -> int:
+def fetch_active_version(ask: DaemonRequestSender) -> int:
+    """Return the number of the active version. Raises UnreachableError."""
     return extract_status(ask(GetStatus(), timeout_s=ANSWER_S_MAX)).config_version
 
 
-def _parse_version(text: str) -> int:
+def parse_version(text: str) -> int:
+    """Return a version number. Raises StopError."""
     version = read_config_version(text)
     if version is None:
         raise StopError(f'{PROGRAM}: "{text}" is not a version number; see: {PROGRAM} history')
@@ -214,7 +198,7 @@ def _list_stored_versions(archive: ConfigArchive) -> dict[int, int]:
     return stored
 
 
-def _read_stored_version(archive: ConfigArchive, version: int, *, needs_secrets: bool = False) -> Document:
+def read_stored_version(archive: ConfigArchive, version: int, *, needs_secrets: bool = False) -> Document:
     """Return a version, or LOCAL_FILE. Raises StopError, StandfastError, OSError."""
     try:
         stored = archive.read(version)

@@ -1,6 +1,6 @@
 """Requests, prints and activates the plan for a new cluster.conf."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from typing import TextIO
 
@@ -37,12 +37,22 @@ def print_plan(args: Invocation, title: str, document: str, ask: DaemonRequestSe
     return found
 
 
-def activate_config(args: Invocation, title: str, document: str, ask: DaemonRequestSender) -> int:
-    """Activate a document, using the given plan ID or after confirming a new plan. Raises StopError."""
+def activate_config(
+    args: Invocation,
+    title: str,
+    document: str,
+    ask: DaemonRequestSender,
+    follow: Callable[[Plan | None], int],
+) -> int:
+    """Activate a document, using the given plan ID or after confirming a new plan. Raises StopError.
+
+    `follow` is called after the activation, and returns the exit status.
+    """
     program, planned = args.command_name, args.given.get("--plan", "")
     is_dry_run = "-n" in args.given or "--dry-run" in args.given
     if args.json and not (planned or args.yes or is_dry_run):
         raise StopError(f"{program}: --json needs --yes or --plan, because it cannot prompt for confirmation")
+    found = None
     if not planned:
         found = print_plan(args, title, document, ask)
         if found.refusals or is_dry_run:
@@ -50,6 +60,8 @@ def activate_config(args: Invocation, title: str, document: str, ask: DaemonRequ
         if not args.confirm("\nApply this plan?"):
             raise StopError(f"{program}: nothing was done")
         planned = found.id
+    elif args.is_for_terminal or args.values.get("rollback_on_failure"):
+        found = _fetch_config_plan(title, document, ask)
     answer = submit_config(
         partial(ask, progress=None if args.json else args.print_line), document, plan_id=planned
     )
@@ -61,7 +73,8 @@ def activate_config(args: Invocation, title: str, document: str, ask: DaemonRequ
     if answer.warning:
         done += f"\nWarning: {answer.warning}"
     args.out.write(f"{json.encode(answer).decode() if args.json else done}\n")
-    return 0
+    args.out.flush()
+    return follow(found)
 
 
 def render_plan(file: str, found: Plan) -> Iterator[str]:

@@ -5,8 +5,8 @@ import shlex
 from msgspec import json
 
 from standfast.cli.operation_plan import render_moves
-from standfast.cli.services.operation_runner import run_operation
-from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option, UsageError
+from standfast.cli.services.operation_runner import confirm_side_effects, run_operation
+from standfast.command_line.declaration import JSON, YES, Argument, Command, Invocation, Option, UsageError
 from standfast.conf.syntax.attribute_syntax import describe_invalid_attribute
 from standfast.errors import StandfastError
 from standfast.operations.daemon_client import (
@@ -74,9 +74,16 @@ def _get_attribute(args: Invocation) -> int:
     _CLUSTER,
     Option("--transient", "Keep the value only until the node leaves, is fenced or reboots"),
     _DRY_RUN,
+    YES,
 )
 @Command(
-    f"{PROGRAM} delete", _NAME, _NODE, _CLUSTER, Option("--transient", "Keep the durable value"), _DRY_RUN
+    f"{PROGRAM} delete",
+    _NAME,
+    _NODE,
+    _CLUSTER,
+    Option("--transient", "Keep the durable value"),
+    _DRY_RUN,
+    YES,
 )
 def _change_attribute(args: Invocation) -> int:
     _validate_attribute(args)
@@ -87,13 +94,22 @@ def _change_attribute(args: Invocation) -> int:
         node=_read_node(args),
         transient=args.transient,
         needs_forecast=args.dry_run,
+        wants_forecast=args.is_for_terminal,
     )
-    return run_operation(args, request, show_plan=_show_plan, show_result=lambda *_: 0)
+    return run_operation(
+        args,
+        request,
+        show_plan=_show_plan,
+        confirm=lambda args, plan: confirm_side_effects(args, plan.moves, ()),
+        show_result=lambda *_: 0,
+    )
 
 
 def _show_plan(args: Invocation, plan: AttributePlan) -> int:
     if args.dry_run:
         args.print_line(f"{render_moves(plan.moves)}Dry run: nothing was changed")
+    else:
+        args.out.write(render_moves(plan.moves))
     return 0
 
 

@@ -4,7 +4,7 @@ from msgspec import json
 
 from standfast.cli.operation_plan import render_moves
 from standfast.cli.service_state import qualify_service_name
-from standfast.cli.services.operation_runner import DRY_RUN, confirm_interruption, run_operation
+from standfast.cli.services.operation_runner import DRY_RUN, confirm_moves, run_operation
 from standfast.cli.services.service import PROGRAM
 from standfast.cli.services.status import describe_ban
 from standfast.cli.services.wait import WAIT_OPTIONS
@@ -54,6 +54,7 @@ def _change_bans(args: Invocation, request: BanService | ClearBans) -> int:
         show_plan=_show_plan,
         confirm=_confirm_moves,
         show_result=_show_result,
+        list_moves=lambda plan: plan.moves,
         list_affected=lambda plan: [request.service, *(move.service for move in plan.moves)],
     )
 
@@ -67,7 +68,7 @@ def _show_plan(args: Invocation, plan: BanPlan) -> int:
 
 def _confirm_moves(args: Invocation, plan: BanPlan) -> None:
     if any(move.source and not move.keeps_running for move in plan.moves):
-        confirm_interruption(args, "Interrupt these services now?")
+        confirm_moves(args, plan.moves, "Interrupt these services now?")
 
 
 def _show_result(args: Invocation, plan: BanPlan, _result: None) -> int:

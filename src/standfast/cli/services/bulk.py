@@ -1,12 +1,14 @@
 """Reads the service names of a command, and shows the plan and the result of an operation on several services."""
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
+from functools import partial
 
 from msgspec import Struct, json
+from msgspec.structs import replace
 
 from standfast.cli.operation_plan import render_moves
 from standfast.cli.service_state import qualify_service_name
-from standfast.cli.services.operation_runner import CommandReporter, run_operation
+from standfast.cli.services.operation_runner import CommandReporter, confirm_side_effects, run_operation
 from standfast.cli.services.readiness import confirm_obstacles
 from standfast.command_line.declaration import Invocation, UsageError
 from standfast.ids import ServiceName
@@ -50,19 +52,34 @@ def read_service_names(args: Invocation, words: Sequence[str]) -> ServiceNames:
     return ServiceNames(qualified, is_bulk=len(words) > 1 or FROM_INPUT in words)
 
 
+def require_names_or_all(args: Invocation, key: str) -> bool:
+    """Return True if --all replaces the argument `key`. Raises UsageError unless exactly one of them is given."""
+    is_all = bool(args.values.get("all"))
+    if is_all and args.values[key]:
+        raise UsageError(f"--all cannot be combined with <{key}>")
+    if not is_all and not args.values[key]:
+        raise UsageError(f"missing argument <{key}>; name one, or add --all")
+    return is_all
+
+
+def report_nothing_to_do(args: Invocation, text: str) -> int:
+    """Print the result of a command that has selected no service, and return its exit status."""
+    CommandReporter(args).report(text)
+    if args.json:
+        _print_json(args, ControlPlan(steps=()), (), changed=False)
+    return 0
+
+
 def run_bulk_operation(
-    args: Invocation,
-    operation: Operation,
-    services: tuple[ServiceName, ...],
-    node: str | None,
-    ask: DaemonRequestSender | None = None,
+    args: Invocation, request: ControlServices, named: Collection[str], ask: DaemonRequestSender | None = None
 ) -> int:
-    """Run an operation on several services, and return the exit status."""
+    """Run an operation on several services, and return the exit status. Interrupting the `named` ones needs no question."""
     return run_operation(
         args,
-        ControlServices(operation=operation, services=services, node=node, is_bulk=True),
+        replace(request, is_bulk=True, is_brief=args.is_for_terminal),
         show_plan=_show_plan,
-        confirm=_confirm_moves if operation is Operation.RELOCATE else None,
+        confirm=partial(_confirm_moves, request.operation, named),
+        list_moves=lambda plan: plan.moves,
         show_result=_show_result,
         list_affected=list_affected_services,
         ask=ask,
@@ -86,9 +103,10 @@ def _show_plan(args: Invocation, plan: ControlPlan) -> int:
     return int(bool(plan.skipped))
 
 
-def _confirm_moves(args: Invocation, plan: ControlPlan) -> None:
-    if not args.json:
+def _confirm_moves(operation: Operation, named: Collection[str], args: Invocation, plan: ControlPlan) -> None:
+    if operation is Operation.RELOCATE and not args.json:
         confirm_obstacles(args, plan.moves)
+    confirm_side_effects(args, plan.moves, named)
 
 
 def _show_result(args: Invocation, plan: ControlPlan, result: ControlResult) -> int:

@@ -6,18 +6,19 @@ The commands print the plan and then the progress. A node stays in standby until
 from msgspec import json
 
 from standfast.cli.operation_plan import describe_move
+from standfast.cli.services.bulk import require_names_or_all
 from standfast.cli.services.objections import render_warnings
 from standfast.cli.services.operation_runner import (
     NEVER_ASKS,
     PLAN_ONLY,
     CommandReporter,
-    confirm_interruption,
+    confirm_moves,
     run_operation,
 )
 from standfast.cli.services.readiness import refresh_readiness
 from standfast.command_line.declaration import YES, Argument, Command, Invocation, Option
-from standfast.operations.daemon_client import DaemonRequestSender
-from standfast.operations.services.standby import SetStandby, StandbyPlan, StandbyResult
+from standfast.operations.daemon_client import DaemonRequestSender, make_daemon_client
+from standfast.operations.services.standby import SetStandby, StandbyPlan, StandbyResult, list_standby_nodes
 from standfast.text import replace_unprintable
 from standfast.wire.control.protocol import NOTE_CHARS_MAX, Moves
 
@@ -53,7 +54,6 @@ def _show_drain_plan(args: Invocation, plan: StandbyPlan) -> int:
 
 
 _STANDBY_PARAMETERS = (
-    _NODES,
     Option("-n, --dry-run", "Show which services would move, and change nothing"),
     YES,
     Option("--json", "Print the result as JSON"),
@@ -70,13 +70,26 @@ def _parse_reason(text: str) -> str:
 
 @Command(
     "standfast node standby",
+    _NODES,
     Option("--reason <reason>", "A note that the status shows until the standby ends", convert=_parse_reason),
     *_STANDBY_PARAMETERS,
     exit_status=_EXIT_STATUS,
 )
-@Command("standfast node unstandby", *_STANDBY_PARAMETERS, exit_status=_EXIT_STATUS)
+@Command(
+    "standfast node unstandby",
+    Argument("[<node>...]", _NODES.text),
+    Option("--all", "Every node in standby, except for node maintenance or a rollout"),
+    *_STANDBY_PARAMETERS,
+    exit_status=_EXIT_STATUS,
+)
 def set_standby(args: Invocation, ask: DaemonRequestSender | None = None) -> int:
     """Put nodes in standby or take them out, asking first if that interrupts a service."""
+    if require_names_or_all(args, "node"):
+        args.values["node"] = list_standby_nodes(ask or make_daemon_client(args.environ))
+        if not args.node:
+            CommandReporter(args).report("There is no standby to end")
+            _print_json(args, StandbyPlan(Moves(()), changed=False, nodes=()))
+            return 0
     refresh_readiness(args, ask)
     return run_operation(
         args,
@@ -88,6 +101,7 @@ def set_standby(args: Invocation, ask: DaemonRequestSender | None = None) -> int
         ),
         show_plan=_show_standby_plan,
         confirm=_confirm_moves,
+        list_moves=lambda plan: plan.forecast.moves,
         show_result=_show_standby_result,
         ask=ask,
         reporter=CommandReporter(args, names_command=False),
@@ -114,11 +128,14 @@ def _show_objections(args: Invocation, forecast: Moves) -> int:
 
 def _confirm_moves(args: Invocation, plan: StandbyPlan) -> None:
     if plan.changed and any(move.source for move in plan.forecast.moves):
-        confirm_interruption(args, "Move these services now?")
+        confirm_moves(args, plan.forecast.moves, "Move these services now?")
 
 
 def _show_standby_result(args: Invocation, plan: StandbyPlan, result: StandbyResult) -> int:
     _print_json(args, plan)
+    if args.is_for_terminal and plan.forecast.moves and result.is_complete:
+        state = "in standby" if args.subcommand == "standby" else "out of standby"
+        args.print_line(f"{', '.join(plan.nodes)} {'are' if plan.nodes[1:] else 'is'} {state}")
     return _show_error(args, result)
 
 

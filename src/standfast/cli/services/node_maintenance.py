@@ -3,7 +3,7 @@
 from msgspec import json
 
 from standfast.cli.operation_plan import render_moves
-from standfast.cli.services.operation_runner import CommandReporter, confirm_interruption, run_operation
+from standfast.cli.services.operation_runner import CommandReporter, confirm_moves, run_operation
 from standfast.command_line.declaration import JSON, YES, Argument, Command, Invocation, Option
 from standfast.operations.services.node_maintenance import (
     BeginNodeMaintenance,
@@ -77,7 +77,7 @@ def _list_changes(args: Invocation, plan: NodeMaintenancePlan) -> list[str]:
 
 def _confirm_moves(args: Invocation, plan: NodeMaintenancePlan) -> None:
     if any(move.source for move in plan.moves):
-        confirm_interruption(args, "Move these services now?")
+        confirm_moves(args, plan.moves, "Move these services now?")
 
 
 def _show_result(args: Invocation, plan: NodeMaintenancePlan, _result: None) -> int:

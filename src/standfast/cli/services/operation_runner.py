@@ -1,16 +1,25 @@
 """The path of every service and node command: plan, show the plan, confirm, execute, show the result, wait."""
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Sequence
+from functools import partial
 from typing import TypeVar
 
-from standfast.cli.services.wait import wait_if_requested
+from msgspec import Struct
+from msgspec.structs import replace
+
+from standfast.alerting.problem_builder import format_names
+from standfast.cli.progress_line import ProgressLine
+from standfast.cli.services.wait import describe_awaited_action, print_wait_outcome, wait_until_settled
 from standfast.command_line.declaration import Invocation, Option
 from standfast.command_line.interruption import interrupt_on_termination
+from standfast.conf.instances import get_configured_name
 from standfast.errors import StandfastError
 from standfast.linux.command_wrapper import INTERRUPTED
-from standfast.operations.daemon_client import DaemonRequestSender, make_daemon_client
+from standfast.operations.daemon_client import DaemonRequestSender, extract_status, make_daemon_client
 from standfast.operations.operation import Context, Operation, Reporter
+from standfast.operations.services.service_operation import STATUS_S_MAX
 from standfast.text import replace_unprintable
+from standfast.wire.control.protocol import GetStatus, Move
 
 Plan = TypeVar("Plan")
 Result = TypeVar("Result")
@@ -40,6 +49,19 @@ class CommandReporter:
         print(self._prefix + replace_unprintable(text), file=self._args.err, flush=True)
 
 
+class _ReporterAboveLine(Struct, frozen=True):
+    reporter: Reporter
+    line: ProgressLine
+
+    def report(self, text: str) -> None:
+        with self.line.hide():
+            self.reporter.report(text)
+
+    def warn(self, text: str) -> None:
+        with self.line.hide():
+            self.reporter.warn(text)
+
+
 def run_operation(
     args: Invocation,
     operation: Operation[Plan, Result],
@@ -48,13 +70,15 @@ def run_operation(
     show_result: Callable[[Invocation, Plan, Result], int],
     confirm: Callable[[Invocation, Plan], None] | None = None,
     list_affected: Callable[[Plan], Collection[str]] | None = None,
+    list_moves: Callable[[Plan], Sequence[Move]] = lambda _: (),
     ask: DaemonRequestSender | None = None,
     reporter: Reporter | None = None,
 ) -> int:
     """Run an operation, or with --dry-run only its plan, and return the exit status.
 
     `show_plan` returns the exit status of a dry run. `confirm` raises StandfastError if the user does not agree.
-    --wait waits for the services that `list_affected` returns.
+    --wait waits for the services that `list_affected` returns. On a terminal, such a command also awaits the starts
+    among `list_moves`, without effect on the exit status.
     """
     context = Context(
         ask=ask or make_daemon_client(args.environ),
@@ -68,15 +92,59 @@ def run_operation(
         return status
     if confirm is not None:
         confirm(args, plan)
+    moves = list_moves(plan)
+    line = ProgressLine(args, "Waiting for the cluster", partial(_poll_moves, context.ask, moves))
     try:
-        with interrupt_on_termination():
-            result = operation.execute(context, plan)
+        with interrupt_on_termination(), line:
+            result = operation.execute(
+                replace(context, reporter=_ReporterAboveLine(context.reporter, line)), plan
+            )
     except KeyboardInterrupt:
         return report_interruption(args)
     status = show_result(args, plan, result)
-    if status or list_affected is None:
+    starting = {move.service for move in moves if move.target and args.is_for_terminal}
+    if status or list_affected is None or not (args.wait or starting):
         return status
-    return wait_if_requested(args, list_affected(plan), context.ask)
+    outcome = wait_until_settled(args, list_affected(plan) if args.wait else starting, ask=context.ask)
+    print_wait_outcome(args, outcome)
+    return outcome.exit_status if args.wait else 0
+
+
+def _poll_moves(ask: DaemonRequestSender, moves: Sequence[Move]) -> str:
+    if not moves:
+        return ""
+    try:
+        status = extract_status(ask(GetStatus(), timeout_s=STATUS_S_MAX))
+    except StandfastError:
+        return ""
+    return describe_awaited_action(status, {move.service for move in moves})
+
+
+def confirm_side_effects(args: Invocation, moves: Sequence[Move], named: Collection[str]) -> None:
+    """On a terminal, ask before interrupting a service that is not `named`. Raises StandfastError if the user declines."""
+    meant = {get_configured_name(one.service) for one in moves if one.service in named}.union(named)
+    others = [one for one in moves if get_configured_name(one.service) not in meant and not one.keeps_running]
+    if args.is_interactive and args.is_for_terminal and (effects := _describe_effects(others)):
+        confirm_interruption(args, f"This {'also ' if named else ''}{effects}. Continue?")
+
+
+def confirm_moves(args: Invocation, moves: Sequence[Move], piped_question: str) -> None:
+    """Like `confirm_interruption`; on a terminal, the question says what happens to which service."""
+    effects = _describe_effects(moves) if args.is_for_terminal else ""
+    confirm_interruption(args, f"This {effects}. Continue?" if effects else piped_question)
+
+
+def _describe_effects(moves: Sequence[Move]) -> str:
+    """Return a clause such as "stops api, web and moves db" about the running services, or ""."""
+    running = [one for one in moves if one.source]
+    groups = {
+        "stops": [one.service for one in running if one.target is None],
+        "moves": [one.service for one in running if one.target not in (None, one.source)],
+        "restarts": [one.service for one in running if one.target == one.source and not one.keeps_running],
+    }
+    return replace_unprintable(
+        " and ".join(f"{verb} {format_names(names)}" for verb, names in groups.items() if names)
+    )
 
 
 def confirm_interruption(args: Invocation, question: str) -> None:

@@ -2,29 +2,45 @@
 
 from msgspec import json, to_builtins
 
-from standfast.cli.operation_plan import show_forecast
-from standfast.cli.services.bulk import BULK_DESCRIPTION, read_service_names, run_bulk_operation
-from standfast.cli.services.operation_runner import DRY_RUN, NEVER_ASKS, report_interruption, run_operation
+from standfast.cli.operation_plan import render_moves, show_forecast
+from standfast.cli.services.bulk import (
+    BULK_DESCRIPTION,
+    read_service_names,
+    report_nothing_to_do,
+    require_names_or_all,
+    run_bulk_operation,
+)
+from standfast.cli.services.operation_runner import (
+    DRY_RUN,
+    confirm_side_effects,
+    report_interruption,
+    run_operation,
+)
 from standfast.cli.services.wait import WAIT_OPTIONS
 from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option
+from standfast.conf.instances import get_configured_name
 from standfast.errors import StandfastError
-from standfast.operations.services.control import ControlPlan, ControlResult, ControlServices
+from standfast.operations.daemon_client import make_daemon_client
+from standfast.operations.services.control import (
+    ControlPlan,
+    ControlResult,
+    ControlServices,
+    list_services_with_failures,
+)
 from standfast.operations.services.service_operation import ServiceAnswer, describe_failure, is_success
 from standfast.text import replace_unprintable
 from standfast.wire.control.protocol import Failure
 from standfast.wire.operations import Code, Operation
 
 PROGRAM = "standfast service"
-_PARAMETERS = (
-    Argument(
-        "<service>...",
-        "A service, a whole clone, or a copy such as copy:web@node1; - reads names from stdin",
-    ),
+_SERVICES_HELP = "A service, a whole clone, or a copy such as copy:web@node1; - reads names from stdin"
+_OPTIONS = (
     DRY_RUN,
-    NEVER_ASKS,
+    Option("--yes", "Do not ask on a terminal if other services are interrupted"),
     JSON,
     *WAIT_OPTIONS,
 )
+_PARAMETERS = (Argument("<service>...", _SERVICES_HELP), *_OPTIONS)
 
 Command(
     PROGRAM,
@@ -51,24 +67,37 @@ Command(
 )
 @Command(
     f"{PROGRAM} cleanup",
-    *_PARAMETERS,
+    Argument("[<service>...]", _SERVICES_HELP),
+    Option("--all", "Every service that has failed or was restarted"),
+    *_OPTIONS,
     description="Resets the fail count, the restart count and the delay before the next start attempt. "
     "A failed service is stopped again, and starts only if that stop succeeds. A disabled service stays disabled.",
 )
 def _run_operation(args: Invocation) -> int:
     operation = Operation.CONVALESCE if args.subcommand == "repair" else Operation(args.subcommand)
     node = args.values.get("node")
-    given = read_service_names(args, args.service)
     try:
+        if require_names_or_all(args, "service"):
+            if not (names := list_services_with_failures(make_daemon_client(args.environ))):
+                return report_nothing_to_do(args, "No service has a failure to clean up")
+            return run_bulk_operation(args, ControlServices(operation=operation, services=names), names)
+        given = read_service_names(args, args.service)
         if given.is_bulk:
-            return run_bulk_operation(args, operation, given.names, node)
+            return run_bulk_operation(
+                args, ControlServices(operation=operation, services=given.names, node=node), given.names
+            )
         return run_operation(
             args,
             ControlServices(
-                operation=operation, services=given.names, node=node, needs_forecast=args.dry_run
+                operation=operation,
+                services=given.names,
+                node=node,
+                needs_forecast=args.dry_run or args.is_for_terminal,
             ),
             show_plan=_show_plan,
+            confirm=lambda args, plan: confirm_side_effects(args, plan.moves, given.names),
             show_result=_show_result,
+            list_moves=lambda plan: plan.moves,
             list_affected=lambda plan: [plan.steps[0].service],
         )
     except StandfastError as error:
@@ -77,6 +106,8 @@ def _run_operation(args: Invocation) -> int:
 
 def _show_plan(args: Invocation, plan: ControlPlan) -> int:
     if not args.dry_run:
+        own = get_configured_name(plan.steps[0].service)
+        args.out.write(render_moves([one for one in plan.moves if get_configured_name(one.service) != own]))
         return 0
     step, is_refused = plan.steps[0], isinstance(plan.forecast, str) or bool(plan.forecast.refusal)
     if step.request.operation is Operation.CONVALESCE and not (args.json or is_refused):
@@ -96,8 +127,9 @@ def _show_result(args: Invocation, plan: ControlPlan, result: ControlResult) -> 
         return report_interruption(args)
     (step,), (answer,) = plan.steps, result.answers
     if is_success(answer) and not args.json:
-        args.print_line(replace_unprintable(step.describe(answer)))
-        if step.answer is None and answer.text in step.describe(answer):
+        line = step.summarize(answer) if args.is_for_terminal else step.describe(answer)
+        args.print_line(replace_unprintable(line))
+        if step.answer is None and answer.text in line:
             return 0  # the line includes the warning, if there is one
     return _show_answer(
         args, answer, changed=step.changed and (is_success(answer) or answer.code is Code.WARNING)
@@ -109,7 +141,11 @@ def _show_answer(args: Invocation, answer: ServiceAnswer, *, changed: bool) -> i
     if args.json:
         args.print_line(json.encode(to_builtins(answer) | {"changed": changed, "diff": ""}).decode())
     if not is_success(answer):
-        args.print_error(replace_unprintable(describe_failure(answer)))
+        args.print_error(
+            replace_unprintable(
+                answer.text if answer.text and args.is_for_terminal else describe_failure(answer)
+            )
+        )
         return 1
     if answer.text and answer.code is Code.SUCCESS:
         args.print_error(replace_unprintable(answer.text))

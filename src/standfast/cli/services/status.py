@@ -7,6 +7,7 @@ from shlex import quote
 from typing import TextIO
 
 from standfast.cli.rhcs import clustat
+from standfast.cli.service_state import qualify_service_name
 from standfast.cli.services.status_watch import has_escape_sequences, watch_status
 from standfast.cli.times import format_local_time
 from standfast.command_line.declaration import Argument, Command, Invocation, Option, UsageError, load_command
@@ -37,12 +38,12 @@ _TRANSITIONAL_STATES = frozenset({"starting", "stopping", "recoverable", "recove
 
 @Command(
     "standfast status",
-    Argument("[<options>...]"),
+    Argument("[<service>...]", "Show only these services, with their problems and descriptions"),
     Option("--summary", "Use the layout for a terminal, even if the output is a pipe or a file"),
     Option("--all", "Like --summary, with every service, problem, resource state and node attribute"),
     Option("--watch", "Follow the cluster until Ctrl-C, also across daemon restarts"),
     *(option for option in load_command("clustat").options if "-h" not in option.flags),
-    synopsis=["[<options>]"],
+    synopsis=["[<options>] [<service>...]"],
     description="On a terminal, shows the cluster's health, each problem with its remedy, the nodes and the services. "
     "A large cluster shows only the services that need attention. Piped output has the RHCS layout. "
     "With options other than --summary, --all and --watch, this command is the same as clustat.",
@@ -56,15 +57,22 @@ def _run_status(args: Invocation) -> int:
         args.out.write(render_help(args.command))
         return 0
     own = [word for word in args.argv if word in _OWN_OPTIONS]
-    if args.argv and not own:
+    names = [word for word in args.argv if not word.startswith("-")]
+    others = [word for word in args.argv if word not in own and word not in names]
+    if len(names) == 1 and not own and others == ["--json"]:
+        return main(("--json", "-s", *names), clustat.fetch_raw_status, args.out, args.err, screen)
+    if len(names) == 1 and list(args.argv) == ["-s", *names] and args.is_for_terminal:
+        _show_summary(args, args.out, args.err, screen, names)
+        return main(args.argv, clustat.fetch_raw_status, StringIO(), StringIO(), screen)
+    if others and not own:
         return main(args.argv, clustat.fetch_raw_status, args.out, args.err, screen)
-    if other := next((word for word in args.argv if word not in _OWN_OPTIONS), None):
+    if others:
         hint = "; to repeat that, use -i <seconds>" if own[0] == "--watch" else ""
-        raise UsageError(f"{own[0]} cannot be combined with {other}{hint}")
+        raise UsageError(f"{own[0]} cannot be combined with {others[0]}{hint}")
 
     def show(out: TextIO, err: TextIO) -> int:
-        if args.out.isatty() or "--summary" in own or "--all" in own:
-            return _show_summary(args, out, err, screen)
+        if names or args.out.isatty() or "--summary" in own or "--all" in own:
+            return _show_summary(args, out, err, screen, names)
         return main((), clustat.fetch_raw_status, out, err, screen)
 
     def render() -> str:
@@ -78,14 +86,17 @@ def _run_status(args: Invocation) -> int:
     return 0
 
 
-def _show_summary(args: Invocation, out: TextIO, err: TextIO, screen: clustat.DisplayEnvironment) -> int:
+def _show_summary(
+    args: Invocation, out: TextIO, err: TextIO, screen: clustat.DisplayEnvironment, names: Sequence[str]
+) -> int:
     """Print the layout for a terminal. If the daemon hangs, print the last status that it saved."""
     from standfast.cli.services.status_summary import SummaryStyle, render_summary
 
     style = SummaryStyle(
         columns=screen.columns(),
         has_colour=has_escape_sequences(args) and not args.environ.get("NO_COLOR"),
-        shows_all="--all" in args.argv,
+        shows_all="--all" in args.argv or bool(names),
+        services=tuple(map(qualify_service_name, names)),
     )
     try:
         status = parse_status(clustat.fetch_raw_status(local=False))
@@ -95,7 +106,7 @@ def _show_summary(args: Invocation, out: TextIO, err: TextIO, screen: clustat.Di
             status = load_incident_details(status, args.environ.get(PREFIX_VARIABLE, ""))
         out.write(render_summary(status, style))
     except StandfastError as error:
-        err.write(f"{PROGRAM}: {error}\n")
+        err.write(join_printable_lines(f"{PROGRAM}: {error}".split("\n")))
         if error.code == "daemon-timeout" and (saved := screen.remembered()):
             with suppress(StandfastError):  # a file of another release
                 text, age_s = (

@@ -9,6 +9,7 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from standfast.alerting.problem_builder import format_names, shorten_service_name
 from standfast.alerting.service_summary import (
@@ -19,6 +20,8 @@ from standfast.alerting.service_summary import (
 )
 from standfast.alerting.status_problems import assess_status
 from standfast.cli.times import format_local_time
+from standfast.errors import StandfastError
+from standfast.operations.services.selection import require_services, select_services
 from standfast.text import format_bytes, format_duration, replace_unprintable
 from standfast.wire.bans import Ban
 from standfast.wire.control.capacity import describe_capacity
@@ -56,6 +59,7 @@ class SummaryStyle(Struct, frozen=True, kw_only=True):
     columns: int = 80
     has_colour: bool = False
     shows_all: bool = False
+    services: tuple[str, ...] = ()  # the only ones to show, if any
 
     def paint(self, text: str, colour: str) -> str:
         """Return a text in a colour, if colours are in use."""
@@ -63,8 +67,10 @@ class SummaryStyle(Struct, frozen=True, kw_only=True):
 
 
 def render_summary(status: Status, style: SummaryStyle) -> str:
-    """Return the summary of a status of any release."""
+    """Return the summary of a status of any release. Raises StandfastError if `style` names an unknown service."""
     status = assess_status(status)
+    if style.services and status.services is not None:
+        return _render_selected_services(status, style)
     services, problems = summarize_services(status), status.problems or ()
     shown = problems if style.shows_all else problems[:PROBLEMS_MAX]
     omitted = len(problems) - len(shown)
@@ -73,9 +79,35 @@ def render_summary(status: Status, style: SummaryStyle) -> str:
         *(_render_problem(one, status.time_s, style) for one in shown),
         _wrap(f"Problems not listed: {omitted}; list them with --all" if omitted else "", style.columns),
         _render_nodes(status, services, style),
-        _render_services(services, status.time_s, style),
+        _render_services(services, status, style),
         _render_table(("STORAGE", "STATE"), list_storage_states(status.storage, status.locks), style),
         _render_table(("RESOURCE", "STATE"), list_resource_parts(status) if style.shows_all else (), style),
+    ]
+    return "\n\n".join("\n".join(lines) for lines in sections if lines) + "\n"
+
+
+def _render_selected_services(status: Status, style: SummaryStyle) -> str:
+    """Return the rows of some services, their problems, and those of their nodes and of the whole cluster."""
+    for node in status.nodes:
+        if (name := f"service:{node.name}") in style.services and not select_services(status, [name]):
+            raise StandfastError(
+                f"{node.name} is a node; see: standfast why {node.name}", code="service-unknown"
+            )
+    require_services(status, style.services)
+    rows = select_services(status, style.services)
+    names = {one.service or one.name for one in rows}
+    related = {name for one in rows for name in (one.name, one.service, one.owner) if name}
+    problems = (
+        one
+        for one in status.problems or ()
+        if not one.subject or not related.isdisjoint((*one.subjects, *one.affected))
+    )
+    sections = [
+        _render_services([one for one in summarize_services(status) if one.name in names], status, style),
+        *(_render_problem(one, status.time_s, style) for one in problems),
+        _render_table(
+            ("RESOURCE", "STATE"), list_resource_parts(replace(status, services=tuple(rows))), style
+        ),
     ]
     return "\n\n".join("\n".join(lines) for lines in sections if lines) + "\n"
 
@@ -179,12 +211,17 @@ def _list_node_notes(node: NodeStatus, status: Status, style: SummaryStyle) -> I
         yield " ".join(f"{name}={shlex.quote(value)}" for name, value in values.items())
 
 
-def _render_services(services: Sequence[ServiceSummary], time_s: int, style: SummaryStyle) -> list[str]:
-    shown = services
+def _render_services(services: Sequence[ServiceSummary], status: Status, style: SummaryStyle) -> list[str]:
+    shown, descriptions = services, status.descriptions if style.shows_all else {}
     if len(services) > SERVICES_MAX and not style.shows_all:
         shown = sorted(filter(_rate_urgency, services), key=_rate_urgency, reverse=True)[:SERVICES_MAX]
     rows = [
-        (one.label, one.condition, _format_location(one), "; ".join(_list_service_notes(one, time_s)))
+        (
+            one.label,
+            one.condition,
+            _format_location(one),
+            "; ".join(filter(None, (*_list_service_notes(one, status.time_s), descriptions.get(one.name)))),
+        )
         for one in shown
     ]
     lines = _render_table(("SERVICE", "STATE", "RUNS ON", "NOTES"), rows, style)

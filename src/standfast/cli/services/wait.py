@@ -7,8 +7,9 @@ from time import monotonic
 from msgspec import Struct, json
 
 from standfast.alerting.conditions import is_caused_by
-from standfast.alerting.problem_builder import format_names
+from standfast.alerting.problem_builder import format_names, shorten_service_name
 from standfast.alerting.status_problems import assess_status
+from standfast.cli.progress_line import ProgressLine
 from standfast.cli.service_state import qualify_service_name
 from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option
 from standfast.errors import UnreachableError
@@ -100,29 +101,62 @@ def wait_until_settled(
     is_quiet: bool = False,
     ask: DaemonRequestSender | None = None,
 ) -> WaitOutcome:
+    """Return the outcome of `track_services`."""
+    return track_services(
+        args, services, needs_all_nodes=needs_all_nodes, must_exist=must_exist, is_quiet=is_quiet, ask=ask
+    ).outcome
+
+
+def track_services(
+    args: Invocation,
+    services: Collection[str] | None = None,
+    *,
+    needs_all_nodes: bool = False,
+    must_exist: Collection[str] = (),
+    is_quiet: bool = False,
+    ask: DaemonRequestSender | None = None,
+) -> "SettleTracker":
     """Wait up to --timeout for `services` (such as "service:web"; None means all). Progress goes to standard error."""
     ask = ask or make_daemon_client(args.environ)
     deadline = monotonic() + args.values.get("timeout", DEFAULT_TIMEOUT_S)
     tracker = SettleTracker(services, needs_all_nodes=needs_all_nodes)
     shown: set[str] = set()
-    while True:
-        try:
-            status = extract_status(ask(GetStatus(), timeout_s=ANSWER_S_MAX))
-        except UnreachableError as error:
-            if isinstance(error.__cause__, PermissionError):
-                raise
-            tracker.note_unavailable(str(error))
-        else:
-            require_services(status, must_exist)
-            tracker.note_status(status)
-        outcome = tracker.outcome
-        if tracker.is_final or monotonic() >= deadline:
-            return outcome
-        for line in outcome.pending:
-            if line not in shown and not is_quiet and not args.values.get("json"):
-                print(f"Waiting: {replace_unprintable(line)}", file=args.err, flush=True)
-        shown.update(outcome.pending)
-        pause(PAUSE_S)
+    with ProgressLine(args) as progress:
+        while True:
+            action = ""
+            try:
+                status = extract_status(ask(GetStatus(), timeout_s=ANSWER_S_MAX))
+            except UnreachableError as error:
+                if isinstance(error.__cause__, PermissionError):
+                    raise
+                tracker.note_unavailable(str(error))
+            else:
+                require_services(status, must_exist)
+                tracker.note_status(status)
+                action = describe_awaited_action(status, services)
+            if tracker.is_final or monotonic() >= deadline:
+                return tracker
+            pending = tracker.outcome.pending
+            if progress.is_shown and not is_quiet:
+                progress.text = action or (
+                    f"Waiting: {pending[0]}" if pending else "Checking that the state is stable"
+                )
+            elif not is_quiet and not args.values.get("json"):
+                args.err.writelines(
+                    f"Waiting: {replace_unprintable(one)}\n" for one in pending if one not in shown
+                )
+                args.err.flush()
+            shown.update(pending)
+            pause(PAUSE_S)
+
+
+def describe_awaited_action(status: Status, services: Collection[str] | None) -> str:
+    """Return a line such as "Waiting for web to stop", or "" if no agent is working on the services."""
+    rows = [one for one in select_services(status, services) if not one.has_blocker]
+    for state, verb in (("stopping", "stop"), ("migrating", "migrate"), ("starting", "start")):
+        if names := list(dict.fromkeys(one.service or one.name for one in rows if one.state == state)):
+            return f"Waiting for {format_names(names)} to {verb}"
+    return ""
 
 
 class SettleTracker:
@@ -134,6 +168,7 @@ class SettleTracker:
         self.is_final = False
         self._services = services
         self._needs_all_nodes = needs_all_nodes
+        self._status: Status | None = None
         self._states: object = None
         self._quiet_since = monotonic()
         self._lowest_restarts: dict[str, int] = {}
@@ -144,7 +179,7 @@ class SettleTracker:
 
     def note_status(self, status: Status) -> None:
         """Assess the current status."""
-        selected = select_services(status, self._services)
+        self._status, selected = status, select_services(status, self._services)
         self.outcome = assess_progress(status, self._services, needs_all_nodes=self._needs_all_nodes)
         if loops := tuple(_detect_crash_loops(selected, self._lowest_restarts)):
             self.outcome = WaitOutcome(settled=False, healthy=False, problems=self.outcome.problems + loops)
@@ -152,6 +187,13 @@ class SettleTracker:
         if states != self._states or not self.outcome.settled:
             self._states, self._quiet_since = states, monotonic()
         self.is_final = bool(loops) or (self.outcome.settled and monotonic() - self._quiet_since >= QUIET_S)
+
+    def has_failure(self, services: Collection[str]) -> bool:
+        """Return True if one of these services has caused a problem of the outcome."""
+        if self._status is None or self._status.maintenance is not None:
+            return False
+        loops = _detect_crash_loops(select_services(self._status, services), self._lowest_restarts)
+        return any(loops) or bool(assess_progress(self._status, services, needs_all_nodes=False).problems)
 
 
 def _detect_crash_loops(services: list[ServiceStatus], lowest_restarts: dict[str, int]) -> Iterator[str]:
@@ -162,22 +204,12 @@ def _detect_crash_loops(services: list[ServiceStatus], lowest_restarts: dict[str
             yield f"{one.name} keeps failing ({one.restarts} restarts): {one.because}"
 
 
-def wait_if_requested(
-    args: Invocation, services: Collection[str] | None, ask: DaemonRequestSender | None = None
-) -> int:
-    """With --wait, wait for the services and print the outcome. Return the exit status."""
-    if not args.wait:
-        return 0
-    outcome = wait_until_settled(args, services, ask=ask)
-    print_wait_outcome(args, outcome)
-    return outcome.exit_status
-
-
 def print_wait_outcome(args: Invocation, outcome: WaitOutcome) -> None:
     """Print where the services run (except with --json), and any failures on standard error."""
     if not args.values.get("json"):
         for name, node in outcome.running.items():
-            args.print_line(replace_unprintable(f"{name} is running on {node}"))
+            label = shorten_service_name(name) if args.is_for_terminal else name
+            args.print_line(replace_unprintable(f"{label} is running on {node}"))
     for line in (*outcome.problems, *(f"timed out: {one}" for one in outcome.pending)):
         args.print_error(replace_unprintable(line))
 

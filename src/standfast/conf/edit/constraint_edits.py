@@ -33,6 +33,10 @@ class ConstraintSpec(Struct, frozen=True):
         """Whether it names nodes, and is therefore stored as a failover domain."""
         return self.kind not in SERVICE_KINDS and "attribute" not in self.settings
 
+    def refers_to(self, service: str) -> bool:
+        """Return True if the constraint's target is this service."""
+        return self.kind in SERVICE_KINDS and any(_is_same_service(one, service) for one in self.targets)
+
 
 def iter_constraints(document: Document) -> Iterator[ConstraintSpec]:
     """Yield all constraints, including failover domains and `depend` attributes."""
@@ -57,6 +61,7 @@ def iter_constraints(document: Document) -> Iterator[ConstraintSpec]:
 
 def add_constraint(document: Document, spec: ConstraintSpec) -> Document:
     """Add a constraint. A list of preferred or required nodes replaces the previous one."""
+    spec = _resolve_primary(document, spec)
     if spec.is_for_nodes:
         return _set_nodes(document, spec)
     rules = _find_rules(document, spec)
@@ -77,6 +82,7 @@ def add_constraint(document: Document, spec: ConstraintSpec) -> Document:
 
 def set_constraint(document: Document, spec: ConstraintSpec) -> Document:
     """Change the settings of the only constraint with this kind and target."""
+    spec = _resolve_primary(document, spec)
     if spec.is_for_nodes:
         return _set_nodes(document, spec)
     rules = _find_rules(document, spec)
@@ -89,6 +95,7 @@ def set_constraint(document: Document, spec: ConstraintSpec) -> Document:
 
 def remove_constraint(document: Document, spec: ConstraintSpec) -> Document:
     """Remove the matching constraints. Without targets, all preferred or required nodes are removed."""
+    spec = _resolve_primary(document, spec)
     service, edited = find_definition(document, require_service(document, spec.service)), document
     if spec.is_for_nodes:
         location = read_location(document, service.element)
@@ -106,6 +113,24 @@ def remove_constraint(document: Document, spec: ConstraintSpec) -> Document:
     if edited is document:
         raise _make_missing_error(spec)
     return edited
+
+
+def _resolve_primary(document: Document, spec: ConstraintSpec) -> ConstraintSpec:
+    """Read the service "primary:db" as db with for=primary. A primary shares the preferred nodes of its clone."""
+    name = spec.service.removeprefix("primary:")
+    if name != spec.service:
+        spec = replace(spec, service=name, settings={**spec.settings, "for": "primary"})
+    if not spec.is_for_nodes or spec.settings.get("for") != "primary":
+        return spec
+    if require_service(document, name).parent.get("primaries") in (None, "0"):
+        raise make_edit_error(
+            f"{name} has no primary; use: standfast constraint add {name} {spec.kind} NODE..."
+        )
+    if spec.kind == "require":
+        raise make_edit_error(
+            f"required nodes apply to all copies; for the primary, use: standfast service ban primary:{name} NODE"
+        )
+    return replace(spec, settings={key: value for key, value in spec.settings.items() if key != "for"})
 
 
 def _find_rules(document: Document, spec: ConstraintSpec) -> list[LocatedElement]:

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from contextlib import nullcontext, suppress
 
 from standfast.cluster.maintenance.requests import read_stored_maintenance
-from standfast.command_line.declaration import YES, Command, Invocation, Option, UsageError
+from standfast.command_line.declaration import YES, Argument, Command, Invocation, Option, UsageError
 from standfast.command_line.dispatch import run_program
 from standfast.errors import EngineError, StandfastError, UnreachableError
 from standfast.ids import BootId
@@ -50,6 +50,9 @@ INTERRUPTED = (
 
 @Command(
     PROGRAM,
+    Argument(
+        "[<node>...]", 'Stop these nodes instead; the options are then those of "standfast cluster stop"'
+    ),
     Option("--remove", "Leave permanently, so that the other nodes no longer expect this node's votes"),
     Option("--force", "Kill unresponsive processes; the other nodes then fence this node"),
     Option("--services-only", "Move the services off, but keep voting and fencing (service rgmanager stop)"),
@@ -61,6 +64,7 @@ INTERRUPTED = (
     Option("--if-leaving"),  # for the last step of standfast cluster stop
     Option("--json", "Report each step as a JSON object, one per line"),
     description="On a terminal, it asks first if the other nodes would lose quorum.",
+    with_arguments="standfast cluster stop",
     exit_status="0 if everything has stopped, 1 if not, 2 for a usage error, 130 if interrupted.",
 )
 def main(args: Invocation) -> int:

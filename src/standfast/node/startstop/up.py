@@ -5,7 +5,7 @@ It is equivalent to `service cman start` followed by `service rgmanager start`.
 
 import sys
 
-from standfast.command_line.declaration import Command, Invocation, Option
+from standfast.command_line.declaration import Argument, Command, Invocation, Option
 from standfast.command_line.dispatch import run_program
 from standfast.node.files.node_paths import build_node_paths
 from standfast.node.startstop.preparation import CorosyncPreparation
@@ -21,6 +21,9 @@ INTERRUPTED = (
 
 @Command(
     PROGRAM,
+    Argument(
+        "[<node>...]", 'Start these nodes instead; the options are then those of "standfast cluster start"'
+    ),
     Option("--name <node>", "This node's name in cluster.conf", default=""),
     Option(
         "--engine <corosync|solo>",
@@ -41,6 +44,7 @@ INTERRUPTED = (
         "--prepare", "Only run the checks, wait for the network and write corosync.conf (used by systemd)"
     ),
     Option("--json", "Report each step as a JSON object, one per line"),
+    with_arguments="standfast cluster start",
     exit_status="0 if the node is up, 1 if it is not, 2 for a usage error, 130 if interrupted.",
 )
 def main(args: Invocation) -> int:

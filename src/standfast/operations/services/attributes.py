@@ -1,6 +1,7 @@
 """Reads, sets and deletes node attributes."""
 
 from collections.abc import Callable
+from contextlib import suppress
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -30,7 +31,8 @@ class AttributePlan(Struct, frozen=True):
 class ChangeAttribute(Struct, frozen=True, kw_only=True):
     """Set an attribute, or delete it if `value` is None. `node` is CLUSTER, a name, or None for the local node.
 
-    A `transient` deletion keeps the durable value. The moves are predicted only if it `needs_forecast`.
+    A `transient` deletion keeps the durable value. The moves are predicted if it `needs_forecast`, and where possible
+    if it `wants_forecast`.
     """
 
     name: str
@@ -38,12 +40,16 @@ class ChangeAttribute(Struct, frozen=True, kw_only=True):
     node: str | None = None
     transient: bool = False
     needs_forecast: bool = True
+    wants_forecast: bool = False
 
     def plan(self, context: Context) -> AttributePlan:
         """Return the writes. Raises StandfastError."""
         node, attributes = fetch_attributes(context.ask, self.node)
         current = tuple(one for one in attributes if (one.node, one.name) == (node, self.name))
         writes = self._list_writes(node, current)
+        if self.wants_forecast:
+            with suppress(StandfastError):
+                return AttributePlan(writes, current, forecast_writes(context.ask, writes).moves)
         return AttributePlan(
             writes, current, forecast_writes(context.ask, writes).moves if self.needs_forecast else ()
         )

@@ -5,12 +5,18 @@ from collections.abc import Sequence
 from msgspec import Struct
 from msgspec.structs import replace
 
+from standfast.alerting.problem_builder import shorten_service_name
 from standfast.conf.instances import get_configured_name, make_copy_name
 from standfast.errors import StandfastError, UnreachableError
 from standfast.ids import InstanceKind, ServiceName, get_instance_kind
-from standfast.operations.daemon_client import describe_unexpected_response, extract_status
+from standfast.operations.daemon_client import (
+    DaemonRequestSender,
+    describe_unexpected_response,
+    extract_status,
+    fetch_service_status,
+)
 from standfast.operations.operation import Context
-from standfast.operations.services.selection import require_services, resolve_node_name
+from standfast.operations.services.selection import require_services, resolve_node_name, select_services
 from standfast.operations.services.service_operation import (
     PLAN_S_MAX,
     STATUS_S_MAX,
@@ -53,6 +59,11 @@ _PARTICIPLES = {
     Operation.RELOCATE: "moved",
     Operation.MIGRATE: "migrated",
 }
+_BRIEF_STATES = {
+    Operation.ENABLE: "enabled",
+    Operation.DISABLE: "disabled until you enable it",
+    Operation.FREEZE: "frozen: it is not monitored or recovered until you unfreeze it",
+}
 
 
 class Step(Struct, frozen=True, kw_only=True):
@@ -79,6 +90,15 @@ class Step(Struct, frozen=True, kw_only=True):
         result = "stopped, and is no longer configured" if self.is_deleted else _PARTICIPLES[operation]
         may_start = operation is Operation.ENABLE or operation not in _PERMANENT_OPERATIONS
         return f"{self.service} is {result}{f' and runs on {answer.owner}' if answer.owner and may_start else ''}"
+
+    def summarize(self, answer: ServiceAnswer) -> str:
+        """Like `describe`, but for a person, who is told separately where the services run in the end."""
+        name, operation = shorten_service_name(self.service), self.request.operation
+        if not is_success(answer):
+            return f"{name}: {answer.text or describe_failure(answer)}"
+        if self.answer is not None or self.is_deleted or operation is Operation.UNFREEZE:
+            return self.describe(answer)
+        return f"{name} is {_BRIEF_STATES.get(operation) or _PARTICIPLES[operation]}"
 
 
 class ControlPlan(Struct, frozen=True, kw_only=True):
@@ -111,8 +131,10 @@ class ControlServices(Struct, frozen=True, kw_only=True):
     operation: Operation
     services: tuple[ServiceName, ...]
     node: str | None = None
+    targets: dict[ServiceName, str] = {}  # for moves to different nodes
     is_bulk: bool = False
     needs_forecast: bool = True
+    is_brief: bool = False  # steps are reported with `Step.summarize`
 
     def plan(self, context: Context) -> ControlPlan:
         """Check the names, and predict the effects. Raises StandfastError."""
@@ -128,7 +150,7 @@ class ControlServices(Struct, frozen=True, kw_only=True):
             for name in {row.name, get_configured_name(row.name)}:
                 rows.setdefault(name, []).append(row)
         steps = tuple(
-            _plan_move(name, target, rows, status)
+            _plan_move(name, self.targets.get(name, target), rows, status)
             if is_move
             else _plan_change(self.operation, name, target, rows, status)
             for name in dict.fromkeys(self.services)
@@ -147,7 +169,7 @@ class ControlServices(Struct, frozen=True, kw_only=True):
             for step in plan.steps:
                 answers.append(step.answer or step.request.execute(context))
                 if self.is_bulk:
-                    context.reporter.report(step.describe(answers[-1]))
+                    context.reporter.report((step.summarize if self.is_brief else step.describe)(answers[-1]))
         except UnreachableError as error:
             if not self.is_bulk:
                 raise
@@ -156,6 +178,27 @@ class ControlServices(Struct, frozen=True, kw_only=True):
         except KeyboardInterrupt:
             return ControlResult(tuple(answers), is_interrupted=True)
         return ControlResult(tuple(answers))
+
+
+def list_services_with_failures(ask: DaemonRequestSender) -> tuple[ServiceName, ...]:
+    """Return the services and clones for which a cleanup changes something. Raises StandfastError."""
+    rows = fetch_service_status(ask).services or ()
+    return tuple(
+        dict.fromkeys(get_configured_name(one.name) for one in rows if _would_change(Operation.CLEANUP, one))
+    )
+
+
+def find_preferred_targets(
+    ask: DaemonRequestSender, services: Sequence[ServiceName]
+) -> dict[ServiceName, str]:
+    """Return the preferred node of each of these services (none: of all) that runs elsewhere. Raises StandfastError."""
+    status = fetch_service_status(ask)
+    require_services(status, services)
+    return {
+        one.name: one.preferred_node
+        for one in select_services(status, services or None)
+        if one.preferred_node
+    }
 
 
 def _plan_change(

@@ -12,6 +12,7 @@ from standfast.operations.daemon_client import (
     DaemonRequestSender,
     describe_unexpected_response,
     extract_status,
+    fetch_service_status,
 )
 from standfast.operations.operation import Context
 from standfast.operations.services.selection import SETTLED
@@ -26,6 +27,7 @@ from standfast.wire.control.protocol import (
     ServiceStatus,
     Status,
 )
+from standfast.wire.node_maintenance import list_nodes_in_maintenance
 from standfast.wire.protocol_versions import STANDBY_REASON_SINCE
 
 ANSWER_S_MAX = 10.0  # timeout for a plan or a status query
@@ -101,6 +103,13 @@ class SetStandby(Struct, frozen=True, kw_only=True):
         if not isinstance(answer, Moves):
             raise StandfastError(describe_unexpected_response(answer), code="request-failed")
         return answer
+
+
+def list_standby_nodes(ask: DaemonRequestSender) -> list[str]:
+    """Return the nodes in standby, except those that node maintenance or a rollout holds. Raises StandfastError."""
+    status = fetch_service_status(ask)
+    held = list_nodes_in_maintenance(status)
+    return [one.name for one in status.nodes if one.drained and not one.in_rollout and one.name not in held]
 
 
 def fetch_shutdown_blockers(ask: DaemonRequestSender, node: str | None = None) -> tuple[Objection, ...]:

@@ -1,0 +1,76 @@
+"""What administrators type first: it works, or the error names the command that does."""
+
+import json
+
+import pytest
+
+from standfast.cli.admin.tests.test_editing_commands import CONF, B, run
+
+
+@pytest.fixture
+def file(tmp_path):
+    (path := tmp_path / "cluster.conf").write_text(CONF)
+    return path
+
+
+@pytest.mark.parametrize(
+    ("line", "hint"),
+    [
+        ("constraint add web avoid a", "standfast service ban"),
+        ("service move --all", "--preferred"),
+        ("service move --preferred -m a", "cannot be combined"),
+        ("service copy a b", "standfast service create"),
+        ("service create a --disabled", "autostart=0"),
+        ("service create a --r", "option --resource requires"),
+        ("service cleanup", "add --all"),
+        ("service cleanup a --all", "cannot be combined"),
+        ("service logs a --lines 0", "from 1 to 1000"),
+        ("node unstandby", "add --all"),
+        ("node standby a --reason '\x1b[2J'", '"?[2J" for --reason; expected printable text'),
+        ("node stop --all", "standfast cluster stop"),
+        ("node stop --dry-run", "requires <node>"),
+        ("node stop --dry-run --ssh-user me", "missing argument <node>"),
+        ("cluster stop --dry-run --without a b", "cannot be combined"),
+        ("config undo", "standfast config rollback"),
+    ],
+)
+def test_mistake_names_its_remedy(line, hint):
+    assert hint in run(None, line, fails=True)
+
+
+def test_dependents_are_listed_on_request(file):
+    assert "web" not in run(file, "constraint list db")
+    assert "web after db" in " ".join(run(file, "constraint list db --all").split())
+
+
+def test_defaults_are_shown_on_request(file):
+    run(file, "config set token=5000 token_coefficient=1000")
+    assert json.loads(run(file, "config get consensus --json")) == {"totem.consensus": None}
+    assert run(file, "config get consensus --effective").split() == ["totem.consensus", "7200", "(default)"]
+    values = json.loads(run(file, "config get --effective --json"))
+    assert json.loads(run(file, f"config get {' '.join(values)} --effective --json")) == values
+
+
+def test_times_are_those_that_the_daemon_applies(file):
+    run(file, "resource set web nginx start.timeout=5m monitor.interval=1s")
+    times = json.loads(run(file, "service show web --effective --json"))["effective"]["systemd:nginx"]
+    assert [times[key] for key in ("start.timeout", "monitor.interval", "monitor.timeout")] == [
+        "300s",
+        "10s",
+        "120s",
+    ]
+    assert "effective" not in run(file, "service show web --json")
+
+
+@pytest.mark.parametrize("words", ["web {} {} for=primary", "primary:web {} {}"])
+def test_primary_can_prefer_nodes(file, words):
+    prefer, require = (f"constraint add {words.format(kind, B)}" for kind in ("prefer", "require"))
+    assert "has no primary" in run(file, prefer, fails=True)
+    file.write_text(
+        CONF.replace('<service name="web"', '<clone primaries="1"><service name="web"').replace(
+            "</service>", "</service></clone>", 1
+        )
+    )
+    run(file, prefer)
+    assert B in run(file, "constraint list web")
+    assert "standfast service ban primary:web" in run(file, require, fails=True)

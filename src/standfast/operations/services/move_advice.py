@@ -1,0 +1,77 @@
+"""Finds the command that achieves a move which a constraint has refused."""
+
+import shlex
+
+from standfast.alerting.problem_builder import format_names, shorten_service_name
+from standfast.conf.edit.constraint_edits import ConstraintSpec, iter_constraints
+from standfast.conf.service_attributes import parse_dependency
+from standfast.conf.syntax.values import read_flag
+from standfast.errors import StandfastError
+from standfast.ids import ServiceName
+from standfast.operations.config.active import read_config
+from standfast.operations.daemon_client import extract_status
+from standfast.operations.operation import Context
+from standfast.operations.services.control import ControlServices
+from standfast.operations.services.service_operation import STATUS_S_MAX
+from standfast.wire.control.protocol import GetStatus
+from standfast.wire.operations import Operation
+
+
+def advise_on_refused_move(context: Context, service: ServiceName, target: str | None) -> str:
+    """Return the cause and the remedy if another service must be moved instead or first; otherwise ""."""
+    try:
+        rules = [
+            one
+            for one in iter_constraints(read_config(context))
+            if one.targets and read_flag(one.settings.get("required", "1"))
+        ]
+        return _advise_leader_move(context, rules, service, target) or _advise_making_room(
+            context, rules, service, target
+        )
+    except StandfastError:
+        return ""
+
+
+def _advise_leader_move(
+    context: Context, rules: list[ConstraintSpec], service: ServiceName, target: str | None
+) -> str:
+    leaders = {
+        _qualify_name(one.service): _qualify_name(one.targets[0]) for one in rules if one.kind == "colocate"
+    }
+    chain = [service]
+    while (leader := leaders.get(chain[-1])) and leader not in chain:
+        chain.append(leader)
+    if len(chain) == 1:
+        return ""
+    plan = ControlServices(operation=Operation.RELOCATE, services=(chain[-1],), node=target).plan(context)
+    if not any(
+        one.service == service and one.target not in (None, one.source) and target in (None, one.target)
+        for one in plan.moves
+    ):
+        return ""
+    words = shlex.join(filter(None, (shorten_service_name(chain[-1]), target)))
+    return (
+        f"{shorten_service_name(service)} runs with {format_names(chain[1:])}; "
+        f"to move them together: standfast service move {words}"
+    )
+
+
+def _advise_making_room(
+    context: Context, rules: list[ConstraintSpec], service: ServiceName, target: str | None
+) -> str:
+    pairs = [
+        {_qualify_name(one.service), _qualify_name(one.targets[0])} for one in rules if one.kind == "separate"
+    ]
+    for row in extract_status(context.ask(GetStatus(), timeout_s=STATUS_S_MAX)).services or ():
+        if target and row.owner == target and {row.name, service} in pairs:
+            can_move = ControlServices(operation=Operation.RELOCATE, services=(row.name,)).plan(context).moves
+            other = shorten_service_name(row.name)
+            return (
+                f"{shorten_service_name(service)} must be separate from {other}, which runs on {target}; "
+                f"first run: standfast service {'move' if can_move else 'disable'} {shlex.quote(other)}"
+            )
+    return ""
+
+
+def _qualify_name(name: str) -> ServiceName:
+    return ServiceName(parse_dependency(name) or "")
