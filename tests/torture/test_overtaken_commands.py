@@ -76,6 +76,26 @@ def test_start_does_not_wait_for_a_node_that_was_stopped_again(nodes: LabNodes) 
     assert (result.returncode, "was stopped meanwhile on vapp2" in result.stderr) == (1, True), result
 
 
+def test_named_node_is_stopped_and_started_from_another(nodes: LabNodes) -> None:
+    def run(command: str, status: int = 0) -> str:
+        shared = nodes.lab.place.directory.with_name("shared")
+        result = nodes.lab.node("vapp1").run(
+            ("sh", "-c", f"PATH={shared}:$PATH standfast {command} </dev/null 2>&1")
+        )
+        print(result.stdout)
+        assert result.returncode == status
+        return result.stdout
+
+    assert "without quorum" in run("cluster stop vapp2 vapp3", 1)
+    assert "vapp3" in run("node stop vap3", 2)
+    run("node stop vapp3 --yes")
+    assert nodes.read_status("vapp3") is None
+    run("node start vapp3")
+    assert [(one.manager, one.membership.fenced_s) for one in nodes.read_status("vapp3").nodes] == [
+        (True, 0)
+    ] * 3
+
+
 def test_last_step_of_a_stop_spares_a_cluster_that_was_started_again(nodes: LabNodes) -> None:
     result = run_overtaken(nodes, "cluster stop", "*vapp3*down*", "cluster start", DELAYED_SSH)
     assert (result.returncode, "was started again meanwhile" in result.stderr) == (1, True), result

@@ -37,9 +37,10 @@ class Parameter:
         convert: Callable[[str], object] = str,
         default: object = None,
         required: bool = False,
+        required_unless: str = "",  # the long option without which an optional argument must be given
         can_abbreviate: bool = True,  # False if that would make an abbreviation of a released option ambiguous
     ) -> None:
-        self.can_abbreviate = can_abbreviate
+        self.required_unless, self.can_abbreviate = required_unless, can_abbreviate
         self.syntax, self.text, self.convert, self.default = syntax, text, convert, default
         self.flags = [word.rstrip(",").partition("[")[0] for word in syntax.split() if word.startswith("-")]
         self.placeholder = syntax.partition("<")[2].partition(">")[0]

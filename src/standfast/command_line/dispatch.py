@@ -283,6 +283,8 @@ class _CommandLineParser:
         for argument, words in self._split_arguments():
             if argument.is_required and not words:
                 raise UsageError(f"missing argument <{argument.placeholder}>")
+            if not words and (flag := argument.required_unless) and flag not in self._args.given:
+                raise UsageError(f"missing argument <{argument.placeholder}>; name one, or add {flag}")
             values = [_convert_value(argument, argument.key, word) for word in words]
             self._args.values[argument.key] = _resolve_parameter_value(argument, values)
 

@@ -52,13 +52,11 @@ def read_service_names(args: Invocation, words: Sequence[str]) -> ServiceNames:
     return ServiceNames(qualified, is_bulk=len(words) > 1 or FROM_INPUT in words)
 
 
-def require_names_or_all(args: Invocation, key: str) -> bool:
-    """Return True if --all replaces the argument `key`. Raises UsageError unless exactly one of them is given."""
+def selects_all(args: Invocation, key: str) -> bool:
+    """Return True if --all replaces the argument `key`. Raises UsageError if both are given."""
     is_all = bool(args.values.get("all"))
     if is_all and args.values[key]:
         raise UsageError(f"--all cannot be combined with <{key}>")
-    if not is_all and not args.values[key]:
-        raise UsageError(f"missing argument <{key}>; name one, or add --all")
     return is_all
 
 

@@ -6,7 +6,7 @@ The commands print the plan and then the progress. A node stays in standby until
 from msgspec import json
 
 from standfast.cli.operation_plan import describe_move
-from standfast.cli.services.bulk import require_names_or_all
+from standfast.cli.services.bulk import selects_all
 from standfast.cli.services.objections import render_warnings
 from standfast.cli.services.operation_runner import (
     NEVER_ASKS,
@@ -77,14 +77,14 @@ def _parse_reason(text: str) -> str:
 )
 @Command(
     "standfast node unstandby",
-    Argument("[<node>...]", _NODES.text),
+    Argument("[<node>...]", _NODES.text, required_unless="--all"),
     Option("--all", "Every node in standby, except for node maintenance or a rollout"),
     *_STANDBY_PARAMETERS,
     exit_status=_EXIT_STATUS,
 )
 def set_standby(args: Invocation, ask: DaemonRequestSender | None = None) -> int:
     """Put nodes in standby or take them out, asking first if that interrupts a service."""
-    if require_names_or_all(args, "node"):
+    if selects_all(args, "node"):
         args.values["node"] = list_standby_nodes(ask or make_daemon_client(args.environ))
         if not args.node:
             CommandReporter(args).report("There is no standby to end")

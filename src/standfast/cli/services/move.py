@@ -55,6 +55,7 @@ PROGRAM = "standfast move"
         "[<service>...]",
         "A service, a clone with one primary, or a copy such as copy:web@node1; "
         "- reads names from standard input",
+        required_unless="--preferred",
     ),
     Argument("[<node>]", "The target node (default: the best other node)"),
     Option("-m <node>", "The same as <node>"),
@@ -78,8 +79,6 @@ def main(args: Invocation, ask: DaemonRequestSender | None = None) -> int:
     words, node = args.service, args.m
     if args.preferred:
         return _return_to_preferred_nodes(args, ask)
-    if not words:
-        raise UsageError("missing argument <service>")
     if len(words) > 1 and _is_target(words[-1], ask):
         if node is not None:
             raise UsageError("specify the target node only once")

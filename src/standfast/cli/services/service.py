@@ -7,8 +7,8 @@ from standfast.cli.services.bulk import (
     BULK_DESCRIPTION,
     read_service_names,
     report_nothing_to_do,
-    require_names_or_all,
     run_bulk_operation,
+    selects_all,
 )
 from standfast.cli.services.operation_runner import (
     DRY_RUN,
@@ -67,7 +67,7 @@ Command(
 )
 @Command(
     f"{PROGRAM} cleanup",
-    Argument("[<service>...]", _SERVICES_HELP),
+    Argument("[<service>...]", _SERVICES_HELP, required_unless="--all"),
     Option("--all", "Every service that has failed or was restarted"),
     *_OPTIONS,
     description="Resets the fail count, the restart count and the delay before the next start attempt. "
@@ -77,7 +77,7 @@ def _run_operation(args: Invocation) -> int:
     operation = Operation.CONVALESCE if args.subcommand == "repair" else Operation(args.subcommand)
     node = args.values.get("node")
     try:
-        if require_names_or_all(args, "service"):
+        if selects_all(args, "service"):
             if not (names := list_services_with_failures(make_daemon_client(args.environ))):
                 return report_nothing_to_do(args, "No service has a failure to clean up")
             return run_bulk_operation(args, ControlServices(operation=operation, services=names), names)

@@ -7,10 +7,10 @@ from standfast.ids import Incarnation, NodeId
 from standfast.wire.control.objections import GetObjections, Objections
 from standfast.wire.control.readiness import ReadinessAnswer, ReadinessQuestion
 from standfast.wire.control.reload import ReloadServers, ServersReloaded
-from standfast.wire.control.service_logs import NodeLogs, ReadLogs
+from standfast.wire.control.service_logs import GetLogs, NodeLogs
 from standfast.wire.storage_inspection import StorageFacts, StorageQuestion
 
-PeerQuestion = GetObjections | StorageQuestion | ReadinessQuestion | ReloadServers | ReadLogs
+PeerQuestion = GetObjections | StorageQuestion | ReadinessQuestion | ReloadServers | GetLogs
 PeerAnswer = Objections | StorageFacts | ReadinessAnswer | ServersReloaded | NodeLogs
 
 

@@ -53,7 +53,7 @@ REMOTE_COMMANDS = sorted({name for name, _ in REMOTE_FORMS})
         ("standfast status -ls web", Right.VIEW),
         ("standfast status --js", Right.VIEW),
         ("standfast status --show-secrets", None),
-        ("standfast status web", None),
+        ("standfast status web", Right.VIEW),
         ("standfast report --html -", Right.VIEW),
         ("standfast report --ht=page", None),
         ("standfast check cluster.conf", None),

@@ -66,7 +66,7 @@ from standfast.wire.control.readiness import CheckReadiness
 from standfast.wire.control.reload import ReloadServers
 from standfast.wire.control.replicas import ChangeReplica
 from standfast.wire.control.rollout import BeginRollout, ChangeRollout, GetRollout
-from standfast.wire.control.service_logs import ReadLogs
+from standfast.wire.control.service_logs import GetLogs
 from standfast.wire.control.support import GatherSupport
 from standfast.wire.control.why_not_elsewhere import GetAlternativeNodes
 from standfast.wire.storage_inspection import GrowStorage, InspectStorage, StorageQuestion
@@ -189,7 +189,7 @@ class CallHandler:
                 | GrowStorage()
                 | CheckReadiness()
                 | ReloadServers()
-                | ReadLogs()
+                | GetLogs()
             ):
                 self._ask_nodes(call, reply)
             case GatherSupport():
@@ -253,7 +253,7 @@ class CallHandler:
 
     def _ask_nodes(
         self,
-        call: GetObjections | StorageQuestion | CheckReadiness | ReloadServers | ReadLogs,
+        call: GetObjections | StorageQuestion | CheckReadiness | ReloadServers | GetLogs,
         reply: ReplyCallback,
     ) -> None:
         if isinstance(call, CheckReadiness):

@@ -35,7 +35,7 @@ from standfast.wire.control.objections import GetObjections
 from standfast.wire.control.readiness import CheckReadiness
 from standfast.wire.control.reload import ReloadServers
 from standfast.wire.control.replicas import ACTION_VERBS, ChangeReplica
-from standfast.wire.control.service_logs import ReadLogs
+from standfast.wire.control.service_logs import GetLogs
 from standfast.wire.control.support import GatherSupport
 from standfast.wire.control.why_not_elsewhere import GetAlternativeNodes
 from standfast.wire.ledger import RequestKind
@@ -310,7 +310,7 @@ CALL_POLICIES: Mapping[type, CallPolicy] = {
     locks.ResumeLock: CallPolicy(_LOCKS, None),
     locks.ReleaseLock: CallPolicy(_LOCKS, None),
     config.GetConfig: CallPolicy(_SERVICES, None),  # with the secrets masked, below full access
-    ReadLogs: CallPolicy(_SERVICES, None),  # a program may log secrets that cluster.conf does not name
+    GetLogs: CallPolicy(_SERVICES, None),  # a program may log secrets that cluster.conf does not name
     CheckReadiness: CallPolicy(_SERVICES, None),
     control.PlanOperation: CallPolicy(_SERVICES, None),
     control.PlanOperations: CallPolicy(_SERVICES, None),

@@ -14,9 +14,9 @@ from standfast.wire.control.service_logs import (
     LOG_READER,
     LOGS_BYTES_MAX,
     READ_S_MAX,
+    GetLogs,
     LogRequest,
     NodeLogs,
-    ReadLogs,
 )
 
 READERS_MAX = 4
@@ -36,7 +36,7 @@ class LogResponder:
         self._environment = environment
         self._readers = asyncio.Semaphore(READERS_MAX)
 
-    async def read_logs(self, call: ReadLogs) -> NodeLogs:
+    async def read_logs(self, call: GetLogs) -> NodeLogs:
         """Return the logs, or why they cannot be read. Quorum is not needed."""
         if self._readers.locked():
             return NodeLogs(error="it is busy reading other logs; repeat the command")

@@ -21,7 +21,7 @@ from standfast.wire.control.readiness import (
     ReadinessQuestion,
 )
 from standfast.wire.control.reload import RELOAD_NODE_S_MAX, ReloadServers, ServersReloaded
-from standfast.wire.control.service_logs import LOGS_NODE_S_MAX, NodeLogs, ReadLogs
+from standfast.wire.control.service_logs import LOGS_NODE_S_MAX, GetLogs, NodeLogs
 from standfast.wire.storage_inspection import GROWTH_NODE_S_MAX, GrowStorage, StorageFacts
 
 
@@ -36,7 +36,7 @@ class PeerQuestionHandler:
         check_readiness: Callable[[ReadinessQuestion], Awaitable[ReadinessAnswer]],
         reload_servers: Callable[[ReloadServers], Awaitable[ServersReloaded]],
         *,
-        read_logs: Callable[[ReadLogs], Awaitable[NodeLogs]],
+        read_logs: Callable[[GetLogs], Awaitable[NodeLogs]],
         tasks: asyncio.TaskGroup,
     ) -> None:
         self._get_participant = get_participant
@@ -68,7 +68,7 @@ class PeerQuestionHandler:
                 wait_s = question.timeout_s + ANSWER_MARGIN_S
             elif isinstance(question, GrowStorage):
                 wait_s = GROWTH_NODE_S_MAX
-            elif isinstance(question, ReadLogs):
+            elif isinstance(question, GetLogs):
                 wait_s = LOGS_NODE_S_MAX
             asyncio.get_running_loop().call_later(wait_s, self._deliver_answer, number, silent)
             self._send(PeerAsked(id=number, nodeid=nodeid, question=question))
@@ -93,7 +93,7 @@ class PeerQuestionHandler:
             reply(Objections(objections))
         elif isinstance(question, ReadinessQuestion):
             reply(await self._check_readiness(question))
-        elif isinstance(question, ReadLogs):
+        elif isinstance(question, GetLogs):
             reply(await self._read_logs(question))
         elif isinstance(question, ReloadServers):
             reply(await self._reload_servers(question))
@@ -129,7 +129,7 @@ def _build_substitute_answers(question: PeerQuestion, name: str) -> tuple[PeerAn
                 error="the node did not respond, so the outcome is unknown; see: standfast status"
             ),
         )
-    if isinstance(question, ReadLogs):
+    if isinstance(question, GetLogs):
         return (
             NodeLogs(error="it is offline, or a member is not upgraded yet; see: standfast status"),
             NodeLogs(error=f"it did not respond within {LOGS_NODE_S_MAX:.0f} s; see: standfast status"),

@@ -9,7 +9,7 @@ from standfast.operations.daemon_client import DaemonRequestSender, extract_stat
 from standfast.operations.services.selection import require_services, resolve_node_name, select_services
 from standfast.operations.services.service_operation import STATUS_S_MAX
 from standfast.wire.control.protocol import Failure, GetStatus
-from standfast.wire.control.service_logs import LOGS_CALL_S_MAX, NodeLogs, ReadLogs
+from standfast.wire.control.service_logs import LOGS_CALL_S_MAX, GetLogs, NodeLogs
 from standfast.wire.health import CauseKind
 
 
@@ -29,7 +29,7 @@ def choose_log_nodes(ask: DaemonRequestSender, service: ServiceName, node: str |
 
 def fetch_logs(ask: DaemonRequestSender, service: ServiceName, node: str, lines: int) -> NodeLogs:
     """Return the last lines of each log of a service on one node. Raises StandfastError."""
-    call = ReadLogs(service=get_configured_name(service), nodename=node, lines=lines)
+    call = GetLogs(service=get_configured_name(service), nodename=node, lines=lines)
     answer = ask(call, timeout_s=LOGS_CALL_S_MAX)
     if isinstance(answer, NodeLogs):
         return replace(answer, node=node)

@@ -30,7 +30,7 @@ from standfast.wire.control.readiness import CheckReadiness, ReadinessAnswer, Se
 from standfast.wire.control.reload import ReloadServers, ServersReloaded
 from standfast.wire.control.replicas import ChangeReplica, ReplicaStatus
 from standfast.wire.control.rollout import RolloutCall, RolloutStatus
-from standfast.wire.control.service_logs import NodeLogs, ReadLogs
+from standfast.wire.control.service_logs import GetLogs, NodeLogs
 from standfast.wire.control.support import ClusterSupportData, GatherSupport
 from standfast.wire.control.why_not_elsewhere import AlternativeNodes, GetAlternativeNodes
 from standfast.wire.endpoints import EndpointStatus
@@ -213,7 +213,7 @@ OperatorCall = (
     | GrowStorage
     | CheckReadiness
     | ReloadServers
-    | ReadLogs
+    | GetLogs
     | GatherSupport
     | RolloutCall
     | FenceCall

@@ -14,7 +14,7 @@ LOGS_NODE_S_MAX = READ_S_MAX + 5  # how long a daemon waits for another node's a
 LOGS_CALL_S_MAX = LOGS_NODE_S_MAX + 5  # how long a command waits for its daemon
 
 
-class ReadLogs(Struct, frozen=True, tag="read-logs", kw_only=True):
+class GetLogs(Struct, frozen=True, tag="read-logs", kw_only=True):
     """Ask for the last `lines` of each log that a configured service has on a node."""
 
     service: ServiceName
@@ -40,7 +40,7 @@ class ResourceLog(Struct, frozen=True):
 
 
 class NodeLogs(Struct, frozen=True, tag="node-logs", kw_only=True):
-    """The answer to ReadLogs. Empty logs are omitted."""
+    """The answer to GetLogs. Empty logs are omitted."""
 
     node: str = ""
     logs: tuple[ResourceLog, ...] = ()
