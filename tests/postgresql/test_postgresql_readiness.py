@@ -73,6 +73,8 @@ def test_smart_shutdown_fails_after_its_time_limit(template: Path) -> None:
 
 def test_crash_recovery_fails_only_without_progress(template: Path) -> None:
     with open_copies(template, 1) as (a,):
+        a.query("alter system set restart_after_crash = on", "select pg_reload_conf()")
+        assert eventually(lambda: a.query("show restart_after_crash") == "on", within_s=WAIT_S_MAX)
         label = a.data / "backup_label"  # the recovery reads it, for as long as this test writes to it
         run_as_postgres("mkfifo", label)
         os.kill(a.find_pid("walwriter"), signal.SIGKILL)

@@ -20,6 +20,8 @@ _STATES: dict[str, str] = {
     ConditionKind.CONFIG_INVALID: "the configuration files on {} are invalid",
     ConditionKind.CONFIG_FALLBACK: "the copy on {} runs with earlier configuration files",
     ConditionKind.SLOTS_UNSYNCHRONIZED: "replication slots on {} would not survive a failover",
+    ConditionKind.SLOTS_LOST: "replication slots on {} are lost",
+    ConditionKind.SLOTS_NEAR_LIMIT: "replication slots on {} are about to be lost",
     ConditionKind.SLOTS_ORPHANED: "unused replication slots retain WAL on {}",
     ConditionKind.UNRESPONSIVE: "the copy on {} cannot be managed",
     ConditionKind.REPLAY_PAUSED: "replay is paused on {}",

@@ -87,6 +87,8 @@ class ConditionKind(StrEnum):
     CONFIG_INVALID = "config-invalid"
     CONFIG_FALLBACK = "config-fallback"  # the server runs with the last files that worked
     SLOTS_UNSYNCHRONIZED = "slots-unsynchronized"
+    SLOTS_LOST = "slots-lost"
+    SLOTS_NEAR_LIMIT = "slots-near-limit"
     SLOTS_ORPHANED = "slots-orphaned"
     UNRESPONSIVE = "unresponsive"  # added by the daemon to a report of the state `unknown`
     REPLAY_PAUSED = "replay-paused"
@@ -141,7 +143,7 @@ class ReplicaReport(Struct, frozen=True, kw_only=True, omit_defaults=True):
     has_passed_barrier: bool = False
     has_drifted: bool = False  # the server's setting is not the one that the agent made last
 
-    is_preparing: bool = False  # a switchover should wait: for the primary's checkpoint, or a standby's slots
+    is_preparing: bool = False  # a switchover should wait: for the primary's checkpoint, or a standby
 
     # The replication slots of other tools: on the primary all, and on a standby those that its promotion would keep.
     slots: Annotated[tuple[str, ...], Meta(max_length=SLOTS_MAX)] = ()

@@ -1,6 +1,8 @@
 """The postgresql-replica agent with real servers. tests/postgresql/test_postgresql_faults.py has the rarer faults."""
 
+import os
 import shutil
+import signal
 from pathlib import Path
 
 from tests.contract.agents.postgresql_copies import MARKS, create_template, open_copies  # noqa: F401 - a fixture
@@ -161,3 +163,30 @@ def test_long_crash_recovery_is_recognized_from_the_files(template: Path) -> Non
             with switch_user(instance.account):
                 found.append(has_long_recovery(instance, 2**20))
         assert found == [False, True]
+
+
+def test_primary_restores_grants_reports_lost_slots_and_fails_with_any_process(template: Path) -> None:
+    with open_copies(template, 1) as (a,):
+        a.reach(ReplicaState.PRIMARY)
+        a.query(r"\c template1", "drop database postgres", "create database postgres")
+        granted = (
+            "select has_function_privilege('standfast_replication', 'pg_read_binary_file(text)', 'execute')"
+        )
+        assert a.query(granted) == "f"
+        a.wait_for(lambda _: a.query(granted) == "t")
+
+        a.write_include("slots.conf", "max_slot_wal_keep_size = 4MB\nwal_keep_size = 0\n")
+        a.query("checkpoint")
+        a.query("select pg_reload_conf()", "select pg_create_physical_replication_slot('backup', true)")
+        assert not a.reach(ReplicaState.PRIMARY).conditions
+        a.query("select pg_logical_emit_message(true, 'x', repeat('x', 7000000))")
+        a.wait_for(lambda report: [one.kind for one in report.conditions] == ["slots-near-limit"])
+        a.query("checkpoint")
+        a.wait_for(lambda report: [one.kind for one in report.conditions] == ["slots-lost"])
+        a.query("select pg_drop_replication_slot('backup')")
+        assert not a.reach(ReplicaState.PRIMARY).conditions
+
+        pid = int((a.data / "postmaster.pid").read_text().split()[0])
+        os.kill(a.find_pid("walwriter"), signal.SIGKILL)
+        a.wait_for(lambda _: not is_running(pid))
+        a.call("status", 7)

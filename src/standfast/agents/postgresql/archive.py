@@ -71,6 +71,7 @@ def maintain_archive(instance: Instance, report: ReplicaReport, out: TextIO) -> 
             settings = refresh_archive_settings(instance)
             with suppress(OperationError, OSError):  # archiving may free the space that this lacks
                 _follow_primary(instance, settings, report.state)
+                report = _prepare_switchover(instance, settings.restore_command, report)
             if _has_work(instance) and not is_recent(instance.work / ERROR_FILE, RETRY_S):
                 _start_archiver(instance, report.state, out)
             conditions = _list_conditions(instance) if settings.mode != "off" else ()
@@ -191,6 +192,14 @@ def _follow_primary(instance: Instance, settings: ArchiveSettings, state: Replic
             progress = structs.replace(progress, newest=progress.newest[:8] + progress.pending[-1][8:])
         instance.state.archive_progress = progress
         instance.save_state()
+
+
+def _prepare_switchover(instance: Instance, command: str, report: ReplicaReport) -> ReplicaReport:
+    """Let a standby query the archive while the primary still serves, and report whether that is in progress."""
+    if not (command and instance.order.is_switchover and report.state is ReplicaState.STREAMING):
+        return report
+    has_ended = restore_filter.probe_next_timeline(instance, command, int(report.history[-1].name))
+    return report if has_ended else structs.replace(report, is_preparing=True)
 
 
 def _has_work(instance: Instance) -> bool:

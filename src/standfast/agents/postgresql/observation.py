@@ -34,6 +34,7 @@ _PRIMARY = f"""
         extract(epoch from pg_conf_load_time()) as loaded_at,
         {_VALID_SLOTS},
         {ALL_SLOTS} as all_slots,
+        {sql.HAS_GRANTS} as has_grants,
         array(select to_jsonb(s) from (
             select pid, application_name as name, coalesce(flush_lsn - '0/0', 0) as flushed,
                 (usename = '{sql.ROLE}') is true as has_role, (slot_name = application_name) is true as has_slot,
@@ -104,6 +105,7 @@ class PrimaryView(Struct, frozen=True):
     loaded_at: float
     slots: frozenset[str]
     all_slots: tuple[Slot, ...]
+    has_grants: bool
     senders: tuple[Sender, ...]
     pending_restart: tuple[str, ...]
 

@@ -2,6 +2,7 @@
 
 import fcntl
 import os
+import signal
 import subprocess
 from contextlib import suppress
 from typing import TextIO
@@ -19,15 +20,22 @@ from standfast.agents.postgresql.observation import (
     read_history,
     read_newest_history,
 )
-from standfast.agents.postgresql.processes import POLL_S, is_worker_running, start_standby, stop_server
+from standfast.agents.postgresql.processes import (
+    POLL_S,
+    is_worker_running,
+    signal_children,
+    start_standby,
+    stop_server,
+)
 from standfast.agents.postgresql.replay import finish_replay
 from standfast.agents.postgresql.shared_config import publish_config
 from standfast.agents.postgresql.timelines import ORIGIN_COMMENT
-from standfast.linux.waiting import wait_until
+from standfast.linux.waiting import poll, wait_until
 from standfast.wire.postgresql_names import derive_standby_name
 from standfast.wire.replica_agent import BRANCHES_MAX, ReplicaReport, ReplicaState, StandbyLink
 
 RELOAD_S_MAX = 20.0
+WAKE_S = 0.1  # interval for waking the WAL summarizer during a promotion
 
 # Files with the output of a checkpoint that runs in the background.
 _BARRIER_CHECKPOINT = "checkpoint"
@@ -74,19 +82,28 @@ def promote(instance: Instance, out: TextIO) -> None:
             )
         state.loaded_standby_names = state.standby_names
         instance.save_state()
-
-    def has_left_recovery() -> bool:
-        server = instance.find_postmaster()
-        return server is None or (server.status == "ready" and not instance.is_standby())
-
-    wait_until(has_left_recovery, time_left_s(instance.env), POLL_S)
+    _await_end_of_recovery(instance)
     if was_standby:
         apply_lowered_limits(instance, out)
-    script = sql.build_role_script(instance)
-    retry_generic_errors(lambda: sql.run_sql(instance, script, limit_s=RELOAD_S_MAX), RELOAD_S_MAX, POLL_S)
+    retry_generic_errors(lambda: sql.update_roles(instance, RELOAD_S_MAX), RELOAD_S_MAX, POLL_S)
     if not (instance.data / BUNDLE).exists():  # the first seed needs it
         with suppress(OperationError, OSError):  # `replicate` tries again and reports the problem
             publish_config(instance, observe_primary(instance).loaded_at)
+
+
+def _await_end_of_recovery(instance: Instance) -> None:
+    """Wait until the server is writable or has exited. It removes standby.signal earlier than that."""
+
+    def has_left_recovery() -> bool:
+        server = instance.find_postmaster()
+        return server is None or (server.status == "ready" and instance.read_control_file().is_in_production)
+
+    for _ in poll(time_left_s(instance.env), 0):
+        if wait_until(has_left_recovery, WAKE_S, POLL_S):
+            return
+        # With an archive, the server waits for the summarizer, which sleeps for up to 30 s.
+        signal_children(instance, "walsummarizer", signal.SIGHUP)
+    raise OperationError(Exit.GENERIC, "the server has not finished its recovery")
 
 
 def _prepare_timeline(instance: Instance, out: TextIO) -> None:
@@ -185,7 +202,7 @@ def _apply_standby_names(instance: Instance) -> None:
 
 
 def _maintain_server(instance: Instance, view: PrimaryView) -> str:
-    """Repair the slots and files, disconnect foreign synchronous receivers, and return any problem."""
+    """Repair the slots, files and grants, disconnect foreign synchronous receivers, and return any problem."""
     peers = instance.peers
     try:
         for pid in _list_foreign_senders(view):
@@ -195,6 +212,8 @@ def _maintain_server(instance: Instance, view: PrimaryView) -> str:
         if settings.write_settings(instance):
             settings.reload_settings(instance)
         publish_config(instance, view.loaded_at)
+        if not view.has_grants:
+            sql.update_roles(instance)
     except (OperationError, OSError) as error:
         return str(error)
     return ""

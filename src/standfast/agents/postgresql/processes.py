@@ -24,6 +24,7 @@ from standfast.agents.postgresql.instance import (
     update_file,
 )
 from standfast.agents.postgresql.shell_commands import read_server_variables
+from standfast.agents.postgresql.sql import ROLE
 from standfast.agents.postgresql.start_fallback import start_with_fallback
 from standfast.agents.servers import postgres_8, server_agent, server_process
 from standfast.agents.servers.resource_processes import resume_processes
@@ -32,6 +33,7 @@ from standfast.linux.waiting import wait_until
 
 POLL_S = 0.01
 SEND_S_MAX = 2.0  # how long WAL senders and the archiver may continue after the shutdown checkpoint
+CONSUMER_S_MAX = 1.0  # how long the WAL senders of other tools may delay that checkpoint
 QUIT_S_MAX = 7.0  # an immediate shutdown kills unresponsive children after 5 s
 DEFERRED_MARK = (
     "start-deferred"  # in the work directory, from a switchover's demotion to the next start or stop
@@ -123,8 +125,16 @@ def shut_down(instance: Instance, limit_s: float) -> None:
     def has_exited() -> bool:
         return instance.find_postmaster() is None
 
+    def has_checkpointed() -> bool:
+        return has_exited() or instance.read_control_file().is_shut_down
+
     _signal_server(instance, signal.SIGINT)
-    wait_until(lambda: has_exited() or instance.read_control_file().is_shut_down, limit_s, POLL_S)
+    if instance.order.is_switchover:  # the successor archives the rest
+        _stop_archiver(instance)
+    if not wait_until(has_checkpointed, min(limit_s, CONSUMER_S_MAX), POLL_S):
+        # The checkpoint begins only after every logical consumer has confirmed all changes.
+        signal_children(instance, f"walsender(?! {ROLE} )", signal.SIGTERM)
+        wait_until(has_checkpointed, limit_s - CONSUMER_S_MAX, POLL_S)
     if not wait_until(has_exited, SEND_S_MAX / 2, POLL_S):
         _stop_archiver(instance)
     if not wait_until(has_exited, SEND_S_MAX / 2, POLL_S):
@@ -156,6 +166,20 @@ def terminate_child(instance: Instance, pid: int) -> None:
             os.kill(pid, signal.SIGTERM)
 
 
+def list_children(server: Postmaster, kind: str) -> list[int]:
+    """Return the server's processes whose titles begin with the regular expression `kind`."""
+    pattern = re.compile(rf"postgres: (.*: )?(?:{kind})\b".encode())
+    return [pid for pid, title in _read_child_titles(server).items() if pattern.match(title)]
+
+
+def signal_children(instance: Instance, kind: str, number: int) -> None:
+    """Signal the processes that `list_children` finds, if the server is running."""
+    server = instance.find_postmaster()
+    for pid in list_children(server, kind) if server else ():
+        with suppress(ProcessLookupError):
+            os.kill(pid, number)
+
+
 def _signal_server(instance: Instance, number: int) -> None:
     if server := instance.find_postmaster():
         with suppress(ProcessLookupError):
@@ -164,10 +188,7 @@ def _signal_server(instance: Instance, number: int) -> None:
 
 def _stop_archiver(instance: Instance) -> None:
     """Let the server's archiver finish its file, but begin no other. A kill could leave half a file in the archive."""
-    if server := instance.find_postmaster():
-        for pid, title in _read_child_titles(server).items():
-            if re.match(rb"postgres: (.*: )?archiver\b", title):
-                terminate_child(instance, pid)
+    signal_children(instance, "archiver", signal.SIGTERM)
 
 
 def _read_child_titles(server: Postmaster) -> dict[int, bytes]:

@@ -9,19 +9,21 @@ killed or not found. The script turns all of these into a missing file.
 Source: the PostgreSQL documentation, "Timelines" and "Standby Server Operation"; RestoreArchivedFile in xlogarchive.c.
 """
 
+import hashlib
 import os
 import re
 import shlex
 import shutil
 import signal
+import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from itertools import pairwise
 from pathlib import Path
 
-from standfast.agents.contract import PROGRAM_PATH, OperationError
+from standfast.agents.contract import PROGRAM_PATH, Exit, OperationError
 from standfast.agents.postgresql import history_files
-from standfast.agents.postgresql.instance import Instance, read_text, update_file
+from standfast.agents.postgresql.instance import Instance, is_recent, read_text, update_file
 from standfast.agents.postgresql.observation import (
     observe_source,
     observe_standby,
@@ -30,6 +32,7 @@ from standfast.agents.postgresql.observation import (
 )
 from standfast.agents.postgresql.shell_commands import (
     CommandTimeoutError,
+    build_command_environment,
     expand_command,
     refresh_archive_settings,
     run_command,
@@ -42,12 +45,22 @@ from standfast.agents.postgresql.timelines import (
     parse_history,
 )
 from standfast.linux.process_table import read_proc_file, scan_other_processes
+from standfast.linux.waiting import wait_until
 
 PROBE_S_MAX = 5.0  # a promotion or a report waits for it
 RESTORE_S_MAX = 15.0  # for one segment; a standby does not stream meanwhile
 RESERVED_MAX = 100  # timelines; a command that succeeds for any name must not hold up a promotion
+PROBE_VALID_S = 30.0  # how long a promotion relies on a probe from before the switchover
 
 _SCRIPT = "restore.sh"
+_PROBE = "timeline-probe"  # in the agent's directory: a key, followed by the result once there is one
+_PROBED_FILE = "pg_wal/pgsql_tmp.history"
+_PROBE_SCRIPT = f"""
+    timeout -s KILL {PROBE_S_MAX:g} /bin/sh -c "$1" >/dev/null
+    case $? in 0) result=used;; 137) result=timeout;; *) result=free;; esac
+    rm -f {_PROBED_FILE}
+    printf $result
+"""
 
 
 def build_server_option(instance: Instance) -> str:
@@ -106,12 +119,48 @@ def follow_order(instance: Instance, command: str) -> None:
             update_file(script, title + text)
 
 
+def probe_next_timeline(instance: Instance, command: str, timeline: int) -> bool:
+    """Ask the archive in the background whether it has the timeline after this one. Return whether that has ended."""
+    file, key = instance.work / _PROBE, _build_probe_key(command, timeline, instance.order.term + 1)
+    if not (read_text(file).startswith(key) and is_recent(file, PROBE_VALID_S)):
+        values = {"f": f"{timeline + 1:08X}.history", "p": _PROBED_FILE, "r": "0" * 24}
+        words = ("/bin/sh", "-c", _PROBE_SCRIPT, "sh", expand_command(command, values))
+        variables = build_command_environment(instance)
+        file.unlink(missing_ok=True)  # an earlier probe may still write to it
+        with file.open("ab", buffering=0) as output:
+            output.write(key.encode())
+            instance.spawn(
+                words, output, subprocess.DEVNULL, detach=True, directory=instance.data, variables=variables
+            )
+    return not _is_probe_running(file, key)
+
+
+def _build_probe_key(command: str, timeline: int, term: int) -> str:
+    """Identify the promotion that a probe is for. In a later term, another copy may have taken the timeline."""
+    return f"{term} {timeline} {hashlib.sha256(os.fsencode(command)).hexdigest()} "
+
+
+def _is_probe_running(file: Path, key: str) -> bool:
+    return read_text(file) == key and is_recent(file, PROBE_S_MAX + 1)
+
+
+def _is_next_timeline_free(instance: Instance, command: str, timeline: int) -> bool:
+    """Return whether `probe_next_timeline` has found nothing for this promotion. Raises CommandTimeoutError."""
+    file, key = instance.work / _PROBE, _build_probe_key(command, timeline, instance.order.term)
+    wait_until(lambda: not _is_probe_running(file, key), PROBE_S_MAX + 1, 0.01)
+    result = read_text(file) if is_recent(file, PROBE_VALID_S) else ""
+    if result == f"{key}timeout":
+        raise CommandTimeoutError(Exit.GENERIC, f"restore_command timed out after {PROBE_S_MAX:.0f} s")
+    return result == f"{key}free"
+
+
 def prepare_promotion(instance: Instance, command: str, timeline: int) -> None:
     """Keep the next timeline from taking a number that the archive has, and let the server restore what it lacks."""
     close_archive(instance)
     if not command:
         return
-    for used in range(timeline + 1, timeline + 1 + RESERVED_MAX):
+    count = 0 if _is_next_timeline_free(instance, command, timeline) else RESERVED_MAX
+    for used in range(timeline + 1, timeline + 1 + count):
         with fetch_file(instance, command, f"{used:08X}.history", PROBE_S_MAX) as path:
             if path is None:
                 break

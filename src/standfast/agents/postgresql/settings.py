@@ -97,6 +97,7 @@ def write_settings(instance: Instance) -> bool:
         "wal_retrieve_retry_interval = 1s",
         "wal_sender_timeout = 15s",
         "wal_receiver_timeout = 15s",
+        "restart_after_crash = off",  # the cluster restarts the server, and counts the failure
         *_list_reserve(instance),
         f"include {quote_value(instance.work / SELECTOR)}",
         f"synchronous_standby_names = {quote_value(state.standby_names)}",

@@ -10,7 +10,7 @@ PostgreSQL's slotsync.c.
 """
 
 import re
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
 from typing import Annotated
 
@@ -39,6 +39,7 @@ ALL_SLOTS = """array(select to_jsonb(s) from (
         div(restart_lsn - '0/0', pg_size_bytes(current_setting('wal_segment_size'))) as segment,
         coalesce(r.xmin, catalog_xmin) is not null as has_xmin,
         (wal_status = 'lost' or j->>'conflicting' = 'true' or j->>'invalidation_reason' <> '') is true as is_lost,
+        (safe_wal_size < pg_size_bytes(current_setting('max_slot_wal_keep_size')) / 4) is true as is_near_limit,
         (j->>'failover' = 'true') is true as has_failover, (j->>'synced' = 'true') is true as is_synced
     from pg_replication_slots r, to_jsonb(r) j where not temporary
 ) s)"""
@@ -58,6 +59,7 @@ class Slot(Struct, frozen=True):
     segment: int | None = None  # the number of the WAL file with that position
     has_xmin: bool = False  # it keeps VACUUM from removing rows
     is_lost: bool = False
+    is_near_limit: bool = False  # it has used three quarters of max_slot_wal_keep_size
     has_failover: bool = False
     is_synced: bool = False  # the server has copied it from a primary, and only the server can drop it
 
@@ -235,10 +237,14 @@ def select_awaited_slots(standby_names: str, peers: Iterable[str]) -> list[str]:
     return named if len(named) >= int(setting[1]) else slots
 
 
-def add_primary_slots(report: ReplicaReport, instance: Instance, slots: Iterable[Slot]) -> ReplicaReport:
-    """Return a primary's report with its foreign slots, and a warning about those that cannot be transferred."""
+def add_primary_slots(report: ReplicaReport, instance: Instance, slots: Collection[Slot]) -> ReplicaReport:
+    """Return a primary's report with its foreign slots, and conditions for those that are or may be lost."""
     foreign = index_foreign_slots(slots)
-    report = structs.replace(report, slots=tuple(sorted(foreign)[:SLOTS_MAX]))
+    report = structs.replace(
+        report,
+        slots=tuple(sorted(foreign)[:SLOTS_MAX]),
+        conditions=(*report.conditions, *_assess_retention(slots)),
+    )
     if not (names := [name for name, one in foreign.items() if not _is_transferable(one)]):
         return report
     if int(instance.read_version()) < FAILOVER_SINCE:
@@ -252,6 +258,22 @@ def add_primary_slots(report: ReplicaReport, instance: Instance, slots: Iterable
         is_advisory=True,
     )
     return structs.replace(report, conditions=(*report.conditions, condition))
+
+
+def _assess_retention(slots: Collection[Slot]) -> Iterator[ReplicaCondition]:
+    """Yield conditions for the slots of other tools that the server has invalidated, or soon will."""
+    if lost := [one.name for one in slots if one.is_lost and not one.name.startswith(NAME_PREFIX)]:
+        yield ReplicaCondition(
+            kind=ConditionKind.SLOTS_LOST,
+            text=f"PostgreSQL has invalidated these slots: {format_slot_names(lost)}",
+            remedy="drop them, and initialize their consumers again",
+        )
+    if near := [name for name, one in index_foreign_slots(slots).items() if one.is_near_limit]:
+        yield ReplicaCondition(
+            kind=ConditionKind.SLOTS_NEAR_LIMIT,
+            text=f"these slots retain more than 75% of max_slot_wal_keep_size: {format_slot_names(near)}",
+            remedy="let their consumers catch up, or raise that setting",
+        )
 
 
 def add_standby_slots(report: ReplicaReport, instance: Instance) -> ReplicaReport:

@@ -10,6 +10,7 @@ import base64
 import hashlib
 import hmac
 import os
+import re
 import time
 from contextlib import suppress
 from typing import TypeVar
@@ -33,6 +34,23 @@ _AGENT_ROLE_SCRIPT = f"""
         where rolname = '{AGENT_ROLE}' and not (rolcanlogin and rolsuper and rolreplication) \\gexec
     select 'grant pg_use_reserved_connections to {ROLE}'
         where not pg_has_role(to_regrole('{ROLE}'), to_regrole('pg_use_reserved_connections'), 'usage') \\gexec
+"""
+_FILE_FUNCTIONS = (
+    "pg_ls_dir(text, boolean, boolean)",
+    "pg_stat_file(text, boolean)",
+    "pg_read_binary_file(text)",
+    "pg_read_binary_file(text, bigint, bigint, boolean)",
+)
+# An SQL expression. A function or role that this version lacks yields null, which bool_and ignores.
+HAS_GRANTS = f"""exists(select from pg_roles own where rolname = '{ROLE}'
+    and has_database_privilege(own.oid, 'postgres', 'connect')
+    and (select bool_and(has_function_privilege(own.oid, to_regprocedure(f), 'execute'))
+        from unnest(array{[*_FILE_FUNCTIONS, "pg_log_standby_snapshot()"]}) f)
+    and (select bool_and(pg_has_role(own.oid, to_regrole(g), 'member'))
+        from unnest(array['pg_checkpoint', 'pg_read_all_stats', 'pg_use_reserved_connections']) g))"""
+_INTACT_VERIFIER = f"""
+    select rolpassword from pg_authid where rolname = '{ROLE}' and rolcanlogin and rolreplication and {HAS_GRANTS}
+        and exists(select from pg_roles where rolname = '{AGENT_ROLE}' and rolcanlogin and rolsuper and rolreplication)
 """
 _SCRAM_ITERATIONS = 4096
 _SESSION = (
@@ -131,17 +149,25 @@ def query_row(
     return from_json(text, kind, bytes_max=bytes_max)
 
 
+def update_roles(instance: Instance, limit_s: float = QUERY_S_MAX) -> None:
+    """Restore the agent's roles on a primary if their attributes, grants or password differ. Raises OperationError."""
+    verifier = run_sql(instance, _INTACT_VERIFIER, limit_s=limit_s)
+    salt, password = re.search(r":([A-Za-z0-9+/]{22}==)\$", verifier), parameter(instance.env, "password")
+    if salt is None or verifier != _hash_password(password, base64.b64decode(salt[1])):
+        run_sql(instance, build_role_script(instance), limit_s=limit_s)
+
+
 def build_role_script(instance: Instance) -> str:
     """Return the statements that create or update the agent's two roles. They do not wait for a standby."""
+    verifier = _hash_password(parameter(instance.env, "password"), os.urandom(16))
     return f"""
         set synchronous_commit = local;
         begin read write;
         select 'create role {ROLE}' where to_regrole('{ROLE}') is null \\gexec
-        alter role {ROLE} login replication password '{_hash_password(parameter(instance.env, "password"))}';
+        alter role {ROLE} login replication password '{verifier}';
         grant pg_checkpoint, pg_read_all_stats to {ROLE};
         grant connect on database postgres to {ROLE};
-        grant execute on function pg_ls_dir(text, boolean, boolean), pg_stat_file(text, boolean),
-            pg_read_binary_file(text), pg_read_binary_file(text, bigint, bigint, boolean) to {ROLE};
+        grant execute on function {", ".join(_FILE_FUNCTIONS)} to {ROLE};
         select 'grant execute on function pg_log_standby_snapshot() to {ROLE}'
             where to_regproc('pg_log_standby_snapshot') is not null \\gexec
         {_AGENT_ROLE_SCRIPT}
@@ -182,9 +208,8 @@ def _list_logins(instance: Instance) -> list[str]:
     return sorted(logins, key=lambda login: login != last)
 
 
-def _hash_password(password: str) -> str:
+def _hash_password(password: str, salt: bytes) -> str:
     """Return a SCRAM verifier, so that the server's log never contains the password."""
-    salt = os.urandom(16)
     salted = hashlib.pbkdf2_hmac("sha256", password.encode(), salt, _SCRAM_ITERATIONS)
     stored_key = hashlib.sha256(hmac.digest(salted, b"Client Key", "sha256")).digest()
     parts = (salt, stored_key, hmac.digest(salted, b"Server Key", "sha256"))

@@ -1,0 +1,96 @@
+"""No consumer, archive or hung process prolongs the time in which a database accepts no writes."""
+
+import os
+import signal
+import subprocess
+from pathlib import Path
+
+import pytest
+from tests.contract.agents.postgresql_archive import PlainArchive, await_archived, write_segments
+from tests.contract.agents.postgresql_copies import (
+    BINDIR,
+    MARKS,
+    WAIT_S_MAX,
+    Copy,
+    create_template,  # noqa: F401 - a fixture
+    open_copies,
+)
+from tests.support.waiting import eventually
+
+from standfast.wire.replica_agent import ReplicaState
+
+pytestmark = MARKS
+
+
+def demote_for_switchover(primary: Copy) -> None:
+    primary.give_order(is_primary=True, is_switchover=True)
+    primary.call("demote")
+
+
+def test_logical_consumer_that_confirms_nothing_does_not_prevent_a_clean_shutdown(template: Path) -> None:
+    settings = "wal_level = logical\nwal_sender_timeout = 0\n"
+    with open_copies(template, 1, prepare=lambda copy: copy.write_include("a.conf", settings)) as (a,):
+        a.query("select pg_create_logical_replication_slot('capture', 'test_decoding')")
+        words = [f"{BINDIR}/pg_recvlogical", f"-h{a.folder}", "-p15432", "-dpostgres", "-Scapture"]
+        with subprocess.Popen([*words, "--start", "-nf-"], user="postgres", cwd="/") as consumer:
+            try:
+                a.wait_for(lambda _: a.query("select active from pg_replication_slots") == "t")
+                os.kill(consumer.pid, signal.SIGSTOP)
+                a.query("insert into t values (1)")
+                demote_for_switchover(a)
+            finally:
+                consumer.kill()
+        assert (a.work / "start-deferred").exists()  # only after a shutdown checkpoint
+
+
+@pytest.mark.parametrize(
+    ("command", "term", "lookups"), [("sleep 900", 1, 1), ("false", 1, 1), ("false", 2, 2)]
+)
+def test_archive_is_probed_before_the_demotion_for_the_next_term_only(
+    template: Path, command: str, term: int, lookups: int
+) -> None:
+    with open_copies(template) as (a, b):
+        b.follow(a)
+        calls = b.folder / "calls"
+        b.write_include("restore.local.conf", f"restore_command = 'echo %f >>{calls}; {command}'\n")
+        b.give_order(source=a.node, is_switchover=True)
+        b.wait_for(lambda report: calls.exists() and not report.is_preparing)
+        demote_for_switchover(a)
+        b.detach()
+        b.give_order(is_primary=True, term=term)
+        assert ("without the WAL archive" in b.call("promote")) == (command != "false")
+        assert calls.read_text().count("00000003.history") == lookups
+
+
+def test_successor_archives_the_last_segment_of_a_switchover(template: Path) -> None:
+    archive = PlainArchive()
+    with open_copies(template, prepare=archive.prepare) as (a, b):
+        archive.take_backup(a)
+        b.follow(a)
+        last = a.query("insert into t values (1) returning pg_walfile_name(pg_current_wal_insert_lsn())")
+        demote_for_switchover(a)
+        a.call("stop")
+        b.promote()
+        await_archived(b, archive, {last, *write_segments(b, 2)})
+        assert archive.recover_rows() == "1 2"
+
+
+def test_promotion_wakes_the_summarizer(template: Path) -> None:
+    if int((template / "PG_VERSION").read_text()) < 17:
+        pytest.skip(f"the server in {BINDIR} has no summarize_wal")
+    with open_copies(template) as (a, b):
+        a.write_include("a.conf", "summarize_wal = on\narchive_mode = on\narchive_command = 'true'\n")
+        a.call("demote")
+        a.promote()
+        a.reach(ReplicaState.PRIMARY)
+        b.follow(a)
+        # Its pauses double from 0.2 s, so one of more than 25 s has just begun.
+        is_asleep = (
+            "select now() - backend_start > '27 s' from pg_stat_activity where backend_type = 'walsummarizer'"
+        )
+        assert eventually(lambda: b.query(is_asleep) == "t", within_s=WAIT_S_MAX)
+        a.call("demote")
+        b.given_s = 12
+        b.promote()
+        b.given_s = 120
+        b.query("insert into t values (1)")
