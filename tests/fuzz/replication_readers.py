@@ -25,6 +25,7 @@ from standfast.agents.postgresql import (
     timelines,
 )
 from standfast.agents.postgresql.instance import JSON_BYTES_MAX, Instance, LocalState
+from standfast.agents.postgresql.observer_socket import MESSAGE_BYTES_MAX, QueryResult
 from standfast.agents.postgresql.setting_changes import parse_values
 from standfast.agents.programs import REPORT_BYTES_MAX
 from standfast.agents.storage import drbd_state
@@ -194,6 +195,14 @@ REPLICATION_READERS = (
         bytes_max=JSON_BYTES_MAX,
         sound=st.just(b'[{"name":"backup","position":9,"segment":0},{"name":"capture","is_logical":true}]'),
         read=plain(read_slots),
+        refuses=(UnreadableError,),
+    ),
+    Reader(
+        name="the result of a query",
+        writer="the PostgreSQL observer",
+        bytes_max=MESSAGE_BYTES_MAX,
+        sound=made(QueryResult),
+        read=plain(lambda data: from_json(data, QueryResult, bytes_max=MESSAGE_BYTES_MAX)),
         refuses=(UnreadableError,),
     ),
     Reader(

@@ -232,6 +232,7 @@ def test_server_cannot_make_the_agent_signal_another_process(template: Path) -> 
         b.follow(a)
         edit = f's/"receiver_pid": [0-9]*/"receiver_pid": {other.pid}/; s/"sender": "[^"]*"/"sender": "x"/'
         b.wrap_program("psql", f"""$real "$@" | sed '{edit}'""")
+        (b.await_observer().directory / "socket").unlink()  # so that the agent uses psql
         b.reach(ReplicaState.RECOVERING)
     assert other.returncode == 0
 

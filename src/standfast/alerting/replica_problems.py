@@ -26,6 +26,7 @@ _STATES: dict[str, str] = {
     ConditionKind.UNRESPONSIVE: "the copy on {} cannot be managed",
     ConditionKind.REPLAY_PAUSED: "replay is paused on {}",
     ConditionKind.REPLAY_BLOCKED: "replay is blocked on {}",
+    ConditionKind.REPLAY_STALLED: "replay has stalled on {}",
     ConditionKind.NOT_STREAMING: "the copy on {} does not replicate",
     ConditionKind.UNREACHABLE: "the copy on {} is unreachable",
     ConditionKind.DISK_FULL: "the copy on {} has no room for a promotion",

@@ -77,6 +77,7 @@ METRICS = {
     "standfast_replica_synchronous": "1 if the node's copy is a synchronous standby",
     "standfast_replica_position_bytes": "the end of the copy's log",
     "standfast_replica_lag_bytes": "how far the standby's log is behind the primary's",
+    "standfast_replica_lag_seconds": "how far the standby's replay is behind the primary",
     "standfast_replica_replay_lag_bytes": "how much of its log the standby has not applied",
     "standfast_replica_pending_restart": "the number of the copy's settings that need a restart",
     **PAST_METRICS,
@@ -246,6 +247,8 @@ def _build_replica_samples(status: Status, cluster: Mapping[str, str]) -> Iterat
             yield "standfast_replica_synchronous", labels, copy.is_synchronous
             if copy.lag is not None:
                 yield "standfast_replica_lag_bytes", labels, copy.lag
+            if copy.lag_s is not None:
+                yield "standfast_replica_lag_seconds", labels, copy.lag_s
             if report is not None and report.history:
                 yield "standfast_replica_position_bytes", labels, report.position
                 yield "standfast_replica_replay_lag_bytes", labels, report.replay_lag

@@ -172,6 +172,12 @@ POSTGRESQL_REPLICA = AgentDeclaration(
             reconfig=True,
         ),
         Parameter("seed_rate", "Rate limit of pg_basebackup per second, from 32k to 1024M", reconfig=True),
+        Parameter(
+            "stall_timeout",
+            "Seconds without progress after which the server fails (default: 45)",
+            reconfig=True,
+            content="integer",
+        ),
     ),
     actions=declare_actions(
         120,
@@ -193,6 +199,7 @@ POSTGRESQL_REPLICA = AgentDeclaration(
         "bindir": Rule(ParameterRole.START, PATH),
         "wal_directory": Rule(ParameterRole.TUNING, PATH),
         "seed_command": Rule(ParameterRole.TUNING, _check_seed_command),
+        "stall_timeout": Rule(ParameterRole.TUNING, expect_number(86400, "a number of seconds", lowest=5)),
         "seed_rate": Rule(
             ParameterRole.TUNING, make_predicate_check(_is_seed_rate, "a rate from 32k to 1024M")
         ),

@@ -77,6 +77,9 @@ class StandbyLink(Struct, frozen=True):
 
     node: str
     lag: Position = 0
+    lag_s: Annotated[int, Meta(ge=0, le=2**33)] | None = (
+        None  # how far its replay is behind, if the agent knows
+    )
 
 
 class ConditionKind(StrEnum):
@@ -93,6 +96,8 @@ class ConditionKind(StrEnum):
     UNRESPONSIVE = "unresponsive"  # added by the daemon to a report of the state `unknown`
     REPLAY_PAUSED = "replay-paused"
     REPLAY_BLOCKED = "replay-blocked"
+    REPLAY_STALLED = "replay-stalled"
+    WRITES_STALLED = "writes-stalled"
     NOT_STREAMING = "not-streaming"
     LAGGING = "lagging"  # added by the daemon to the report of a standby that is behind and makes no progress
     DISK_FULL = "disk-full"  # of a standby, which could not begin a new timeline

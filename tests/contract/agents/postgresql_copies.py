@@ -11,14 +11,18 @@ import tempfile
 import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
+from functools import partial
 from pathlib import Path
 
 import pytest
 from msgspec import json, structs
 from tests.contract.agents.fork_server import ForkServer, fork_server
 from tests.contract.agents.standing import Bench
-from tests.support.waiting import WaitTimeoutError
+from tests.support.waiting import WaitTimeoutError, eventually
 
+from standfast.agents.contract import build_helper_environment
+from standfast.agents.postgresql.observer_socket import ObserverClient
+from standfast.agents.servers.server_process import find_main_pid
 from standfast.resources.agent_call import AgentOperation, has_succeeded
 from standfast.wire.replica_agent import (
     ORDER_VARIABLE,
@@ -196,6 +200,15 @@ class Copy(Bench):
 
     def find_pid(self, backend_type: str) -> int:
         return int(self.query(f"select pid from pg_stat_activity where backend_type = '{backend_type}'"))
+
+    def find_observer(self) -> int | None:
+        env = self.environment("postgresql-replica", **self.parameters)
+        return find_main_pid(build_helper_environment(env, "health"))
+
+    def await_observer(self) -> ObserverClient:
+        client = partial(ObserverClient, self.environment("postgresql-replica", **self.parameters))
+        assert eventually(lambda: client().fetch_findings(()), within_s=WAIT_S_MAX)
+        return client()
 
     def crash(self) -> None:
         run_as_postgres(f"{BINDIR}/pg_ctl", "stop", "-m", "immediate", "-D", self.data)

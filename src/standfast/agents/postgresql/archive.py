@@ -258,7 +258,7 @@ def _list_conditions(instance: Instance) -> tuple[ReplicaCondition, ...]:
     if failed not in backlog:
         cause, remedy = "", "see the server's log, and fix the archive or archive_command"
         with suppress(OperationError):
-            if sql.run_sql(instance, _FAILED_FILE) in backlog:
+            if sql.query(instance, _FAILED_FILE) in backlog:
                 cause = "the server's archiver is failing"
     if cause:
         kind, text = ConditionKind.ARCHIVE_FAILED, f"{text}: {cause}"

@@ -92,7 +92,7 @@ def check_access_files(instance: Instance) -> str:
             return str(error)
         if text == read_text(locate_snapshot(instance, name)):
             continue
-        if problem := sql.run_sql(instance, _ERROR_QUERIES[name]):
+        if problem := sql.query(instance, _ERROR_QUERIES[name]):
             return problem
         if text == expand_access_file(instance, name, path):
             _save_file(instance, name, text)

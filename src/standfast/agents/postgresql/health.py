@@ -1,11 +1,10 @@
-"""The background process that answers the HTTP health checks of load balancers, on Patroni's paths.
+"""The part of the observer that answers the HTTP health checks of load balancers, on Patroni's paths.
 
 Source: the Patroni documentation, "Health check endpoints".
 """
 
 import io
 import math
-import os
 import re
 import socket
 import socketserver
@@ -15,20 +14,26 @@ from collections.abc import Callable
 from contextlib import suppress
 from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler
-from typing import Any
+from typing import Any, Generic, TypeVar
 from urllib.parse import parse_qs
 
 from msgspec import Struct, json
 
-from standfast.agents.contract import OperationError, read_integer_parameter
+from standfast.agents.contract import OperationError, parameter, read_integer_parameter
 from standfast.agents.postgresql import sql
 from standfast.agents.postgresql.conditions import DROPPED_MARK, NOREAD_MARK
+from standfast.agents.postgresql.health_documents import (
+    SERVER_QUERY,
+    Topology,
+    describe_member,
+    describe_replication,
+    fetch_topology,
+)
 from standfast.agents.postgresql.instance import Instance
 from standfast.agents.postgresql.standby import describe_unknown_data
 from standfast.decoding import UnreadableError
-from standfast.wire.postgresql_names import derive_standby_name
 
-CACHE_S = 1.0  # requests cause at most one query on the primary in this time
+CACHE_S = 1.0  # requests cause each query at most once in this time
 REQUEST_BYTES_MAX = 8192
 REQUEST_S_MAX = 5.0
 CONNECTIONS_MAX = 512
@@ -43,10 +48,11 @@ _ACCEPTED = {
     **{path: {_PRIMARY, _SYNC, _ASYNC} for path in ("read-only", "health", "readiness")},
     "replica": {_SYNC, _ASYNC},
     **{path: set() for path in ("standby-leader", "standby_leader")},
-    "liveness": {_PRIMARY, _SYNC, _ASYNC, _STOPPED},
+    **{path: {_PRIMARY, _SYNC, _ASYNC, _STOPPED} for path in ("liveness", "patroni", "cluster")},
 }
 _FOR_READS = frozenset({"replica", "read-only", "async", "asynchronous"})
 _UNITS = {"": 1, "B": 1, "kB": 2**10, "MB": 2**20, "GB": 2**30, "TB": 2**40}
+_Result = TypeVar("_Result")
 
 
 class Link(Struct, frozen=True):
@@ -107,6 +113,24 @@ def receive_request(connection: socket.socket, limit_s: float) -> bytes:
     return b""
 
 
+class _CachedQuery(Generic[_Result]):
+    """Shares the result of a query between the requests of CACHE_S."""
+
+    def __init__(self, fetch: Callable[[], _Result], default: _Result) -> None:
+        self._fetch, self._default, self._lock = fetch, default, threading.Lock()
+        self._result, self._expires_at = default, 0.0
+
+    def read(self) -> _Result:
+        """Return the result, or the default if the query has failed."""
+        with self._lock:
+            if time.monotonic() >= self._expires_at:
+                self._result = self._default
+                with suppress(OperationError, UnreadableError):
+                    self._result = self._fetch()
+                self._expires_at = time.monotonic() + CACHE_S
+            return self._result
+
+
 class HealthServer(socketserver.ThreadingTCPServer):
     """Answers each connection in a thread, and closes connections beyond the limits."""
 
@@ -116,8 +140,9 @@ class HealthServer(socketserver.ThreadingTCPServer):
     def __init__(self, instance: Instance, host: str = "") -> None:
         self.address_family = socket.AF_INET6 if not host and socket.has_dualstack_ipv6() else socket.AF_INET
         super().__init__((host, read_integer_parameter(instance.env, "health_port")), _RequestHandler)
-        self._instance, self._lock = instance, threading.Lock()
-        self._link, self._expires_at = Link(), 0.0
+        self._instance = instance
+        self._topology = _CachedQuery(lambda: fetch_topology(instance), Topology())
+        self._server = _CachedQuery(lambda: sql.query_row(instance, SERVER_QUERY, dict[str, object]), {})
         self._addresses: dict[object, str] = {}  # of the open connections
 
     def verify_request(self, request: object, client_address: Any) -> bool:  # type: ignore[explicit-override]
@@ -151,19 +176,25 @@ class HealthServer(socketserver.ThreadingTCPServer):
 
     def read_link(self) -> Link:
         """Return this standby as the primary sees it."""
-        instance = self._instance
-        select = f"""select sync_priority > 0 as is_synchronous, pg_current_wal_flush_lsn() - replay_lsn as lag
-            from pg_stat_replication where application_name = '{derive_standby_name(instance.order.node)}' limit 1"""
-        with self._lock:
-            if time.monotonic() >= self._expires_at:
-                self._link = Link()
-                with suppress(OperationError, UnreadableError):
-                    if source := instance.state.source:
-                        self._link = sql.query_row(
-                            instance, select, Link, sql.build_conninfo(instance, source)
-                        )
-                self._expires_at = time.monotonic() + CACHE_S
-            return self._link
+        own = self._topology.read().get_follower(self._instance.order.node)
+        return Link(own.sync_priority > 0, own.lag) if own else Link()
+
+    def build_body(self, target: str, role: str) -> dict[str, object]:
+        """Return the document for a request target. Only those for monitoring need a query."""
+        instance, path = self._instance, target.partition("?")[0].strip("/")
+        scope = parameter(instance.env, "name")
+        if path == "cluster":
+            topology = self._topology.read()
+            return {
+                "scope": scope,
+                "members": [describe_member(instance, topology, node) for node in instance.order.nodes],
+            }
+        body: dict[str, object] = {"state": role} if role == _STOPPED else {"state": "running", "role": role}
+        if path == "patroni":
+            body["patroni"] = {"scope": scope, "name": instance.order.node}
+            if role != _STOPPED:
+                body |= self._server.read() | describe_replication(instance, self._topology.read())
+        return body
 
 
 class _RequestHandler(BaseHTTPRequestHandler):
@@ -177,7 +208,7 @@ class _RequestHandler(BaseHTTPRequestHandler):
 
     def do_GET(self) -> None:
         role = self.server.read_role()
-        body = json.encode({"state": role} if role == _STOPPED else {"state": "running", "role": role})
+        body = json.encode(self.server.build_body(self.path, role))
         self.send_response_only(
             choose_status(
                 self.path,
@@ -196,18 +227,3 @@ class _RequestHandler(BaseHTTPRequestHandler):
 
     def log_message(self, *_: object) -> None:  # type: ignore[explicit-override]
         """Log nothing, since any client could fill the log."""
-
-
-def main() -> None:
-    """Serve the health checks of the copy that the environment describes, without root's privileges."""
-    instance = Instance(os.environ)
-    with HealthServer(instance) as server:
-        if os.getuid() == 0:
-            os.setgroups([])
-            os.setgid(instance.account.pw_gid)
-            os.setuid(instance.account.pw_uid)
-        server.serve_forever(poll_interval=3600)
-
-
-if __name__ == "__main__":
-    main()

@@ -12,7 +12,7 @@ import shutil
 import struct
 import subprocess
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import IO
@@ -20,6 +20,7 @@ from typing import IO
 from msgspec import Struct, json
 
 from standfast.agents.contract import PROGRAM_PATH, Exit, OperationError, parameter, read_integer_parameter
+from standfast.agents.postgresql.observer_socket import ObserverClient, Query, QueryResult
 from standfast.agents.postgresql.timelines import parse_lsn
 from standfast.agents.programs import RUN_S_MAX, summarize_failure
 from standfast.agents.servers.server_process import require_user
@@ -191,6 +192,9 @@ class Instance:
         )
         self.peers = tuple(node for node in self.order.nodes if node != self.order.node)
         self.state = LocalState()
+        self.observer = ObserverClient(env)
+        # The observer itself replaces this with its connections.
+        self.run_query: Callable[[Query], QueryResult | None] = self.observer.run_query
 
     def relocate(self, data: Path) -> "Instance":
         """Return this copy with another data directory."""

@@ -4,10 +4,12 @@ Source: pg_isready(1); the PostgreSQL documentation, "Shutting Down the Server";
 """
 
 import math
-import re
+import os
+import select
+import signal
 import subprocess
 import time
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from enum import IntEnum
 
@@ -21,15 +23,15 @@ from standfast.agents.contract import (
 )
 from standfast.agents.postgresql import sql
 from standfast.agents.postgresql.instance import Instance, Postmaster, read_text
+from standfast.agents.postgresql.processes import list_children
+from standfast.agents.postgresql.progress import read_activity
 from standfast.agents.servers.server_agent import ANSWER_DEPTH
-from standfast.linux.process_table import read_proc_file, scan_other_processes
 
 SHUTDOWN_S_MAX = 20.0  # a shutdown cannot be cancelled, and a smart one waits for sessions without a limit
 STALL_S_MAX = 60.0  # of a crash recovery
 DEFAULT_PING_S = 20  # the default monitor timeout would delay the failover of a hung primary by minutes
 
 _STAMP = "rejecting"  # the server's progress while it rejects connections; its modification time is the last change
-_RECOVERY_TITLE = re.compile(rb"postgres: (?:.*: )?(?:startup|checkpointer)\b")
 
 
 class Ping(IntEnum):
@@ -55,6 +57,50 @@ def get_ping_timeout_s(env: Mapping[str, str]) -> int:
     # Unless the timeout is configured, the daemon allows far more time than the agent declares.
     is_configured = time_left_s(env) <= get_operation_timeout_s(env)
     return math.ceil(get_probe_timeout_s(env)) if is_configured else DEFAULT_PING_S
+
+
+def run_status_check(check: Callable[[], None], on_delay: Callable[[], None]) -> None:
+    """Run a check in a child process, and raise its OperationError. `on_delay` runs every second, and may raise one too.
+
+    Even a file lookup can hang with a disk, and a process cannot exit while one of its threads does.
+    """
+    reader, writer = os.pipe()
+    try:
+        child = os.fork()
+    except OSError:  # a shortage of processes is no failure of the server
+        check()
+        return
+    if child == 0:
+        try:
+            _write_check_result(check, writer)
+        finally:
+            os._exit(0)
+    os.close(writer)
+    with os.fdopen(reader, "rb") as pipe:
+        try:
+            while not select.select([pipe], [], [], 1)[0]:
+                on_delay()
+            result = pipe.read()
+        finally:
+            os.kill(child, signal.SIGKILL)
+    os.waitpid(child, 0)
+    if not result:  # the child was killed, or has met a defect that needs a traceback
+        check()
+    elif result[0]:
+        raise OperationError(Exit(result[0]), os.fsdecode(result[1:]))
+
+
+def _write_check_result(check: Callable[[], None], writer: int) -> None:
+    """Write the exit status as one byte, followed by the message."""
+    null = os.open(os.devnull, os.O_RDWR)
+    for descriptor in (0, 1, 2):  # the daemon reads the agent's output to its end
+        os.dup2(null, descriptor)
+    try:
+        check()
+    except OperationError as error:
+        os.write(writer, bytes([error.status]) + os.fsencode(str(error)))
+    else:
+        os.write(writer, b"\0")
 
 
 def check_liveness(instance: Instance) -> None:
@@ -90,13 +136,9 @@ def _measure_stall_s(instance: Instance, progress: str) -> float:
 
 def _read_recovery_progress(server: Postmaster) -> str:
     """Return a text that changes while a crash recovery reads, writes or computes."""
-    parts = [str(server.pid)]
-    for child in scan_other_processes():
-        with suppress(OSError):
-            if child.parent == server.pid and _RECOVERY_TITLE.match(read_proc_file(child.pid, "cmdline")):
-                user_ticks, system_ticks = (
-                    read_proc_file(child.pid, "stat").rpartition(b")")[2].split()[11:13]
-                )
-                parts.append(f"{child.pid} {int(user_ticks) + int(system_ticks)}")
-                parts.append(read_proc_file(child.pid, "io").decode())
-    return "\n".join(parts)
+    return str(
+        [
+            server.pid,
+            *((pid, read_activity(pid).counters) for pid in list_children(server, "startup|checkpointer")),
+        ]
+    )

@@ -20,14 +20,17 @@ from standfast.wire.postgresql_names import NAME_PREFIX
 BUNDLE = "standfast_config.json"  # in the data directory; see shared_config.py
 
 _TIMELINE_HEX = "left(pg_walfile_name(pg_current_wal_lsn()), 8)"
-_TIMELINE = f"('x' || {_TIMELINE_HEX})::bit(32)::int as timeline"
+TIMELINE = f"('x' || {_TIMELINE_HEX})::bit(32)::int as timeline"
+# In pg_stat_replication, which keeps the last measurement for a while after a standby has caught up.
+LAG_SECONDS = """case when replay_lsn < pg_current_wal_flush_lsn()
+    then greatest(0, floor(extract(epoch from replay_lag)))::int else 0 end"""
 _CONFIG_STATE = "array(select name from pg_settings where pending_restart) as pending_restart"
 _OWN_SLOTS = (
     f"from pg_replication_slots where starts_with(slot_name, '{NAME_PREFIX}') and slot_type = 'physical'"
 )
 _VALID_SLOTS = f"array(select slot_name {_OWN_SLOTS} and wal_status is distinct from 'lost') as slots"
 _PRIMARY = f"""
-    select {_TIMELINE}, {_CONFIG_STATE},
+    select {TIMELINE}, {_CONFIG_STATE},
         pg_current_wal_flush_lsn() - '0/0' as position,
         current_setting('synchronous_standby_names') as standby_names,
         current_setting('synchronous_commit') as synchronous_commit,
@@ -38,11 +41,10 @@ _PRIMARY = f"""
         array(select to_jsonb(s) from (
             select pid, application_name as name, coalesce(flush_lsn - '0/0', 0) as flushed,
                 (usename = '{sql.ROLE}') is true as has_role, (slot_name = application_name) is true as has_slot,
-                state = 'streaming' as is_streaming, sync_priority > 0 as is_synchronous
+                state = 'streaming' as is_streaming, sync_priority > 0 as is_synchronous, {LAG_SECONDS} as lag_s
             from pg_stat_replication left join pg_replication_slots on active_pid = pid where state <> 'startup'
         ) s) as senders
 """
-# The positions are read last, so they are final if the first statement says so.
 _STANDBY = f"""
     select to_jsonb(r) from (select {_CONFIG_STATE},
         current_setting('primary_conninfo') as conninfo, {_VALID_SLOTS},
@@ -55,12 +57,10 @@ _STANDBY = f"""
         pg_size_bytes(current_setting('wal_segment_size')) as segment_bytes,
         coalesce((select sender_host from pg_stat_wal_receiver where status = 'streaming'), '') as sender,
         pg_last_wal_receive_lsn() - '0/0' as received
-    ) r;
-    select pg_last_wal_replay_lsn();
-    IDENTIFY_SYSTEM;
+    ) r
 """
 _SOURCE = f"""
-    select {_TIMELINE},
+    select {TIMELINE},
         (select system_identifier::text from pg_control_system()) as identity,
         current_setting('server_version_num')::int / 10000 as version,
         encode(coalesce(pg_read_binary_file('pg_wal/' || {_TIMELINE_HEX} || '.history', 0, {JSON_BYTES_MAX}, true), ''),
@@ -68,14 +68,6 @@ _SOURCE = f"""
         (select min(('x' || substr(f, 9, 8))::bit(32)::bigint * 4294967296
                 + ('x' || substr(f, 17))::bit(32)::bigint * pg_size_bytes(current_setting('wal_segment_size')))
             from pg_ls_dir('pg_wal', true, false) f where f ~ '^[0-9A-F]{{24}}$') as oldest_wal
-"""
-_SOURCE_HISTORY = r"""
-    IDENTIFY_SYSTEM \gset
-    \echo :systemid :timeline :xlogpos
-    select :timeline > 1 as has_history \gset
-    \if :has_history
-        TIMELINE_HISTORY :timeline;
-    \endif
 """
 _UPDATES = f"""
     select encode(coalesce(pg_read_binary_file('{BUNDLE}', 0, {JSON_BYTES_MAX}, true), ''), 'hex') as bundle_hex,
@@ -93,6 +85,7 @@ class Sender(Struct, frozen=True):
     has_slot: bool
     is_streaming: bool
     is_synchronous: bool
+    lag_s: int
 
 
 class PrimaryView(Struct, frozen=True):
@@ -163,7 +156,9 @@ def observe_primary(instance: Instance) -> PrimaryView:
 def observe_standby(instance: Instance) -> StandbyView:
     """Query the local standby. Only the replication protocol reveals the timeline that it replays."""
     conninfo = f"{sql.build_local_conninfo(instance)} replication=database"
-    row, replayed, system = sql.run_sql(instance, _STANDBY, conninfo).splitlines()
+    # The positions are read last, so they are final if the first statement says so.
+    statements = (_STANDBY, "select pg_last_wal_replay_lsn()", "IDENTIFY_SYSTEM")
+    row, replayed, system = sql.query(instance, *statements, conninfo=conninfo).splitlines()
     view = from_json(row, StandbyView, bytes_max=JSON_BYTES_MAX)
     _, timeline, position, _ = system.split("|")
     view.replayed, view.timeline, view.position = parse_lsn(replayed), int(timeline), parse_lsn(position)
@@ -189,12 +184,16 @@ def fetch_updates(instance: Instance) -> SourceUpdates:
 
 def read_source_history(instance: Instance, position: int) -> History:
     """Return the history of the order's source, which may be a standby, or () if its WAL ends before `position`."""
-    conninfo = f"{sql.build_conninfo(instance, instance.order.source)} replication=database"
-    system, _, history_file = sql.run_sql(instance, _SOURCE_HISTORY, conninfo).partition("\n")
-    identity, timeline, end = system.split()
+    conninfo = sql.build_conninfo(instance, instance.order.source)
+    identity, timeline, end, _ = sql.query(instance, "IDENTIFY_SYSTEM", conninfo=conninfo).split("|")
     if identity != get_base_identity(instance.read_control_file().identity) or parse_lsn(end) < position:
         return ()
-    return parse_history(int(timeline), history_file.partition("|")[2])
+    row = (
+        sql.query(instance, f"TIMELINE_HISTORY {int(timeline)}", conninfo=conninfo)
+        if int(timeline) > 1
+        else ""
+    )
+    return parse_history(int(timeline), row.partition("|")[2])
 
 
 def read_history(instance: Instance, timeline: int) -> History:

@@ -23,15 +23,17 @@ from standfast.agents.postgresql import (
     processes,
     settings,
     staging,
+    stalls,
     standby,
     stopped_wal,
 )
 from standfast.agents.postgresql.conditions import DROPPED_MARK, NOREAD_MARK, add_service_conditions
 from standfast.agents.postgresql.instance import Instance, switch_user, update_file
-from standfast.agents.postgresql.liveness import check_liveness
+from standfast.agents.postgresql.liveness import check_liveness, run_status_check
+from standfast.agents.postgresql.observer_process import maintain_observer, stop_observer
+from standfast.agents.postgresql.observer_socket import Findings
 from standfast.agents.postgresql.reachability import add_reachability
 from standfast.agents.servers import server_process
-from standfast.linux.process_table import read_proc_file
 from standfast.linux.waiting import wait_until
 from standfast.resources.declaration import RELOAD_SERVER
 from standfast.wire.control.replicas import get_base_identity
@@ -79,6 +81,8 @@ def _start(instance: Instance, out: TextIO) -> None:
             Exit.NOT_CONFIGURED,
             'it must be in a clone with replication, such as <clone primaries="1" replication="degrade">',
         )
+    if stalls.is_disk_still_hung(instance):  # an election would wait for a start that hangs
+        raise OperationError(Exit.GENERIC, f"a write to {instance.data} does not complete; check its disks")
     _validate(instance, out)
     _prepare_work_directory(instance)
     instance.load_state()
@@ -90,7 +94,7 @@ def _start(instance: Instance, out: TextIO) -> None:
         _restart_as_standby(instance, out)
     with processes.switch_to_root():
         contract.write_file_atomically(_locate_start_marker(instance), b"")
-    _start_health_server(instance, out)
+    maintain_observer(instance, out)
 
 
 def _prepare_work_directory(instance: Instance) -> None:
@@ -105,26 +109,9 @@ def _is_server_recorded(instance: Instance) -> bool:
         return server_process.find_main_pid(instance.env) is not None
 
 
-def _start_health_server(instance: Instance, out: TextIO) -> bool:
-    """Start the health server if it is configured, and return whether that was necessary."""
-    if not contract.read_integer_parameter(instance.env, "health_port") or processes.is_worker_running(
-        instance, "health"
-    ):
-        return False
-    processes.start_worker(instance, "health", out)
-    return True
-
-
 def _reconfigure(instance: Instance, out: TextIO) -> None:
-    """Move the health server to a changed port. The next seed reads the other parameters that may have changed."""
-    with processes.switch_to_root(), suppress(OSError):
-        pid = server_process.find_main_pid(contract.build_helper_environment(instance.env, "health"))
-        setting = f"OCF_RESKEY_health_port={contract.parameter(instance.env, 'health_port')}"
-        if pid is not None and setting.encode() in read_proc_file(pid, "environ").split(b"\0"):
-            return
-    processes.stop_worker(instance, "health", out)
-    with suppress(OperationError):  # `replicate` tries again and reports the problem
-        _start_health_server(instance, out)
+    """Move the health checks to a changed port. The other parameters that may have changed are read when needed."""
+    maintain_observer(instance, out)
 
 
 def _reload(instance: Instance, out: TextIO) -> None:
@@ -158,8 +145,18 @@ def _restart_as_standby(instance: Instance, out: TextIO, *, may_defer: bool = Fa
 
 
 def _stop(instance: Instance, out: TextIO) -> None:
-    for worker in ("health", "rebuild", "archiver"):
+    stop_observer(instance)
+    for worker in ("rebuild", "archiver"):
         processes.stop_worker(instance, worker, out)
+    if stalls.has_failed_to_write(instance):
+        processes.abort_server(instance, out)
+    if not stalls.is_disk_still_hung(instance):
+        _stop_in_order(instance, out)
+    with processes.switch_to_root():
+        _locate_start_marker(instance).unlink(missing_ok=True)
+
+
+def _stop_in_order(instance: Instance, out: TextIO) -> None:
     with suppress(OSError):
         instance.load_state()
         (instance.work / processes.DEFERRED_MARK).unlink()
@@ -171,15 +168,19 @@ def _stop(instance: Instance, out: TextIO) -> None:
         if was_started and instance.read_control_file().identity:
             update_file(instance.data / "standby.signal", "")
             instance.refresh_data_id()
-    with processes.switch_to_root():
-        _locate_start_marker(instance).unlink(missing_ok=True)
 
 
 def _check_status(instance: Instance, _out: TextIO) -> None:
-    env, record = instance.env, contract.locate_process_record(instance.env)
+    record = contract.locate_process_record(instance.env)
     with processes.switch_to_root():
         if not _locate_start_marker(instance).exists() and not record.exists():
             raise OperationError(Exit.NOT_RUNNING, "the copy is not started")
+    stalls.check_progress(instance)
+    run_status_check(lambda: _check_server(instance), lambda: stalls.check_pending_status(instance))
+
+
+def _check_server(instance: Instance) -> None:
+    env, record = instance.env, contract.locate_process_record(instance.env)
     instance.load_state()
     with processes.switch_to_root():
         try:
@@ -201,6 +202,10 @@ def _promote(instance: Instance, out: TextIO) -> None:
 
 
 def _demote(instance: Instance, out: TextIO) -> None:
+    if stalls.has_failed_to_write(instance):  # a stop follows
+        raise OperationError(
+            Exit.GENERIC, "PostgreSQL cannot shut down cleanly, because it is unable to write"
+        )
     instance.load_state()
     # Even a standby is restarted, because it may be about to complete a promotion.
     if instance.find_postmaster() or _is_server_recorded(instance):
@@ -213,6 +218,16 @@ def _replicate(instance: Instance, out: TextIO) -> None:
     with processes.switch_to_root():
         if not _locate_start_marker(instance).exists():
             raise OperationError(Exit.NOT_RUNNING, "the copy is not started")
+    findings = instance.observer.fetch_findings(instance.order.nodes) or Findings()
+    problem = maintain_observer(instance, out, findings)
+    report = stalls.report_stalled_writes(findings) or _follow_order(instance, out)
+    report = stalls.add_stalled_replay(instance, report, findings)
+    log_line(
+        out, REPORT_PREFIX + json.encode(structs.replace(report, problem=report.problem or problem)).decode()
+    )
+
+
+def _follow_order(instance: Instance, out: TextIO) -> ReplicaReport:
     is_rebuilding = processes.is_worker_running(instance, "rebuild")
     instance.load_state()  # afterwards, since the worker writes it
     try:
@@ -225,19 +240,15 @@ def _replicate(instance: Instance, out: TextIO) -> None:
     if not is_rebuilding:
         report = archive.maintain_archive(instance, report, out)
         leftovers.discard_outdated_stage(instance)
-    if _start_health_server(instance, out) and not report.problem:
-        report = structs.replace(
-            report, problem="the health check server has exited; check that health_port is free"
-        )
     if report.state not in {ReplicaState.EMPTY, ReplicaState.SEEDING}:
         report = structs.replace(
             report, identity=instance.read_control_file().identity, data_id=instance.state.data_id
         )
-    log_line(out, REPORT_PREFIX + json.encode(report).decode())
+    return report
 
 
 def _publish_dropped_mark(instance: Instance) -> None:
-    """Tell the health server whether the cluster has dropped this standby."""
+    """Tell the observer whether the cluster has dropped this standby."""
     with suppress(OSError):  # a full disk must not hide the copy's position
         if instance.order.is_dropped:
             (instance.work / DROPPED_MARK).touch()

@@ -5,6 +5,7 @@ import os
 import signal
 import subprocess
 from contextlib import suppress
+from functools import partial
 from typing import TextIO
 
 from standfast.agents.contract import Exit, OperationError, retry_generic_errors, time_left_s
@@ -61,25 +62,7 @@ def promote(instance: Instance, out: TextIO) -> None:
         state.source = ""
         _reset_checkpoint(instance)
         _apply_standby_names(instance)
-        # Slots that cannot be created, as when other tools use them all, must not prevent the promotion.
-        script = rf"""
-            select current_setting('synchronous_standby_names') = '{state.standby_names}' as is_loaded \gset
-            \if :is_loaded
-                \set ON_ERROR_STOP off
-                {slots.END_SYNCHRONIZATION}
-                {sql.build_slot_script(instance.peers)}
-                \set ON_ERROR_STOP on
-                select 'promoting' where pg_promote(false);
-            \endif
-        """
-        if not wait_until(
-            lambda: sql.run_sql(instance, script, limit_s=RELOAD_S_MAX).endswith("promoting"),
-            RELOAD_S_MAX,
-            POLL_S,
-        ):
-            raise OperationError(
-                Exit.GENERIC, f"the server does not reload its settings; check {instance.config}"
-            )
+        _request_promotion(instance)
         state.loaded_standby_names = state.standby_names
         instance.save_state()
     _await_end_of_recovery(instance)
@@ -89,6 +72,20 @@ def promote(instance: Instance, out: TextIO) -> None:
     if not (instance.data / BUNDLE).exists():  # the first seed needs it
         with suppress(OperationError, OSError):  # `replicate` tries again and reports the problem
             publish_config(instance, observe_primary(instance).loaded_at)
+
+
+def _request_promotion(instance: Instance) -> None:
+    """Promote the server once it has loaded the synchronous setting."""
+    query = partial(sql.query, instance, limit_s=RELOAD_S_MAX)
+    # Slots that cannot be created, as when other tools use them all, must not prevent the promotion.
+    with suppress(OperationError):
+        query(sql.build_slot_script(instance.peers))
+    is_loaded = f"current_setting('synchronous_standby_names') = '{instance.state.standby_names}'"
+    request = f"select case when not {is_loaded} then false when pg_is_in_recovery() then pg_promote(false) else true end"
+    if not wait_until(lambda: query(slots.END_SYNCHRONIZATION, request).endswith("t"), RELOAD_S_MAX, POLL_S):
+        raise OperationError(
+            Exit.GENERIC, f"the server does not reload its settings; check {instance.config}"
+        )
 
 
 def _await_end_of_recovery(instance: Instance) -> None:
@@ -146,12 +143,13 @@ def converge_primary(instance: Instance) -> ReplicaReport:
             _apply_standby_names(instance)
         problem = _maintain_server(instance, view) or drift
     instance.save_state()
+    delays = {one.name: one.lag_s for one in view.senders if one.has_slot}
     report = ReplicaReport(
         state=ReplicaState.PRIMARY,
         history=read_history(instance, view.timeline)[-BRANCHES_MAX:],
         position=view.position,
         links=tuple(
-            StandbyLink(node, max(0, view.position - flushed))
+            StandbyLink(node, max(0, view.position - flushed), delays[derive_standby_name(node)])
             for node, flushed in _map_flushed(instance, view).items()
         ),
         has_passed_barrier=has_passed,
@@ -206,9 +204,9 @@ def _maintain_server(instance: Instance, view: PrimaryView) -> str:
     peers = instance.peers
     try:
         for pid in _list_foreign_senders(view):
-            sql.run_sql(instance, f"select pg_terminate_backend({pid})")
+            sql.query(instance, f"select pg_terminate_backend({pid})")
         if view.slots != set(map(derive_standby_name, peers)):
-            sql.run_sql(instance, sql.build_slot_script(peers))
+            sql.query(instance, sql.build_slot_script(peers))
         if settings.write_settings(instance):
             settings.reload_settings(instance)
         publish_config(instance, view.loaded_at)

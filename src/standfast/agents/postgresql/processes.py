@@ -152,6 +152,11 @@ def stop_server(instance: Instance, out: TextIO, limit_s: float) -> None:
     for pid in postgres_8.find_orphaned_backends(instance.data):
         with suppress(ProcessLookupError):
             os.kill(pid, signal.SIGQUIT)
+    abort_server(instance, out)
+
+
+def abort_server(instance: Instance, out: TextIO) -> None:
+    """End the recorded server and its processes without using its disk. Raises OperationError if one remains."""
     with switch_to_root():
         server_process.stop_server(
             instance.env, out, wait_s=QUIT_S_MAX, number=signal.SIGQUIT, owns_directory=True

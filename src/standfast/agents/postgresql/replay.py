@@ -99,15 +99,15 @@ def finish_replay(instance: Instance, out: TextIO) -> None:
 
 def _release_replay(instance: Instance, view: StandbyView) -> None:
     if view.is_paused:
-        sql.run_sql(instance, "select pg_wal_replay_resume()")
+        sql.query(instance, "select pg_wal_replay_resume()")
     elif view.is_blocked:
-        sql.run_sql(instance, _END_TRANSACTIONS)
+        sql.query(instance, _END_TRANSACTIONS)
 
 
 def _has_insufficient_settings(instance: Instance) -> bool:
     """Return whether the primary has raised a limit above the running value. Resuming would then stop the server."""
     select = "select jsonb_object_agg(name, setting) from pg_settings where name like 'max%'"
-    running = from_json(sql.run_sql(instance, select), dict[str, str], bytes_max=JSON_BYTES_MAX)
+    running = from_json(sql.query(instance, select), dict[str, str], bytes_max=JSON_BYTES_MAX)
     return bool(settings.list_lowered_capacities(instance, running))
 
 

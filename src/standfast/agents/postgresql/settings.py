@@ -22,7 +22,7 @@ from standfast.agents.postgresql.file_settings import (
 )
 from standfast.agents.postgresql.instance import Instance, read_text, update_file
 from standfast.agents.postgresql.slots import list_slot_settings
-from standfast.agents.postgresql.sql import ROLE, build_conninfo, quote_value, run_sql
+from standfast.agents.postgresql.sql import ROLE, build_conninfo, query, quote_value
 from standfast.wire.postgresql_names import NAME_PREFIX, derive_standby_name
 
 RESERVE_FROM = 20  # the lowest max_connections of which the agent reserves some for pg_rewind
@@ -74,7 +74,7 @@ def _may_keep_password(instance: Instance) -> bool:
     """Return whether the order's source accepts the stored password, or there is no source to ask."""
     source = instance.order.source
     with suppress(OperationError):
-        return not source or bool(run_sql(instance, "select 1", build_conninfo(instance, source)))
+        return not source or bool(query(instance, "select 1", conninfo=build_conninfo(instance, source)))
     return False
 
 

@@ -151,7 +151,7 @@ def hasten_synchronization(instance: Instance) -> bool:
     if instance.state.syncs_slots and is_catching_up:
         with suppress(OperationError):  # an earlier release has not granted the function
             conninfo = sql.build_conninfo(instance, instance.order.source)
-            sql.run_sql(instance, "select pg_log_standby_snapshot()", conninfo)
+            sql.query(instance, "select pg_log_standby_snapshot()", conninfo=conninfo)
     return instance.state.syncs_slots and (is_catching_up or instance.order.is_switchover)
 
 
@@ -163,16 +163,20 @@ def _is_catching_up(instance: Instance) -> bool:
 
 
 def _build_change_script(changes: SlotChanges) -> str:
-    drops = (f"select pg_drop_replication_slot('{name}');" for name in changes.drop)
+    drops = (
+        f"select pg_drop_replication_slot(slot_name) from pg_replication_slots where slot_name = '{name}';"
+        for name in changes.drop
+    )
     creations = (
-        f"select pg_create_physical_replication_slot('{one.name}', {one.position is not None});"
+        f"select pg_create_physical_replication_slot('{one.name}', {one.position is not None}) "
+        f"where '{one.name}' not in (select slot_name from pg_replication_slots);"
         for one in changes.create
     )
     return "".join((*drops, *creations))
 
 
 def _run_and_list_slots(instance: Instance, script: str) -> tuple[Slot, ...]:
-    output = sql.run_sql(instance, f"{script} select to_jsonb({ALL_SLOTS});")
+    output = sql.query(instance, script, f"select to_jsonb({ALL_SLOTS});")
     return from_json(output.rpartition("\n")[2], tuple[Slot, ...], bytes_max=JSON_BYTES_MAX)
 
 

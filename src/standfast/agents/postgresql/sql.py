@@ -12,11 +12,13 @@ import hmac
 import os
 import re
 import time
+from collections.abc import Callable
 from contextlib import suppress
 from typing import TypeVar
 
 from standfast.agents.contract import Exit, OperationError, parameter
 from standfast.agents.postgresql.instance import JSON_BYTES_MAX, Instance, read_text, update_file
+from standfast.agents.postgresql.observer_socket import Query, QueryResult
 from standfast.decoding import from_json
 from standfast.wire.postgresql_names import NAME_PREFIX, derive_standby_name
 
@@ -85,45 +87,72 @@ def build_local_conninfo(instance: Instance) -> str:
 
 def build_psql_command(instance: Instance, conninfo: str) -> tuple[str, ...]:
     """Return a psql command that prints only values and ends at the first error."""
-    if f" user={ROLE} " in conninfo:
-        conninfo = f"{_REPLICATION} {conninfo}"
-    return (
-        instance.find_program("psql"),
-        "-XAtqw",
-        "-vON_ERROR_STOP=1",
-        f"{conninfo} options={quote_value(_SESSION)}",
-    )
+    return instance.find_program("psql"), "-XAtqw", "-vON_ERROR_STOP=1", _add_session_options(conninfo)
 
 
 def run_sql(instance: Instance, script: str, conninfo: str = "", limit_s: float = QUERY_S_MAX) -> str:
-    """Run statements, by default on the local server, and return their output. Raises OperationError."""
-    server = instance.find_postmaster()
-    conninfo = conninfo or build_local_conninfo(instance)
-    if not (
-        server and server.status == "ready" and conninfo.startswith(local := build_local_conninfo(instance))
-    ):
-        return instance.run(build_psql_command(instance, conninfo), script, limit_s)
+    """Run a psql script once, by default on the local server, and return its output. Raises OperationError."""
+    return _try_logins(instance, conninfo, lambda attempt: _run_psql(instance, script, attempt, limit_s))
+
+
+def query(instance: Instance, *statements: str, conninfo: str = "", limit_s: float = QUERY_S_MAX) -> str:
+    """Run statements through the observer, or else with psql, and return their output. Raises OperationError.
+
+    They must leave the session as it was, and be safe to repeat, because the observer can die before it answers.
+    """
+
+    def run_statements(attempt: str) -> QueryResult:
+        request = Query(_add_session_options(attempt), statements, limit_s, is_local=not _is_remote(attempt))
+        return instance.run_query(request) or _run_psql(instance, ";\n".join(statements), attempt, limit_s)
+
+    return _try_logins(instance, conninfo, run_statements)
+
+
+def _is_remote(conninfo: str) -> bool:
+    return f" user={ROLE} " in conninfo
+
+
+def _add_session_options(conninfo: str) -> str:
+    default = _REPLICATION if _is_remote(conninfo) else "application_name=standfast"
+    return f"{default} {conninfo} options={quote_value(_SESSION)}"
+
+
+def _run_psql(instance: Instance, script: str, conninfo: str, limit_s: float) -> QueryResult:
+    command = build_psql_command(instance, conninfo)
+    try:
+        return QueryResult(instance.run(command, script, limit_s))
+    except OperationError as error:
+        return QueryResult(error=str(error), is_refused="connection to server on socket" in str(error))
+
+
+def _try_logins(instance: Instance, conninfo: str, run: Callable[[str], QueryResult]) -> str:
+    """Call `run` with a connection string, and with other logins while the local server refuses the connection."""
+    server, conninfo = instance.find_postmaster(), conninfo or build_local_conninfo(instance)
+    attempts = {"": conninfo}
+    if server and server.status == "ready" and conninfo.startswith(local := build_local_conninfo(instance)):
+        address, rest = _build_local_address(instance), conninfo.removeprefix(local)
+        attempts = {login: f"{address} {login}{rest}" for login in _list_logins(instance)}
     refusals = []
-    for login in _list_logins(instance):
-        attempt = f"{_build_local_address(instance)} {login}{conninfo.removeprefix(local)}"
-        try:
-            output = instance.run(build_psql_command(instance, attempt), script, limit_s)
-        except OperationError as error:
-            if "connection to server on socket" not in str(error):  # the script may have begun
-                raise
-            refusals.append(error)
+    for login, attempt in attempts.items():
+        result = run(attempt)
+        if result.is_refused:
+            refusals.append(result.error)
             continue
+        if result.error:
+            raise OperationError(Exit.GENERIC, result.error)
         if refusals:
             with suppress(OSError):
                 update_file(instance.work / _LOGIN, login)
-        return output
-    raise refusals[0]
+        return result.output
+    raise OperationError(Exit.GENERIC, refusals[0])
 
 
 def accepts_ordinary_connection(instance: Instance, node: str) -> bool:
     """Return whether another copy accepts the kind of connection that pg_rewind needs."""
     with suppress(OperationError):
-        return bool(run_sql(instance, "select 1", f"{build_conninfo(instance, node)} replication=false"))
+        return bool(
+            query(instance, "select 1", conninfo=f"{build_conninfo(instance, node)} replication=false")
+        )
     return False
 
 
@@ -145,13 +174,13 @@ def query_row(
     instance: Instance, select: str, kind: type[_Row], conninfo: str = "", bytes_max: int = JSON_BYTES_MAX
 ) -> _Row:
     """Return the only row of a query as a record."""
-    text = run_sql(instance, f"select to_jsonb(r) from ({select}) r", conninfo)
+    text = query(instance, f"select to_jsonb(r) from ({select}) r", conninfo=conninfo)
     return from_json(text, kind, bytes_max=bytes_max)
 
 
 def update_roles(instance: Instance, limit_s: float = QUERY_S_MAX) -> None:
     """Restore the agent's roles on a primary if their attributes, grants or password differ. Raises OperationError."""
-    verifier = run_sql(instance, _INTACT_VERIFIER, limit_s=limit_s)
+    verifier = query(instance, _INTACT_VERIFIER, limit_s=limit_s)
     salt, password = re.search(r":([A-Za-z0-9+/]{22}==)\$", verifier), parameter(instance.env, "password")
     if salt is None or verifier != _hash_password(password, base64.b64decode(salt[1])):
         run_sql(instance, build_role_script(instance), limit_s=limit_s)

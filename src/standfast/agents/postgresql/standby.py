@@ -170,7 +170,7 @@ def _converge_running(instance: Instance, out: TextIO) -> ReplicaReport:
     problem = ""
     try:
         if view.slots != set(map(derive_standby_name, instance.peers)):
-            sql.run_sql(instance, sql.build_slot_script(instance.peers))
+            sql.query(instance, sql.build_slot_script(instance.peers))
         if order.may_rebuild and view.sender == state.source == order.source:
             state.is_rewound, state.problem = False, ""
             instance.save_state()

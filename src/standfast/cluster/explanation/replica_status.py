@@ -54,9 +54,8 @@ def _build_status(state: ClusterState, view: CloneView) -> ReplicaStatus:
     replicas = state.replicas[view.name]
     record, primary = replicas.record or _NO_RECORD, view.owner if view.is_promoted else None
     reports = {node: fact.report for node, fact in replicas.reports.items()}
-    lags = {
-        link.node: link.lag for node, report in reports.items() if node == primary for link in report.links
-    }
+    primary_links = reports[primary].links if primary is not None and primary in reports else ()
+    links = {link.node: link for link in primary_links if link.node in reports}
     present = {
         DataCopy(node, report.data_id) for node, report in reports.items() if has_final_position(report)
     }
@@ -85,7 +84,8 @@ def _build_status(state: ClusterState, view: CloneView) -> ReplicaStatus:
                 is_primary=node == primary,
                 is_synchronous=node in synchronous,
                 is_eligible=node in replicas.scores and node != primary,
-                lag=lags.get(node) if node in reports else None,
+                lag=links[node].lag if node in links else None,
+                lag_s=links[node].lag_s if node in links else None,
                 report=reports.get(node),
                 tags=tuple(tag for tag, nodes in tagged.items() if node in nodes),
                 is_ready_follower=node in replicas.ready_followers,

@@ -254,6 +254,6 @@ LIFETIMES: Mapping[str, Mapping[str, Lifetime]] = {
         _REPORT, "kind text remedy since_s grace_s prevents_promotion blocks_writes is_advisory"
     ),
     "Branch": _declare(_REPORT, "name start origin"),
-    "StandbyLink": _declare(_REPORT, "node lag"),
+    "StandbyLink": _declare(_REPORT, "node lag lag_s"),
 }
 """The lifetime of each field, by the names of its class and of the attribute."""

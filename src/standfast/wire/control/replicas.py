@@ -52,6 +52,7 @@ class CopyStatus(Struct, frozen=True, kw_only=True):
     is_synchronous: bool = False
     is_eligible: bool = False  # for a switchover, or in the current election
     lag: int | None = None  # bytes, as the primary sees it
+    lag_s: int | None = None  # of the replay
     report: ReplicaReport | None = None
     tags: tuple[str, ...] = ()  # nosync, noread
     is_ready_follower: bool = False  # it has caught up, but `nosync` keeps it from being eligible

@@ -1,0 +1,117 @@
+"""The resident process of a copy: it runs the agent's queries, tracks the server's progress and answers health checks.
+
+It decides nothing, and may be killed at any point. Source: docs/dev/decisions/postgresql-observer.md.
+"""
+
+import os
+import socket
+import socketserver
+import sys
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+from msgspec import json
+from msgspec.structs import replace
+
+from standfast.agents.contract import log_line, read_integer_parameter
+from standfast.agents.postgresql import progress
+from standfast.agents.postgresql.health import HealthServer
+from standfast.agents.postgresql.instance import Instance
+from standfast.agents.postgresql.observer_socket import (
+    GREETING,
+    MESSAGE_BYTES_MAX,
+    GetFindings,
+    Query,
+    open_socket_path,
+)
+from standfast.decoding import UnreadableError, from_json
+from standfast.linux.waiting import pause
+
+EXPIRY_POLL_S = 0.25
+
+_REQUESTS: json.Decoder[Query | GetFindings] = json.Decoder(Query | GetFindings)
+
+
+class Observer(socketserver.ThreadingUnixStreamServer):
+    """Answers each request of the agent in a thread."""
+
+    daemon_threads = True
+
+    def __init__(self, instance: Instance, directory: Path, port_error: str) -> None:
+        self._instance, self._port_error, self._progress = instance, port_error, progress.Progress()
+        self._pool = None
+        try:
+            from standfast.agents.postgresql.sessions import SessionPool
+        except ImportError as error:
+            log_line(sys.stdout, f"queries use psql, because the driver cannot be loaded: {error}")
+        else:
+            self._pool = SessionPool()
+            instance.run_query = self._pool.run_query
+        with open_socket_path(directory) as path:
+            super().__init__(path, socketserver.BaseRequestHandler)
+
+    def finish_request(self, request: Any, _address: object) -> None:  # type: ignore[explicit-override]
+        """Serve one connection, unless the agent has given up on it."""
+        with suppress(OSError, UnreadableError):
+            self._answer_request(request)
+
+    def service_actions(self) -> None:  # type: ignore[explicit-override]
+        """Close the expired connections to the server."""
+        if self._pool:
+            self._pool.close_expired_sessions()
+
+    def watch_progress(self) -> None:
+        """Sample the server forever. Whatever can hang with the disk runs in another thread or process."""
+        sampler, probe = ThreadPoolExecutor(1), None
+        sampling = sampler.submit(progress.take_sample, self._instance)
+        while True:
+            pause(progress.ROUND_S)
+            sample = None
+            if sampling.done():
+                sample, sampling = sampling.result(), sampler.submit(progress.take_sample, self._instance)
+            is_probing = probe is not None and probe.poll() is None
+            self._progress = progress.track_progress(self._progress, sample, is_probing=is_probing)
+            if self._progress.needs_probe and not is_probing:
+                with suppress(OSError):
+                    probe = progress.start_disk_probe(self._instance)
+
+    def _answer_request(self, agent: socket.socket) -> None:
+        agent.sendall(GREETING)
+        with agent.makefile("rb") as lines:
+            request = from_json(lines.readline(MESSAGE_BYTES_MAX), _REQUESTS, bytes_max=MESSAGE_BYTES_MAX)
+        if isinstance(request, GetFindings):
+            order = self._instance.order
+            self._instance.order = replace(order, nodes=request.nodes or order.nodes)
+            findings = replace(progress.summarize_progress(self._progress), port_error=self._port_error)
+            agent.sendall(json.encode(findings) + b"\n")
+        elif self._pool:
+            agent.sendall(json.encode(self._pool.run_query(request, agent.fileno())) + b"\n")
+
+
+def main() -> None:
+    """Observe the copy that the environment describes, as the database's user. The argument is the socket's directory."""
+    for name in [name for name in os.environ if name.startswith("PG")]:  # libpq would read them
+        del os.environ[name]
+    instance, health, port_error = Instance(os.environ), None, ""
+    if read_integer_parameter(instance.env, "health_port"):
+        try:
+            health = HealthServer(instance)
+        except OSError as error:
+            port_error = error.strerror or str(error)
+    observer, account = Observer(instance, Path(sys.argv[1]), port_error), instance.account
+    os.environ["HOME"] = account.pw_dir
+    if os.getuid() == 0:
+        os.initgroups(account.pw_name, account.pw_gid)
+        os.setgid(account.pw_gid)
+        os.setuid(account.pw_uid)
+    if health:
+        threading.Thread(target=health.serve_forever, args=(3600,), daemon=True).start()
+    threading.Thread(target=observer.serve_forever, args=(EXPIRY_POLL_S,), daemon=True).start()
+    observer.watch_progress()
+
+
+if __name__ == "__main__":
+    main()

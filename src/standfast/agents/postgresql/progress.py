@@ -1,0 +1,134 @@
+"""Judges whether a server that has work to do makes progress. It writes no WAL.
+
+A primary stalls while its flush position stands still, and either a process waits for the WAL or a test write to its
+disks does not return. A standby stalls while its replay process is held up and does not run at all.
+Stalls are counted in rounds, so that a pause of the observer or of the whole machine does not count.
+
+Source: the PostgreSQL documentation, "Wait Events"; proc_pid_stat(5), proc_pid_status(5), proc_pid_io(5).
+"""
+
+import re
+import subprocess
+from contextlib import suppress
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from standfast.agents.contract import PROGRAM_PATH, OperationError
+from standfast.agents.postgresql import sql
+from standfast.agents.postgresql.instance import Instance
+from standfast.agents.postgresql.observer_socket import Findings
+from standfast.decoding import UnreadableError
+from standfast.linux.process_table import read_proc_file
+
+ROUND_S = 1
+PROBE_AFTER_S = 3  # of waits for I/O, or of unanswered queries, without a flush
+
+_SAMPLE = """
+    select not pg_is_in_recovery() as is_primary,
+        case when pg_is_in_recovery() then pg_last_wal_replay_lsn() else pg_current_wal_flush_lsn() end as position,
+        bool_or(wait_event_type in ('IO', 'LWLock') and case when pg_is_in_recovery() then backend_type = 'startup'
+            else wait_event ~* '^wal(write|sync|init|insert|bufmapping)' end) is true as is_waiting,
+        bool_or(wait_event_type = 'IO') is true as has_pending_io,
+        max(pid) filter (where backend_type = 'startup') as replay_pid
+    from pg_stat_get_activity(null)
+"""
+_PROBE_SCRIPT = 'for file; do dd if=/dev/zero of="$file" count=1 conv=fsync; rm -f "$file"; done'
+_PROBE_FILE = "pgsql_tmp.probe"  # the prefix keeps it out of backups
+
+
+class Activity(Struct, frozen=True):
+    """The state of a process, and counters that change when it computes, reads, writes or completes a disk wait."""
+
+    state: str = ""
+    counters: tuple[bytes, ...] = ()
+
+    @property
+    def is_held_up(self) -> bool:
+        """Whether a signal, a debugger or a disk keeps the process from running."""
+        return self.state in {"T", "t", "D"}
+
+
+class Sample(Struct, frozen=True):
+    """A server at one moment. The default stands for one that is stopped, starting or shutting down."""
+
+    is_primary: bool = False
+    position: str = ""  # flushed by a primary, or replayed by a standby
+    is_waiting: bool = False  # any process for the WAL of a primary, or a standby's replay for I/O or a lock
+    has_pending_io: bool = False
+    replay_pid: int | None = None
+    replay: Activity = Activity()
+
+
+class Progress(Struct, frozen=True):
+    """The last sample, and how long each symptom has lasted since the server last made progress."""
+
+    last: Sample = Sample()
+    waiting_s: int = 0
+    doubtful_s: int = 0
+    probing_s: int = 0
+
+    @property
+    def needs_probe(self) -> bool:
+        """Whether only a test write can tell if the primary's disks work."""
+        return self.last.is_primary and self.doubtful_s >= PROBE_AFTER_S
+
+
+def track_progress(before: Progress, sample: Sample | None, *, is_probing: bool) -> Progress:
+    """Return the state after a round. `sample` is None if the server has not answered, which alone is no stall."""
+    if sample is None:
+        waiting_s = max(0, before.waiting_s - ROUND_S)
+    elif not sample.position or (sample.position, sample.replay) != (
+        before.last.position,
+        before.last.replay,
+    ):
+        return Progress(sample)
+    else:
+        waiting_s = before.waiting_s + ROUND_S if sample.is_waiting or sample.replay.is_held_up else 0
+    is_doubtful = (sample is None or sample.has_pending_io) and not before.needs_probe
+    return Progress(
+        sample or before.last,
+        waiting_s,
+        before.doubtful_s + ROUND_S if is_doubtful else 0,
+        before.probing_s + ROUND_S if is_probing else 0,
+    )
+
+
+def summarize_progress(progress: Progress) -> Findings:
+    """Return the stall of a primary or a standby."""
+    if progress.last.is_primary:
+        return Findings(write_stall_s=max(progress.waiting_s, progress.probing_s))
+    return Findings(replay_stall_s=progress.waiting_s, is_replay_suspended=progress.last.replay.state == "T")
+
+
+def take_sample(instance: Instance) -> Sample | None:
+    """Query the local server, and return None if it does not answer. This can hang with the disk."""
+    server = instance.find_postmaster()
+    if server is None or server.status != "ready":
+        return Sample()
+    with suppress(OperationError, OSError, UnreadableError):
+        sample = sql.query_row(instance, _SAMPLE, Sample)
+        return replace(sample, replay=read_activity(sample.replay_pid)) if sample.replay_pid else sample
+    return None
+
+
+def read_activity(pid: int) -> Activity:
+    """Return the activity of a process, as far as the kernel shows it."""
+    state, counters = "", list[bytes]()
+    with suppress(OSError, IndexError):
+        fields = read_proc_file(pid, "stat").rpartition(b")")[2].split()
+        state, counters = fields[0].decode(), fields[11:13]
+        if state == "D":  # a long fsync changes no other counter
+            counters += re.findall(rb"ctxt_switches:\s*([0-9]+)", read_proc_file(pid, "status"))
+        counters.append(read_proc_file(pid, "io"))
+    return Activity(state, tuple(counters))
+
+
+def start_disk_probe(instance: Instance) -> subprocess.Popen[bytes]:
+    """Start a process that exits once the disks of the data and the WAL have completed or refused a write."""
+    files = (str(directory / _PROBE_FILE) for directory in (instance.data, instance.data / "pg_wal"))
+    words = ("/bin/sh", "-c", _PROBE_SCRIPT, "sh", *files)
+    # Without the resource's variables, a stop does not wait for it.
+    return instance.spawn(
+        words, subprocess.DEVNULL, subprocess.DEVNULL, detach=True, variables={"PATH": PROGRAM_PATH}
+    )

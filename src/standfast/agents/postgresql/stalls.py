@@ -1,0 +1,103 @@
+"""Turns the stalls that the observer finds into conditions and failures.
+
+After a primary has failed in this way, the agent avoids its disk, on which it would hang too, until a test write returns.
+"""
+
+from contextlib import suppress
+from pathlib import Path
+
+from msgspec.structs import replace
+
+from standfast.agents import contract
+from standfast.agents.contract import Exit, OperationError
+from standfast.agents.postgresql.instance import Instance
+from standfast.agents.postgresql.observer_socket import Findings
+from standfast.agents.postgresql.processes import POLL_S, switch_to_root
+from standfast.agents.postgresql.progress import start_disk_probe
+from standfast.linux.waiting import wait_until
+from standfast.wire.replica_agent import ConditionKind, ReplicaCondition, ReplicaReport
+
+REPORT_S = 10
+ELECTION_REPORT_S = 2  # in an election, the condition only orders the candidates
+DEFAULT_TIMEOUT_S = 45
+PROBE_S_MAX = 5.0
+
+
+def read_stall_timeout_s(instance: Instance) -> int:
+    """Return how long a server may make no progress before it fails."""
+    return contract.read_integer_parameter(instance.env, "stall_timeout") or DEFAULT_TIMEOUT_S
+
+
+def report_stalled_writes(findings: Findings) -> ReplicaReport | None:
+    """Return the whole report of a primary that cannot write, or None for any other copy."""
+    if findings.write_stall_s < REPORT_S:
+        return None
+    condition = ReplicaCondition(
+        kind=ConditionKind.WRITES_STALLED,
+        text="PostgreSQL waits for a write that does not complete",
+        remedy="check the disks of that node",
+        prevents_promotion=True,
+        blocks_writes=True,
+    )
+    return ReplicaReport(conditions=(condition,), problem=condition.text)
+
+
+def add_stalled_replay(instance: Instance, report: ReplicaReport, findings: Findings) -> ReplicaReport:
+    """Return a standby's report with a condition if its replay stands still."""
+    order = instance.order
+    if order.is_primary or findings.replay_stall_s < (REPORT_S if order.source else ELECTION_REPORT_S):
+        return report
+    condition = ReplicaCondition(
+        kind=ConditionKind.REPLAY_STALLED,
+        text=f"the startup process {'is suspended' if findings.is_replay_suspended else 'makes no progress'}",
+        remedy="check that process and the disks of that node",
+        prevents_promotion=True,
+    )
+    return replace(report, conditions=(*report.conditions, condition))
+
+
+def check_progress(instance: Instance) -> None:
+    """Raise OperationError if a stall has lasted too long. A standby's disk is exempt, since no restart repairs it."""
+    findings = instance.observer.fetch_findings(instance.order.nodes) or Findings()
+    limit_s = read_stall_timeout_s(instance)
+    if findings.write_stall_s >= limit_s:
+        with switch_to_root(), suppress(OSError):
+            contract.write_file_atomically(_locate_mark(instance), b"")
+        raise OperationError(
+            Exit.GENERIC,
+            f"PostgreSQL has been unable to write for {limit_s} s; check the disks of {instance.data}",
+        )
+    _clear_mark(instance)
+    if findings.is_replay_suspended and findings.replay_stall_s >= limit_s:
+        raise OperationError(Exit.GENERIC, f"PostgreSQL's startup process has been suspended for {limit_s} s")
+
+
+def check_pending_status(instance: Instance) -> None:
+    """Raise OperationError with the status of a stalled primary, whose files cannot be checked."""
+    if report_stalled_writes(instance.observer.fetch_findings(instance.order.nodes) or Findings()):
+        raise OperationError(Exit.RUNNING_PRIMARY, "PostgreSQL is the primary, and waits for a write")
+
+
+def has_failed_to_write(instance: Instance) -> bool:
+    """Return whether the copy has failed because of stalled writes, and has not worked since."""
+    with switch_to_root():
+        return _locate_mark(instance).exists()
+
+
+def is_disk_still_hung(instance: Instance) -> bool:
+    """Return whether the disk of such a copy completes no test write. If it does, the failure is forgotten."""
+    if has_failed_to_write(instance):
+        probe = start_disk_probe(instance)
+        if not wait_until(lambda: probe.poll() is not None, PROBE_S_MAX, POLL_S):
+            return True
+        _clear_mark(instance)
+    return False
+
+
+def _locate_mark(instance: Instance) -> Path:
+    return contract.locate_resource_run_file(instance.env, "stalled-replicas")
+
+
+def _clear_mark(instance: Instance) -> None:
+    with switch_to_root(), suppress(OSError):
+        _locate_mark(instance).unlink()

@@ -1,0 +1,197 @@
+"""The observer beside real servers: it finds stalls, and its own faults are harmless."""
+
+import json
+import os
+import signal
+import socket
+import subprocess
+import urllib.request
+from pathlib import Path
+from typing import Any
+
+import msgspec
+from tests.contract.agents.fork_server import fork_server
+from tests.contract.agents.postgresql_copies import (
+    BINDIR,
+    MARKS,
+    WAIT_S_MAX,
+    Copy,
+    create_template,  # noqa: F401 - a fixture
+    open_copies,
+    run_as_postgres,
+)
+from tests.postgresql.test_postgresql_environments import find_free_port
+from tests.postgresql.test_postgresql_released_agent import Releases
+from tests.support.releases import extract_release
+from tests.support.waiting import eventually
+
+from standfast.agents.postgresql.observer_socket import Query, open_socket_path
+from standfast.linux.process_table import read_start_time
+from standfast.wire.replica_agent import ConditionKind, ReplicaState
+
+pytestmark = MARKS
+
+
+def fetch_document(copy: Copy, path: str) -> Any:
+    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    with opener.open(f"http://127.0.0.1:{copy.parameters['health_port']}{path}") as response:
+        return json.load(response)
+
+
+def signal_observer(copy: Copy, number: int) -> int:
+    copy.await_observer()
+    pid = copy.find_observer()
+    assert pid
+    os.kill(pid, number)
+    return pid
+
+
+def test_dead_or_hung_observer_interrupts_nothing(template: Path) -> None:
+    with open_copies(template, 1) as (a,):
+        server = a.find_pid("checkpointer")
+        for number in (signal.SIGKILL, signal.SIGSTOP):
+            pid = signal_observer(a, number)
+            a.call("status", 8)
+            assert a.wait_for(lambda _: True).state is ReplicaState.PRIMARY
+            assert a.find_observer() not in {pid, None}
+        assert a.find_pid("checkpointer") == server
+        a.call("demote")
+        a.detach()
+        pid = signal_observer(a, signal.SIGSTOP)
+        a.give_order(is_primary=True)
+        a.call("promote")
+        a.query("insert into t values (1)")
+        a.call("stop")
+        assert read_start_time(pid) is None
+
+
+def test_abandoned_request_does_not_run_and_an_open_session_shows_only_loaded_settings(
+    template: Path,
+) -> None:
+    with open_copies(template, 1) as (a,):
+        observer, conninfo = a.await_observer(), f"host={a.folder} port=15432"
+        pid = signal_observer(a, signal.SIGSTOP)
+        with socket.socket(socket.AF_UNIX) as agent, open_socket_path(observer.directory) as path:
+            agent.connect(path)
+            agent.sendall(msgspec.json.encode(Query(conninfo, ("drop table t",), 60, is_local=True)) + b"\n")
+            agent.shutdown(socket.SHUT_WR)
+            os.kill(pid, signal.SIGCONT)
+            assert b"timed out" in agent.recv(4096, socket.MSG_WAITALL)
+        a.query("table t")
+
+        show = Query(conninfo, ("show work_mem",), 60, is_local=True)
+        before, loaded_at = observer.run_query(show), a.query("select pg_conf_load_time()")
+        a.query("select pg_reload_conf()")
+        assert eventually(lambda: a.query("select pg_conf_load_time()") != loaded_at)
+        a.write_include("a.conf", "work_mem = 7MB\n")
+        assert before
+        assert (before.output, observer.run_query(show)) == ("4MB", before)
+
+
+def test_suspended_replay_is_reported_with_its_lag_and_then_fails(template: Path) -> None:
+    with open_copies(template) as (a, b):
+        b.follow(a)
+        b.await_rows("")
+        os.kill(b.find_pid("startup"), signal.SIGSTOP)
+        a.query("insert into t values (1)")
+        (condition,) = b.wait_for(lambda report: report.conditions).conditions
+        assert (condition.kind, condition.prevents_promotion) == (ConditionKind.REPLAY_STALLED, True)
+        a.wait_for(lambda report: report.links and report.links[0].lag_s)
+        b.parameters["stall_timeout"] = "5"
+        assert "has been suspended" in b.call("status", 1)
+
+
+def test_primary_whose_writes_hang_fails_and_does_not_start_until_they_return(template: Path) -> None:
+    with open_copies(template, 1) as (a,):
+        probe = a.data / "pgsql_tmp.probe"
+        run_as_postgres("mkfifo", probe)  # a write to it hangs
+        a.await_observer()
+        samples = "select count(*) from pg_stat_activity where application_name = 'standfast' and query ~ 'replay_pid'"
+        assert eventually(lambda: a.query(samples) != "0", within_s=WAIT_S_MAX)
+        words = a.build_psql("begin", "lock pg_authid", "select pg_sleep(600)")  # and so does every login
+        with subprocess.Popen(words, user="postgres", cwd="/") as session:
+            try:
+                a.wait_for(
+                    lambda report: [one.kind for one in report.conditions] == [ConditionKind.WRITES_STALLED]
+                )
+                state = a.work / "state.json"
+                saved = state.rename(a.work / "saved")
+                run_as_postgres("mkfifo", state)  # the agent's own files hang too
+                a.parameters["stall_timeout"] = "3600"
+                a.call("status", 8)
+                saved.replace(state)
+                a.parameters["stall_timeout"] = "5"
+                assert "unable to write" in a.call("status", 1)
+                a.call("demote", 1)
+                a.call("stop")
+                assert not (a.data / "postmaster.pid").exists()
+                assert "does not complete" in a.call("start", 1)
+            finally:
+                session.kill()
+                os.close(os.open(probe, os.O_RDWR))
+                probe.unlink(missing_ok=True)
+        a.call("start")
+        a.promote()
+        a.call("status", 8)
+
+
+def test_busy_blocked_and_idle_servers_do_not_fail(template: Path) -> None:
+    with open_copies(template) as (a, b):
+        b.follow(a)
+        a.synchronize(b)
+        a.parameters["stall_timeout"] = b.parameters["stall_timeout"] = "5"
+        (script := a.folder / "insert.sql").write_text("insert into t values (1);")
+        load = [f"{BINDIR}/pgbench", f"-h{a.folder}", "-p15432", "-nc8", "-T8", f"-f{script}"]
+        uncommitted = a.build_psql("begin", "insert into t values (1)", "select pg_sleep(8)")
+        unconfirmed = ["timeout", "8", *a.build_psql("insert into t values (1)")]
+        for words, status in ((load, 0), (uncommitted, 0), (unconfirmed, 124)):
+            if words is unconfirmed:
+                b.detach()
+            with subprocess.Popen(words, user="postgres", cwd="/") as client:
+                while client.poll() is None:
+                    a.call("status", 8)
+                    b.call("status")
+            assert client.returncode == status
+
+
+def test_running_copies_of_release_4_get_an_observer_with_the_monitoring_paths(
+    template: Path, tmp_path: Path
+) -> None:
+    source = extract_release(4, tmp_path / "release", "src") / "src"
+    with fork_server(("env", f"PYTHONPATH={source}")) as server:
+        server.daemon.settimeout(WAIT_S_MAX)
+        releases = Releases(server, source)
+
+        def prepare(copy: Copy) -> None:
+            releases.downgrade(copy)
+            copy.parameters["health_port"] = str(find_free_port())
+
+        with open_copies(template, prepare=prepare) as (a, b):
+            b.follow(a)
+            a.synchronize(b)
+            for copy, state in ((b, ReplicaState.STREAMING), (a, ReplicaState.PRIMARY)):
+                before = copy.reach(state).data_id, copy.find_pid("checkpointer")
+                releases.upgrade(copy)
+                copy.call("replicate")
+                copy.await_observer()
+                report = copy.reach(state)
+                assert (report.data_id, copy.find_pid("checkpointer"), report.problem) == (*before, "")
+                members = fetch_document(copy, "/cluster")["members"]
+                assert [(one["name"], one["role"]) for one in members] == [
+                    (a.node, "leader"),
+                    (b.node, "sync_standby"),
+                ]
+            assert fetch_document(a, "/patroni")["replication"][0]["application_name"] == b.node
+            assert fetch_document(b, "/patroni")["xlog"]["paused"] is False
+
+            with socket.create_server(("127.0.0.1", 0)) as other:
+                a.parameters["health_port"] = str(other.getsockname()[1])
+                a.call("reconfig")
+                a.wait_for(lambda report: "health_port is free" in report.problem)
+            a.call("replicate")
+            a.await_observer()
+            assert fetch_document(a, "/primary")["role"] == "primary"
+
+            releases.downgrade(a)
+            a.call("stop")
+            assert a.find_observer() is None
