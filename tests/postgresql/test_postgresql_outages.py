@@ -94,3 +94,23 @@ def test_promotion_wakes_the_summarizer(template: Path) -> None:
         b.promote()
         b.given_s = 120
         b.query("insert into t values (1)")
+
+
+@pytest.mark.parametrize("rows", [0, 1], ids=["after-the-replay", "during-the-replay"])
+def test_promotion_without_progress_stops_the_server(template: Path, rows: int) -> None:
+    with open_copies(template) as (a, b):
+        b.follow(a)
+        a.synchronize(b)
+        b.wait_for(lambda report: not report.replay_lag)
+        os.kill(b.find_pid("startup"), signal.SIGSTOP)
+        a.query(f"insert into t select generate_series(1, {rows})")
+        a.crash()
+        b.detach()
+        b.parameters["stall_timeout"] = "5"
+        b.give_order(is_primary=True)
+        assert "made no progress" in b.call("promote", 1)
+        assert not (b.data / "postmaster.pid").exists()
+        b.call("stop")
+        b.call("start")
+        b.detach()
+        assert b.query("select pg_is_in_recovery(), count(*) from t") == f"t|{rows}"

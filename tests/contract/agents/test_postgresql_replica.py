@@ -5,7 +5,15 @@ import shutil
 import signal
 from pathlib import Path
 
-from tests.contract.agents.postgresql_copies import MARKS, create_template, open_copies  # noqa: F401 - a fixture
+from tests.contract.agents.fork_server import fork_server
+from tests.contract.agents.postgresql_copies import (
+    MARKS,
+    WAIT_S_MAX,
+    Copy,
+    create_template,  # noqa: F401 - a fixture
+    open_copies,
+    run_as_postgres,
+)
 
 from standfast.agents.postgresql.instance import Instance, switch_user
 from standfast.agents.postgresql.stopped_wal import has_long_recovery
@@ -13,6 +21,15 @@ from standfast.linux.process_table import read_process_stat
 from standfast.wire.replica_agent import ReplicaState
 
 pytestmark = MARKS
+
+LOG_PROGRAMS = """
+import sys
+def log_program(event, arguments):
+    if event == "subprocess.Popen":
+        with open({log!r}, "a") as log:
+            print(arguments[0], file=log)
+sys.addaudithook(log_program)
+"""
 
 
 def test_seed_switchover_failover_and_rewind(template: Path) -> None:
@@ -190,3 +207,36 @@ def test_primary_restores_grants_reports_lost_slots_and_fails_with_any_process(t
         os.kill(a.find_pid("walwriter"), signal.SIGKILL)
         a.wait_for(lambda _: not is_running(pid))
         a.call("status", 7)
+
+
+def test_switchover_starts_few_programs_between_two_acknowledgements(template: Path, tmp_path: Path) -> None:
+    log = template.with_name("programs")
+    run_as_postgres("touch", log)
+    (tmp_path / "sitecustomize.py").write_text(LOG_PROGRAMS.format(log=str(log)))
+    with fork_server(("env", f"PYTHONPATH={tmp_path}")) as server:
+        server.daemon.settimeout(WAIT_S_MAX)
+
+        def log_programs(copy: Copy) -> None:
+            copy.replace_server(server)
+
+        with open_copies(template, prepare=log_programs) as (a, b):
+            b.follow(a)
+            a.synchronize(b)
+            a.await_observer()
+            b.await_observer()
+            a.give_order(is_primary=True, wait_for=(b.node,), wait_count=1, is_switchover=True)
+            a.wait_for(lambda report: not report.is_preparing)
+            a.query("insert into t values (1)")
+            log.write_text("")
+
+            a.call("demote")
+            (a.work / "start-deferred").touch()  # a busy machine may have used up the time
+            a.detach()
+            b.detach()
+            b.give_order(is_primary=True, wait_for=(a.node,), wait_count=1)
+            b.call("promote")
+            a.follow(b)
+            b.query("insert into t values (2)")
+            programs = [Path(word).name for word in log.read_text().split()]
+            assert "postgres" in programs
+            assert len(programs) <= 5, programs

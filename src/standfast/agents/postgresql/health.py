@@ -142,7 +142,9 @@ class HealthServer(socketserver.ThreadingTCPServer):
         super().__init__((host, read_integer_parameter(instance.env, "health_port")), _RequestHandler)
         self._instance = instance
         self._topology = _CachedQuery(lambda: fetch_topology(instance), Topology())
-        self._server = _CachedQuery(lambda: sql.query_row(instance, SERVER_QUERY, dict[str, object]), {})
+        self._server = _CachedQuery[dict[str, object]](
+            lambda: sql.query_row(instance, SERVER_QUERY, dict[str, object]), {}
+        )
         self._addresses: dict[object, str] = {}  # of the open connections
 
     def verify_request(self, request: object, client_address: Any) -> bool:  # type: ignore[explicit-override]

@@ -41,6 +41,7 @@ _DEBIAN_DATA = re.compile(r"/var/lib/postgresql/([0-9]+/[^/]+)")
 _BINDIRS = ("/usr/lib/postgresql/{}/bin", "/usr/pgsql-{}/bin")
 _LABEL_CHECKPOINT = re.compile(r"^CHECKPOINT LOCATION: ([0-9A-F]{1,8}/[0-9A-F]{1,8})$", re.MULTILINE)
 _CONTROL = struct.Struct("=Q8xi12xQ8xI")  # system_identifier, state, checkPoint and its timeline
+_SEGMENT_HEADER = struct.Struct("=32xII")  # xlp_seg_size and xlp_xlog_blcksz
 _DB_SHUTDOWNED, _DB_IN_PRODUCTION = 1, 6
 
 
@@ -253,7 +254,17 @@ class Instance:
 
     def read_segment_bytes(self) -> int:
         """Return the size of a WAL segment."""
-        return int(self.read_control_data()["Bytes per WAL segment"])
+        return self.read_wal_sizes()[0]
+
+    def read_wal_sizes(self) -> tuple[int, int]:
+        """Return the sizes of a WAL segment and of its pages, if possible from a segment's header, without a program."""
+        for path in self.data.glob(f"pg_wal/{'[0-9A-F]' * 24}"):
+            with suppress(OSError, struct.error), path.open("rb") as segment:
+                segment_bytes, page_bytes = _SEGMENT_HEADER.unpack(segment.read(_SEGMENT_HEADER.size))
+                if 0 < page_bytes < segment_bytes == path.stat().st_size:
+                    return segment_bytes, page_bytes
+        control = self.read_control_data()
+        return int(control["Bytes per WAL segment"]), int(control["WAL block size"])
 
     def refresh_data_id(self) -> None:
         """Assign a new `data_id` if the files were replaced or set back. The server must not be running."""

@@ -15,6 +15,7 @@ from standfast.agents.postgresql.lowered_limits import apply_lowered_limits
 from standfast.agents.postgresql.observation import (
     BUNDLE,
     PrimaryView,
+    StandbyView,
     locate_history_file,
     observe_primary,
     observe_standby,
@@ -30,6 +31,7 @@ from standfast.agents.postgresql.processes import (
 )
 from standfast.agents.postgresql.replay import finish_replay
 from standfast.agents.postgresql.shared_config import publish_config
+from standfast.agents.postgresql.stalls import PromotionWatch
 from standfast.agents.postgresql.timelines import ORIGIN_COMMENT
 from standfast.linux.waiting import poll, wait_until
 from standfast.wire.postgresql_names import derive_standby_name
@@ -57,15 +59,14 @@ def promote(instance: Instance, out: TextIO) -> None:
     ):
         raise OperationError(Exit.GENERIC, f"{instance.data} is not an intact copy of the cluster's database")
     if was_standby := instance.is_standby():
-        finish_replay(instance, out)
-        _prepare_timeline(instance, out)
+        _prepare_timeline(instance, finish_replay(instance, out), out)
         state.source = ""
         _reset_checkpoint(instance)
         _apply_standby_names(instance)
         _request_promotion(instance)
         state.loaded_standby_names = state.standby_names
         instance.save_state()
-    _await_end_of_recovery(instance)
+    _await_end_of_recovery(instance, out)
     if was_standby:
         apply_lowered_limits(instance, out)
     retry_generic_errors(lambda: sql.update_roles(instance, RELOAD_S_MAX), RELOAD_S_MAX, POLL_S)
@@ -88,22 +89,24 @@ def _request_promotion(instance: Instance) -> None:
         )
 
 
-def _await_end_of_recovery(instance: Instance) -> None:
+def _await_end_of_recovery(instance: Instance, out: TextIO) -> None:
     """Wait until the server is writable or has exited. It removes standby.signal earlier than that."""
 
     def has_left_recovery() -> bool:
         server = instance.find_postmaster()
         return server is None or (server.status == "ready" and instance.read_control_file().is_in_production)
 
+    watch = PromotionWatch(instance, out)
     for _ in poll(time_left_s(instance.env), 0):
         if wait_until(has_left_recovery, WAKE_S, POLL_S):
             return
+        watch.check_progress()
         # With an archive, the server waits for the summarizer, which sleeps for up to 30 s.
         signal_children(instance, "walsummarizer", signal.SIGHUP)
     raise OperationError(Exit.GENERIC, "the server has not finished its recovery")
 
 
-def _prepare_timeline(instance: Instance, out: TextIO) -> None:
+def _prepare_timeline(instance: Instance, replayed: StandbyView, out: TextIO) -> None:
     """Make the next timeline a child of the one that the standby has replayed, with an origin of its own."""
 
     def read_final_timeline() -> int:
@@ -111,7 +114,11 @@ def _prepare_timeline(instance: Instance, out: TextIO) -> None:
             raise OperationError(Exit.GENERIC, "the server has not finished its recovery")
         return view.timeline
 
-    timeline = retry_generic_errors(read_final_timeline, RELOAD_S_MAX, POLL_S)
+    timeline = (
+        replayed.timeline
+        if replayed.is_end_known
+        else retry_generic_errors(read_final_timeline, RELOAD_S_MAX, POLL_S)
+    )
     if (newest := int(read_newest_history(instance)[-1].name)) > timeline:
         # The server would name that timeline as the parent, although it has none of its WAL.
         stop_server(instance, out, time_left_s(instance.env) / 2)

@@ -16,10 +16,11 @@ from standfast.agents.postgresql.observation import (
     read_history,
     read_newest_history,
 )
+from standfast.agents.postgresql.stalls import PromotionWatch
 from standfast.agents.servers import server_process
 from standfast.decoding import from_json
 from standfast.linux.file_replacement import replace_file_durably
-from standfast.linux.waiting import wait_until
+from standfast.linux.waiting import poll
 from standfast.wire.replica_agent import ConditionKind, ReplicaCondition
 
 BLOCKED_S = 35  # by default, the server itself ends a conflict after 30 s
@@ -82,19 +83,23 @@ def repair_replay(instance: Instance, view: StandbyView, out: TextIO) -> bool:
     return False
 
 
-def finish_replay(instance: Instance, out: TextIO) -> None:
-    """Let a standby that is about to be promoted replay all that it has received, whatever its sessions do."""
+def finish_replay(instance: Instance, out: TextIO) -> StandbyView:
+    """Let a standby that is about to be promoted replay all that it has received, whatever its sessions do.
 
-    def has_finished() -> bool:
+    Return its last state. Raises OperationError if the replay stalls.
+    """
+    watch = PromotionWatch(instance, out)
+    for _ in poll(time_left_s(instance.env), POLL_S):
+        watch.check_progress()
         view = retry_generic_errors(lambda: observe_standby(instance), ANSWER_S_MAX, POLL_S)
         if view.is_paused and _has_insufficient_settings(instance):
             _restart_standby(instance, out)
-            return False
+            continue
         _release_replay(instance, view)
         is_replaying = view.replayed < view.position and not view.is_wal_exhausted
-        return not (view.is_paused or view.is_blocked or is_replaying)
-
-    wait_until(has_finished, time_left_s(instance.env), POLL_S)
+        if not (view.is_paused or view.is_blocked or is_replaying):
+            return view
+    raise OperationError(Exit.GENERIC, "the server has not finished its replay")
 
 
 def _release_replay(instance: Instance, view: StandbyView) -> None:

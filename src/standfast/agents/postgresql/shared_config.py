@@ -78,7 +78,7 @@ def fetch_config(instance: Instance, nodes: Sequence[str]) -> bool:
     select = _PRIMARY_BUNDLE.format(instance.read_control_file().identity.partition("/")[0])
     for node in nodes:
         with suppress(OperationError, OSError):
-            if bundle := sql.run_sql(instance, select, sql.build_conninfo(instance, node)):
+            if bundle := sql.query(instance, select, conninfo=sql.build_conninfo(instance, node)):
                 return receive_config(instance, bytes.fromhex(bundle))
     return False
 

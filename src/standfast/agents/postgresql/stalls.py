@@ -3,8 +3,10 @@
 After a primary has failed in this way, the agent avoids its disk, on which it would hang too, until a test write returns.
 """
 
+import time
 from contextlib import suppress
 from pathlib import Path
+from typing import TextIO
 
 from msgspec.structs import replace
 
@@ -12,8 +14,8 @@ from standfast.agents import contract
 from standfast.agents.contract import Exit, OperationError
 from standfast.agents.postgresql.instance import Instance
 from standfast.agents.postgresql.observer_socket import Findings
-from standfast.agents.postgresql.processes import POLL_S, switch_to_root
-from standfast.agents.postgresql.progress import start_disk_probe
+from standfast.agents.postgresql.processes import POLL_S, list_children, stop_server, switch_to_root
+from standfast.agents.postgresql.progress import ROUND_S, read_activity, start_disk_probe
 from standfast.linux.waiting import wait_until
 from standfast.wire.replica_agent import ConditionKind, ReplicaCondition, ReplicaReport
 
@@ -21,6 +23,33 @@ REPORT_S = 10
 ELECTION_REPORT_S = 2  # in an election, the condition only orders the candidates
 DEFAULT_TIMEOUT_S = 45
 PROBE_S_MAX = 5.0
+SHUTDOWN_S_MAX = 3.0  # of a server whose promotion has stalled
+
+
+class PromotionWatch:
+    """Ends a promotion whose server does no work, so that the cluster can try another copy. It needs no observer."""
+
+    def __init__(self, instance: Instance, out: TextIO) -> None:
+        self._instance, self._out = instance, out
+        self._checked_at, self._stall_s = time.monotonic(), 0
+        self._counters: object = None
+
+    def check_progress(self) -> None:
+        """After the stall timeout, stop the server, which might still become writable, and raise OperationError."""
+        if time.monotonic() - self._checked_at < ROUND_S or not (server := self._instance.find_postmaster()):
+            return
+        activities = list(map(read_activity, list_children(server, "startup")))
+        if not any(one.is_held_up for one in activities):  # it may be waiting for these
+            activities += map(read_activity, list_children(server, "checkpointer|walsummarizer"))
+        counters = [one.counters for one in activities]
+        self._stall_s = self._stall_s + ROUND_S if counters == self._counters else 0
+        self._checked_at, self._counters = time.monotonic(), counters
+        if self._stall_s >= read_stall_timeout_s(self._instance):
+            stop_server(self._instance, self._out, SHUTDOWN_S_MAX)
+            raise OperationError(
+                Exit.GENERIC,
+                f"the promotion made no progress for {self._stall_s} s, so PostgreSQL was stopped",
+            )
 
 
 def read_stall_timeout_s(instance: Instance) -> int:

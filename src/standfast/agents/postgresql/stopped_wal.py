@@ -36,10 +36,12 @@ def compute_record_end(start: int, length: int, layout: WalLayout) -> int:
 def read_final_position(instance: Instance) -> int:
     """Return the end of the shutdown checkpoint of a primary, or 0 if it has not shut down cleanly."""
     control = instance.read_control_file()
-    values = _read_control_data(instance) if control.is_shut_down else None
-    if values is None:
+    if not control.is_shut_down:
         return 0
-    layout = _parse_layout(values)
+    try:
+        layout = WalLayout(*instance.read_wal_sizes())
+    except OperationError:  # the start of the server reports the cause
+        return 0
     length = _read_wal_field(instance, _RECORD_LENGTH, control.checkpoint, layout)
     return compute_record_end(control.checkpoint, length, layout) if 0 < length < layout.page_bytes else 0
 
