@@ -1,5 +1,6 @@
 """Each isolated fault is one incident on every node, and the commands give the same account of it."""
 
+from pathlib import Path
 from random import Random
 
 import pytest
@@ -7,7 +8,8 @@ from msgspec.structs import replace
 from tests.simulation.test_recorded_causes import WEB, LoggedCluster
 
 from standfast.alerting.status_problems import complete_status
-from standfast.cli.services.status_incidents import add_incident_details
+from standfast.cli.ledger.tests.test_report import keep
+from standfast.cli.tests.daemon_double import STATUS
 from standfast.cluster.explanation.status import build_cluster_status
 from standfast.devtools.simulation.faults import fault as faults
 from standfast.devtools.simulation.rules.incident_reporting import check_one_incident_per_fault
@@ -17,6 +19,9 @@ from standfast.devtools.simulation.world import World
 from standfast.ledger.incident_text import summarize_incident
 from standfast.ledger.incidents import build_incidents
 from standfast.ledger.service_location import describe_state_cause, locate_service
+from standfast.ledger.tests.small_ledgers import START_MS, started, told
+from standfast.operations.status_incidents import IncidentReader, add_incident_details
+from standfast.wire.health import Place, Problem, ProblemKind, Severity
 from standfast.wire.ledger import merge_log_lines
 
 INTERVAL_MS = 70_000
@@ -83,8 +88,8 @@ def test_services_of_an_expelled_node_are_down_from_the_kill() -> None:
 
     _, incident = build_incidents(cluster.build_report())
     assert summarize_incident(incident) == (
-        "an operator on node1 asked to restart files, but files failed on node2, and may still run there: exit 1; "
-        "node2 was fenced; down: files 28 s, web 28 s"
+        "an operator on node1 asked to restart files, but the stop of files failed on node2: exit 1; "
+        "node2 was fenced by node1; down: files 28 s, web 28 s"
     )
     assert incident.outages[0].shares[-1].why == "waiting for fencing after its stop failed on node2"
 
@@ -111,7 +116,34 @@ def test_retries_and_later_changes_alter_neither_the_cause_nor_the_start() -> No
     (incident,) = build_incidents(cluster.build_report())
     problem = add_incident_details(read_status(cluster), [incident]).problems[0]
     assert problem.advice.startswith("this began with version 2 by ")
-    assert problem.advice.endswith("undo it and all later changes with: standfast config rollback 1")
+    assert "undo it and all later changes (standfast config rollback 1)" in problem.advice
 
     cluster.tell("works service:web", "time 900000")
     assert {one.failing_since_s for one in read_status(cluster).services} == {0}
+
+
+@pytest.mark.parametrize(
+    ("event", "kind"),
+    [("service.partial", ProblemKind.SERVICE_DEGRADED), ("service.recoverable", ProblemKind.SERVICE_STOPPED)],
+)
+@pytest.mark.parametrize(("reported_s", "shown_s"), [(40, 10), (50, 50)])
+def test_start_of_a_problem_is_read_from_a_current_event_log(
+    tmp_path: Path, event: str, kind: str, reported_s: int, shown_s: int
+) -> None:
+    name, start_s = "service:web", START_MS // 1000
+    keep(
+        tmp_path,
+        told(started(0, name, "vapp1"), *((at_s, event, name, {"node": "vapp1"}) for at_s in (10, 40))),
+    )
+    problem = Problem(
+        severity=Severity.DOWN,
+        text="",
+        place=Place("services"),
+        kind=kind,
+        subjects=(name,),
+        since_s=start_s + reported_s,
+    )
+    status = IncidentReader(str(tmp_path), wait_s=60).add_details(
+        replace(STATUS, time_s=start_s + 60, problems=(problem,))
+    )
+    assert status.problems[0].since_s == start_s + shown_s

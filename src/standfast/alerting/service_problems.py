@@ -213,7 +213,8 @@ def _describe_failed_row(row: ServiceStatus, cause: Cause) -> Problem:
     found = _build_problem(row, ProblemKind.SERVICE_FAILED, predicate, f"{state}{node and f' on {node}'}")
     if cause.kind == CauseKind.FAILURE:
         found = replace(found, text=f"{row.name} {predicate}: {found.state}: {cause.text}")
-    found = replace(found, node=node, cure=("clusvcadm", "-d", row.name))
+    risk = f"it may still run {f'on {node}' if node else 'there'}"
+    found = replace(found, node=node, risk=risk, cure=("clusvcadm", "-d", row.name))
     if row.state != "failed" or row.waits_for == "removal":  # it is not meant to start again
         return _add_remedy(found, RemedyOperation.DISABLE, row.name)
     return _add_remedy(found, RemedyOperation.CLEANUP, row.service or row.name)

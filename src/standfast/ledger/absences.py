@@ -9,6 +9,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.ledger.causes import REACTION_MS, trace_causes
+from standfast.ledger.fencing_timeline import find_last_alive_ms
 from standfast.ledger.last_alive import LastAliveIndex, ServiceEndTime
 from standfast.ledger.line_fields import get_expelling_service, get_reason, get_request
 from standfast.ledger.sentences import describe_root_cause
@@ -18,12 +19,15 @@ from standfast.wire.ledger import (
     INTERNAL_ERROR,
     NODE_REMOVED,
     ORDERLY_EXITS,
+    WOKE,
+    CauseKind,
     LedgerLine,
     RequestKind,
 )
 from standfast.wire.reasons import ReasonCode
 
 UNWATCHED_MS = 10_000  # a shorter absence fits between two status checks
+ALIVE_MS_MIN = 1500  # a sign of life this long after a node's last contact is no error of the estimate
 
 
 class Absence(Struct, frozen=True, kw_only=True):
@@ -41,6 +45,10 @@ class Absence(Struct, frozen=True, kw_only=True):
     is_planned: bool = False  # an orderly stop, a requested restart of the daemon, or a fencing drill
     is_removed: bool = False  # it ends with the removal of the node from cluster.conf
     failed_service: str = ""  # the service whose failure got the node expelled
+    request: str = ""  # the ID of the request that stopped or fenced it
+    is_unresponsive: bool = False  # the other nodes know no more than that it stopped answering
+    isolated_ms: int = 0  # for how long before `from_ms` it was unresponsive, but ran on by its own records
+    stalled_ms: int = 0  # it was unresponsive, and has reported a stall of this length
 
 
 def find_absences(
@@ -139,7 +147,18 @@ def _build_absence(
         why, is_planned = exits[0].text, True  # no quorum remained to record that it left
     if request := _find_restart_request(first, from_ms, until_ms, lines):
         why, is_planned = describe_root_cause((request,)), True
+    is_unresponsive = chain[0].event == "member.lost" and get_reason(chain[0]).code is ReasonCode.UNRESPONSIVE
+    silence_ms = first.at_ms - first.silent_ms
+    alive_ms = find_last_alive_ms(first, lines) if is_unresponsive else None
+    end = len(lines) if until_ms is None else bisect_left(lines, until_ms, key=attrgetter("at_ms"))
+    during = lines[bisect_left(lines, silence_ms, key=attrgetter("at_ms")) : end] if is_unresponsive else ()
     return Absence(
+        request=request.request if request else _find_stop_request(first, from_ms, lines),
+        is_unresponsive=is_unresponsive,
+        isolated_ms=max(1, from_ms - silence_ms) if (alive_ms or 0) >= silence_ms + ALIVE_MS_MIN else 0,
+        stalled_ms=max(
+            (one.silent_ms for one in during if (one.event, one.subject) == (WOKE, first.subject)), default=0
+        ),
         node=first.subject,
         from_ms=from_ms,
         until_ms=until_ms,
@@ -147,6 +166,28 @@ def _build_absence(
         is_planned=is_planned,
         failed_service=get_expelling_service(first),
     )
+
+
+def _find_stop_request(first: LedgerLine, from_ms: int, lines: Sequence[LedgerLine]) -> str:
+    """Return the ID of the request that made a node leave, or that fenced it while it was a member; "" if none did."""
+    if first.cause is not None and first.cause.kind == CauseKind.REQUEST:
+        return first.cause.subject
+    has_left, refused = first.event == "member.left", set()
+    for n in reversed(range(bisect_left(lines, first.at_ms + 1, key=attrgetter("at_ms")))):
+        line = lines[n]
+        if (line.event, line.subject) == ("member.online", first.subject):
+            break
+        if line.at_ms < from_ms - REACTION_MS and not has_left:
+            break
+        if line.event == "operator.refused":
+            refused.add(line.request)
+        elif (line.event, line.subject) == ("operator.asked", first.subject) and line.request not in refused:
+            if get_request(line)[0] == RequestKind.RECORD_FAILED_FENCING:
+                break
+            # No release records a kind for these two requests.
+            if not line.told_by and ("leave" if has_left else "fence") in line.text.split():
+                return line.request
+    return ""
 
 
 def _list_daemon_exits(

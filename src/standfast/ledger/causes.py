@@ -220,7 +220,7 @@ def _find_placement_change(
         is_setting = one.event == "operator.asked" and one.told_by and one.subject in subjects
         if is_setting or one.event == "config.activated":
             return n
-        if _is_displacing(one, eviction, cause.subject):
+        if _is_displacing(one, eviction, cause.subject) or _is_failed_follower(one, line):
             return n
         if attribute is None and one.event == "attribute.changed" and cause.subject in ("", one.subject):
             attribute = n
@@ -240,6 +240,16 @@ def _is_displacing(line: LedgerLine, eviction: Reason, node: str) -> bool:
     if eviction.code is ReasonCode.NEEDS_SEPARATION and (is_sent or line.event in STATES):
         return get_configured_name(ServiceName(line.subject)) in str(eviction.arguments["service"]).split()
     return is_sent and eviction.code is ReasonCode.NEEDS_CAPACITY
+
+
+def _is_failed_follower(line: LedgerLine, move: LedgerLine) -> bool:
+    """Return True if the line is the failure of the follower for whose sake a leader moves."""
+    if (
+        line.event != "service.recoverable"
+        or (reason := get_reason(move)).code is not ReasonCode.PREFERRED_NODE
+    ):
+        return False
+    return line.node == (move.source or move.node) and line.subject in str(reason.arguments["text"]).split()
 
 
 def _find_daemon_exit(loss: LedgerLine, lines: Sequence[LedgerLine], at: int) -> int | None:

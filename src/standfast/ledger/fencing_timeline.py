@@ -99,7 +99,7 @@ def find_last_fencing(
     return FencingTimeline(
         node=node,
         lost_ms=loss.at_ms,
-        alive_ms=_find_last_alive_ms(loss, lines),
+        alive_ms=find_last_alive_ms(loss, lines),
         ended_ms=end_ms,
         heard=heard,
         silent=tuple(name for name in nodes if name not in {said.node for said in heard}),
@@ -146,7 +146,7 @@ def _matches_event(line: LedgerLine, event: str, subject: str) -> bool:
     return line.event == event and line.subject == subject
 
 
-def _find_last_alive_ms(loss: LedgerLine, lines: Sequence[LedgerLine]) -> int | None:
+def find_last_alive_ms(loss: LedgerLine, lines: Sequence[LedgerLine]) -> int | None:
     """Return the last evidence that a lost node was running after its peers' last contact with it."""
     starts = lines[bisect_right(lines, loss.at_ms, key=lambda line: line.at_ms) :]
     back = next((line for line in starts if _matches_event(line, DAEMON_STARTED, loss.subject)), None)

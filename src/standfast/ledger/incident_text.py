@@ -1,26 +1,56 @@
 """Describes an incident with the names that the user chose: its cause, its effects and its timeline. Pure."""
 
+import re
 from collections import Counter
 from collections.abc import Iterable, Sequence
 
 from standfast.conf.instances import get_configured_name, is_copy
 from standfast.ids import ServiceName
 from standfast.ledger.absences import Absence
+from standfast.ledger.causes import NODE_RETURNS
 from standfast.ledger.incidents import GAP_MS, Incident
 from standfast.ledger.instance_names import describe_instance, replace_instance_names
+from standfast.ledger.partial_periods import PartialPeriod
 from standfast.ledger.report import Fencing, NewConfig, OperatorAction, Outage, QuorumLoss, Step
-from standfast.ledger.sentences import describe_event, describe_event_for_service
+from standfast.ledger.sentences import describe_event, describe_step
 from standfast.ledger.service_state import FAILURE_EVENTS
 from standfast.ledger.storage_periods import StoragePeriod
 from standfast.ledger.unknown_time import UNSURE_MS
 from standfast.text import format_duration
 from standfast.wire import ledger
 
-NAMES_MAX = 4  # further services or nodes are only counted
+NAMES_MAX = 6  # further services or nodes are only counted
 _SERVICE_EVENTS = (FAILURE_EVENTS - {ledger.FAILED_ALONE}) | {
-    *(f"service.{state}" for state in ("stopping", "started", "failed", "disabled", "forgotten")),
+    *(
+        f"service.{state}"
+        for state in ("stopping", "started", "failed", "disabled", "forgotten", "partial", "whole")
+    ),
     *(ledger.PARTS_STOP, ledger.PARTS_RUN, ledger.STOPPED_ALONE, ledger.WAIT_BEGAN, ledger.ENDPOINT_CHECKED),
 }
+PRELUDE_MS = 60_000  # a timeline includes the warnings of this long before the incident
+WARNING_EVENTS = frozenset(
+    {
+        *(
+            "link.down",
+            "link.up",
+            "health.degraded",
+            "health.restored",
+            "attribute.changed",
+            "daemon.stalled",
+        ),
+        *(
+            "fence.would-fail",
+            "fence.ready",
+            "fence.left-off",
+            "clock.differs",
+            "config.drifted",
+            "rollout.stopped",
+        ),
+        *("replication.changed", "role.unexpected", "agent.slow", "lock.lost", "lock.killed", ledger.FOLDED),
+    }
+)
+"""The events that an administrator should know about, although they interrupt no service by themselves."""
+_SECTIONS = re.compile(r"(?:^|(?<=; ))(?:rm/(?:failoverdomains/|resources/)?|clusternodes/|fencedevices/)")
 _NODE_EVENTS = frozenset(
     {
         *(f"member.{state}" for state in ("lost", "left", "away", "online")),
@@ -50,14 +80,15 @@ def describe_incident_cause(incident: Incident) -> str:
         case Outage():
             text = _describe_outage_cause(root, incident)
         case Absence():
-            nodes = _join_names(sorted(one.node for one in incident.absences if one.why == root.why))
-            text = f"{nodes} went offline: {root.why}"
+            text = _describe_absence_cause(root, incident)
+        case PartialPeriod():
+            text = f"{root.service} lost a resource on {root.node}: {root.why}"
         case Fencing():
             text = f"{root.node} had to be fenced: {root.why}"
         case QuorumLoss():
             text = f"{root.node} lost quorum: {root.text}"
         case StoragePeriod():
-            text = f"{root.text} on {_join_names(sorted(incident.nodes))}"
+            text = f"{root.text} on {join_names(sorted(incident.nodes))}"
     return shorten_names(text)
 
 
@@ -66,35 +97,110 @@ def describe_change(change: NewConfig) -> str:
     return f"version {change.version}{change.caller and f' by {change.caller}'}"
 
 
-def describe_action(action: OperatorAction) -> str:
-    """Return who made a request, the command, and whether it failed."""
-    what = f"ran: {action.command}" if action.command else shorten_names(f"asked to {action.operation}")
-    return (
-        f"{action.requester} {what}{shorten_names(f'; failed: {action.failure}') if action.refusal else ''}"
+def describe_differences(change: NewConfig) -> str:
+    """Return a colon and what a version changed, or "" if that is not recorded."""
+    return change.changes and f": {_SECTIONS.sub('', change.changes)}"
+
+
+def describe_user(action: OperatorAction) -> str:
+    """Return who made a request, without an address."""
+    return f"{action.user} (in the console)" if "by the console" in action.origin else action.user
+
+
+def describe_request(action: OperatorAction) -> str:
+    """Return who asked for what, as a short clause."""
+    return shorten_names(
+        f"{describe_user(action)} asked to {action.operation.removesuffix(' of cluster.conf')}"
     )
 
 
-def build_timeline(incident: Incident, lines: Sequence[ledger.LedgerLine]) -> list[Step]:
-    """Return the failures, retries, requests and recoveries of an incident, in order."""
-    steps = [Step(one.at_ms, describe_action(one)) for one in (incident.request, *incident.actions) if one]
+def describe_action(action: OperatorAction, *, has_reason: bool = True) -> str:
+    """Return who made a request, the command, and whether it failed."""
+    what = f"ran: {action.command}" if action.command else shorten_names(f"asked to {action.operation}")
+    failure = f"; failed: {shorten_names(action.failure)}" if has_reason else " (failed)"
+    return f"{action.requester} {what}{failure if action.refusal else ''}"
+
+
+def describe_warning(line: ledger.LedgerLine) -> str:
+    """Describe one of the WARNING_EVENTS."""
+    return shorten_names(describe_event(line).removeprefix(f"{line.event} "))
+
+
+def describe_fencing(fencing: Fencing, name: str) -> str:
+    """Return the result of a fencing. `name` is how the clause refers to the node."""
+    count = len(fencing.attempts)
+    failures = f" after {count} failed attempt{'s' * (count > 1)}" if count else ""
+    if fencing.ended_ms is None:
+        return f"{name} is not yet known to be fenced{failures}"
+    if fencing.is_cancelled:
+        return fencing.how
+    by = fencing.by and f" by {fencing.by}"
+    return f"{name} was {'confirmed off' if fencing.is_confirmed else 'fenced'}{by}{failures}"
+
+
+def format_count(count: int) -> str:
+    """Return how often something happened."""
+    return "once" if count == 1 else f"{count} times"
+
+
+def find_ending_request(incident: Incident, outage: Outage) -> OperatorAction | None:
+    """Return the request that made a service run again, unless it is the one that began the incident."""
+    return next((one for one in incident.actions if one.request == outage.end_request), None)
+
+
+def build_timeline(incident: Incident, lines: Sequence[ledger.LedgerLine], service: str = "") -> list[Step]:
+    """Return the failures, retries, requests and recoveries of an incident, in order.
+
+    With `service`, the events of the other services are omitted, unless one of them is the origin.
+    """
+    steps = [
+        Step(one.at_ms, describe_action(one, has_reason=False))
+        for one in (incident.request, *incident.actions)
+        if one
+    ]
+    steps += (
+        Step(one.from_ms - one.isolated_ms, f"{one.node} stopped answering")
+        for one in incident.absences
+        if one.is_unresponsive
+    )
+    periods: tuple[Outage | PartialPeriod, ...] = (*incident.outages, *incident.degraded, *incident.partial)
     ends: dict[str, int | None] = {}  # later events of a service belong to another incident
-    for one in sorted(
-        (*incident.outages, *incident.degraded), key=lambda one: (not one.until_ms, one.until_ms)
-    ):
-        ends[get_configured_name(ServiceName(one.service))] = one.until_ms
+    for period in sorted(periods, key=lambda one: (not one.until_ms, one.until_ms or 0)):
+        name = get_configured_name(ServiceName(period.service))
+        if service in ("", name) or name == incident.origin:
+            ends[name] = period.until_ms
     nodes, items = incident.nodes, {one.item for one in incident.storage}
     for line in lines:
         if line.event == "config.activated" and incident.change and line.at_ms == incident.change.at_ms:
-            steps.append(Step(line.at_ms, describe_event(line)))
+            steps.append(Step(line.at_ms, f"{describe_change(incident.change)} was activated"))
+        elif line.event in WARNING_EVENTS:
+            is_near = incident.from_ms - PRELUDE_MS <= line.at_ms <= (incident.until_ms or line.at_ms)
+            if is_near and (line.subject in nodes or line.subject in ends):
+                steps.append(Step(line.at_ms, describe_warning(line)))
         elif line.event in _NODE_EVENTS and line.subject in nodes:
             if incident.is_open_at(line.at_ms) or incident.is_open_at(line.at_ms + GAP_MS):
                 steps.append(Step(line.at_ms, shorten_names(describe_event(line))))
         elif incident.is_open_at(line.at_ms):
             end_ms = ends.get(get_configured_name(ServiceName(line.subject)), -1)
             is_own = line.event in _SERVICE_EVENTS and (end_ms is None or line.at_ms <= end_ms)
-            if is_own or line.subject in items or line.event == "config.activated":
-                steps.append(Step(line.at_ms, shorten_names(describe_event_for_service(line, ""))))
+            if line.event == ledger.PARTS_STOP and is_own:
+                steps.append(Step(line.at_ms, f"{label_instance(line.subject)} stops its changed resources"))
+            elif (is_own and not (line.wait and is_copy(line.subject))) or line.subject in items:
+                steps.append(Step(line.at_ms, shorten_names(describe_step(line, ""))))
     return sorted(steps, key=lambda step: step.at_ms)
+
+
+def _describe_absence_cause(root: Absence, incident: Incident) -> str:
+    nodes = sorted({one.node for one in incident.absences if one.why == root.why})
+    if incident.request:
+        return describe_request(incident.request)
+    if len(nodes) > 1 and root.is_unresponsive:
+        return f"{join_names(nodes)} stopped answering"
+    if not root.is_unresponsive:
+        return f"{join_names(nodes)} went offline: {root.why}"
+    if root.stalled_ms:
+        return f"{root.node} stalled for {format_duration(root.stalled_ms)}"
+    return f"{root.node} {'was cut off, but still running' if root.isolated_ms else 'stopped answering'}"
 
 
 def _describe_outage_cause(root: Outage, incident: Incident) -> str:
@@ -102,11 +208,26 @@ def _describe_outage_cause(root: Outage, incident: Incident) -> str:
     if root.is_failure:
         periods = incident.degraded if root.wanted else incident.outages
         failures = [one for one in periods if one.is_failure and one.service == root.service]
-        what = f"went down {len(failures)} times" if len(failures) > 1 else "failed"
-        where = "" if is_copy(root.service) else f" on {_join_names(one.source for one in failures)}"
+        counts = Counter(node for one in failures for node in (one.source, *one.failed_starts))
+        what = f"failed {counts.total()} times" if counts.total() > 1 else "failed"
+        what += f" ({starts} while starting)" if (starts := counts.total() - len(failures)) else ""
+        nodes = join_names(f"{node} ({count})" if len(counts) > 1 else node for node, count in counts.items())
         after = f" after {describe_change(incident.change)}" if incident.change else ""
-        return f"{name} {what}{where}{after}: {root.why}"
-    why = f"{describe_change(incident.change)} was activated" if incident.change else root.why
+        return f"{name} {what}{'' if is_copy(root.service) else f' on {nodes}'}{after}: {root.why}"
+    why = root.why
+    if incident.change:
+        why = f"{describe_change(incident.change)} was activated"
+    elif incident.request:
+        why = describe_request(incident.request)
+    elif (
+        root.root_event in NODE_RETURNS
+        and root.is_planned
+        and root.target not in ("", root.source)
+        and not root.wanted
+    ):
+        why = f"failback to {root.target}"
+    elif why.startswith(("it ", "its ")):
+        why = f"{name}: {why}"
     if root.setback_event:
         return f"{why}, but {root.setback_event}"
     if root.is_planned or not root.shares or not root.shares[0].is_planned:
@@ -115,9 +236,9 @@ def _describe_outage_cause(root: Outage, incident: Incident) -> str:
 
 
 def _list_effects(incident: Incident) -> list[str]:
-    effects = [_describe_fencing(one) for one in incident.fencings if not one.is_cancelled]
+    effects = [describe_fencing(one, one.node) for one in incident.fencings if not one.is_cancelled]
     if incident.quorum_losses and not isinstance(incident.root, QuorumLoss):
-        effects.append(f"{_join_names(one.node for one in incident.quorum_losses)} lost quorum")
+        effects.append(f"{join_names(one.node for one in incident.quorum_losses)} lost quorum")
     downtimes = incident.downtimes
     for state, periods in (
         ("down", [one for one in downtimes if not one.wanted]),
@@ -130,7 +251,9 @@ def _list_effects(incident: Incident) -> list[str]:
             f"{label_instance(name)} {_describe_total(ms, [one for one in periods if one.service == name])}"
             for name, ms in totals.most_common()
         )
-        effects += [f"{state}: {_join_names(lengths)}"] if periods else []
+        effects += [f"{state}: {join_names(lengths)}"] if periods else []
+    endings = (find_ending_request(incident, one) for one in incident.outages)
+    effects += dict.fromkeys(f"back after {describe_request(one)}" for one in endings if one)
     return effects
 
 
@@ -144,15 +267,8 @@ def _describe_total(ms: int, periods: Sequence[Outage]) -> str:
     return f"{format_duration(ms)} to {format_duration(ms + unsure_ms)}" if is_unsure else format_duration(ms)
 
 
-def _describe_fencing(fencing: Fencing) -> str:
-    count = len(fencing.attempts)
-    failures = f" after {count} failed attempt{'s' * (count > 1)}" if count else ""
-    if fencing.ended_ms is None:
-        return f"{fencing.node} is not yet known to be fenced{failures}"
-    return f"{fencing.node} was {'confirmed off' if fencing.is_confirmed else 'fenced'}{failures}"
-
-
-def _join_names(names: Iterable[str]) -> str:
+def join_names(names: Iterable[str]) -> str:
+    """Return the first few distinct names, and the number of the others."""
     unique = list(dict.fromkeys(names))
     more = f" and {len(unique) - NAMES_MAX} more" if len(unique) > NAMES_MAX else ""
     return ", ".join(unique[:NAMES_MAX]) + more

@@ -17,6 +17,7 @@ from standfast.ids import ServiceName
 from standfast.ledger.absences import Absence
 from standfast.ledger.crash_loops import STABLE_MS, merge_repeated_outages
 from standfast.ledger.legacy.report import complete_report
+from standfast.ledger.partial_periods import PartialPeriod
 from standfast.ledger.report import (
     Fencing,
     NewConfig,
@@ -32,7 +33,7 @@ GAP_MS = 3000  # periods with one origin that are this close have the same cause
 DETECTION_MS = 60_000  # maximum time from a node's failure to the loss of quorum that it causes
 _NO_END_MS = 2**62
 
-_Period = Outage | Fencing | Absence | QuorumLoss | StoragePeriod
+_Period = Outage | PartialPeriod | Fencing | Absence | QuorumLoss | StoragePeriod
 
 
 class Incident(Struct, frozen=True, kw_only=True):
@@ -48,11 +49,11 @@ class Incident(Struct, frozen=True, kw_only=True):
     absences: tuple[Absence, ...]
     quorum_losses: tuple[QuorumLoss, ...]
     storage: tuple[StoragePeriod, ...]
+    partial: tuple[PartialPeriod, ...]
     request: OperatorAction | None = None  # the request that began it
     change: NewConfig | None = None  # the configuration change that led to it
-    actions: tuple[
-        OperatorAction, ...
-    ] = ()  # later requests about its services, its nodes or the configuration
+    # Later requests about its services, its nodes or the configuration.
+    actions: tuple[OperatorAction, ...] = ()
 
     @property
     def origin(self) -> str:
@@ -61,6 +62,8 @@ class Incident(Struct, frozen=True, kw_only=True):
             return ""
         if isinstance(self.root, Outage):
             return _get_service(self.root.origin or self.root.service)
+        if isinstance(self.root, PartialPeriod):
+            return _get_service(self.root.service)
         return self.root.item if isinstance(self.root, StoragePeriod) else self.root.node
 
     @property
@@ -71,13 +74,14 @@ class Incident(Struct, frozen=True, kw_only=True):
     @property
     def services(self) -> set[str]:
         """The configured names of the affected services."""
-        return {_get_service(one.service) for one in (*self.outages, *self.degraded)}
+        periods: tuple[Outage | PartialPeriod, ...] = (*self.outages, *self.degraded, *self.partial)
+        return {_get_service(one.service) for one in periods}
 
     @property
     def nodes(self) -> set[str]:
         """The nodes that failed, or on which a service was interrupted."""
-        periods: tuple[Fencing | Absence | QuorumLoss | StoragePeriod, ...]
-        periods = (*self.fencings, *self.absences, *self.quorum_losses, *self.storage)
+        periods: tuple[Fencing | Absence | QuorumLoss | StoragePeriod | PartialPeriod, ...]
+        periods = (*self.fencings, *self.absences, *self.quorum_losses, *self.storage, *self.partial)
         sources = {one.source for one in (*self.outages, *self.degraded) if one.source}
         return sources | {one.node for one in periods}
 
@@ -99,11 +103,10 @@ def build_incidents(report: Report) -> list[Incident]:
     """Return the incidents in a report of any release, oldest first. Each of its periods is in exactly one."""
     report = complete_report(report)
     periods: list[_Period] = [*report.absences, *report.fencings, *report.blackouts, *report.storage]
-    periods += (*report.outages, *report.degraded)
+    periods += (*report.outages, *report.degraded, *report.partial)
     periods.sort(key=attrgetter("from_ms"))
-    return [
-        _add_operator_changes(_build_incident(group), report) for group in _group_periods(periods, report)
-    ]
+    incidents = sorted(map(_build_incident, _group_periods(periods, report)), key=attrgetter("from_ms"))
+    return [_add_operator_changes(one, report) for one in incidents]
 
 
 def find_open_outage(incidents: Iterable[Incident], service: str) -> tuple[Incident, Outage] | None:
@@ -127,9 +130,8 @@ def _group_periods(periods: Sequence[_Period], report: Report) -> Iterable[list[
             index = leaders[index]
         return index
 
-    latest: dict[
-        tuple[str, str], tuple[int, int]
-    ] = {}  # the last period of each run of links, and the run's end
+    # The last period of each run of links, and the run's end.
+    latest: dict[tuple[str, str], tuple[int, int]] = {}
     for link, index in sorted(
         (link, n) for n, one in enumerate(periods) for link in _iter_links(one, report)
     ):
@@ -147,10 +149,14 @@ def _iter_links(period: _Period, report: Report) -> Iterator[_Link]:
     from_ms, until_ms = period.from_ms, _get_end_ms(period)
     if isinstance(period, Outage):
         yield from _iter_outage_links(period)
+    elif isinstance(period, PartialPeriod):
+        yield _Link("origin", period.service, from_ms, from_ms)
     elif isinstance(period, StoragePeriod):
         yield _Link("storage", period.why or period.item, from_ms, until_ms)
     else:
         yield _Link("origin", period.node, from_ms, until_ms)
+    if isinstance(period, Absence) and period.request:
+        yield _Link("root", period.request)
     if isinstance(period, Absence) and not period.is_planned:
         yield _Link("simultaneous losses", "", from_ms - period.unsure_ms, from_ms)
         if period.failed_service:
@@ -171,6 +177,9 @@ def _iter_outage_links(outage: Outage) -> Iterator[_Link]:
     began_as_planned = bool(outage.shares) and outage.shares[0].is_planned
     if began_as_planned and origin and not _is_service(origin):  # a node's fault is no effect of the request
         yield _Link("origin", origin, from_ms, _get_end_ms(outage))
+        return
+    if outage.wanted and outage.is_planned and outage.root_event == "member.online":
+        yield _Link("origin", outage.source, from_ms, from_ms)  # the start of a returning node's copy
         return
     if root := outage.request or outage.root_id:
         yield _Link("root", root)
@@ -193,7 +202,7 @@ def _build_incident(periods: Sequence[_Period]) -> Incident:
     planned = [one.is_planned for one in periods if isinstance(one, Outage | Absence)]
     until_ms = max(map(_get_end_ms, periods))
     return Incident(
-        from_ms=periods[0].from_ms,
+        from_ms=min((periods[0].from_ms, *(one.from_ms - one.isolated_ms for one in absences))),
         until_ms=None if until_ms == _NO_END_MS else until_ms,
         root=min(periods, key=_rank_as_root),
         is_planned=bool(planned) and all(planned),
@@ -203,6 +212,7 @@ def _build_incident(periods: Sequence[_Period]) -> Incident:
         absences=absences,
         quorum_losses=tuple(one for one in periods if isinstance(one, QuorumLoss)),
         storage=tuple(one for one in periods if isinstance(one, StoragePeriod)),
+        partial=tuple(one for one in periods if isinstance(one, PartialPeriod)),
     )
 
 
@@ -217,20 +227,31 @@ def _rank_as_root(period: _Period) -> int:
 
 
 def _add_operator_changes(incident: Incident, report: Report) -> Incident:
-    root, subjects = incident.root, incident.services | incident.nodes
+    root = incident.root
     request = change = None
-    if isinstance(root, Outage):
+    if isinstance(root, Outage | Absence):
         request = next((one for one in report.deeds if root.request and one.request == root.request), None)
+    if isinstance(root, Outage):
         cause = root.request or _find_preceding_request(root, report.outages)
         change = next((one for one in report.configs if cause and one.request == cause), None)
     actions = tuple(
         one
         for one in report.deeds
-        if one is not request
-        and incident.is_open_at(one.at_ms)
-        and (one.is_config_change or _get_service(one.subject) in subjects)
+        if one is not request and incident.is_open_at(one.at_ms) and _is_related_action(one, incident)
     )
     return replace(incident, request=request, change=change, actions=actions)
+
+
+def _is_related_action(action: OperatorAction, incident: Incident) -> bool:
+    """Return True for a request about a node of an incident, or made while a service that it concerns was affected."""
+    periods: tuple[Outage | PartialPeriod, ...] = (*incident.outages, *incident.degraded, *incident.partial)
+    if action.subject in incident.nodes or any(action.request == one.end_request for one in incident.outages):
+        return True
+    return any(
+        action.at_ms <= _get_end_ms(one)
+        for one in periods
+        if action.is_config_change or _get_service(one.service) == _get_service(action.subject)
+    )
 
 
 def _find_preceding_request(failure: Outage, outages: Iterable[Outage]) -> str | None:

@@ -1,6 +1,7 @@
 """Builds the data of `standfast report`: outages and their causes, fencings, and operator changes."""
 
 from collections.abc import Iterable, Mapping, Sequence
+from itertools import pairwise
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -22,7 +23,14 @@ from standfast.ledger.line_fields import (
 )
 from standfast.ledger.outage_origin import find_outage_origin
 from standfast.ledger.outage_shares import OutageDivider, OutageShare
-from standfast.ledger.sentences import describe_event, describe_failure, get_requester, split_requester
+from standfast.ledger.partial_periods import PartialPeriod, find_partial_periods
+from standfast.ledger.sentences import (
+    describe_event,
+    describe_failure,
+    describe_failure_with_reason,
+    get_requester,
+    split_requester,
+)
 from standfast.ledger.service_state import FAILURE_EVENTS, Interruption
 from standfast.ledger.storage_periods import StoragePeriod, find_storage_periods
 from standfast.ledger.unknown_time import UNSURE_MS, UnknownPeriod, find_unknown_periods
@@ -80,6 +88,9 @@ class Outage(Struct, frozen=True, kw_only=True):
     )
     is_end_unknown: bool = False  # it may have ended unnoticed, and `ms` is the part that is known
     root_id: str = ""  # the ID of the event that is the root cause
+    root_event: str = ""  # the name of that event
+    end_request: str = ""  # the ID of the request that made the service run again
+    failed_starts: tuple[str, ...] = ()  # the node of each start that failed during it
     last_id: str = ""  # the ID of its last event
     kept_running: bool = False  # only an endpoint has shown the outage
 
@@ -100,6 +111,7 @@ class Fencing(Struct, frozen=True, kw_only=True):
     attempts: tuple[Step, ...]
     is_cancelled: bool = False  # the node joined or left in time, or rejoined without a recorded result
     is_confirmed: bool = False  # an operator declared that the node is off
+    by: str = ""  # the node that ran the agent, or the user who confirmed it
 
 
 class QuorumLoss(Struct, frozen=True, kw_only=True):
@@ -187,6 +199,7 @@ class Report(Struct, frozen=True, kw_only=True):
     lost_locks: tuple[Step, ...] = ()
     degraded: tuple[Outage, ...] = ()  # periods in which a clone ran some copies, but too few
     renames: tuple[Rename, ...] = ()
+    partial: tuple[PartialPeriod, ...] = ()
     # Since when this node has been cut off from the cluster; 0 if it is not, and None from an earlier release.
     unknown_since_ms: int | None = None
 
@@ -239,6 +252,11 @@ def build_report(lines: Sequence[LedgerLine], since_ms: int, until_ms: int, serv
         blackouts=tuple(one for one in blackouts if one.from_ms <= until_ms),
         absences=away,
         renames=renames,
+        partial=tuple(
+            one
+            for one in find_partial_periods(lines, since_ms, until_ms)
+            if is_selected(one.service, service)
+        ),
         unknown_since_ms=0,
         lost_locks=tuple(
             Step(line.at_ms, describe_event(line)) for line in recent if line.event in _LOCK_LOSSES
@@ -355,12 +373,19 @@ def _build_outage(
     setback = troubles[0] if troubles and shares[0].is_planned else None
     return Outage(
         setback=describe_failure(setback) if setback else "",
-        setback_event=describe_event(setback, setback.subject) if setback else "",
+        setback_event=describe_failure_with_reason(setback) if setback else "",
         is_planned=is_planned,
         origin="" if is_planned else find_outage_origin(one, causes, lines),
         shares=shares,
         request=causes[0].request,
         root_id=causes[0].id,
+        failed_starts=tuple(
+            b.node
+            for a, b in pairwise(line for line in one.lines if line.event.startswith("service."))
+            if a.event == "service.starting" and b.event in _TROUBLES
+        ),
+        root_event=causes[0].event,
+        end_request=trace_causes(one.lines[-1], lines)[0].request if one.target else "",
         last_id=one.lines[-1].id,
         kept_running=all(line.event in (ENDPOINT_FAILED, ENDPOINT_CHECKED) for line in one.lines),
         planned_ms=sum(share.ms for share in shares if share.is_planned),
@@ -398,8 +423,9 @@ def _list_fencings(lines: Sequence[LedgerLine], since_ms: int) -> tuple[Fencing,
                 ended.append((open_ones.pop(line.subject), line))
                 rejoined.pop(line.subject, None)
     ended += [(told, rejoined.get(node)) for node, told in open_ones.items()]
+    users = {one.request: split_requester(one)[0] for one in lines if one.event == "operator.asked"}
     found = (
-        _build_fencing(told, end)
+        _build_fencing(told, end, users)
         for told, end in ended
         if (end is None or end.at_ms >= since_ms) and _should_report_fencing(told)
     )
@@ -411,7 +437,7 @@ def _should_report_fencing(told: Sequence[LedgerLine]) -> bool:
     return told[0].event == "fence.victim" or any(line.event == "fence.began" for line in told)
 
 
-def _build_fencing(told: Sequence[LedgerLine], ended: LedgerLine | None) -> Fencing:
+def _build_fencing(told: Sequence[LedgerLine], ended: LedgerLine | None, users: Mapping[str, str]) -> Fencing:
     first, how, is_cancelled = told[0], "", False
     if ended is not None and ended.event == "fence.done":
         how, is_cancelled = describe_event(ended), get_fence_outcome(ended)[0] in ("member", "left")
@@ -425,6 +451,9 @@ def _build_fencing(told: Sequence[LedgerLine], ended: LedgerLine | None) -> Fenc
         is_cancelled=is_cancelled,
         is_confirmed=ended is not None and not is_cancelled and get_fence_outcome(ended)[0] == "override",
         how=how,
+        by=""
+        if ended is None or is_cancelled
+        else users.get(ended.cause.subject if ended.cause else "", ended.node),
         attempts=tuple(
             Step(
                 line.at_ms,

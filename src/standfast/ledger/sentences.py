@@ -159,10 +159,14 @@ def describe_step(line: LedgerLine, service: str) -> str:
 
 def describe_failure(line: LedgerLine) -> str:
     """Return a clause for a failure of a service, such as "its stop failed on vapp2"."""
-    action = (_FAILED_ROLE_CHANGES if is_primary(line.subject) else _FAILED_ACTIONS).get(
-        get_reason(line).code
-    )
+    action = _get_failed_action(line)
     return f"{f'its {action}' if action else 'it'} failed on {line.node}"
+
+
+def describe_failure_with_reason(line: LedgerLine) -> str:
+    """Return a clause that stands alone, such as "the stop of service:db failed on vapp2: target is busy"."""
+    action, why = _get_failed_action(line), get_service_reason(line)
+    return f"{action and f'the {action} of '}{line.subject} failed on {line.node}{why and f': {why}'}"
 
 
 def get_requester(line: LedgerLine) -> str:
@@ -195,6 +199,12 @@ def get_service_reason(line: LedgerLine) -> str:
     return get_message(line, line.words or str(get_reason(line)))
 
 
+def _get_failed_action(line: LedgerLine) -> str:
+    return (_FAILED_ROLE_CHANGES if is_primary(line.subject) else _FAILED_ACTIONS).get(
+        get_reason(line).code, ""
+    )
+
+
 def _describe_fencing_result(line: LedgerLine) -> str:
     how, text = get_fence_outcome(line)
     if how in _FENCED:
@@ -224,6 +234,10 @@ def _describe_service_event(line: LedgerLine) -> str:
             return f"failed on {line.node}, and may still run there{since}"
         case "migrating":
             return f"migrates {get_migration_route(line)}"
+        case "partial":
+            return f"runs only partly on {line.node}{since}"
+        case "whole":
+            return "runs with all its resources again"
         case "renamed":
             return f"is the new name of {line.source}"
         case "forgotten":

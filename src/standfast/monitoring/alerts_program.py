@@ -19,10 +19,11 @@ from standfast.errors import ConfError
 from standfast.monitoring.alert_dispatcher import AlertDispatcher, call_webhook, load_alert_state, send_mail
 from standfast.monitoring.alert_settings import AlertSettings, read_settings
 from standfast.monitoring.daemon_poll import PollResult, now_ms, poll_daemon
-from standfast.monitoring.ledger_summary_cache import LedgerSummaryCache
 from standfast.monitoring.node_notifications import EVENTS_BACK_MS, list_occurrences
 from standfast.monitoring.service import USAGE_STATUS, run_until_signal
 from standfast.operations.daemon_client import DaemonRequestSender, make_daemon_client
+from standfast.operations.ledger_summary_cache import LedgerSummaryCache
+from standfast.operations.status_incidents import IncidentReader
 from standfast.this_machine.node_settings import find_node_name
 from standfast.wire.management.ricci import Daemon
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
@@ -67,6 +68,7 @@ def main(args: Invocation) -> int:
         make_daemon_client(args.environ),
         paths.planned_stop,
         LedgerSummaryCache(prefix, EVENTS_BACK_MS, list_occurrences),
+        IncidentReader(prefix),
     )
     run_until_signal(
         AlertDispatcher(settings, path, load_alert_state(path, hostname), look).run, args.environ
@@ -75,9 +77,14 @@ def main(args: Invocation) -> int:
 
 
 def _poll_node(
-    ask: DaemonRequestSender, planned_stop: str, ledger: LedgerSummaryCache[tuple[Occurrence, ...]]
+    ask: DaemonRequestSender,
+    planned_stop: str,
+    ledger: LedgerSummaryCache[tuple[Occurrence, ...]],
+    incidents: IncidentReader,
 ) -> tuple[PollResult, Sequence[Occurrence]]:
     look = poll_daemon(ask)
+    if look.status is not None:
+        look = replace(look, status=incidents.add_details(look.status))
     is_planned = look.daemon is Daemon.DOWN and os.access(planned_stop, os.F_OK)
     return replace(look, is_planned=is_planned), ledger.get_summary(now_ms()) or ()
 

@@ -14,11 +14,11 @@ from standfast.command_line.dispatch import run_program
 from standfast.errors import StandfastError
 from standfast.monitoring.daemon_poll import now_ms, poll_daemon
 from standfast.monitoring.history_metrics import WINDOWS_MS, HistoryStatistics, compute_history_statistics
-from standfast.monitoring.ledger_summary_cache import LedgerSummaryCache
 from standfast.monitoring.metrics import render_node_metrics
 from standfast.monitoring.page_server import HEAD_BYTES_MAX, PATH, PageServer
 from standfast.monitoring.service import USAGE_STATUS, run_until_signal
 from standfast.operations.daemon_client import DaemonRequestSender, make_daemon_client
+from standfast.operations.ledger_summary_cache import LedgerSummaryCache
 from standfast.wire.control.monitoring import PORT
 from standfast.wire.paths import PREFIX_VARIABLE
 

@@ -28,6 +28,7 @@ from standfast.ledger.report import Outage, build_report
 from standfast.ledger.sentences import describe_event, describe_root_cause
 from standfast.monitoring.daemon_poll import PollResult, get_local_node_name
 from standfast.monitoring.history_metrics import is_node_fenced_event
+from standfast.operations.status_incidents import is_service_fault
 from standfast.wire.control.monitoring import Link
 from standfast.wire.control.protocol import Status
 from standfast.wire.health import Place, Problem, ProblemKind, Severity
@@ -229,7 +230,11 @@ def _find_link_problems(links: Sequence[Link], known: NodeAlertState) -> Iterato
 
 def _append_remedy_text(problem: Problem) -> Problem:
     """Add the remedy unless the text names it, because an email cannot show the console's button."""
-    if problem.remedy is None or " ".join(problem.remedy.command) in problem.text:
+    if problem.remedy is None:
+        return problem
+    if " ".join(problem.remedy.command) in problem.text and not (
+        is_service_fault(problem) and problem.advice
+    ):
         return problem
     where = problem.remedy.node and f" on {problem.remedy.node}"
     return replace(problem, text=f"{problem.text}; next step{where}: {describe_remedy(problem)}")

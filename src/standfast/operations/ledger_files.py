@@ -30,7 +30,7 @@ def read_ledger(
             ledger.read_lines(_read_bytes_or_empty(directory / ledger.make_log_file_name(day, number)))
         )
     lines = ledger.merge_log_lines(line for line in found if since_ms <= line.at_ms <= until_ms)
-    return apply_late_fence_results(correct_probed_losses(merge_operator_calls(lines))), _read_gap_file(
+    return apply_late_fence_results(correct_probed_losses(merge_operator_calls(lines))), read_gap_file(
         directory
     )
 
@@ -137,7 +137,8 @@ def _read_bounded(path: Path) -> bytes:
         return file.read(_FILE_BYTES_MAX)
 
 
-def _read_gap_file(directory: Path) -> ledger.Gap | None:
+def read_gap_file(directory: Path) -> ledger.Gap | None:
+    """Return the period that the event log in a directory lacks, or None if it is complete."""
     try:
         return ledger.parse_gap_file(_read_bounded(directory / ledger.GAP_FILE))
     except OSError:

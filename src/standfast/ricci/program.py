@@ -84,7 +84,12 @@ async def serve(options: Invocation, environ: Mapping[str, str]) -> None:
                 consoles=consoles,
                 code=place.code,
                 guesses=PairingVerifier(),
-                watch=NodeStatusWatcher(place.node.control_socket, place.node.cluster_conf, own.read_current),
+                watch=NodeStatusWatcher(
+                    place.node.control_socket,
+                    place.node.cluster_conf,
+                    own.read_current,
+                    environ.get(PREFIX_VARIABLE, ""),
+                ),
                 commands=CommandRunner(tasks, environ, place.given),
             )
             old = LegacyProtocols(

@@ -14,6 +14,7 @@ from msgspec.structs import replace
 
 from standfast.errors import UnreachableError
 from standfast.node.directory_events import open_directory_events, watch_directory
+from standfast.operations.status_incidents import IncidentReader, is_service_fault
 from standfast.ricci.daemon import ask_daemon
 from standfast.steps.local_node import LocalNode
 from standfast.wire.control.protocol import AwaitStatus, Call, Failure, GetStatus, Status, StatusUpdate
@@ -24,17 +25,19 @@ WITHIN_S = 2.0  # the daemon responds at least this often
 SILENT_S = 3.0  # further delay after which the daemon counts as unresponsive
 OLD_S = 60.0  # how long an older daemon is polled before AwaitStatus is tried again
 PAUSE_S = 1.0  # polling interval when there are no change notifications
+INCIDENTS_S = 0.1  # longest delay of a report for reading the event log; a later one has the result
 BEAT_S = 0.75 * HEARTBEAT_S  # so that it comes in time
 
 
 class NodeStatusWatcher:
     """Holds the current node report and notifies subscribers of changes."""
 
-    def __init__(self, socket: Path, cluster_conf: Path, own: Callable[[], LocalNode]) -> None:
+    def __init__(self, socket: Path, cluster_conf: Path, own: Callable[[], LocalNode], prefix: str) -> None:
         """`own` returns the contents of `cluster_conf`, which are used while no daemon listens on the socket."""
         self._socket = socket
         self._cluster_conf = cluster_conf
         self._own = own
+        self._incidents = IncidentReader(prefix, INCIDENTS_S)
         self._followers = 0
         self._is_wanted = asyncio.Event()
         self._news = asyncio.Condition()
@@ -100,7 +103,9 @@ class NodeStatusWatcher:
         answer = await ask_daemon(self._socket, call, within_s)
         if isinstance(answer, StatusUpdate):
             self._mark = answer.mark
-            await self._publish_report(_build_status_report(own, answer.status))
+            await self._publish_report(
+                _build_status_report(own, await self._add_incident_details(answer.status))
+            )
         elif isinstance(answer, Status):
             await self._publish_report(_build_status_report(own, answer))
         elif (
@@ -115,6 +120,11 @@ class NodeStatusWatcher:
             )
             await self._publish_report(_build_unavailable_report(own, Daemon.RUNNING, text))
             await asyncio.sleep(PAUSE_S)
+
+    async def _add_incident_details(self, status: Status) -> Status:
+        if any(map(is_service_fault, status.problems or ())):
+            return await asyncio.to_thread(self._incidents.add_details, status)
+        return status
 
     async def _publish_report(self, report: NodeReport) -> None:
         async with self._news:

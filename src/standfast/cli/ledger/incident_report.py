@@ -1,6 +1,7 @@
 """Selects incidents, and renders them for `standfast report` as a list, as timelines or as JSON. Pure."""
 
-from collections.abc import Iterable, Sequence
+import re
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from shlex import quote
 from textwrap import wrap
 
@@ -11,14 +12,25 @@ from standfast.cli.times import format_local_time
 from standfast.conf.instances import get_configured_name
 from standfast.ids import ServiceName
 from standfast.ledger import incident_text
-from standfast.ledger.incident_text import describe_action, label_instance, shorten_names
-from standfast.ledger.incidents import Incident, build_incidents
-from standfast.ledger.report import OperatorAction, Report, build_report, follow_renames, is_selected
+from standfast.ledger.absences import Absence
+from standfast.ledger.fencing_timeline import find_last_fencing
+from standfast.ledger.incident_text import label_instance, shorten_names
+from standfast.ledger.incidents import Incident
+from standfast.ledger.report import (
+    OperatorAction,
+    Outage,
+    Report,
+    Step,
+    follow_renames,
+    is_selected,
+)
 from standfast.text import format_duration, join_printable_lines
 from standfast.wire.ledger import DAY_MS, LedgerLine
 
 STEPS_MAX = 60  # the middle of a longer timeline is omitted
-ACTIONS_MAX = 10  # of a report without filters
+
+Field = tuple[str, str]
+"""A label and a text. A field without a text is not shown."""
 
 
 class ReportFilter(Struct, frozen=True, kw_only=True):
@@ -40,17 +52,28 @@ class ReportFilter(Struct, frozen=True, kw_only=True):
             and (not self.user or any(map(self._is_user, users)))
         )
 
-    def select_actions(self, report: Report, incidents: Iterable[Incident]) -> list[OperatorAction]:
+    def select_actions(self, report: Report, incidents: Sequence[Incident]) -> list[OperatorAction]:
         """Return the user's requests that are about the service and the node, or belong to one of `incidents`."""
         related = {action for one in incidents for action in (one.request, *one.actions)}
+        decisive = {one.change.request for one in incidents if one.change}
+        decisive |= {outage.end_request for one in incidents for outage in one.outages}
+        changes = {one.request: one.changes for one in report.configs}
         return [
             one
             for one in report.deeds
             if (not self.user or self._is_user(one.user))
             and (
-                one in related or (is_selected(one.subject, self.service) and self.node in ("", one.subject))
+                (one in related and not one.is_config_change)
+                or one.request in decisive
+                or (is_selected(one.subject, self.service) and self.node in ("", one.subject))
+                or self.is_named_in(f"{one.command} {changes.get(one.request, '')}")
             )
         ]
+
+    def is_named_in(self, text: str) -> bool:
+        """Return True if a command or a list of differences names the service and the node."""
+        names = filter(None, (self.service.partition(":")[2], self.node))
+        return all(re.search(rf"(?<![\w./-]){re.escape(name)}(?![\w.-])", text) for name in names)
 
     def _is_user(self, user: str) -> bool:
         """Return True if a recorded user is the selected one. "anna as root" is anna, and not root."""
@@ -88,54 +111,74 @@ def render_incident_list(incidents: Sequence[Incident], report: Report, width: i
             lines += wrap_entry(
                 f"  {at(one.from_ms)}  {length:>{column}}  ", incident_text.summarize_incident(one), width
             )
-    return lines
-
-
-def render_open_incidents(events: Sequence[LedgerLine], at_ms: int, service: str, now_ms: int) -> str:
-    """Return the unplanned incidents of a service that were open at `at_ms`. An empty `service` selects all."""
-    report, chosen, lines = build_report(events, at_ms - DAY_MS, at_ms), ReportFilter(service=service), []
-    for one in build_incidents(report):
-        if one.is_open_at(at_ms) and not one.is_planned and chosen.selects_incident(one, report):
-            summary = (
-                f"Incident since {format_local_time(one.from_ms)}: {incident_text.summarize_incident(one)}"
-            )
-            lines += ["", summary, f"Timeline: {format_timeline_command(one, now_ms)}"]
-    return join_printable_lines(lines)
-
-
-def render_actions(actions: Sequence[OperatorAction], report: Report, width: int, limit: int) -> list[str]:
-    """Return the last `limit` requests, each with the version of the configuration that it activated."""
-    at = report_text.TimeFormatter(report.since_ms, report.until_ms)
-    versions = {one.request: f" (version {one.version})" for one in report.configs if one.request}
-    omitted = f" (the last {limit} of {len(actions)})" if len(actions) > limit else ""
-    lines = ["", f"Requests{omitted}"] if actions else []
-    for one in actions[-limit:]:
-        lines += wrap_entry(
-            f"  {at(one.at_ms)}  ", describe_action(one) + versions.get(one.request, ""), width
-        )
+        outages = [outage for one in listed for outage in one.downtimes if not outage.wanted]
+        if listed is unplanned and len(listed) > 1 and outages:
+            worst = max(outages, key=lambda one: one.ms - one.planned_ms)
+            longest = f"{label_instance(worst.service)}, {report_text.describe_length(worst)} from {at(worst.from_ms)}"
+            lines += wrap_entry("  ", f"{len(listed)} incidents. Longest outage: {longest}", width)
     return lines
 
 
 def render_timeline(incident: Incident, report: Report, events: Sequence[LedgerLine], width: int) -> str:
     """Return the cause, the effects and the timeline of one incident."""
     at = report_text.TimeFormatter(incident.from_ms - DAY_MS // 2, incident.until_ms or report.until_ms)
-    title = "Planned interruption" if incident.is_planned else "Incident"
-    lines = [f"{title} at {format_local_time(incident.from_ms)} ({_describe_length(incident, report)})"]
-    lines += wrap_entry("  Cause:     ", incident_text.describe_incident_cause(incident), width)
+    kind = "Planned interruption" if incident.is_planned else "Incident"
+    fields = [("Cause", incident_text.describe_incident_cause(incident)), *iter_change_fields(incident)]
+    fields += (
+        ("Degraded" if one.wanted else "Down", f"{label_instance(one.service)}, {describe_downtime(one, at)}")
+        for one in sorted(incident.downtimes, key=lambda one: bool(one.wanted))
+    )
+    fields += (("Offline", _describe_absence(one, at)) for one in incident.absences)
+    fields += _iter_fencing_fields(incident, events, report.until_ms)
+    if incident.until_ms is not None and not incident.is_planned:
+        fields.append(
+            (
+                "Ended",
+                f"{at(incident.until_ms)}{'' if incident.actions else '; no request was made meanwhile'}",
+            )
+        )
+    title = f"{kind} at {format_local_time(incident.from_ms)} ({_describe_length(incident, report)})"
+    steps = render_steps(incident_text.build_timeline(incident, events), at, width, STEPS_MAX)
+    return join_printable_lines([title, *render_fields(fields, width), "", *steps])
+
+
+def iter_change_fields(incident: Incident) -> Iterator[Field]:
+    """Yield the configuration change that led to an incident, if one did."""
     if change := incident.change:
-        text = ": ".join(filter(None, (incident_text.describe_change(change), change.changes)))
-        lines += wrap_entry("  Change:    ", text, width)
-    for one in incident.downtimes:
-        text = f"{label_instance(one.service)}, {report_text.describe_length(one)}{report_text.describe_copies(one)}"
-        text = shorten_names(", ".join((text, *report_text.describe_later_shares(one))))
-        lines += wrap_entry("  Degraded:  " if one.wanted else "  Down:      ", text, width)
-    steps = [
-        wrap_entry(f"  {at(one.at_ms)}  ", one.text, width)
-        for one in incident_text.build_timeline(incident, events)
-    ]
-    if len(steps) > STEPS_MAX:
-        steps[STEPS_MAX // 2 : -STEPS_MAX // 2] = [[f"  … {len(steps) - STEPS_MAX} more, which --json shows"]]
-    return join_printable_lines([*lines, "", *(line for step in steps for line in step)])
+        yield "Change", f"{incident_text.describe_change(change)}{incident_text.describe_differences(change)}"
+
+
+def describe_downtime(outage: Outage, at: Callable[[int], str]) -> str:
+    """Return how long a service was down, where it ran before and afterwards, and what it waited for."""
+    text = f"{report_text.describe_length(outage)}{report_text.describe_copies(outage)} from {at(outage.from_ms)}"
+    text = ", ".join((text, *report_text.describe_later_shares(outage)))
+    if outage.wanted or not outage.source:
+        return text
+    if outage.target in ("", outage.source):
+        return f"{text}; {'again' if outage.target else 'it had run'} on {outage.source}"
+    return f"{text}; moved from {outage.source} to {outage.target}"
+
+
+def render_fields(fields: Iterable[Field], width: int) -> list[str]:
+    """Return the lines of the distinct fields. A label is not repeated, and a command is not wrapped."""
+    lines, before = [], ""
+    for label, text in dict.fromkeys(field for field in fields if field[1]):
+        prefix = f"  {'' if label == before else f'{label}:':<9} "
+        lines += (
+            [prefix + text] if label.startswith("Run") else wrap_entry(prefix, shorten_names(text), width)
+        )
+        before = label
+    return lines
+
+
+def render_steps(steps: Sequence[Step], at: Callable[[int], str], width: int, limit: int) -> list[str]:
+    """Return the lines of a timeline, without the middle of one that has more than `limit` steps."""
+    entries = [wrap_entry(f"  {at(one.at_ms)}  ", one.text, width) for one in steps]
+    if len(entries) > limit + 1:
+        entries[limit // 2 : -limit // 2] = [
+            [f"  … {len(entries) - limit} more; see: standfast report --events"]
+        ]
+    return [line for entry in entries for line in entry]
 
 
 def encode_incident(incident: Incident) -> dict[str, object]:
@@ -157,7 +200,40 @@ def encode_incident(incident: Incident) -> dict[str, object]:
 def wrap_entry(label: str, text: str, width: int) -> list[str]:
     """Return the lines of a text that follows a label, with a hanging indent."""
     width, indent = max(width, len(label) + 20), " " * len(label)
-    return wrap(text, width, initial_indent=label, subsequent_indent=indent, break_on_hyphens=False)
+    return wrap(
+        text,
+        width,
+        initial_indent=label,
+        subsequent_indent=indent,
+        break_on_hyphens=False,
+        break_long_words=False,
+    )
+
+
+def _iter_fencing_fields(incident: Incident, events: Sequence[LedgerLine], now_ms: int) -> Iterator[Field]:
+    for fencing in incident.fencings:
+        yield "Fencing", incident_text.describe_fencing(fencing, fencing.node)
+        found = find_last_fencing(events, fencing.node, (), now_ms, fencing.from_ms)
+        if found is None:
+            continue
+        yield "Timing", "; ".join(f"{format_duration(one.ms)} {one.text}" for one in found.stretches)
+        yield from (("Seen by", f"{one.node}: {one.text}") for one in found.heard)
+
+
+def _describe_absence(absence: Absence, at: Callable[[int], str]) -> str:
+    text = f"{absence.node}, from {at(absence.from_ms - absence.isolated_ms)}"
+    if absence.until_ms is None:
+        return (
+            f"{text}; whether it died or is cut off shows when it rejoins"
+            if absence.is_unresponsive
+            else text
+        )
+    text += f" to {at(absence.until_ms)}"
+    if not absence.is_unresponsive or absence.stalled_ms or absence.request:
+        return text
+    if absence.isolated_ms:
+        return f"{text}; it was not dead: its services kept running there until they were stopped or it was fenced"
+    return f"{text}; it recorded no later sign of life, as after a crash, a hang or a power loss"
 
 
 def _describe_length(incident: Incident, report: Report) -> str:

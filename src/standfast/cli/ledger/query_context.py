@@ -18,7 +18,7 @@ from standfast.operations import ledger_files
 from standfast.operations.daemon_client import DaemonRequestSender, extract_status
 from standfast.text import describe_unknown_node, match_node_name
 from standfast.wire.control.protocol import GetStatus, Status
-from standfast.wire.ledger import DAEMON_STARTED, DAY_MS, Gap, LedgerLine
+from standfast.wire.ledger import DAEMON_STARTED, DAY_MS, RENAMED, Gap, LedgerLine
 from standfast.wire.paths import PREFIX_VARIABLE
 
 ANSWER_S_MAX = 10.0  # longest wait for the daemon
@@ -29,6 +29,14 @@ LINES_SHOWN_MAX = 20  # limit for lists of causes and of attempts
 
 class QueryError(Exception):
     """The query cannot be answered. The message gives the reason and suggests an alternative."""
+
+
+class DeletedServiceError(QueryError):
+    """The service has been removed from the configuration. `version` is the last one that had it, or 0 if unknown."""
+
+    def __init__(self, text: str, service: str, version: int) -> None:
+        super().__init__(text)
+        self.service, self.version = service, version
 
 
 class QueryContext(Struct, frozen=True):
@@ -157,8 +165,8 @@ def resolve_instances(known: FactsAtTime, name: str, *, may_be_node: bool = Fals
     found = (
         [name] if name in names else [one for one in names if get_configured_name(ServiceName(one)) == name]
     )
-    if not found and (deletion := _describe_deletion(known.lines, name)):
-        raise QueryError(deletion)
+    if not found and (deletion := _find_deletion(known.lines, name)):
+        raise deletion
     if not found:
         names = {get_configured_name(ServiceName(one)) for one in names}
         trouble = f"{known.status_error}; " if known.status_error else ""
@@ -185,19 +193,30 @@ def elide_middle_lines(lines: Sequence[str]) -> list[str]:
     return [*lines[:half], f"  … {left_out} more, which --json shows", *lines[half + left_out :]]
 
 
-def _describe_deletion(lines: Sequence[LedgerLine], service: str) -> str:
-    """Return when and by whom a service was removed from the configuration; "" if that is not its last event."""
+def _find_deletion(lines: Sequence[LedgerLine], service: str) -> DeletedServiceError | None:
+    """Return when and by whom a service was removed from the configuration; None if that is not its last event."""
     own = (one for one in reversed(lines) if one.event.startswith("service."))
     last = next((one for one in own if get_configured_name(ServiceName(one.subject)) == service), None)
     if last is None or last.event != "service.forgotten":
-        return ""
+        return None
     chain, name = trace_causes(last, lines), service.removeprefix("service:")
     change = next((one for one in chain if one.event == "config.activated"), None)
     by = f" by {get_requester(chain[0])}" if change and chain[0].event == "operator.asked" else ""
-    return (
-        f'service "{name}" was removed{by} at {format_local_time(last.at_ms)}{f" ({change.text})" if change else ""}; '
-        f"see its history with: standfast report --service {shlex.quote(name)}"
+    new = next(
+        (
+            one.subject
+            for one in reversed(lines)
+            if (one.event, one.source) == (RENAMED, last.subject) and change and one.at_ms == change.at_ms
+        ),
+        "",
     )
+    new = new and get_configured_name(ServiceName(new)).removeprefix("service:")
+    what = f'renamed to "{new}"' if new else "removed"
+    text = (
+        f'service "{name}" was {what}{by} at {format_local_time(last.at_ms)}{f" ({change.text})" if change else ""}; '
+        f"see its history with: standfast report --service {shlex.quote(new or name)}"
+    )
+    return DeletedServiceError(text, service, change.previous_version if change and not new else 0)
 
 
 def _list_ongoing_power_losses(here: QueryContext, at_ms: int) -> list[LedgerLine]:

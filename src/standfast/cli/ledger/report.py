@@ -6,15 +6,17 @@ from pathlib import Path
 from msgspec import Struct, json, to_builtins
 from msgspec.structs import replace
 
-from standfast.cli.ledger import incident_report
+from standfast.alerting.problem_text import describe_remedy, summarize_problem
+from standfast.alerting.status_problems import assess_status
+from standfast.cli.ledger import incident_report, summary_sections
 from standfast.cli.ledger.incident_report import ReportFilter, encode_incident, wrap_entry
 from standfast.cli.ledger.query_context import QueryContext, QueryError, make_query_context
 from standfast.cli.ledger.report_text import (
     DAY_MS,
+    TimeFormatter,
     describe_event_log_gap,
     describe_isolation,
     format_title,
-    list_service_totals,
     render_report_text,
 )
 from standfast.cli.rhcs import clustat
@@ -48,12 +50,14 @@ from standfast.operations.ledger_files import (
     read_with_preceding_month,
 )
 from standfast.text import describe_unknown_node, join_printable_lines, match_node_name
+from standfast.wire.bans import list_bans
 from standfast.wire.control.protocol import Status
 from standfast.wire.control.status_rows import list_all_rows
 from standfast.wire.ledger import Gap, LedgerLine
 from standfast.wire.legacy.warnings import decode_worry_subjects
 
 PROGRAM = "standfast report"
+ENTRIES_MAX = 30  # of the other events and of the requests; a filter lists all requests
 
 
 @Command(
@@ -127,6 +131,7 @@ class ReportDocument(Struct, frozen=True, kw_only=True):
     lines: Sequence[LedgerLine]
     heading: str
     now: Sequence[str]
+    current_problems: Sequence[str]  # `now` in the words of the status on a terminal
     remarks: Sequence[str]
     service: str  # that `page` is limited to, or ""
     cluster_page: Report  # `page` for all services, so that a filter does not change an incident
@@ -158,23 +163,22 @@ class ReportDocument(Struct, frozen=True, kw_only=True):
         ]
         lines += incident_report.render_incident_list(incidents, page, width)
         sections = {
-            "Now": self.problems or ["no problems"],
-            "Downtime": list_service_totals(self.page),
-            "Lost locks": [
-                f"{len(page.lost_locks)} in all; at {format_local_time(last.at_ms)}, {last.text}"
-                for last in page.lost_locks[-1:]
-            ],
+            "Now": [] if chosen.node else self.current_problems or ["no problems"],
+            "Downtime": list(summary_sections.iter_totals(self.page, self.lines, chosen)),
+            "Moves": list(summary_sections.iter_moves(self.page, self.lines, chosen)),
         }
         for title, texts in sections.items():
-            if texts and not (chosen.node or chosen.user):
-                lines += [
-                    "",
-                    title,
-                    *(line for text in texts for line in wrap_entry("  - ", shorten_names(text), width)),
-                ]
-        actions = chosen.select_actions(page, incidents)
-        limit = incident_report.ACTIONS_MAX if chosen == ReportFilter() else len(actions)
-        lines += [*incident_report.render_actions(actions, page, width, limit), ""]
+            if texts and not chosen.user:
+                lines += ["", title]
+                lines += (line for text in texts for line in wrap_entry("  - ", shorten_names(text), width))
+        at = TimeFormatter(page.since_ms, page.until_ms)
+        if not chosen.user and (warnings := summary_sections.list_warnings(self.page, self.lines, chosen)):
+            lines += ["", "Other events", *incident_report.render_steps(warnings, at, width, ENTRIES_MAX)]
+        requests = summary_sections.list_requests(page, incidents, chosen)
+        shown = requests[-ENTRIES_MAX:] if chosen == ReportFilter() else requests
+        omitted = f" (the last {len(shown)} of {len(requests)})" if shown != requests else ""
+        lines += ["", f"Requests{omitted}" if requests else "No requests are recorded."]
+        lines += [*incident_report.render_steps(shown, at, width, len(shown)), ""]
         if unplanned := [one for one in incidents if not one.is_planned]:
             lines.append(
                 f"Timeline of an incident: {incident_report.format_timeline_command(unplanned[-1], now_ms)}"
@@ -239,6 +243,7 @@ def build_report_document(
         lines=lines,
         heading=format_title(page, "The cluster" if status is None else f"Cluster {status.cluster}"),
         now=now,
+        current_problems=now if status is None else _summarize_current_problems(status, service),
         remarks=[text for text in lacking if text],
     )
 
@@ -254,6 +259,19 @@ def _list_current_problems(status: Status, service: str) -> list[str]:
         worries=tuple(line for line, subject in worries if subject not in others),
     )
     return [note for note in render_warnings_and_notes(shown).splitlines() if note]
+
+
+def _summarize_current_problems(status: Status, service: str) -> list[str]:
+    name = service and get_configured_name(ServiceName(service))
+    return [
+        "; next step: ".join(filter(None, (summarize_problem(one), describe_remedy(one))))
+        for one in assess_status(status).problems or ()
+        if not name or one.place.page != "services" or name in (*one.subjects, *one.affected)
+    ] + [
+        f"{ban.service} is banned from {ban.node}{f' until {format_local_time(ban.until_s * 1000)}' if ban.until_s else ''}"
+        for ban in list_bans(status.attributes)
+        if is_selected(ban.service, name)
+    ]
 
 
 def _resolve_service_name(name: str, lines: Sequence[LedgerLine]) -> str:

@@ -10,10 +10,11 @@ from msgspec import Struct, json
 from msgspec.structs import replace
 
 from standfast.alerting.status_problems import assess_status
+from standfast.cli.ledger import why_incidents
 from standfast.cli.ledger.history import render_history
-from standfast.cli.ledger.incident_report import render_open_incidents
 from standfast.cli.ledger.query_context import (
     ANSWER_S_MAX,
+    DeletedServiceError,
     FactsAtTime,
     QueryContext,
     QueryError,
@@ -24,12 +25,14 @@ from standfast.cli.ledger.query_context import (
     resolve_instances,
     resolve_node_name,
 )
+from standfast.cli.ledger.why_incidents import VERBOSE, get_logged_state_if_current
 from standfast.cli.service_state import qualify_service_name
 from standfast.cli.times import TimeError, format_local_time, index_local_times
 from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option
 from standfast.conf.instances import get_configured_name, is_copy, make_copy_name
 from standfast.errors import UnreachableError
 from standfast.ids import ServiceName
+from standfast.ledger.incident_text import shorten_names
 from standfast.ledger.instance_names import replace_instance_names
 from standfast.ledger.line_fields import describe_operation, find_start_node, get_requester_fields
 from standfast.ledger.sentences import (
@@ -119,8 +122,9 @@ class ServiceExplanation(Struct, frozen=True, kw_only=True):
     Argument("[<service>]", "The service to explain (default: one line for each service)"),
     Argument("[<node>]", "Explain only why the service is not on this node"),
     _AT,
+    VERBOSE,
     JSON,
-    synopsis=("[--at <time>] [--json] [<service> [<node>]]", "[--at <time>] [--json] <node>"),
+    synopsis=("[<options>] [<service> [<node>]]", "[<options>] <node>"),
     description="Given a node instead of a service, explains why the node was fenced. If a service has the same name as "
     "the node, use --node.",
     exit_status=_EXIT_STATUS,
@@ -140,11 +144,14 @@ def main(args: Invocation, ask: DaemonRequestSender | None = None, here: QueryCo
     ask = ask or make_daemon_client(args.environ)
     here = here or make_query_context(args.environ)
     found: ServiceExplanation | dict[str, str]
+    is_brief = why_incidents.is_brief_output(args)
     try:
         if args.service is None:
             known = load_all_service_facts(ask, here, args.at)
             found = summarize_services(known)
             text = join_printable_lines(_merge_clones(found, known.status))
+            if is_brief and not known.status_error:
+                text = why_incidents.explain_all_services(here, known, list(found))
         else:
             service = qualify_service_name(args.service)
             known = load_service_facts(ask, here, service, args.at)
@@ -169,16 +176,22 @@ def main(args: Invocation, ask: DaemonRequestSender | None = None, here: QueryCo
             )
             found = replace(found, times=index_local_times(texts))
             text = render_explanation(found) if node is None else render_why_not(found, node)
+            if is_brief and node is None and not known.status_error:
+                others = [
+                    replace(one, because=found.current_reasons.get(one.node, one.because))
+                    for one in found.not_on
+                ]
+                text = why_incidents.explain_instances(here, known, instances, others)
     except (TimeError, QueryError, UnreachableError) as error:
         args.print_error(replace_unprintable(replace_instance_names(str(error))))
+        if is_brief and isinstance(error, DeletedServiceError):
+            args.out.write(why_incidents.read_last_definition(args.environ, error))
         return 1
     if known.status_error:
         args.print_error(f"{replace_unprintable(known.status_error)}; showing the last known state")
-    args.out.write(json.encode(found).decode() + "\n" if args.json else replace_instance_names(text))
+    text = shorten_names(text) if is_brief else replace_instance_names(text)
+    args.out.write(json.encode(found).decode() + "\n" if args.json else text)
     if not args.json:
-        if args.out.isatty() and args.node is None:
-            name = "" if args.service is None else qualify_service_name(args.service)
-            args.out.write(render_open_incidents(known.lines, known.at_ms, name, here.now_ms()))
         args.err.write(join_printable_lines(f"{args.command_name}: {note}" for note in known.notes))
     return 1 if known.status_error else 0
 
@@ -198,7 +211,7 @@ def summarize_services(known: FactsAtTime) -> dict[str, str]:
     if known.status is not None and known.status.services is not None:
         return {
             s.name: _describe_current_location(
-                s, _get_logged_state_if_current(s, locate_service(known.lines, s.name)), known
+                s, get_logged_state_if_current(s, locate_service(known.lines, s.name)), known
             )
             for s in assess_status(known.status).services or ()
         }
@@ -239,7 +252,7 @@ def explain_service(ask: DaemonRequestSender, known: FactsAtTime, name: str) -> 
     if service is not None:
         history = ask(control.GetHistory(LINES_MAX), timeout_s=ANSWER_S_MAX)
         lines = history.lines if isinstance(history, control.History) else ()
-        then = _get_logged_state_if_current(service, then)
+        then = get_logged_state_if_current(service, then)
         answer = ask(GetAlternativeNodes(ServiceName(name)), timeout_s=ANSWER_S_MAX)
         places = answer.places if isinstance(answer, AlternativeNodes) else None
         found = ServiceExplanation(
@@ -403,16 +416,6 @@ def _add_remedy(sentence: str, name: str, status: control.Status | None) -> str:
 
 def _is_concerned(problem: Problem, name: str) -> bool:
     return problem.severity is Severity.DOWN and name in (*problem.subjects, *problem.affected)
-
-
-def _get_logged_state_if_current(
-    service: control.ServiceStatus, then: ServiceLocation | None
-) -> ServiceLocation | None:
-    """Return the event log's account of the service, or None if its current state is older or newer than the log."""
-    if then is None or then.state != service.state:
-        return None
-    is_there = then.node == (service.owner or "") or service.state == "failed"  # which has no owner any more
-    return then if is_there else None
 
 
 def _describe_current_location(

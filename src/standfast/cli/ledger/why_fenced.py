@@ -8,7 +8,8 @@ from msgspec.structs import replace
 
 from standfast.cli.fencing import standfast_fence
 from standfast.cli.fencing.fence_text import format_seconds, is_last_contact_detection_time
-from standfast.cli.ledger import query_context
+from standfast.cli.ledger import query_context, why_incidents
+from standfast.cli.ledger.why_text import SAME_LOSS_MS, render_node
 from standfast.cli.times import TimeError, format_local_time
 from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option
 from standfast.errors import UnreachableError
@@ -27,7 +28,6 @@ from standfast.wire.control.fencing import FenceRecord, VictimReport
 from standfast.wire.ledger import Gap, LedgerLine
 
 PROGRAM = "standfast why-fenced"
-SAME_LOSS_MS = 5000  # the fence history and the ledger date one loss by the clocks of different nodes
 
 Loss = TypeVar("Loss", FenceRecord, VictimReport)
 
@@ -38,6 +38,7 @@ Loss = TypeVar("Loss", FenceRecord, VictimReport)
     Option(
         "--at <time>", 'Explain the last fencing before this time: 03:12, "2026-12-22 22:00", 2h or 3d (ago)'
     ),
+    why_incidents.VERBOSE,
     JSON,
     description="Explains the node's last fencing, or what a pending one is waiting for.",
     exit_status="0 on success. If the daemon is unreachable, the local event log is used and the status is 1.",
@@ -86,6 +87,14 @@ def main(
             else standfast_fence.render_fencing_explanation(_use_logged_duration(known, found)),
             "" if found is None else render_fencing_timeline(found),
         ]
+        is_logged = (
+            found is not None
+            or known is None
+            or not (known.now or (known.last and known.last.how not in ("member", "left")))
+        )
+        if why_incidents.is_brief_output(args) and is_logged:
+            log = why_incidents.load_incident_log(here, found.lost_ms if found else now_ms, at_ms)
+            blocks = [render_node(name, known, log)]
         args.out.write(
             replace_instance_names("\n".join(filter(None, blocks))) or _describe_never_fenced(name, at_ms)
         )

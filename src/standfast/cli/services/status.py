@@ -101,9 +101,9 @@ def _show_summary(
     try:
         status = parse_status(clustat.fetch_raw_status(local=False))
         if any(one.place.page == "services" and not one.planned for one in status.problems or ()):
-            from standfast.cli.services.status_incidents import load_incident_details
+            from standfast.operations.status_incidents import IncidentReader
 
-            status = load_incident_details(status, args.environ.get(PREFIX_VARIABLE, ""))
+            status = IncidentReader(args.environ.get(PREFIX_VARIABLE, "")).add_details(status)
         out.write(render_summary(status, style))
     except StandfastError as error:
         err.write(join_printable_lines(f"{PROGRAM}: {error}".split("\n")))

@@ -107,6 +107,10 @@ def build_chart(report: TimelineReport, search: str = "") -> Chart:
     degraded = Counter[str]()
     for period in report.degraded:
         degraded[period.service] += period.ms - period.planned_ms
+    for partial in report.partial:
+        degraded[get_outage_subject(partial.service)] += (
+            partial.until_ms or report.until_ms
+        ) - partial.from_ms
     lanes = []
     for row in (*services[:LANES_MAX], *(row for row in rows if ":" not in row.name)):
         bars = _build_segments(row, report, since_ms, length)
@@ -152,6 +156,11 @@ def _build_segments(
         build(one.from_ms, one.from_ms + one.ms, "degraded", one.why)
         for one in report.degraded
         if one.service == row.name and not one.is_planned
+    )
+    segments += (
+        build(one.from_ms, one.until_ms or report.until_ms, "degraded", one.why)
+        for one in report.partial
+        if get_outage_subject(one.service) == row.name
     )
     segments += (
         build(

@@ -120,6 +120,17 @@ def _list_incident_events(incident: Incident, report: TimelineReport) -> list[Ev
         events.append(
             replace(_build_storage_event(period, report.until_ms), why="" if events else period.why)
         )
+    events += (
+        Event(
+            at_ms=one.from_ms,
+            subject=label_service(one.service),
+            text=f"{'has run' if one.until_ms is None else 'ran'} without a resource for "
+            + _format_period(one.from_ms, one.until_ms, report.until_ms),
+            badge=Badge("warn", "Degraded"),
+            why=one.why,
+        )
+        for one in incident.partial
+    )
     root, downtimes = incident.root, incident.downtimes
     if isinstance(root, Outage):
         first = next((one for one in downtimes if one.service == root.service), downtimes[0])

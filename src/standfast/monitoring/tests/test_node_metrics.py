@@ -13,14 +13,14 @@ from standfast.console.status_source import NodeObservation
 from standfast.ids import NodeId
 from standfast.ledger.tests.small_ledgers import START_MS, night
 from standfast.monitoring.history_metrics import compute_history_statistics
-from standfast.monitoring.ledger_summary_cache import (
+from standfast.monitoring.metrics import render_node_metrics
+from standfast.monitoring.snmp_objects import ROOT, build_mib_objects
+from standfast.monitoring.tests.looks import DEAD, look, lose_node, service
+from standfast.operations.ledger_summary_cache import (
     BYTES_MAX,
     LedgerSummaryCache,
     find_first_day_within_limit,
 )
-from standfast.monitoring.metrics import render_node_metrics
-from standfast.monitoring.snmp_objects import ROOT, build_mib_objects
-from standfast.monitoring.tests.looks import DEAD, look, lose_node, service
 from standfast.wire.control.fencing import FencePath, FenceReport, PathReport, Proof
 from standfast.wire.control.monitoring import Link, Monitoring
 from standfast.wire.ledger import DAY_MS, encode_line, make_log_file_name

@@ -53,7 +53,7 @@ async def daemon(path: Path, answer: Callable[[Call], Answer | None]) -> AsyncIt
 async def following(
     path: Path, own: Callable[[], LocalNode] = lambda: LocalNode("a", "c", 6)
 ) -> AsyncIterator[AsyncIterator[NodeReport]]:
-    watch = NodeStatusWatcher(path, path.parent / "conf" / "cluster.conf", own)
+    watch = NodeStatusWatcher(path, path.parent / "conf" / "cluster.conf", own, str(path.parent))
     runs = asyncio.get_running_loop().create_task(watch.run())
     try:
         async with aclosing(watch.reports()) as reports:

@@ -6,7 +6,6 @@ from pathlib import Path
 import pytest
 from msgspec import json
 
-from standfast.cli.ledger.incident_report import render_open_incidents
 from standfast.cli.ledger.query_context import FactsAtTime, QueryContext, QueryError, resolve_instances
 from standfast.cli.ledger.tests.test_report import keep, run
 from standfast.command_line.dispatch import dispatch_command
@@ -35,10 +34,10 @@ def list_records(node: Path, *options: str) -> list[dict]:
 
 def test_summary_begins_with_one_entry_for_each_incident(node: Path) -> None:
     title, *entries = run(node, "--summary")[1].split("\n\n")[1].splitlines()
-    assert (title, sum(entry[2].isdigit() for entry in entries)) == ("Incidents", 2)
+    assert (title, sum(entry[4] == ":" for entry in entries)) == ("Incidents", 2)
     assert [one["summary"] for one in list_records(node)] == [
-        "anna from 10.1.4.9 asked to move db to vapp1; down: db 0.5 s",
-        f"vapp1 went offline: {UNANSWERED}; vapp1 was fenced after 1 failed attempt; down: db 12 s",
+        "anna asked to move db to vapp1; down: db 0.5 s",
+        "vapp1 stopped answering; vapp1 was fenced after 1 failed attempt; down: db 12 s",
         "web failed on vapp2: web.sh status returned 1: no answer on port 80; down: web 1.0 s",
     ]
 
@@ -62,6 +61,7 @@ def test_options_select_incidents(node: Path, options: str, origins: list[str]) 
 
 def test_timeline_has_only_the_events_of_its_incident(node: Path) -> None:
     assert [line[12:] for line in run(node, "--incident", "35s")[1].split("\n\n")[1].splitlines()] == [
+        "vapp1 stopped answering",
         f"vapp1 was lost: {UNANSWERED}",
         "vapp1 could not be fenced: no answer",
         "vapp1 was fenced (method single, agent fence_ipmilan)",
@@ -89,12 +89,6 @@ def test_events_are_limited_to_a_period(node: Path) -> None:
     dispatch_command("standfast history", options, out, out, ask=lambda *_, **__: History(()), here=here)
     events = [one["event"] for one in json.decode(out.getvalue())["lines"]]
     assert events == ["member.lost", "fence.victim", "fence.failed"]
-
-
-def test_past_state_names_a_fencing_that_was_failing() -> None:
-    at_ms = START_MS + 30_000
-    text = render_open_incidents([one for one in night() if one.at_ms <= at_ms], at_ms, "", at_ms)
-    assert "vapp1 is not yet known to be fenced after 1 failed attempt; down: db 10 s so far" in text
 
 
 def test_node_that_rejoined_before_the_result_arrived_was_fenced(tmp_path: Path) -> None:

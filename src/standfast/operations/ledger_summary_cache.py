@@ -27,11 +27,18 @@ Sizes = tuple[tuple[int, int, int], ...]
 class LedgerSummaryCache(Generic[T]):
     """The cached summary and the thread that refreshes it."""
 
-    def __init__(self, prefix: str, back_ms: int, reckon: Callable[[Sequence[LedgerLine], int], T]) -> None:
+    def __init__(
+        self,
+        prefix: str,
+        back_ms: int,
+        reckon: Callable[[Sequence[LedgerLine], int], T],
+        wait_s: float = WAIT_S_MAX,
+    ) -> None:
         """`reckon` summarizes the last `back_ms`. It receives the start time; earlier events give the initial state."""
         self._prefix = prefix
         self._back_ms = back_ms
         self._reckon = reckon
+        self._wait_s = wait_s
         self._thread: threading.Thread | None = None
         self._rest_until_s = 0.0
         self._known: tuple[Sizes, T] | None = None
@@ -47,7 +54,7 @@ class LedgerSummaryCache(Generic[T]):
         if is_old and not is_busy and time.monotonic() >= self._rest_until_s:
             self._thread = threading.Thread(target=self._refresh_summary, args=(sizes, now_ms), daemon=True)
             self._thread.start()
-            self._thread.join(WAIT_S_MAX)
+            self._thread.join(self._wait_s)
         return None if self._known is None else self._known[1]
 
     def wait_for_summary(self, now_ms: int) -> None:

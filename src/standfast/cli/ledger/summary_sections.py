@@ -1,0 +1,173 @@
+"""Builds the sections that follow the incidents in `standfast report` on a terminal. Pure."""
+
+from collections.abc import Iterator, Sequence
+from itertools import pairwise
+
+from msgspec.structs import replace
+
+from standfast.cli.ledger.incident_report import ReportFilter
+from standfast.cli.ledger.report_text import TimeFormatter, list_service_totals
+from standfast.conf.instances import get_configured_name, is_copy, is_primary
+from standfast.ids import ServiceName
+from standfast.ledger.incident_text import (
+    WARNING_EVENTS,
+    describe_action,
+    describe_change,
+    describe_differences,
+    describe_warning,
+    format_count,
+    join_names,
+    label_instance,
+)
+from standfast.ledger.incidents import Incident
+from standfast.ledger.isolation import cut_rows, get_known_end_ms
+from standfast.ledger.report import Report, Step, is_selected
+from standfast.ledger.timeline_rows import build_rows
+from standfast.ledger.unknown_time import FROZEN, MAINTENANCE
+from standfast.text import format_duration
+from standfast.wire.ledger import LedgerLine
+
+MOVES_MAX = 8  # of each service, unless the report is limited to one
+_ONE_PRIMARY = (
+    "the cluster promoted each primary only after the previous one was demoted, fenced or confirmed off"
+)
+
+
+def iter_totals(report: Report, lines: Sequence[LedgerLine], chosen: ReportFilter) -> Iterator[str]:
+    """Yield the total downtime of the selected services and nodes, and what was not affected."""
+    if not chosen.node:
+        degraded = {one.service for one in report.degraded}  # whose totals include their copies
+        unknown = (
+            one
+            for one in report.unknown
+            if not (is_copy(one.service) and _get_service(one.service) in degraded)
+        )
+        yield from list_service_totals(replace(report, unknown=tuple(unknown)))
+        yield from (
+            f"{one.service}: a resource was stopped for {_format_span(one.from_ms, one.until_ms, report)}"
+            for one in report.partial
+        )
+        affected = {one.service for one in (*report.outages, *report.degraded)}
+        affected |= {one.service for one in report.unknown} | {one.service for one in report.partial}
+        if whole := set(map(_get_service, report.services)) - set(map(_get_service, affected)):
+            yield f"not interrupted: {', '.join(sorted(whole))}"
+    if chosen.service:
+        yield from _iter_availabilities(report, lines)
+        return
+    for node in [chosen.node] if chosen.node else sorted({one.node for one in report.absences}):
+        yield f"{node}: {_summarize_node(node, report)}"
+    # Nodes that fail together cannot record that.
+    overlap = any(a.until_ms is None or b.from_ms < a.until_ms for a, b in pairwise(report.absences))
+    if not (report.blackouts or report.unknown_since_ms or overlap):
+        yield "no node recorded a loss of quorum"
+
+
+def iter_moves(report: Report, lines: Sequence[LedgerLine], chosen: ReportFilter) -> Iterator[str]:
+    """Yield the nodes on which each service or primary ran, in order, if there were several."""
+    at, has_primary = TimeFormatter(report.since_ms, report.until_ms), False
+    starts: dict[str, list[LedgerLine]] = {}
+    for line in lines:
+        if line.event == "service.started" and line.at_ms <= report.until_ms and not is_copy(line.subject):
+            own = starts.setdefault(line.subject, [line])
+            if line.at_ms < report.since_ms:
+                own[:] = [line]
+            elif line.node != own[-1].node:
+                own.append(line)
+    for name, (first, *later) in sorted(starts.items()):
+        if (
+            later
+            and is_selected(name, chosen.service)
+            and chosen.node in ("", first.node, *(one.node for one in later))
+        ):
+            moves = [f"{one.node} at {at(one.at_ms)}" for one in later]
+            if len(moves) > MOVES_MAX + 1 and not chosen.service:
+                moves[:-MOVES_MAX] = [f"{len(moves) - MOVES_MAX} other moves"]
+            has_primary |= is_primary(name)
+            yield f"{name}: {first.node}, then {', '.join(moves)}"
+    if has_primary:
+        yield _ONE_PRIMARY
+
+
+def list_warnings(report: Report, lines: Sequence[LedgerLine], chosen: ReportFilter) -> list[Step]:
+    """Return what interrupted nothing by itself: failed links and checks, stalls, and time without monitoring."""
+    steps = [
+        Step(line.at_ms, describe_warning(line))
+        for line in lines
+        if line.event in WARNING_EVENTS
+        and report.since_ms <= line.at_ms <= report.until_ms
+        and is_selected(line.subject, chosen.service)
+        and chosen.node in ("", line.subject, line.node)
+    ]
+    unmonitored: dict[tuple[int, int, str], list[str]] = {}
+    for one in report.unknown:
+        if one.why in (FROZEN, MAINTENANCE) and not chosen.node:
+            names = unmonitored.setdefault((one.from_ms, one.until_ms, one.why), [])
+            names.append(label_instance(_get_service(one.service)))
+    steps += (
+        Step(from_ms, f"{join_names(names)}: {why} for {_format_span(from_ms, until_ms, report)}")
+        for (from_ms, until_ms, why), names in unmonitored.items()
+    )
+    return sorted(steps, key=lambda step: step.at_ms)
+
+
+def list_requests(report: Report, incidents: Sequence[Incident], chosen: ReportFilter) -> list[Step]:
+    """Return the selected requests and changes, each with what it replaced."""
+    changes, steps = {one.request: one for one in report.configs if one.request}, []
+    before = None
+    for one in chosen.select_actions(report, incidents):
+        text = describe_action(one)
+        if change := changes.get(one.request):
+            text += f" (version {change.version}{describe_differences(change)})"
+        elif one.previous:
+            text += f" (was {one.previous})"
+        # One command can make several requests.
+        if (
+            before is None
+            or before.text == one.text
+            or describe_action(before) != describe_action(one)
+            or change
+        ):
+            steps.append(Step(one.at_ms, text))
+        before = one
+    requests = {one.request for one in report.deeds}
+    steps += (
+        Step(one.at_ms, f"{describe_change(one)} was activated{describe_differences(one)}")
+        for one in report.configs
+        if one.request not in requests and not chosen.user and chosen.is_named_in(one.changes)
+    )
+    return sorted(steps, key=lambda step: step.at_ms)
+
+
+def _iter_availabilities(report: Report, lines: Sequence[LedgerLine]) -> Iterator[str]:
+    for row in (one for one in cut_rows(build_rows(lines, report), report) if ":" in one.name):
+        total_ms = sum(one.until_ms - one.from_ms for one in row.stretches)
+        up_ms = sum(one.until_ms - one.from_ms for one in row.stretches if one.is_up)
+        if total_ms:
+            percent = 100_000 * up_ms // total_ms / 1000  # never rounded up to 100
+            bound = "at most " if report.unknown else ""
+            yield f"{row.name}: available for {bound}{percent:g} % of {format_duration(total_ms)}"
+
+
+def _summarize_node(node: str, report: Report) -> str:
+    absences = [one for one in report.absences if one.node == node]
+    if not absences:
+        return "no absence is recorded"
+    known_ms = get_known_end_ms(report, node)
+    ms = sum(max(0, (one.until_ms or known_ms or report.until_ms) - one.from_ms) for one in absences)
+    text = f"offline {format_count(len(absences))}, {format_duration(ms)}"
+    text += " (planned)" if all(one.is_planned for one in absences) else ""
+    if absences[-1].until_ms is None:
+        text += " or more" if known_ms else ", and still offline"
+    fencings = [one for one in report.fencings if one.node == node and one.ended_ms and not one.is_cancelled]
+    confirmed = sum(one.is_confirmed for one in fencings)
+    counts = ("fenced", len(fencings) - confirmed), ("confirmed off", confirmed)
+    return "; ".join((text, *(f"{verb} {format_count(count)}" for verb, count in counts if count)))
+
+
+def _format_span(from_ms: int, until_ms: int | None, report: Report) -> str:
+    end_ms = min(until_ms or report.until_ms, report.until_ms)
+    return f"{format_duration(end_ms - from_ms)}{' so far' if end_ms == report.until_ms else ''}"
+
+
+def _get_service(name: str) -> str:
+    return get_configured_name(ServiceName(name))

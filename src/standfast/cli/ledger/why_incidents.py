@@ -1,0 +1,108 @@
+"""Loads the incidents with which `standfast why` answers on a terminal."""
+
+import shutil
+from collections.abc import Mapping, Sequence
+
+from standfast.alerting.status_problems import assess_status
+from standfast.cli.ledger.query_context import DeletedServiceError, FactsAtTime, QueryContext
+from standfast.cli.ledger.why_text import IncidentLog, InstanceFacts, render_all_services, render_service
+from standfast.command_line.declaration import Invocation, Option
+from standfast.errors import StandfastError
+from standfast.ledger.incidents import build_incidents
+from standfast.ledger.report import build_report
+from standfast.ledger.service_location import ServiceLocation, locate_service
+from standfast.operations.ledger_files import read_with_initial_states
+from standfast.operations.status_incidents import BACK_MS, add_incident_details
+from standfast.text import join_printable_lines
+from standfast.wire.control.protocol import ServiceStatus
+from standfast.wire.control.why_not_elsewhere import AlternativeNode
+from standfast.wire.ledger import DAY_MS
+
+VERBOSE = Option("--verbose", "Show every step and reason, as in piped output")
+WIDTH_MAX = 120
+
+
+def is_brief_output(args: Invocation) -> bool:
+    """Return True if the answer has the layout for a terminal."""
+    return args.out.isatty() and not args.json and not args.values.get("verbose")
+
+
+def load_incident_log(here: QueryContext, event_ms: int, at_ms: int | None) -> IncidentLog:
+    """Read the incidents around `at_ms` (None for now), at least back to the event that is to be explained."""
+    now_ms = here.now_ms()
+    query_ms = now_ms if at_ms is None else at_ms
+    since_ms = min(event_ms - DAY_MS, query_ms - BACK_MS)
+    lines, _ = read_with_initial_states(here.prefix, since_ms, now_ms)
+    report = build_report(lines, since_ms, now_ms)
+    return IncidentLog(
+        lines=lines,
+        earlier_lines=[one for one in lines if one.at_ms <= query_ms],
+        report=report,
+        incidents=[one for one in build_incidents(report) if one.from_ms <= query_ms],
+        at_ms=query_ms,
+        now_ms=now_ms,
+        is_past=at_ms is not None,
+        width=min(WIDTH_MAX, shutil.get_terminal_size().columns),
+    )
+
+
+def explain_all_services(here: QueryContext, known: FactsAtTime, names: Sequence[str]) -> str:
+    """Return a sentence about each service, and the open incidents."""
+    return render_all_services(*_load_instances(here, known, names))
+
+
+def explain_instances(
+    here: QueryContext, known: FactsAtTime, names: Sequence[str], others: Sequence[AlternativeNode]
+) -> str:
+    """Return the answer for a service, or for the instances of a clone."""
+    instances, log = _load_instances(here, known, names)
+    status = known.status and add_incident_details(assess_status(known.status), log.incidents)
+    return render_service(instances, others, status, log)
+
+
+def get_logged_state_if_current(
+    service: ServiceStatus, then: ServiceLocation | None
+) -> ServiceLocation | None:
+    """Return the event log's account of the service, or None if its current state is older or newer than the log."""
+    if then is None or then.state != service.state:
+        return None
+    is_there = then.node == (service.owner or "") or service.state == "failed"  # which has no owner any more
+    return then if is_there else None
+
+
+def read_last_definition(environ: Mapping[str, str], deletion: DeletedServiceError) -> str:
+    """Return the definition of a deleted service with its secrets masked, or "" if that version cannot be read."""
+    from standfast.conf.redact import redact_document
+    from standfast.conf.syntax.parse import parse
+    from standfast.conf.syntax.service_elements import iter_services_with_clones, service_name
+    from standfast.conf.syntax.write import render_xml_node
+    from standfast.operations.config.archive import open_archive
+
+    if not deletion.version:
+        return ""
+    try:
+        document = redact_document(parse("cluster.conf", open_archive(environ).read(deletion.version).data))
+    except (OSError, StandfastError):
+        return ""
+    for group, clone in iter_services_with_clones(document.root.get_section("rm")):
+        if f"{group.name}:{service_name(group)}" == deletion.service:
+            definition = render_xml_node(clone or group, "  ", "  ").splitlines()
+            return join_printable_lines([f"Its definition in version {deletion.version}:", *definition])
+    return ""
+
+
+def _load_instances(
+    here: QueryContext, known: FactsAtTime, names: Sequence[str]
+) -> tuple[list[InstanceFacts], IncidentLog]:
+    rows = {
+        str(one.name): one for one in (assess_status(known.status).services if known.status else None) or ()
+    }
+    instances = []
+    for name in names:
+        row, location = rows.get(name), locate_service(known.lines, name)
+        if row or location:
+            instances.append(
+                InstanceFacts(name, row, get_logged_state_if_current(row, location) if row else location)
+            )
+    event_ms = min((one.location.steps[0].at_ms for one in instances if one.location), default=known.at_ms)
+    return instances, load_incident_log(here, event_ms, known.at_ms if known.is_past else None)

@@ -1,0 +1,86 @@
+"""Adds to the problems in a status what their incidents record: the start, and the change that led to it.
+
+`standfast status`, the console's agent and the alerts all pass the daemon's status through here.
+"""
+
+from collections.abc import Sequence
+from pathlib import Path
+
+from msgspec.structs import replace
+
+from standfast.ledger.incident_text import describe_change
+from standfast.ledger.incidents import Incident, build_incidents, find_open_outage
+from standfast.ledger.report import build_report
+from standfast.operations.ledger_files import read_gap_file
+from standfast.operations.ledger_summary_cache import WAIT_S_MAX, LedgerSummaryCache
+from standfast.wire.control.protocol import Status
+from standfast.wire.health import Problem, ProblemKind
+from standfast.wire.ledger import DAY_MS, LedgerLine
+from standfast.wire.paths import paths_under
+
+BACK_MS = 7 * DAY_MS  # an older change is not named
+_OUTAGES = (ProblemKind.SERVICE_STOPPED, ProblemKind.SERVICE_RECOVERING, ProblemKind.SERVICE_FAILED)
+_KINDS = (*_OUTAGES, ProblemKind.SERVICE_DEGRADED, ProblemKind.SERVICE_UNSTABLE)
+
+
+class IncidentReader:
+    """Reads this node's event log while a service has a problem, and again only when the log has changed."""
+
+    def __init__(self, prefix: str, wait_s: float = WAIT_S_MAX) -> None:
+        """A caller is blocked for at most `wait_s`, however large the log is."""
+        self._directory = Path(paths_under(prefix).ledger)
+        self._cache = LedgerSummaryCache(prefix, BACK_MS, self._build_incidents, wait_s)
+
+    def add_details(self, status: Status) -> Status:
+        """Return the status with details from its incidents, or unchanged if they have not been read yet."""
+        starts = [one.since_s for one in status.problems or () if is_service_fault(one)]
+        summary = self._cache.get_summary(status.time_s * 1000) if starts else None
+        if summary is None or summary[0] // 1000 + 1 < max(starts):
+            return status
+        return add_incident_details(status, summary[1])
+
+    def _build_incidents(self, lines: Sequence[LedgerLine], since_ms: int) -> tuple[int, list[Incident]]:
+        """Return the time of the last event, and the incidents. An incomplete log has none."""
+        if not lines or read_gap_file(self._directory):
+            return 0, []
+        return lines[-1].at_ms, build_incidents(build_report(lines, since_ms, lines[-1].at_ms))
+
+
+def add_incident_details(status: Status, incidents: Sequence[Incident]) -> Status:
+    """Return the status with the details of its incident in each problem of a failing service."""
+    problems = (
+        _add_details(one, incidents, status.config_version) if is_service_fault(one) else one
+        for one in status.problems or ()
+    )
+    return replace(status, problems=tuple(problems))
+
+
+def is_service_fault(problem: Problem) -> bool:
+    """Return True if a problem is of a kind to which an incident adds details."""
+    return problem.kind in _KINDS and not problem.planned and bool(problem.subjects)
+
+
+def _add_details(problem: Problem, incidents: Sequence[Incident], active_version: int) -> Problem:
+    service = problem.subjects[0]
+    if problem.kind in _OUTAGES:
+        found = find_open_outage(incidents, service)
+        if found is None or found[1].is_planned:
+            return problem
+        change, outage = found[0].change, found[1]
+        requested_ms = sum(one.ms for one in outage.shares[:1] if one.is_planned)
+        problem = replace(problem, since_s=(outage.from_ms + requested_ms) // 1000)
+    elif problem.kind == ProblemKind.SERVICE_UNSTABLE:
+        change = next((one.change for one in reversed(incidents) if one.origin == service), None)
+    else:
+        periods = (period for one in incidents if service in one.services for period in one.partial)
+        starts = (one.from_ms // 1000 for one in periods if one.until_ms is None)
+        return replace(problem, since_s=next(starts, problem.since_s))
+    # A rollback does not repeat a failed stop.
+    if change is None or not change.previous_version or problem.kind == ProblemKind.SERVICE_FAILED:
+        return problem
+    undone = "it" if change.version == active_version else "it and all later changes"
+    advice = (
+        f"this began with {describe_change(change)}; undo {undone} "
+        f"(standfast config rollback {change.previous_version}), or fix the cause and clean up"
+    )
+    return replace(problem, advice=problem.advice or advice)
