@@ -146,6 +146,13 @@ def _archive_due_files(instance: Instance, is_stopping: Callable[[], bool]) -> N
                 log_line(sys.stdout, f"{name} is archived")
 
 
+def _replace_links(instance: Instance) -> None:
+    """Make a primary fit for a backup, which may begin as soon as the archive works again."""
+    for name in wal_spool.list_status(wal_spool.locate_spool(instance), "ready"):
+        if not instance.is_standby() and archive.has_room_to_hold(instance):
+            wal_spool.replace_link_with_copy(instance, name)
+
+
 def main() -> None:
     """Do the pending work of the copy that the environment describes."""
     signals: list[int] = []
@@ -165,6 +172,8 @@ def main() -> None:
                 _record_failure(instance, archive.SPOOL_STEP, error)
         try:
             _archive_due_files(instance, lambda: bool(signals))
+            if not signals:
+                _replace_links(instance)
         except OSError as error:
             _record_failure(instance, archive.SPOOL_STEP, error)
 

@@ -107,6 +107,16 @@ def remove_links(instance: Instance) -> None:
         sync_directory(wal)
 
 
+def replace_link_with_copy(instance: Instance, name: str) -> None:
+    """Give a running server its own copy of a spooled segment. pgBackRest refuses to back up a pg_wal with links."""
+    wal = instance.data / "pg_wal"
+    with layout.lock_files(instance):
+        if (wal / name).is_symlink():
+            _copy_file(locate_spool(instance) / name, wal / name)
+            (wal / _STATUS / f"{name}.done").touch(0o600)  # in case a checkpoint has just removed both
+            sync_directory(wal)
+
+
 def forget_pending(staged: Instance) -> None:
     """Mark the files that a rewind or restore has brought as archived, since that is their source's duty."""
     for status in list_status(staged.data / "pg_wal", "ready").values():
