@@ -1,6 +1,7 @@
 """The node steps of a restore and an upgrade, beside a running primary and on ordinary disk layouts."""
 
 import shlex
+import shutil
 import subprocess
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -296,6 +297,36 @@ def test_backup_tool_alone_recovers_the_writes_after_a_reverted_upgrade(
         assert primary.archive.recover_rows() == "1 3"
 
 
+def test_cloned_upgrade_leaves_the_old_data_usable(template: Path, new_bindir: Path) -> None:
+    if Path(BINDIR) == new_bindir or not shutil.which("mkfs.xfs"):
+        pytest.skip("needs a later version, and mkfs.xfs")
+
+    def mount_xfs(copy: Copy) -> None:
+        set_absolute_socket(copy)
+        script = """truncate -s 400M image; mkfs.xfs -q image; mv data unmounted; mkdir data
+            mount -o loop image data; cp -a unmounted/. data"""
+        subprocess.run(["sh", "-ec", script], cwd=copy.folder, check=True)
+
+    with open_primary(template, mount_xfs) as primary:
+        copy, old, before = primary.copy, primary.copy.order.identity, dict(primary.copy.parameters)
+        paths = {"bindir": str(new_bindir)}
+        await_archived(copy, primary.archive, write_segments(copy, 1))
+        primary.run(DataAction.CHECK_UPGRADE, other_paths=paths, clones_files=True)
+        copy.call("stop")
+        identity = primary.run(DataAction.UPGRADE, other_paths=paths, clones_files=True).identity
+        assert "Cloning user relation files" in (copy.work / "replacement.log").read_text()
+        primary.change_paths(paths)
+        primary.install(identity)
+        copy.query("update t set n = 2", "checkpoint")
+        assert primary.read_rows() == "2"
+
+        primary.change_paths(before)
+        primary.install(
+            f"{old}/1f", token="1f", source_identity=old, old_token=TOKEN, timeline=4, other_paths=paths
+        )
+        assert primary.read_rows() == "1"
+
+
 def test_prepared_upgrade_is_deleted_only_in_a_later_term(template: Path, new_bindir: Path) -> None:
     if Path(BINDIR) == new_bindir:
         pytest.skip("there is no later version")
@@ -316,3 +347,28 @@ def test_prepared_upgrade_is_deleted_only_in_a_later_term(template: Path, new_bi
         copy.give_order(is_primary=True, term=1)
         copy.wait_for(lambda _: not (copy.folder / "new.standfast/replacement").exists())
         assert (len([*location.glob("PG_*")]), primary.read_rows()) == (1, "1")
+
+
+def test_backup_succeeds_before_the_agent_has_retried_a_repaired_archive(template: Path) -> None:
+    if not is_supported_by_pgbackrest():
+        pytest.skip("needs a pgBackRest that knows this version")
+    with open_primary(template, kind=BackRestArchive) as primary:  # without a stanza, archiving fails
+        copy = primary.copy
+        (segment,) = write_segments(copy, 1)
+        copy.call("demote")
+        assert (copy.data / "pg_wal" / segment).is_symlink()
+        copy.promote()
+        copy.wait_for(lambda _: not any(map(Path.is_symlink, copy.data.glob("pg_wal/*"))))
+        primary.archive.take_backup(copy)
+        await_archived(copy, primary.archive, {segment, *write_segments(copy, 2)})
+        assert primary.archive.recover_rows() == "1 2"
+
+
+def test_primary_reports_only_unlogged_tables_with_rows(template: Path) -> None:
+    with open_copies(template) as (a, b):
+        a.query("create unlogged table cache (n serial primary key, note text)")
+        b.follow(a)
+        assert not a.wait_for(lambda report: report.links).has_unlogged_data
+        a.query("insert into cache default values")
+        (a.work / "unlogged").unlink()  # as if the interval had passed
+        a.wait_for(lambda report: report.has_unlogged_data)

@@ -18,7 +18,7 @@ from tests.contract.agents.postgresql_copies import (  # noqa: F401 - a fixture
 
 from standfast.cluster.replicas.promotion_rule import has_final_position
 from standfast.wire.replica_agent import ConditionKind, ReplicaReport, ReplicaState
-from standfast.wire.replica_slots import describe_lost_slots, has_seen_slots
+from standfast.wire.replica_slots import describe_losses, has_seen_slots
 
 pytestmark = MARKS
 
@@ -72,7 +72,7 @@ def test_physical_slots_survive_and_a_former_primary_keeps_no_orphan(template: P
             "select pg_drop_replication_slot('old')", "select pg_create_physical_replication_slot('late')"
         )
         primary, standby = prepare(a, b)
-        assert describe_lost_slots(primary, [standby]) == "the replication slot capture would be lost"
+        assert describe_losses(primary, [standby]) == "the replication slot capture would be lost"
         assert list_slot_warnings(primary) == [
             "these logical replication slots exist only on the primary: capture"
         ]

@@ -18,11 +18,12 @@ def list_lost_slots(primary: ReplicaReport, successors: Iterable[ReplicaReport])
     return tuple(sorted({name for one in successors for name in primary.slots if name not in one.slots}))
 
 
-def describe_lost_slots(primary: ReplicaReport, successors: Iterable[ReplicaReport]) -> str:
-    """Return which of the primary's slots are lost if one of these copies replaces it, or ""."""
-    if not (names := list_lost_slots(primary, successors)):
-        return ""
-    return f"the replication slot{'s' * (len(names) > 1)} {format_slot_names(names)} would be lost"
+def describe_losses(primary: ReplicaReport, successors: Iterable[ReplicaReport]) -> str:
+    """Return what is lost if one of these copies replaces the primary, or ""."""
+    losses = ["the rows of unlogged tables"] if primary.has_unlogged_data else []
+    if names := list_lost_slots(primary, successors):
+        losses.append(f"the replication slot{'s' * (len(names) > 1)} {format_slot_names(names)}")
+    return f"{' and '.join(losses)} would be lost" if losses else ""
 
 
 def has_seen_slots(standby: ReplicaReport, primary: ReplicaReport) -> bool:

@@ -33,6 +33,7 @@ from standfast.agents.postgresql.liveness import check_liveness, run_status_chec
 from standfast.agents.postgresql.observer_process import maintain_observer, stop_observer
 from standfast.agents.postgresql.observer_socket import Findings
 from standfast.agents.postgresql.reachability import add_reachability
+from standfast.agents.postgresql.unlogged_data import add_unlogged_data
 from standfast.agents.servers import server_process
 from standfast.linux.waiting import wait_until
 from standfast.resources.declaration import RELOAD_SERVER
@@ -240,6 +241,7 @@ def _follow_order(instance: Instance, out: TextIO) -> ReplicaReport:
     if not is_rebuilding:
         report = archive.maintain_archive(instance, report, out)
         leftovers.discard_outdated_stage(instance)
+        report = add_unlogged_data(instance, report)
     if report.state not in {ReplicaState.EMPTY, ReplicaState.SEEDING}:
         report = structs.replace(
             report, identity=instance.read_control_file().identity, data_id=instance.state.data_id

@@ -52,7 +52,7 @@ def _perform_step(instance: Instance, other: Instance, step: ReplaceData) -> Dat
     match step.action:
         case DataAction.INSPECT:
             facts = declared_data.inspect_data(instance, other, step)
-            if step.recovery.command and facts.is_running and not instance.is_standby():
+            if (step.recovery.command or step.old_token) and facts.is_running and not instance.is_standby():
                 with suppress(OperationError):  # a damaged database must not prevent its restore
                     return upgrade.inspect_losses(instance, facts)
             return facts

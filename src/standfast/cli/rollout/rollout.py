@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from standfast.cli.rollout import machine, unit_turn
 from standfast.cli.rollout.cluster_client import ClusterClient
 from standfast.cli.rollout.follow import follow_rollout, render_outcome, render_rollout_plan
-from standfast.cli.rollout.obstacles import describe_invalid_files, predict_slot_losses
+from standfast.cli.rollout.obstacles import describe_invalid_files, predict_switchover_losses
 from standfast.cli.services.drain import render_plan
 from standfast.cli.services.objections import render_warnings
 from standfast.cli.services.readiness import confirm_failing_starts, refresh_readiness
@@ -229,7 +229,7 @@ def _start_rollout(cluster: ClusterClient, order: RolloutOrder, args: Invocation
             out.write(render_warnings(cluster.fetch_shutdown_blockers(name, order), name))
         return 0
     out.writelines(
-        f"warning: {replace_unprintable(loss)}\n" for loss in predict_slot_losses(clones, order.nodes)
+        f"warning: {replace_unprintable(loss)}\n" for loss in predict_switchover_losses(clones, order.nodes)
     )
     confirm_failing_starts(args, (name for one in not_ready for name in one.subjects))
     rollout = cluster.send_rollout_request(BeginRollout(order)).rollout

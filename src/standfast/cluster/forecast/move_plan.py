@@ -17,7 +17,7 @@ from standfast.cluster.forecast.planned_actions import (
 from standfast.cluster.forecast.request_forecast import forecast_attribute_writes, forecast_request
 from standfast.cluster.leaving import describe_drain_obstacle, set_drained
 from standfast.cluster.replicas.availability import find_missing_successor
-from standfast.cluster.replicas.switchover import predict_slot_loss
+from standfast.cluster.replicas.switchover import predict_switchover_loss
 from standfast.cluster.services.readiness import describe_obstacle
 from standfast.cluster.state import ClusterState, DrainRequest, MemberStatus, NodeMaintenanceRequest
 from standfast.conf.instances import get_configured_name, is_copy, is_primary
@@ -170,7 +170,7 @@ def _list_warnings(state: ClusterState, record: ServiceRecord, source: str | Non
     if (
         source
         and is_primary(name)
-        and (loss := predict_slot_loss(state, get_configured_name(name), source, target))
+        and (loss := predict_switchover_loss(state, get_configured_name(name), source, target))
     ):
         warnings.append(loss)
     return warnings

@@ -5,7 +5,7 @@ from standfast.cluster.state import ClusterState
 from standfast.ids import ServiceName
 from standfast.services.state.record import Goal, ServiceRecord, ServiceState
 from standfast.wire.reasons import Reason, ReasonCode
-from standfast.wire.replica_slots import describe_lost_slots
+from standfast.wire.replica_slots import describe_losses
 
 _PLANNED = frozenset(
     {
@@ -43,9 +43,9 @@ def _is_healthy(record: ServiceRecord) -> bool:
     return record.state in (ServiceState.STARTED, ServiceState.STOPPING) and not is_recovering
 
 
-def predict_slot_loss(state: ClusterState, clone: ServiceName, source: str, target: str) -> str:
-    """Return which replication slots a switchover between these nodes would lose, or ""."""
+def predict_switchover_loss(state: ClusterState, clone: ServiceName, source: str, target: str) -> str:
+    """Return what a switchover between these nodes would lose, or ""."""
     reports = state.replicas[clone].reports if clone in state.replicas else {}
     if source not in reports or target not in reports:
         return ""
-    return describe_lost_slots(reports[source].report, [reports[target].report])
+    return describe_losses(reports[source].report, [reports[target].report])

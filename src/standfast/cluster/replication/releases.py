@@ -95,6 +95,7 @@ FIELDS_SINCE: dict[str, int] = {
     "NotifyBarrier.late": 4,
     "ReplicationRecord.superseded": 4,
     "ReplicationRecord.followers": 5,
+    "ReplicaReport.has_unlogged_data": 5,
     "ReplicaSet.ready_followers": 5,
     "Replication.nosync": 5,
     "Replication.noread": 5,

@@ -13,7 +13,7 @@ from standfast.operations.cluster import replacement
 from standfast.operations.cluster.context import ClusterContext, ClusterResult
 from standfast.operations.cluster.replacement import Database, ReplacementPlan
 from standfast.wire.control.replicas import get_base_identity, make_declared_identity
-from standfast.wire.steps.postgresql_losses import add_losses
+from standfast.wire.steps.postgresql_losses import add_losses, describe_setback
 from standfast.wire.steps.replacements import (
     TABLESPACE_STAGE,
     DataAction,
@@ -60,14 +60,13 @@ class RestoreDatabase(Struct, frozen=True, kw_only=True):
         journal = replacement.begin_journal(database, ReplacementKind.RESTORE, request, node, facts)
         goal = _GOALS[kind].format(target)
         tables, subscriptions = facts[node].unlogged_tables, facts[node].subscriptions
-        setback = f"set back the subscriptions {subscriptions}, whose publishers do not send the discarded changes again"
         changes = (
             f"restore a backup into a staging directory on {node}, and recover it to {goal}",
             f"stop all copies of {database.name}",
             f"make the recovered data the primary on {node}, and keep its old data until you confirm",
             *replacement.describe_lost_slots(database),
             *([f"empty the unlogged tables {tables}, whose rows are in no backup"] if tables else ()),
-            *([setback] if subscriptions else ()),
+            *describe_setback(subscriptions),
             *replacement.describe_reseeds(database, node),
         )
         consequence = add_losses("discards every write after the target", tables, subscriptions)

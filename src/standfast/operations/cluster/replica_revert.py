@@ -9,6 +9,7 @@ from standfast.operations.cluster import replacement
 from standfast.operations.cluster.context import ClusterContext, ClusterPlan, ClusterResult
 from standfast.operations.cluster.replacement import Database, ReplacementPlan
 from standfast.wire.control.replicas import get_base_identity, make_declared_identity
+from standfast.wire.steps.postgresql_losses import add_losses, describe_setback
 from standfast.wire.steps.replacements import DataAction, ReplaceData, Replacement, ReplacementKind
 
 
@@ -119,7 +120,9 @@ class ConfirmReplacement(Struct, frozen=True, kw_only=True):
 
 def _plan_return(context: ClusterContext, database: Database, last: Replacement) -> ReplacementPlan:
     node = replacement.choose_node(database, last.node)
-    step = ReplaceData(action=DataAction.INSPECT, parameters=database.parameters | last.old_paths)
+    step = ReplaceData(
+        action=DataAction.INSPECT, parameters=database.parameters | last.old_paths, old_token=last.token
+    )
     facts = replacement.run_on_nodes(context, database.nodes, step)
     # The old data were moved aside, unless they have a directory of their own or the installation has not begun.
     kept = [one.identity for one in facts[node].kept if one.path.endswith(last.token)]
@@ -136,11 +139,15 @@ def _plan_return(context: ClusterContext, database: Database, last: Replacement)
             context, database.nodes, replace(step, parameters=database.parameters, identity=last.identity)
         )
     journal = replacement.begin_journal(database, ReplacementKind.REVERT, "", node, facts)
+    current = facts.get(database.clone.primary or node, facts[node])
+    tables, subscriptions = current.unlogged_tables, current.subscriptions
     changes = (
         f"stop all copies of {database.name}",
         *(f"set {name} back to {path or 'its default'}" for name, path in last.old_paths.items()),
         f"make the data from before the {last.kind} the primary on {node}, and keep its current data until you confirm",
         *(f"{line}, unless the old data have them" for line in replacement.describe_lost_slots(database)),
+        *([f"empty the unlogged tables {tables}"] if tables else ()),
+        *describe_setback(subscriptions),
         *replacement.describe_reseeds(database, node),
     )
     journal = replace(
@@ -151,7 +158,7 @@ def _plan_return(context: ClusterContext, database: Database, last: Replacement)
         paths=last.old_paths,
         old_paths=last.paths,
     )
-    consequence = f"discards every write since the {last.kind}"
+    consequence = add_losses(f"discards every write since the {last.kind}", tables, subscriptions)
     return ReplacementPlan(
         summary="", changes=changes, consequence=consequence, database=database, journal=journal
     )

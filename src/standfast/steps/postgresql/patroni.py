@@ -25,6 +25,7 @@ from standfast.steps.postgresql.patroni_config import (
 )
 from standfast.wire.steps.postgresql_steps import PatroniSetup
 
+_CLONE_SETTINGS = {"nosync": "nosync", "noloadbalance": "noread"}  # by tag
 _DYNAMIC_FILE = "patroni.dynamic.json"
 
 
@@ -64,7 +65,13 @@ class Patroni:
         configs = (*self._processes.values(), *units.values())
         if not (configs or dynamic):
             return None
-        if names := sorted({name for config in configs for name in config.untranslated}):
+        untranslated = {name for config in configs for name in config.untranslated}
+        warnings += (
+            f"Patroni's {tag} will no longer apply; afterwards, run: standfast service set SERVICE {setting}=NODES"
+            for tag, setting in _CLONE_SETTINGS.items()
+            if tag in untranslated
+        )
+        if names := sorted(untranslated - _CLONE_SETTINGS.keys()):
             warnings.append(
                 f"Patroni's {', '.join(names)} will no longer apply; see: standfast constraint add"
             )

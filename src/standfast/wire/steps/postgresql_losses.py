@@ -31,6 +31,12 @@ def describe_unlogged_loss(tables: str) -> list[str]:
     return [f"empty the unlogged tables {tables}; {remedy}"] if tables else []
 
 
+def describe_setback(subscriptions: str) -> list[str]:
+    """Return the plan line for the subscriptions of a database that returns to earlier data, if there are any."""
+    cause = "whose publishers do not send the discarded changes again"
+    return [f"set back the subscriptions {subscriptions}, {cause}"] if subscriptions else []
+
+
 def add_losses(consequence: str, tables: str, subscriptions: str = "") -> str:
     """Return what a plan needs consent for, including its losses."""
     losses = (tables and "empties unlogged tables", subscriptions and "makes subscriptions miss changes")

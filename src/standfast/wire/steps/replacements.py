@@ -113,7 +113,7 @@ class ReplaceData(
     replaced: tuple[str, ...] = ()  # as in the journal
     source_identity: str = ""  # also acceptable for an installation, which then changes it
     timeline: Timeline = 0  # the new data must not use a lower one
-    old_token: Token = ""  # install the data that this replacement has moved aside
+    old_token: Token = ""  # return to the data that this replacement has moved aside
     recovery: Recovery = Recovery()
     needed_files: tuple[str, ...] = ()  # of extensions and libraries
     # A node refuses the following fields before DATA_OPTIONS_SINCE.
