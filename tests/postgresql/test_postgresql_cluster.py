@@ -73,9 +73,11 @@ class Database:
 
 
 @contextmanager
-def open_database(services: str, count: int, *, agents: bool = False) -> Iterator[Database]:
+def open_database(
+    services: str, count: int, *, agents: bool = False, in_memory: bool = True
+) -> Iterator[Database]:
     """Yield nodes of which only the first has a database."""
-    with open_ocf_cluster(services, count, in_memory=True, agents=agents) as cluster:
+    with open_ocf_cluster(services, count, in_memory=in_memory, agents=agents) as cluster:
         for node in cluster.nodes:
             cluster.run(
                 node,
@@ -185,3 +187,37 @@ def test_failover_is_not_safe_while_a_firewall_blocks_the_secondary() -> None:
         )
         database.cluster.run("node2", "nft delete table inet site")
         database.wait_until_safe("node1")
+
+
+@pytest.mark.long
+def test_promotion_without_progress_yields_to_another_copy() -> None:
+    with open_database(EXAMPLE.replace("health_port=", 'stall_timeout="15" health_port='), 2) as database:
+        cluster = database.cluster
+        cluster.start()
+        database.start_writer()
+        database.wait_until_safe("node1")
+        pid = database.query("node2", "select pid from pg_stat_activity where backend_type = 'startup'")
+        assert cluster.try_run("node2", f"kill -STOP {pid}", "standfast move db node2") is None
+        assert database.verify() == "node1"
+        assert "the promotion made no progress" in cluster.lab.place.log("node2").read_text()
+        database.wait_until_safe("node1")
+
+
+@pytest.mark.long
+def test_ten_minutes_of_saturating_pgbench_cause_no_failover() -> None:
+    with open_database(EXAMPLE, 2, in_memory=False) as database:
+        cluster = database.cluster
+        cluster.start()
+        database.start_writer()
+        database.wait_until_safe("node1")
+
+        def list_servers() -> list[str | None]:
+            return [database.query(node, "select pg_postmaster_start_time()") for node in cluster.nodes]
+
+        servers, pgbench = list_servers(), f"/usr/lib/postgresql/15/bin/pgbench -h {ADDRESS} -U postgres"
+        cluster.run("core", f"{pgbench} --initialize --scale=10")
+        # It fails if any client loses its connection.
+        words = f"{pgbench} --client=32 --jobs=2 --time=600".split()
+        print(cluster.lab.core.run(words, timeout_s=720, check=True).stdout)
+        assert (database.verify(), list_servers()) == ("node1", servers)
+        database.wait_for_status("node1", "term 1\n.*Failover safe")

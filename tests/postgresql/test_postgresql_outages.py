@@ -14,9 +14,11 @@ from tests.contract.agents.postgresql_copies import (
     Copy,
     create_template,  # noqa: F401 - a fixture
     open_copies,
+    run_as_postgres,
 )
 from tests.support.waiting import eventually
 
+from standfast.linux.process_table import read_start_time
 from standfast.wire.replica_agent import ReplicaState
 
 pytestmark = MARKS
@@ -114,3 +116,46 @@ def test_promotion_without_progress_stops_the_server(template: Path, rows: int) 
         b.call("start")
         b.detach()
         assert b.query("select pg_is_in_recovery(), count(*) from t") == f"t|{rows}"
+
+
+@pytest.mark.parametrize("action", ["demote", "promote"])
+def test_role_change_on_a_hung_disk_fails_and_the_server_is_ended(template: Path, action: str) -> None:
+    with open_copies(template, 1) as (a,):
+        if action == "promote":
+            a.call("demote")
+        server = a.find_pid("checkpointer")
+        files = a.data / "pgsql_tmp.probe", a.work / "state.json"
+        files[1].unlink()
+        run_as_postgres("mkfifo", *files)  # opening them hangs
+        a.parameters["stall_timeout"] = "5"
+        try:
+            assert "unable to write for 5 s" in a.call(action, 1)
+            a.call("stop")
+            assert read_start_time(server) is None
+        finally:
+            for file in files:
+                os.close(os.open(file, os.O_RDWR))
+                file.unlink(missing_ok=True)
+
+
+def test_long_recovery_begins_only_once_the_cluster_needs_the_copy(template: Path) -> None:
+    with open_copies(template, 1) as (a,):
+        a.query("create table big as select repeat('x', 1000) from generate_series(1, 20000)")
+        a.crash()
+        a.give_order(is_replaceable=True)
+        a.call("start")
+        (a.work / "start-deferred").touch()  # a busy machine may have used up the time
+        a.reach(ReplicaState.RECOVERING)
+        assert not (a.data / "postmaster.pid").exists()
+        a.reach(ReplicaState.STANDBY)  # no other copy was promoted in time
+        a.promote()
+        assert a.query("select count(*) from big") == "20000"
+        assert a.find_observer()
+
+
+def test_switchover_ends_a_hung_archive_command_after_the_shutdown_checkpoint(template: Path) -> None:
+    settings = "archive_mode = on\narchive_command = 'sleep 6; touch ../hung; sleep 900'\n"
+    with open_copies(template, 1, prepare=lambda copy: copy.write_include("a.conf", settings)) as (a,):
+        assert eventually((a.folder / "hung").exists, within_s=WAIT_S_MAX)
+        demote_for_switchover(a)
+        assert (a.work / "start-deferred").exists()

@@ -7,6 +7,8 @@ import pytest
 from standfast.cluster.explanation.replica_status import list_replica_statuses
 from standfast.cluster.forecast.move_plan import forecast_moves
 from standfast.cluster.replicas.availability import list_replica_objections
+from standfast.cluster.replicas.clone_view import CloneView
+from standfast.cluster.replicas.orders import build_order
 from standfast.cluster.state import DrainRequest
 from standfast.conf.policy_model import Replication, ReplicationPolicy
 from standfast.devtools.simulation.chronicle import DaemonUp, ReplicaPromoted
@@ -158,7 +160,8 @@ def test_service_beside_a_standby_stays_stopped_while_the_database_has_never_had
 
 
 def test_service_beside_a_standby_changes_places_with_the_primary():
-    states = sample_states(2, (1_000, Ask(1, Operation.RELOCATE, 0, 2)))
+    # At this moment, the standby has none of its random stalls, which would fail the switchover.
+    states = sample_states(2, (3_000, Ask(1, Operation.RELOCATE, 0, 2)))
     assert [node for node in list_reader_nodes(states) if node] == [2, 1]
     (status,) = list_replica_statuses(states[-1])
     assert [(one.term, one.node, one.is_forced) for one in status.promotions] == [
@@ -258,3 +261,12 @@ def test_forced_promotion_is_a_cause_for_moving_the_reader_beside_that_copy():
     assert world.counts["replicas: force requested"] == 1
     assert [step.nodeid for step in world.chronicle if isinstance(step, ReplicaPromoted)] == [1, 3]
     assert "service:s1" not in world.machines[3].services
+
+
+@pytest.mark.parametrize("policy", [ReplicationPolicy.DEGRADE, ReplicationPolicy.ASYNC])
+def test_crashed_primary_may_postpone_its_recovery_only_if_the_others_have_every_write(policy):
+    states = sample_states(2, (0, InstanceDies(1, 0)), policy=policy)
+    orders = [build_order(state, CloneView(state, "service:s0"), 1) for state in states]
+    assert any(one and one.is_replaceable for one in orders) == (policy is ReplicationPolicy.DEGRADE)
+    assert not orders[0].is_replaceable
+    assert not orders[-1].is_replaceable

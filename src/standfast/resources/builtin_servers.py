@@ -174,7 +174,7 @@ POSTGRESQL_REPLICA = AgentDeclaration(
         Parameter("seed_rate", "Rate limit of pg_basebackup per second, from 32k to 1024M", reconfig=True),
         Parameter(
             "stall_timeout",
-            "Seconds without progress after which the server fails (default: 45)",
+            "Seconds without progress after which the server fails (default: 35)",
             reconfig=True,
             content="integer",
         ),

@@ -40,6 +40,9 @@ class ReplicaOrder(Struct, frozen=True, kw_only=True, omit_defaults=True):
     refuses_reads: bool = False  # load balancers are to send this standby no clients
     missing_slots: tuple[str, ...] = ()  # in the primary's report, but not among this copy's `slots`
     is_unreachable: bool = False  # the primary reports this copy as `unreachable`
+    is_replaceable: bool = (
+        False  # there is no primary yet, and the other copies can provide one without this copy
+    )
 
     # For the primary, from `promote` on. Commits block if `wait_for` has fewer than `wait_count` nodes.
     is_primary: bool = False

@@ -82,8 +82,7 @@ class ConfigReader:
 
     def expand_settings(self, name: str) -> list[Line]:
         """Return the lines of postgresql.conf and its includes, without blank lines and comment lines."""
-        lines = self._expand((name,), parse_settings_include)
-        return [line for line, _ in lines if line.text.lstrip(" \t\r")[:1] not in {"", "#"}]
+        return [line for line, _ in self._expand((name,), parse_settings_include)]
 
     def expand_rules(self, name: str) -> list[Line]:
         """Return the lines of pg_hba.conf or pg_ident.conf and its includes, with each @file replaced by its list."""
@@ -98,6 +97,8 @@ class ConfigReader:
         """Yield the lines of the last file in a chain of includes, each with the chain of its own file."""
         path = self._directory / chain[-1]
         for number, text in enumerate(self._read(chain).removesuffix("\n").split("\n"), 1):
+            if parse is parse_settings_include and text.lstrip(" \t\r")[:1] in {"", "#"}:
+                continue  # most of the file, which every call of the agent reads
             if (include := parse(text)) is None:
                 yield Line(path, number, text), chain
                 continue

@@ -258,7 +258,7 @@ class Instance:
 
     def read_wal_sizes(self) -> tuple[int, int]:
         """Return the sizes of a WAL segment and of its pages, if possible from a segment's header, without a program."""
-        for path in self.data.glob(f"pg_wal/{'[0-9A-F]' * 24}"):
+        for path in self.data.glob("pg_wal/0*"):
             with suppress(OSError, struct.error), path.open("rb") as segment:
                 segment_bytes, page_bytes = _SEGMENT_HEADER.unpack(segment.read(_SEGMENT_HEADER.size))
                 if 0 < page_bytes < segment_bytes == path.stat().st_size:

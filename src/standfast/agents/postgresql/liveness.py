@@ -4,12 +4,9 @@ Source: pg_isready(1); the PostgreSQL documentation, "Shutting Down the Server";
 """
 
 import math
-import os
-import select
-import signal
 import subprocess
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from contextlib import suppress
 from enum import IntEnum
 
@@ -59,50 +56,6 @@ def get_ping_timeout_s(env: Mapping[str, str]) -> int:
     return math.ceil(get_probe_timeout_s(env)) if is_configured else DEFAULT_PING_S
 
 
-def run_status_check(check: Callable[[], None], on_delay: Callable[[], None]) -> None:
-    """Run a check in a child process, and raise its OperationError. `on_delay` runs every second, and may raise one too.
-
-    Even a file lookup can hang with a disk, and a process cannot exit while one of its threads does.
-    """
-    reader, writer = os.pipe()
-    try:
-        child = os.fork()
-    except OSError:  # a shortage of processes is no failure of the server
-        check()
-        return
-    if child == 0:
-        try:
-            _write_check_result(check, writer)
-        finally:
-            os._exit(0)
-    os.close(writer)
-    with os.fdopen(reader, "rb") as pipe:
-        try:
-            while not select.select([pipe], [], [], 1)[0]:
-                on_delay()
-            result = pipe.read()
-        finally:
-            os.kill(child, signal.SIGKILL)
-    os.waitpid(child, 0)
-    if not result:  # the child was killed, or has met a defect that needs a traceback
-        check()
-    elif result[0]:
-        raise OperationError(Exit(result[0]), os.fsdecode(result[1:]))
-
-
-def _write_check_result(check: Callable[[], None], writer: int) -> None:
-    """Write the exit status as one byte, followed by the message."""
-    null = os.open(os.devnull, os.O_RDWR)
-    for descriptor in (0, 1, 2):  # the daemon reads the agent's output to its end
-        os.dup2(null, descriptor)
-    try:
-        check()
-    except OperationError as error:
-        os.write(writer, bytes([error.status]) + os.fsencode(str(error)))
-    else:
-        os.write(writer, b"\0")
-
-
 def check_liveness(instance: Instance) -> None:
     """Raise OperationError if a shutdown does not end, or a primary does not respond or recover."""
     server = instance.find_postmaster()
@@ -139,6 +92,9 @@ def _read_recovery_progress(server: Postmaster) -> str:
     return str(
         [
             server.pid,
-            *((pid, read_activity(pid).counters) for pid in list_children(server, "startup|checkpointer")),
+            *(
+                (pid, read_activity(pid).counters)
+                for pid in list_children(server.pid, "startup|checkpointer")
+            ),
         ]
     )

@@ -4,6 +4,7 @@ Source: the PostgreSQL documentation, "The Cumulative Statistics System" and "St
 """
 
 import re
+from functools import partial
 from pathlib import Path
 
 from msgspec import Struct
@@ -182,17 +183,17 @@ def fetch_updates(instance: Instance) -> SourceUpdates:
     return sql.query_row(instance, _UPDATES, SourceUpdates, conninfo, 3 * JSON_BYTES_MAX)
 
 
-def read_source_history(instance: Instance, position: int) -> History:
-    """Return the history of the order's source, which may be a standby, or () if its WAL ends before `position`."""
-    conninfo = sql.build_conninfo(instance, instance.order.source)
-    identity, timeline, end, _ = sql.query(instance, "IDENTIFY_SYSTEM", conninfo=conninfo).split("|")
-    if identity != get_base_identity(instance.read_control_file().identity) or parse_lsn(end) < position:
+def read_source_history(instance: Instance, own: StandbyView) -> History:
+    """Return the history of the order's source, which may be a standby, or () if its WAL ends before this copy's."""
+    query = partial(sql.query, instance, conninfo=sql.build_conninfo(instance, instance.order.source))
+    # Until its promotion, the source is usually on the same timeline, and one connection is enough.
+    likely = [f"TIMELINE_HISTORY {own.timeline}"] if own.timeline > 1 else []
+    system, _, row = query("IDENTIFY_SYSTEM", *likely).partition("\n")
+    identity, timeline, end, _ = system.split("|")
+    if identity != get_base_identity(instance.read_control_file().identity) or parse_lsn(end) < own.position:
         return ()
-    row = (
-        sql.query(instance, f"TIMELINE_HISTORY {int(timeline)}", conninfo=conninfo)
-        if int(timeline) > 1
-        else ""
-    )
+    if int(timeline) != own.timeline:
+        row = query(f"TIMELINE_HISTORY {int(timeline)}") if int(timeline) > 1 else ""
     return parse_history(int(timeline), row.partition("|")[2])
 
 

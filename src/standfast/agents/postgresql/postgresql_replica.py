@@ -4,8 +4,9 @@ The cluster chooses the primary and the synchronous standbys. Source: docs/dev/d
 """
 
 import signal
-from collections.abc import Callable, Mapping
-from contextlib import suppress
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager, suppress
+from functools import partial
 from pathlib import Path
 from typing import TextIO
 
@@ -29,10 +30,11 @@ from standfast.agents.postgresql import (
 )
 from standfast.agents.postgresql.conditions import DROPPED_MARK, NOREAD_MARK, add_service_conditions
 from standfast.agents.postgresql.instance import Instance, switch_user, update_file
-from standfast.agents.postgresql.liveness import check_liveness, run_status_check
+from standfast.agents.postgresql.liveness import check_liveness
 from standfast.agents.postgresql.observer_process import maintain_observer, stop_observer
-from standfast.agents.postgresql.observer_socket import Findings
+from standfast.agents.postgresql.progress import ROUND_S
 from standfast.agents.postgresql.reachability import add_reachability
+from standfast.agents.postgresql.supervision import supervise_action
 from standfast.agents.postgresql.unlogged_data import add_unlogged_data
 from standfast.agents.servers import server_process
 from standfast.linux.waiting import wait_until
@@ -57,13 +59,35 @@ def _build_operation(action: Callable[[Instance, TextIO], None]) -> contract.Ope
             if action is _check_status and server_process.find_main_pid(env) is None:
                 raise OperationError(Exit.NOT_RUNNING, "the copy is not started") from None
             raise
-        try:
-            with switch_user(instance.account):
+
+        def run_action() -> None:
+            with _act_as_user(instance):
                 action(instance, out)
-        except OSError as error:
-            raise OperationError(Exit.GENERIC, f'{error} (as user "{instance.account.pw_name}")') from error
+
+        if (watch := _choose_watch(action, instance, out)) is None:
+            run_action()
+        else:
+            supervise_action(run_action, _act_as_user(instance)(watch), ROUND_S)
 
     return operate
+
+
+@contextmanager
+def _act_as_user(instance: Instance) -> Iterator[None]:
+    try:
+        with switch_user(instance.account):
+            yield
+    except OSError as error:
+        raise OperationError(Exit.GENERIC, f'{error} (as user "{instance.account.pw_name}")') from error
+
+
+def _choose_watch(action: object, instance: Instance, out: TextIO) -> Callable[[], bool] | None:
+    """Return the check that ends an action if the disk hangs, or None if the action's own timeout is enough."""
+    if action is _check_status:
+        return partial(stalls.check_pending_status, instance)
+    if action is _replicate and instance.order.is_primary and not instance.order.is_switchover:
+        return partial(_report_stall, instance, out)
+    return stalls.DiskWatch(instance).check_disk if action in (_start, _stop, _promote, _demote) else None
 
 
 def _locate_start_marker(instance: Instance) -> Path:
@@ -95,7 +119,8 @@ def _start(instance: Instance, out: TextIO) -> None:
         _restart_as_standby(instance, out)
     with processes.switch_to_root():
         contract.write_file_atomically(_locate_start_marker(instance), b"")
-    maintain_observer(instance, out)
+    if not standby.is_recovery_deferred(instance):
+        maintain_observer(instance, out)
 
 
 def _prepare_work_directory(instance: Instance) -> None:
@@ -135,6 +160,9 @@ def _restart_as_standby(instance: Instance, out: TextIO, *, may_defer: bool = Fa
     if may_defer and standby.defer_start(instance):
         return
     wait_s = 0 if stopped_wal.has_long_recovery(instance, QUICK_RECOVERY_BYTES) else RECOVERY_WAIT_S
+    if not wait_s and instance.order.is_replaceable:  # its recovery would only delay the election
+        standby.mark_deferred(instance)
+        return
     processes.start_standby(instance, out)
     wait_until(
         lambda: (server := instance.find_postmaster()) is None or server.status != "starting",
@@ -150,8 +178,8 @@ def _stop(instance: Instance, out: TextIO) -> None:
     for worker in ("rebuild", "archiver"):
         processes.stop_worker(instance, worker, out)
     if stalls.has_failed_to_write(instance):
-        processes.abort_server(instance, out)
-    if not stalls.is_disk_still_hung(instance):
+        processes.kill_stalled_server(instance, out)
+    if not stalls.is_disk_still_hung(instance, stalls.STOP_PROBE_S_MAX):
         _stop_in_order(instance, out)
     with processes.switch_to_root():
         _locate_start_marker(instance).unlink(missing_ok=True)
@@ -177,15 +205,10 @@ def _check_status(instance: Instance, _out: TextIO) -> None:
         if not _locate_start_marker(instance).exists() and not record.exists():
             raise OperationError(Exit.NOT_RUNNING, "the copy is not started")
     stalls.check_progress(instance)
-    run_status_check(lambda: _check_server(instance), lambda: stalls.check_pending_status(instance))
-
-
-def _check_server(instance: Instance) -> None:
-    env, record = instance.env, contract.locate_process_record(instance.env)
     instance.load_state()
     with processes.switch_to_root():
         try:
-            server_process.check_main_process_running(env, "PostgreSQL")
+            server_process.check_main_process_running(instance.env, "PostgreSQL")
         except OperationError:
             if record.exists() and not instance.state.is_rewound:
                 raise
@@ -219,13 +242,23 @@ def _replicate(instance: Instance, out: TextIO) -> None:
     with processes.switch_to_root():
         if not _locate_start_marker(instance).exists():
             raise OperationError(Exit.NOT_RUNNING, "the copy is not started")
-    findings = instance.observer.fetch_findings(instance.order.nodes) or Findings()
-    problem = maintain_observer(instance, out, findings)
+    findings = stalls.fetch_findings(instance)
+    is_deferred = instance.order.is_replaceable and standby.is_recovery_deferred(instance)
+    problem = "" if is_deferred else maintain_observer(instance, out, findings)
     report = stalls.report_stalled_writes(findings) or _follow_order(instance, out)
     report = stalls.add_stalled_replay(instance, report, findings)
-    log_line(
-        out, REPORT_PREFIX + json.encode(structs.replace(report, problem=report.problem or problem)).decode()
-    )
+    _print_report(structs.replace(report, problem=report.problem or problem), out)
+
+
+def _report_stall(instance: Instance, out: TextIO) -> bool:
+    """Print the report of a primary that cannot write. Return False if the copy is not such a primary."""
+    if report := stalls.report_stalled_writes(stalls.fetch_findings(instance)):
+        _print_report(report, out)
+    return report is not None
+
+
+def _print_report(report: ReplicaReport, out: TextIO) -> None:
+    log_line(out, REPORT_PREFIX + json.encode(report).decode())
 
 
 def _follow_order(instance: Instance, out: TextIO) -> ReplicaReport:

@@ -9,6 +9,7 @@ import pwd
 import re
 import signal
 import sys
+import time
 from collections.abc import Sequence
 from contextlib import AbstractContextManager, suppress
 from typing import TextIO
@@ -30,14 +31,15 @@ from standfast.agents.servers import postgres_8, server_agent, server_process
 from standfast.agents.servers.resource_processes import resume_processes
 from standfast.linux.process_table import read_proc_file, read_process_stat, scan_other_processes
 from standfast.linux.waiting import wait_until
+from standfast.wire.agent_calls import DEADLINE_VARIABLE
 
-POLL_S = 0.01
+POLL_S = 0.005
 SEND_S_MAX = 2.0  # how long WAL senders and the archiver may continue after the shutdown checkpoint
 CONSUMER_S_MAX = 1.0  # how long the WAL senders of other tools may delay that checkpoint
 QUIT_S_MAX = 7.0  # an immediate shutdown kills unresponsive children after 5 s
-DEFERRED_MARK = (
-    "start-deferred"  # in the work directory, from a switchover's demotion to the next start or stop
-)
+STALLED_STOP_S = 9.0  # the timeout for stopping a stalled server; a quarter of it is the wait after SIGKILL
+ARCHIVE_HUNG_S = 5.0  # a switchover does not wait for an archive_command that is older
+DEFERRED_MARK = "start-deferred"  # in the work directory, while an election delays the start of the server
 
 
 def switch_to_root() -> AbstractContextManager[None]:
@@ -135,6 +137,12 @@ def shut_down(instance: Instance, limit_s: float) -> None:
         # The checkpoint begins only after every logical consumer has confirmed all changes.
         signal_children(instance, f"walsender(?! {ROLE} )", signal.SIGTERM)
         wait_until(has_checkpointed, limit_s - CONSUMER_S_MAX, POLL_S)
+    if (
+        instance.order.is_switchover
+        and not wait_until(has_exited, SEND_S_MAX / 10, POLL_S)
+        and _waits_only_for_hung_archive(instance)
+    ):
+        _signal_server(instance, signal.SIGQUIT)
     if not wait_until(has_exited, SEND_S_MAX / 2, POLL_S):
         _stop_archiver(instance)
     if not wait_until(has_exited, SEND_S_MAX / 2, POLL_S):
@@ -152,15 +160,17 @@ def stop_server(instance: Instance, out: TextIO, limit_s: float) -> None:
     for pid in postgres_8.find_orphaned_backends(instance.data):
         with suppress(ProcessLookupError):
             os.kill(pid, signal.SIGQUIT)
-    abort_server(instance, out)
-
-
-def abort_server(instance: Instance, out: TextIO) -> None:
-    """End the recorded server and its processes without using its disk. Raises OperationError if one remains."""
     with switch_to_root():
         server_process.stop_server(
             instance.env, out, wait_s=QUIT_S_MAX, number=signal.SIGQUIT, owns_directory=True
         )
+
+
+def kill_stalled_server(instance: Instance, out: TextIO) -> None:
+    """End the recorded server without using its disk. Raises OperationError within seconds if a process remains."""
+    env = {**instance.env, DEADLINE_VARIABLE: str(time.monotonic() + STALLED_STOP_S)}
+    with switch_to_root():
+        server_process.stop_server(env, out, wait_s=1, number=signal.SIGQUIT, owns_directory=True)
 
 
 def terminate_child(instance: Instance, pid: int) -> None:
@@ -171,8 +181,8 @@ def terminate_child(instance: Instance, pid: int) -> None:
             os.kill(pid, signal.SIGTERM)
 
 
-def list_children(server: Postmaster, kind: str) -> list[int]:
-    """Return the server's processes whose titles begin with the regular expression `kind`."""
+def list_children(server: int, kind: str) -> list[int]:
+    """Return the children of the process `server` whose titles begin with the regular expression `kind`."""
     pattern = re.compile(rf"postgres: (.*: )?(?:{kind})\b".encode())
     return [pid for pid, title in _read_child_titles(server).items() if pattern.match(title)]
 
@@ -180,7 +190,7 @@ def list_children(server: Postmaster, kind: str) -> list[int]:
 def signal_children(instance: Instance, kind: str, number: int) -> None:
     """Signal the processes that `list_children` finds, if the server is running."""
     server = instance.find_postmaster()
-    for pid in list_children(server, kind) if server else ():
+    for pid in list_children(server.pid, kind) if server else ():
         with suppress(ProcessLookupError):
             os.kill(pid, number)
 
@@ -196,10 +206,19 @@ def _stop_archiver(instance: Instance) -> None:
     signal_children(instance, "archiver", signal.SIGTERM)
 
 
-def _read_child_titles(server: Postmaster) -> dict[int, bytes]:
+def _waits_only_for_hung_archive(instance: Instance) -> bool:
+    """Return whether a server has sent all its WAL, and has been running one archive_command for ARCHIVE_HUNG_S."""
+    if (server := instance.find_postmaster()) is None or list_children(server.pid, "walsender"):
+        return False
+    archivers = list_children(server.pid, "archiver")
+    limit = (time.clock_gettime(time.CLOCK_BOOTTIME) - ARCHIVE_HUNG_S) * os.sysconf("SC_CLK_TCK")
+    return any(one.parent in archivers and int(one.start_time) < limit for one in scan_other_processes())
+
+
+def _read_child_titles(server: int) -> dict[int, bytes]:
     titles = {}
     for process in scan_other_processes():
-        if process.parent == server.pid:
+        if process.parent == server:
             with suppress(OSError):
                 titles[process.pid] = read_proc_file(process.pid, "cmdline")
     return titles
@@ -207,7 +226,7 @@ def _read_child_titles(server: Postmaster) -> dict[int, bytes]:
 
 def read_awaited_segment(server: Postmaster) -> str:
     """Return the WAL segment that a server's recovery has reached, or "" if it is receiving WAL or does not say."""
-    titles = b"".join(_read_child_titles(server).values())
+    titles = b"".join(_read_child_titles(server.pid).values())
     found = re.search(rb"startup (?:recovering|waiting for) [0-9A-F]{8}([0-9A-F]{16})", titles)
     return found[1].decode() if found and b"walreceiver streaming" not in titles else ""
 

@@ -33,7 +33,10 @@ _SAMPLE = """
         max(pid) filter (where backend_type = 'startup') as replay_pid
     from pg_stat_get_activity(null)
 """
-_PROBE_SCRIPT = 'for file; do dd if=/dev/zero of="$file" count=1 conv=fsync; rm -f "$file"; done'
+_PROBE_SCRIPT = """
+    test -e "${1%/*}/PG_VERSION" || exit
+    for file; do dd if=/dev/zero of="$file" count=1 conv=fsync; rm -f "$file"; done
+"""
 _PROBE_FILE = "pgsql_tmp.probe"  # the prefix keeps it out of backups
 
 

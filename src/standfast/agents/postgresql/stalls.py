@@ -1,12 +1,13 @@
 """Turns the stalls that the observer finds into conditions and failures.
 
-After a primary has failed in this way, the agent avoids its disk, on which it would hang too, until a test write returns.
+After a copy has failed in this way, the agent avoids its disk, on which it would hang too, until a test write returns.
 """
 
+import subprocess
 import time
 from contextlib import suppress
 from pathlib import Path
-from typing import TextIO
+from typing import NoReturn, TextIO
 
 from msgspec.structs import replace
 
@@ -15,14 +16,17 @@ from standfast.agents.contract import Exit, OperationError
 from standfast.agents.postgresql.instance import Instance
 from standfast.agents.postgresql.observer_socket import Findings
 from standfast.agents.postgresql.processes import POLL_S, list_children, stop_server, switch_to_root
-from standfast.agents.postgresql.progress import ROUND_S, read_activity, start_disk_probe
-from standfast.linux.waiting import wait_until
+from standfast.agents.postgresql.progress import PROBE_AFTER_S, ROUND_S, read_activity, start_disk_probe
+from standfast.agents.servers.server_process import find_main_pid
+from standfast.linux.waiting import repeat_until, wait_until
 from standfast.wire.replica_agent import ConditionKind, ReplicaCondition, ReplicaReport
 
 REPORT_S = 10
 ELECTION_REPORT_S = 2  # in an election, the condition only orders the candidates
-DEFAULT_TIMEOUT_S = 45
+DEFAULT_TIMEOUT_S = 35  # a SCSI command times out after 30 s, and may then succeed on another path
+MONITOR_INTERVAL_S = 10
 PROBE_S_MAX = 5.0
+STOP_PROBE_S_MAX = 1.0
 SHUTDOWN_S_MAX = 3.0  # of a server whose promotion has stalled
 
 
@@ -38,9 +42,9 @@ class PromotionWatch:
         """After the stall timeout, stop the server, which might still become writable, and raise OperationError."""
         if time.monotonic() - self._checked_at < ROUND_S or not (server := self._instance.find_postmaster()):
             return
-        activities = list(map(read_activity, list_children(server, "startup")))
+        activities = list(map(read_activity, list_children(server.pid, "startup")))
         if not any(one.is_held_up for one in activities):  # it may be waiting for these
-            activities += map(read_activity, list_children(server, "checkpointer|walsummarizer"))
+            activities += map(read_activity, list_children(server.pid, "checkpointer|walsummarizer"))
         counters = [one.counters for one in activities]
         self._stall_s = self._stall_s + ROUND_S if counters == self._counters else 0
         self._checked_at, self._counters = time.monotonic(), counters
@@ -50,6 +54,40 @@ class PromotionWatch:
                 Exit.GENERIC,
                 f"the promotion made no progress for {self._stall_s} s, so PostgreSQL was stopped",
             )
+
+
+class DiskWatch:
+    """Fails a start, stop or role change during which a test write does not return. It needs no observer."""
+
+    def __init__(self, instance: Instance) -> None:
+        self._instance, self._waited_s = instance, 0
+        self._probe: subprocess.Popen[bytes] | None = None
+        self._disk_waits: object = None
+
+    def check_disk(self) -> bool:
+        """Count one round and return False. Raises OperationError after the stall timeout."""
+        self._waited_s += ROUND_S
+        with suppress(OSError):  # a shortage proves nothing
+            if self._probe is None or self._probe.poll() is not None:
+                if self._waited_s >= PROBE_AFTER_S:
+                    self._probe, self._waited_s = start_disk_probe(self._instance), 0
+            elif self._has_completed_disk_wait():  # the test write may be queued behind a checkpoint
+                self._waited_s = 0
+            elif self._waited_s >= read_stall_timeout_s(self._instance):
+                _fail_for_stalled_writes(self._instance)
+        return False
+
+    def _has_completed_disk_wait(self) -> bool:
+        with switch_to_root():
+            server = find_main_pid(self._instance.env)
+        activities = map(read_activity, list_children(server, "startup|checkpointer") if server else ())
+        before, self._disk_waits = self._disk_waits, [one for one in activities if one.state == "D"]
+        return bool(before) and before != self._disk_waits
+
+
+def fetch_findings(instance: Instance) -> Findings:
+    """Return the observer's findings, which are empty if it does not answer."""
+    return instance.observer.fetch_findings(instance.order.nodes) or Findings()
 
 
 def read_stall_timeout_s(instance: Instance) -> int:
@@ -87,24 +125,27 @@ def add_stalled_replay(instance: Instance, report: ReplicaReport, findings: Find
 
 def check_progress(instance: Instance) -> None:
     """Raise OperationError if a stall has lasted too long. A standby's disk is exempt, since no restart repairs it."""
-    findings = instance.observer.fetch_findings(instance.order.nodes) or Findings()
     limit_s = read_stall_timeout_s(instance)
+    # A limit that would expire before the next monitor is awaited.
+    findings = repeat_until(
+        lambda: fetch_findings(instance),
+        lambda found: not max(REPORT_S, limit_s - MONITOR_INTERVAL_S) <= found.write_stall_s < limit_s,
+        min(MONITOR_INTERVAL_S + 2 * ROUND_S, contract.time_left_s(instance.env) / 2),
+        ROUND_S / 4,
+    )
     if findings.write_stall_s >= limit_s:
-        with switch_to_root(), suppress(OSError):
-            contract.write_file_atomically(_locate_mark(instance), b"")
-        raise OperationError(
-            Exit.GENERIC,
-            f"PostgreSQL has been unable to write for {limit_s} s; check the disks of {instance.data}",
-        )
+        _fail_for_stalled_writes(instance)
     _clear_mark(instance)
     if findings.is_replay_suspended and findings.replay_stall_s >= limit_s:
         raise OperationError(Exit.GENERIC, f"PostgreSQL's startup process has been suspended for {limit_s} s")
 
 
-def check_pending_status(instance: Instance) -> None:
-    """Raise OperationError with the status of a stalled primary, whose files cannot be checked."""
-    if report_stalled_writes(instance.observer.fetch_findings(instance.order.nodes) or Findings()):
+def check_pending_status(instance: Instance) -> bool:
+    """Raise OperationError with the status of a stalled primary, whose files cannot be checked. Otherwise return False."""
+    if report_stalled_writes(fetch_findings(instance)):
+        check_progress(instance)
         raise OperationError(Exit.RUNNING_PRIMARY, "PostgreSQL is the primary, and waits for a write")
+    return False
 
 
 def has_failed_to_write(instance: Instance) -> bool:
@@ -113,14 +154,23 @@ def has_failed_to_write(instance: Instance) -> bool:
         return _locate_mark(instance).exists()
 
 
-def is_disk_still_hung(instance: Instance) -> bool:
+def is_disk_still_hung(instance: Instance, limit_s: float = PROBE_S_MAX) -> bool:
     """Return whether the disk of such a copy completes no test write. If it does, the failure is forgotten."""
     if has_failed_to_write(instance):
         probe = start_disk_probe(instance)
-        if not wait_until(lambda: probe.poll() is not None, PROBE_S_MAX, POLL_S):
+        if not wait_until(lambda: probe.poll() is not None, limit_s, POLL_S):
             return True
         _clear_mark(instance)
     return False
+
+
+def _fail_for_stalled_writes(instance: Instance) -> NoReturn:
+    with switch_to_root(), suppress(OSError):
+        contract.write_file_atomically(_locate_mark(instance), b"")
+    raise OperationError(
+        Exit.GENERIC,
+        f"PostgreSQL has been unable to write for {read_stall_timeout_s(instance)} s; check the disks of {instance.data}",
+    )
 
 
 def _locate_mark(instance: Instance) -> Path:

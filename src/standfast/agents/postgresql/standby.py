@@ -27,6 +27,7 @@ FULL_S = 30.0  # how long a rewind waits for a free connection before a seed tak
 UPDATE_S = 5.0  # interval for copying the primary's configuration and slots
 STUCK_S = 60.0  # how long a recovery that needs the archive, or accepts no connections, may make no progress
 DEFER_S = 3.0  # how long the server of a former primary stays down while its successor is elected
+ATTACH_S_MAX = 0.5  # wait for the server of a former primary, so that the same call attaches it
 DETACH_S_MAX = 0.5  # wait for a reload, so that the first report of an election has a final position
 
 
@@ -78,9 +79,20 @@ def defer_start(instance: Instance) -> bool:
     """Leave a demoted server down until its successor is chosen. Return False if only the server knows its position."""
     if not stopped_wal.read_final_position(instance):
         return False
+    mark_deferred(instance)
+    return True
+
+
+def mark_deferred(instance: Instance) -> None:
+    """Leave the start of a former primary's server to a later `replicate`."""
     update_file(instance.data / "standby.signal", "")
     (instance.work / processes.DEFERRED_MARK).touch()
-    return True
+
+
+def is_recovery_deferred(instance: Instance) -> bool:
+    """Return whether a crashed primary stays down while another copy is elected and promoted."""
+    is_marked = instance.order.is_replaceable and is_recent(instance.work / processes.DEFERRED_MARK, DEFER_S)
+    return is_marked and not instance.read_control_file().is_shut_down
 
 
 def is_start_deferred(instance: Instance) -> bool:
@@ -93,6 +105,8 @@ def is_start_deferred(instance: Instance) -> bool:
 
 def _report_stopped_primary(instance: Instance) -> ReplicaReport | None:
     """Return the report of a copy whose start is deferred, or None if it is time to start the server."""
+    if is_recovery_deferred(instance):
+        return _report_recovery(instance)
     if instance.order.source or not is_recent(instance.work / processes.DEFERRED_MARK, DEFER_S):
         return None
     position, timeline = stopped_wal.read_final_position(instance), instance.read_control_file().timeline
@@ -113,8 +127,16 @@ def _converge_stopped(instance: Instance, out: TextIO) -> ReplicaReport:
     if report := _report_stopped_primary(instance):
         return report
     processes.stop_worker(instance, "rebuild", out)
+    is_awaited = bool(order.source) and is_start_deferred(instance)  # by the first commit of its successor
     processes.start_standby(instance, out)
+    if is_awaited and wait_until(lambda: _has_replayed_own_wal(instance), ATTACH_S_MAX, processes.POLL_S):
+        return _converge_running(instance, out)
     return _report_recovery(instance)
+
+
+def _has_replayed_own_wal(instance: Instance) -> bool:
+    server = instance.find_postmaster()
+    return server is not None and server.status == "ready" and observe_standby(instance).is_end_known
 
 
 def _converge_starting(instance: Instance, server: Postmaster, out: TextIO) -> ReplicaReport:
@@ -225,7 +247,7 @@ def _compare(instance: Instance, view: StandbyView, source: History, oldest_wal:
 
 def _can_follow(instance: Instance, view: StandbyView) -> bool:
     """Return whether the source, which may be about to be promoted, has all of this copy's WAL."""
-    history = read_source_history(instance, view.position) if view.is_end_known else ()
+    history = read_source_history(instance, view) if view.is_end_known else ()
     return bool(history) and _compare(instance, view, history, 0) is Rejoin.FOLLOW
 
 

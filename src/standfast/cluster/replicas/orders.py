@@ -4,14 +4,14 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.cluster.replicas.clone_view import CloneView
-from standfast.cluster.replicas.promotion_rule import contains_log, has_final_position
-from standfast.cluster.replicas.replica_set import ReplicaSet
+from standfast.cluster.replicas.promotion_rule import contains_log, has_enough_standbys, has_final_position
+from standfast.cluster.replicas.replica_set import ReplicaSet, ReplicationRecord
 from standfast.cluster.replicas.requests import find_discarded_data
 from standfast.cluster.replicas.switchover import is_switchover_planned
 from standfast.cluster.state import ClusterState
 from standfast.conf.instances import get_configured_name, is_primary
 from standfast.ids import NodeId, ServiceName
-from standfast.wire.replica_agent import ReplicaOrder, ReplicaReport
+from standfast.wire.replica_agent import ReplicaOrder, ReplicaReport, ReplicaState
 from standfast.wire.replica_slots import list_lost_slots
 
 
@@ -48,6 +48,7 @@ def build_order(state: ClusterState, view: CloneView, me: NodeId) -> ReplicaOrde
             return None
         order = replace(order, identity=record.identity, term=record.term, revision=record.revision)
         order = replace(order, is_dropped=all(one.node != node for one in (record.primary, *record.attached)))
+        order = replace(order, is_replaceable=_is_replaceable(record, view, node))
     if replicas.is_electing:
         force = record.primary.data_id if record and record.is_forced and record.primary.node == node else ""
         return replace(order, source=_find_catch_up_source(replicas, node), force=force)
@@ -81,6 +82,26 @@ def awaits_record(state: ClusterState, instance: ServiceName, me: NodeId) -> boo
         return False
     order = build_order(state, CloneView(state, name), me)
     return order is None or not order.is_primary
+
+
+def is_report_final(order: ReplicaOrder, report: ReplicaReport) -> bool:
+    """Return True if a switchover or election needs nothing more from a copy, so that polling would only delay it."""
+    if order.is_switchover:  # the preparation itself polls the primary
+        is_busy = report.is_preparing or report.slots or report.missing_slots or order.missing_slots
+        return order.is_primary or (has_final_position(report) and not is_busy)
+    is_detached = report.state is ReplicaState.STANDBY and not (order.source or order.is_primary)
+    return is_detached and not report.replay_lag
+
+
+def _is_replaceable(record: ReplicationRecord, view: CloneView, node: str) -> bool:
+    if view.owner is None:
+        others = [copy for copy in record.standbys if copy.node != node and copy.node in view.running]
+        return has_enough_standbys(record, others)
+    return (
+        view.is_promoting
+        and view.owner != node
+        and sum(one.node != node for one in record.wait_for) >= record.wait_count
+    )
 
 
 def _is_record_stored(state: ClusterState, replicas: ReplicaSet, me: NodeId) -> bool:

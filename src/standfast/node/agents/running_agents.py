@@ -98,20 +98,26 @@ def kill_services(
     A process is recognized by the environment inherited from its agent. If it has overwritten that, as PostgreSQL's
     workers do, its parent's environment is used. Processes started by a service manager are not found, and those in
     `spared` are skipped.
-    Raises StandfastError if any process remains after `limit_s`.
+    Raises StandfastError if any process remains after `limit_s`, or sooner if only those remain that have already
+    survived an earlier SIGKILL, because the fencing of the node waits for this.
     """
     killed: dict[int, str] = {}
-    deadline = time.monotonic() + limit_s
+    survivors: set[int] = set()
+    began_s = time.monotonic()
     pause_s = process.POLL_S_MIN
     while found := {
         pid: began for pid, began in _find_service_processes(prefix, killed).items() if pid not in spared
     }:
-        if time.monotonic() >= deadline and killed:
+        is_overdue = time.monotonic() >= began_s + process.KILL_S_MAX and found.keys() <= survivors
+        if (time.monotonic() >= began_s + limit_s or is_overdue) and killed:
             staying = ", ".join(process_table.describe_process(pid) for pid in sorted(found))
             raise StandfastError(
                 f"service processes survived SIGKILL: {staying}; they hang in the kernel, reboot the machine",
                 code="processes-stay",
             )
+        survivors |= {
+            pid for pid in found.keys() - killed if process_table.is_signal_pending(pid, signal.SIGKILL)
+        }
         killed |= found
         for pid in found:
             with suppress(ProcessLookupError, PermissionError):

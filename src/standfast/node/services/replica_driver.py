@@ -14,7 +14,7 @@ from standfast.cluster.replicas.catch_up import (
 )
 from standfast.cluster.replicas.clone_view import CloneView
 from standfast.cluster.replicas.conditions import Onset, track_conditions
-from standfast.cluster.replicas.orders import Assignment, build_assignment, build_order
+from standfast.cluster.replicas.orders import Assignment, build_assignment, build_order, is_report_final
 from standfast.cluster.replicas.replica_set import ReplicaReported
 from standfast.cluster.replication.replica import cluster_now_ms
 from standfast.conf.instances import get_configured_name
@@ -25,6 +25,7 @@ from standfast.wire.replica_agent import ReplicaOrder, ReplicaReport, ReplicaSta
 
 POLL_S = 2.0
 URGENT_POLL_S = 0.1  # the first interval while the cluster waits for a change; it grows towards POLL_S
+FINAL_POLL_S = 0.5  # the least interval after a report that is unlikely to change under its order
 BACKOFF = 1.3
 STANDBY_TIMEOUT_S = (
     10.0  # how long a running standby may be disconnected before the primary continues without it
@@ -91,6 +92,8 @@ class ReplicaDriver:
             runner = self._services.get_copy_runner(name)
             if (report := await runner.replicate(assignment.order, wakeup.is_set)) is not None:
                 self._submit_report(name, assignment, report)
+                if is_report_final(assignment.order, report):
+                    pause_s = max(pause_s, FINAL_POLL_S)
             if not wakeup.is_set():
                 timer = self._loop.call_later(pause_s if assignment.is_urgent else POLL_S, wakeup.set)
                 await wakeup.wait()
