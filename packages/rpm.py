@@ -16,7 +16,7 @@ Name: standfast
 Version: {version}
 Release: {release}
 Summary: High-availability cluster manager
-License: Apache-2.0
+License: Apache-2.0 AND LGPL-3.0-only
 Group: System Environment/Daemons
 Packager: {maintainer}
 BuildArch: x86_64

@@ -5,6 +5,7 @@ from msgspec.structs import replace
 
 from standfast.cli.services.replica import format_replica_status
 from standfast.cluster.explanation.replica_status import list_replica_statuses
+from standfast.cluster.explanation.status import build_cluster_status
 from standfast.cluster.forecast.move_plan import forecast_moves
 from standfast.cluster.replicas.orders import build_assignment
 from standfast.cluster.state import DrainRequest
@@ -14,6 +15,7 @@ from standfast.devtools.simulation.run import run_world
 from standfast.devtools.simulation.scenario import Scenario, Scheduled
 from standfast.devtools.simulation.world import World
 from standfast.node.services.switchover_preparation import PREPARE_S_MAX
+from standfast.wire.health import Severity
 from standfast.wire.operations import Operation
 
 BEGIN_MS = 30_000
@@ -108,3 +110,28 @@ def test_plan_names_the_slots_that_the_successor_lacks(state):
     assert [(one.service, one.because) for one in plan.moves if "slot" in one.because] == [
         ("primary:s0", "although the replication slot capture would be lost")
     ]
+
+
+def test_switchover_that_lasts_is_an_outage():
+    world, causes = create_world((0, MOVE)), {10: set(), 100: set()}
+
+    def sample():
+        node = world.machines[2].daemon.participant
+        for age_s, found in causes.items():
+            status = build_cluster_status(node, node.session.state.wall_s + age_s, addresses={}, clients=0)
+            found.update(one.cause for one in status.problems if one.severity is Severity.DOWN)
+        if status.replicas[0].primary != "node2":
+            world.time.call_in(10, sample)
+
+    world.time.call_at(BEGIN_MS, sample)
+    run_world(world)
+    assert causes[100] - causes[10] == {
+        "the demotion has taken more than 90 s",
+        "the promotion has taken more than 30 s",
+    }
+
+
+def test_table_shows_the_lag_in_seconds(state):
+    (status,) = list_replica_statuses(state)
+    late = replace(status.copies[1], lag=2048, lag_s=7)
+    assert "2,048 (7 s)" in format_replica_status(replace(status, copies=(late,)))

@@ -14,6 +14,9 @@ from standfast.wire.health import Place, Problem, ProblemKind, Severity, Warning
 from standfast.wire.replica_agent import ConditionKind, ReplicaCondition, ReplicaState
 from standfast.wire.steps.replacements import describe_journal, find_journal
 
+PROMOTION_S_MAX = 30
+DEMOTION_S_MAX = 90  # during the first 60 s, the primary may still be serving while it prepares
+
 _STATES: dict[str, str] = {
     ConditionKind.ARCHIVE_BACKLOG: "the WAL archive is behind on {}",
     ConditionKind.ARCHIVE_FAILED: "WAL archiving fails on {}",
@@ -41,6 +44,28 @@ def find_condition_problems(replica: ReplicaStatus, running: Collection[str]) ->
     for copy in replica.copies:
         for condition in copy.report.conditions if copy.report and copy.node in running else ():
             yield _build_problem(replica.service, copy.node, condition)
+
+
+def find_slow_switchover(status: Status, replica: ReplicaStatus) -> Iterator[Problem]:
+    """Yield an outage if planned work has left a clone whose copies are running without a primary for too long."""
+    if replica.primary or sum(copy.report is not None for copy in replica.copies) < 2:
+        return
+    rows = status.services or ()
+    # A primary serves until the services that depend on it have stopped.
+    may_serve = any(row.state == "stopping" and row.service != replica.service for row in rows)
+    for row in (one for one in rows if one.service == replica.service and not one.is_copy):
+        is_demoting = row.state == "stopping"
+        step, limit_s = ("demotion", DEMOTION_S_MAX) if is_demoting else ("promotion", PROMOTION_S_MAX)
+        is_late = 0 < row.transition_s <= status.time_s - limit_s
+        if row.planned and row.under_way and is_late and not (is_demoting and may_serve):
+            condition = ReplicaCondition(
+                kind="switchover",
+                text=f"the {step} has taken more than {limit_s} s",
+                remedy="see: standfast replica status",
+                since_s=row.transition_s,
+                blocks_writes=True,
+            )
+            yield _build_problem(replica.service, row.owner or row.last_owner or "", condition)
 
 
 def find_paused_changes(rows: Iterable[ServiceStatus]) -> Iterator[Problem]:

@@ -20,6 +20,7 @@ from standfast.alerting.replica_problems import (
     find_condition_problems,
     find_paused_changes,
     find_replacement_problems,
+    find_slow_switchover,
     list_stopped_for_replacement,
 )
 from standfast.wire.control.protocol import CloneStatus, ServiceStatus, Status
@@ -315,6 +316,7 @@ def _assess_replication(status: Status, found: ServiceProblems) -> None:
             continue
         reported = list(find_condition_problems(replica, clone.copies))
         found.problems.extend((*reported, *find_replacement_problems(status, replica)))
+        found.problems.extend(find_slow_switchover(status, replica))
         # The primary is not among `primaries` if its node is lost.
         if replica.primary not in clone.primaries or replica.failover is not FailoverRisk.UNAVAILABLE:
             continue

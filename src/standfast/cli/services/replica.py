@@ -108,7 +108,7 @@ def format_replica_status(clone: ReplicaStatus) -> str:
                 state if copy.report else "not running",
                 report.history[-1].name if report.history else "-",
                 _format_position(report.position),
-                "-" if copy.lag is None else f"{copy.lag:,}",
+                "-" if copy.lag is None else f"{copy.lag:,}" + (f" ({copy.lag_s} s)" if copy.lag_s else ""),
                 "; ".join((*copy.tags, *_list_notes(clone, report)))
                 if copy.report
                 else "see: standfast status",

@@ -287,6 +287,7 @@ def _describe_plan(
         *describe_unlogged_loss(server.unlogged_tables),
         *describe_action("keep the data of the standby, and restart it on", takeover.kept),
         "add the role standfast_replication, and allow it in pg_hba.conf over TLS",
+        "limit the WAL that a slot retains to 10% of the disk, at most 16 GB, unless max_slot_wal_keep_size is set",
         *([f"add the virtual IP {request.address} to the primary"] if request.address else []),
         *([f"add the virtual IP {request.read_address} to a standby"] if request.read_address else []),
         *([f"answer health checks on port {request.health_port}"] if request.health_port else []),
