@@ -1,7 +1,8 @@
 """Compare the write outages and the memory of replicated PostgreSQL under Patroni and Standfast. Requires root.
 
-`STANDFAST_BENCH_PARTS=switchover,dirty,kill,node,probe,memory` selects parts.
+`STANDFAST_BENCH_PARTS=switchover,dirty,kill,crash,node,probe,memory` selects parts.
 `STANDFAST_BENCH_RUNS` sets the runs of each fault.
+`STANDFAST_BENCH_NODES=2` uses two nodes, and `STANDFAST_BENCH_ARCHIVE=1` adds a WAL archive.
 """
 
 import itertools
@@ -18,7 +19,7 @@ from statistics import median
 
 from bench.machines.idleness import require_idle_machine
 from bench.machines.usage import processes, usage
-from bench.managers.databases import NODES, PATRONI_VERSION, WAIT_S, PatroniDatabase, StandfastDatabase
+from bench.managers.databases import PATRONI_VERSION, WAIT_S, PatroniDatabase, StandfastDatabase, list_nodes
 from bench.managers.manager import must
 
 from standfast.devtools.demos.demo_output import wait_until
@@ -33,6 +34,7 @@ FAULTS = {
     "switchover": "switchover",
     "dirty": "switchover with 200 MB of dirty pages",
     "kill": "PostgreSQL is killed",
+    "crash": "PostgreSQL is killed after 200 MB of writes",
     "node": "power loss",
     "probe": "power loss, with the power probe",
 }
@@ -46,9 +48,11 @@ Database = PatroniDatabase | StandfastDatabase
 class Comparison:
     """Both systems on one lab. The measurements return the outage in seconds, by client."""
 
-    def __init__(self, lab: Lab, directory: Path) -> None:
+    def __init__(self, lab: Lab, directory: Path, *, has_archive: bool) -> None:
         self.lab = lab
-        self.patroni, self.standfast = self.systems = PatroniDatabase(lab, directory), StandfastDatabase(lab)
+        theirs, ours = (directory / f"archive{number}" if has_archive else None for number in (1, 2))
+        self.systems = PatroniDatabase(lab, directory / "patroni", theirs), StandfastDatabase(lab, ours)
+        self.patroni, self.standfast = self.systems
         self._tables = (f"rows{number}" for number in itertools.count())
 
     def wait_for_roles(self, system: Database) -> tuple[str, str]:
@@ -68,17 +72,17 @@ class Comparison:
         outages: dict[str, float] = {}
         for system in self.systems:
             if is_dirty:
-                primary = build_psql_command(self.wait_for_roles(system)[0], f"port={system.port}")
-                must(self.lab.core, (*primary, "-c", "checkpoint", "-c", BALLAST))
+                self._run_after_checkpoint(system, BALLAST)
             outages |= self._measure(
                 [system], partial(system.switch_over, *self.wait_for_roles(system)), phase_s
             )
         return outages
 
-    def measure_kill(self, phase_s: float) -> dict[str, float]:
+    def measure_kill(self, phase_s: float, *, is_dirty: bool = False) -> dict[str, float]:
         """Kill the primary's postmaster and its children, in one system after the other."""
         outages: dict[str, float] = {}
         for system in self.systems:
+            self._run_after_checkpoint(system, BALLAST if is_dirty else "select")
             node = self.lab.node(self.wait_for_roles(system)[0])
             script = f"pid=$(head -1 {system.data}/postmaster.pid); kill -KILL $pid $(ps -o pid= --ppid $pid)"
             outages |= self._measure([system], partial(must, node, ("sh", "-c", script)), phase_s)
@@ -102,19 +106,24 @@ class Comparison:
         """Return the resident megabytes of each part of a system, as the median of the nodes."""
         self.wait_for_roles(system)
         parts = defaultdict(list)
-        for node in map(self.lab.node, NODES):
+        for node in map(self.lab.node, list_nodes(self.lab)):
             lines = must(node, ("ps", "-ww", "-eo", "args=")).splitlines()
             for part in set(map(system.name_process, lines)) - {""}:
                 pids = processes(node, lambda line, part=part: system.name_process(line) == part)  # type: ignore[misc]
                 parts[part].append(usage(node, pids).memory_mb)
         return {part: median(sizes) for part, sizes in sorted(parts.items())}
 
+    def _run_after_checkpoint(self, system: Database, statement: str) -> None:
+        primary = build_psql_command(self.wait_for_roles(system)[0], f"port={system.port}")
+        must(self.lab.core, (*primary, "-c", "checkpoint", "-c", statement))
+
     def _measure(
         self, systems: Sequence[Database], cause_fault: Callable[[], object], phase_s: float
     ) -> dict[str, float]:
         """Return the longest time between two acknowledgements, and check that no acknowledged row is lost."""
         clients = {
-            one.name: (",".join(NODES), f"port={one.port} target_session_attrs=read-write") for one in systems
+            one.name: (",".join(list_nodes(self.lab)), f"port={one.port} target_session_attrs=read-write")
+            for one in systems
         }
         if self.standfast in systems:
             clients[VIRTUAL_IP] = (self.lab.network.service_address, "")
@@ -158,6 +167,7 @@ def report_fault(comparison: Comparison, fault: str, runs: int) -> str:
         "switchover": comparison.measure_switchover,
         "dirty": partial(comparison.measure_switchover, is_dirty=True),
         "kill": comparison.measure_kill,
+        "crash": partial(comparison.measure_kill, is_dirty=True),
         "node": comparison.measure_node,
         "probe": partial(comparison.measure_node, has_probe=True),
     }
@@ -189,7 +199,16 @@ def report_memory(comparison: Comparison) -> str:
 
 def main() -> int:
     """Measure both systems and print the results."""
-    known = (*FAULTS, "memory")
+    nodes, archive = (
+        os.environ.get("STANDFAST_BENCH_NODES", "3"),
+        os.environ.get("STANDFAST_BENCH_ARCHIVE", "0"),
+    )
+    if nodes not in {"2", "3"}:
+        raise SystemExit(f"STANDFAST_BENCH_NODES: {nodes}; specify 2 or 3")
+    if archive not in {"0", "1"}:
+        raise SystemExit(f"STANDFAST_BENCH_ARCHIVE: {archive}; specify 0 or 1")
+    # Two members of etcd do not survive a power loss.
+    known = [part for part in (*FAULTS, "memory") if nodes == "3" or part not in {"node", "probe"}]
     parts = os.environ.get("STANDFAST_BENCH_PARTS", ",".join(known)).split(",")
     runs = os.environ.get("STANDFAST_BENCH_RUNS", str(RUNS))
     if not set(known) >= set(parts):
@@ -200,17 +219,18 @@ def main() -> int:
         print("beside Patroni: skipped, requires root")
         return 0
     print(
-        f"PostgreSQL {find_version()} under Patroni {PATRONI_VERSION} and Standfast, on three nodes",
+        f"PostgreSQL {find_version()} under Patroni {PATRONI_VERSION} and Standfast, on {nodes} nodes",
+        "with a WAL archive" if archive == "1" else "without a WAL archive",
         flush=True,
     )
     with tempfile.TemporaryDirectory(prefix="standfast-bench-") as name:
         directory = Path(name)
         directory.chmod(0o755)
         options = LabOptions(
-            directory=directory / "lab", nodes=len(NODES), start_daemons=False, corosync=True, postgresql=True
+            directory=directory / "lab", nodes=int(nodes), start_daemons=False, corosync=True, postgresql=True
         )
         with Lab.up(options) as lab:
-            comparison = Comparison(lab, directory / "patroni")
+            comparison = Comparison(lab, directory, has_archive=archive == "1")
             for system in reversed(comparison.systems):
                 system.create()
             for system in comparison.systems:

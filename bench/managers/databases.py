@@ -34,17 +34,18 @@ class StandfastDatabase:
     name = "Standfast"
     port = 5432
 
-    def __init__(self, lab: Lab) -> None:
-        self._lab = lab
+    def __init__(self, lab: Lab, archive: Path | None = None) -> None:
+        self._lab, self._nodes, self._settings = lab, list_nodes(lab), prepare_settings(archive)
         self.data = f"/var/lib/postgresql/{postgresql.find_version()}/main"
 
     def create(self) -> None:
         """Start all nodes and replicate the first one's server."""
         postgresql.create_servers(self._lab)
         version = postgresql.find_version()
-        settings = f"pg_conftool {version} main set shared_buffers {SHARED_BUFFERS}"
-        must(self._lab.node(NODES[0]), ("sh", "-ec", f"{settings}; pg_ctlcluster {version} main restart"))
-        for node in NODES:
+        for setting in self._settings.items():
+            must(self._lab.node(NODES[0]), ("pg_conftool", str(version), "main", "set", *setting))
+        must(self._lab.node(NODES[0]), ("pg_ctlcluster", str(version), "main", "restart"))
+        for node in self._nodes:
             path = self._lab.place.cluster_conf(node)
             text, count = re.subn(
                 "<totem [^>]*/>", "", path.read_text()
@@ -75,7 +76,9 @@ class StandfastDatabase:
             return None
         (clone,) = status.replicas
         standbys = [copy.node for copy in clone.copies if copy.is_synchronous and copy.is_eligible]
-        return (clone.primary, standbys[0]) if clone.primary and len(standbys) == len(NODES) - 1 else None
+        return (
+            (clone.primary, standbys[0]) if clone.primary and len(standbys) == len(self._nodes) - 1 else None
+        )
 
     def switch_over(self, primary: str, target: str) -> None:
         """Request a switchover."""
@@ -96,21 +99,22 @@ class PatroniDatabase:
     port = 5433
     data = "/var/lib/postgresql/patroni"
 
-    def __init__(self, lab: Lab, directory: Path) -> None:
+    def __init__(self, lab: Lab, directory: Path, archive: Path | None) -> None:
         """`directory` must be readable by the user postgres."""
         self._lab, self._directory = lab, directory
+        self._nodes, self._settings = list_nodes(lab), prepare_settings(archive)
         self._addresses = {machine.name: lab.network.address(machine) for machine in lab.layout().machines}
 
     def create(self) -> None:
         """Start all nodes. The first one to get the lock creates the database."""
         shutil.copytree(install_patroni(), self._directory, symlinks=True)
-        for node in NODES:
+        for node in self._nodes:
             (self._directory / f"{node}.yml").write_text(json.dumps(self._build_config(node)))
             self.start(node)
 
     def start(self, node: str) -> None:
         """Start etcd and Patroni on a node."""
-        urls = {name: f"http://{self._addresses[name]}" for name in NODES}
+        urls = {name: f"http://{self._addresses[name]}" for name in self._nodes}
         members = ",".join(f"{name}={url}:2380" for name, url in urls.items())
         etcd = (
             f"{self._directory}/usr/bin/etcd --name {node} --data-dir {self.data}.etcd --initial-cluster {members} "
@@ -128,7 +132,10 @@ class PatroniDatabase:
         with suppress(ValueError, KeyError):
             members = json.loads(self._request(NODES[0], "cluster"))["members"]
             roles = {one["role"]: one["name"] for one in members}
-            if sorted(one["state"] for one in members) == ["running", "streaming", "streaming"]:
+            if sorted(one["state"] for one in members) == [
+                "running",
+                *["streaming"] * (len(self._nodes) - 1),
+            ]:
                 return roles["leader"], roles["sync_standby"]
         return None
 
@@ -153,11 +160,13 @@ class PatroniDatabase:
 
     def _build_config(self, node: str) -> dict[str, object]:
         api, server = (f"{self._addresses[node]}:{port}" for port in (PATRONI_API_PORT, self.port))
+        settings = dict(self._settings)
+        restore = settings.pop("restore_command", "")
         return {
             "scope": "bench",
             "name": node,
             "restapi": {"listen": api, "connect_address": api},
-            "etcd3": {"hosts": [f"{self._addresses[name]}:2379" for name in NODES]},
+            "etcd3": {"hosts": [f"{self._addresses[name]}:2379" for name in self._nodes]},
             "watchdog": {"mode": "off"},
             "bootstrap": {
                 "dcs": {"synchronous_mode": True, "postgresql": {"use_pg_rewind": True}},
@@ -175,11 +184,34 @@ class PatroniDatabase:
                 },
                 "parameters": {
                     "unix_socket_directories": "/var/lib/postgresql",
-                    "shared_buffers": SHARED_BUFFERS,
+                    **settings,
                 },
+                "recovery_conf": {"restore_command": restore} if restore else {},
                 "pg_hba": ["local all all peer", "host all,replication all samenet trust"],
             },
         }
+
+
+def list_nodes(lab: Lab) -> tuple[str, ...]:
+    """Return the names of the lab's nodes."""
+    return tuple(machine.name for machine in lab.layout().machines)
+
+
+def prepare_settings(archive: Path | None) -> dict[str, str]:
+    """Return the server settings of either system, and create the directory of its WAL archive, if it has one."""
+    settings = {
+        "shared_buffers": SHARED_BUFFERS,
+        "wal_keep_size": "512MB",
+    }  # a rewind needs the WAL of a load
+    if archive is None:
+        return settings
+    archive.mkdir()
+    shutil.chown(archive, "postgres")
+    return settings | {
+        "archive_mode": "on",
+        "archive_command": f"new=$(mktemp -p {archive}) && cp %p $new && mv $new {archive}/%f",
+        "restore_command": f"cp {archive}/%f %p",
+    }
 
 
 def install_patroni() -> Path:
