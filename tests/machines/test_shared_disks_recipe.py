@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from tests.machines.conftest import boot_storage_lab
-from tests.machines.test_kernel_dlm import BOOT_ID, MOUNTED, WRITE
+from tests.machines.test_kernel_dlm import MOUNTED, WRITE
 from tests.manual.pages import read_example
 from tests.support.waiting import eventually
 
@@ -148,23 +148,21 @@ def test_lost_path_is_reported_and_moves_nothing(lab: StorageLab) -> None:
 def test_services_leave_a_node_that_has_lost_its_disks(lab: StorageLab) -> None:
     first, second, array = lab.machines
     array.shell(CUT.format("10.1.4.12"))
-    second.run(WRITE)  # the journal's write fails, which fsync need not report
-    for service in ADDRESSES:
-        await_service(lab, service, first)
+    second.shell(f"({WRITE}) >/dev/null 2>&1 </dev/null &")  # the withdrawal can hang in this process
     await_condition(first, "gfs2", "/srv/web", "failed")
-    assert "Input/output error" in second.run(WRITE).stderr
     assert "/srv/web has failed: it has withdrawn" in first.run("standfast status").stdout
-    assert count_power_cuts(lab) == 0
+    await_service(lab, "db", first)
+    array.shell(RECONNECT)
+    await_service(lab, "web", first)
 
 
 def test_withdrawn_node_recovers(lab: StorageLab) -> None:
-    first, second, array = lab.machines
-    array.shell(RECONNECT)
-    for service in ADDRESSES:
-        await_condition(first, "multipath", service, "ok")
-    boot = second.shell(BOOT_ID)
-    follow(first, read_example("disks-withdrawal"))
-    second.wait_until(f"test $({BOOT_ID}) != {boot}; {WRITE}")
+    first, second, _ = lab.machines
+    if count_power_cuts(lab):
+        assert "did not release its locks" in first.shell("standfast fence history")
+    else:
+        follow(first, read_example("disks-withdrawal"))
+    second.wait_until(WRITE)
     await_condition(first, "gfs2", "/srv/web", "ok")
     assert count_power_cuts(lab) == 1
 

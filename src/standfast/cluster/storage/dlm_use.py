@@ -6,6 +6,7 @@ See docs/dev/decisions/dlm-fencing.md.
 
 from standfast.cluster.state import ClusterState, Member, MemberStatus
 from standfast.ids import NodeId
+from standfast.wire.storage import Condition, StorageKind
 
 
 def may_hold_dlm_locks(state: ClusterState, member: Member) -> bool:
@@ -33,3 +34,26 @@ def is_rejoining_after_fencing(state: ClusterState, member: Member) -> bool:
         and last.boot_id in {member.boot_id, None}
         and last.how in {"agent", "external", "override"}
     )
+
+
+def list_unfinished_withdrawals(state: ClusterState, me: NodeId) -> set[tuple[NodeId, str]]:
+    """Return the members, with the mount point, that have withdrawn from a GFS2 but are still in its lockspace.
+
+    Their locks block all other nodes. Only the first member on which that file system works gets a result: it is
+    the one to fence them. If the disk has failed for everybody, fencing would only interrupt other services.
+    """
+    mounts = [
+        (member.nodeid, item)
+        for member in state.members
+        for item in member.storage
+        if member.status is MemberStatus.ONLINE and item.kind == StorageKind.GFS2 and item.lockspace
+    ]
+    working = [
+        (nodeid, item) for nodeid, item in mounts if item.condition in {Condition.OK, Condition.DEGRADED}
+    ]
+    return {
+        (nodeid, item.name)
+        for nodeid, item in mounts
+        if item.condition == Condition.FAILED
+        and me == min((other for other, its in working if its.lockspace == item.lockspace), default=None)
+    }

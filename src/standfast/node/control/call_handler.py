@@ -69,6 +69,7 @@ from standfast.wire.control.rollout import BeginRollout, ChangeRollout, GetRollo
 from standfast.wire.control.service_logs import GetLogs
 from standfast.wire.control.support import GatherSupport
 from standfast.wire.control.why_not_elsewhere import GetAlternativeNodes
+from standfast.wire.reasons import Reason
 from standfast.wire.storage_inspection import GrowStorage, InspectStorage, StorageQuestion
 
 
@@ -227,9 +228,9 @@ class CallHandler:
         """Propose to the cluster the configuration that this node started with."""
         self._config.propose_startup_config(document, reply, self._build_and_submit)
 
-    def fence_stale_dlm_node(self, nodename: str) -> None:
+    def fence_stale_dlm_node(self, nodename: str, because: Reason) -> None:
         """Fence a member whose kernel locks conflict with this node's."""
-        self._fencing.fence_stale_dlm_node(nodename, self._build_and_submit)
+        self._fencing.fence_stale_dlm_node(nodename, because, self._build_and_submit)
 
     def _submit_request(self, call: control.RequestCall, reply: ReplyCallback) -> None:
         build_request = CALL_POLICIES[type(call)].build_request

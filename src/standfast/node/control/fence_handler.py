@@ -91,9 +91,8 @@ class FenceHandler:
             case fencing.ConfirmFenced():
                 self._tasks.create_task(self._confirm_fenced(call.nodeid, reply))
 
-    def fence_stale_dlm_node(self, nodename: str, submit: SubmitRequest) -> None:
+    def fence_stale_dlm_node(self, nodename: str, because: Reason, submit: SubmitRequest) -> None:
         """Fence a member whose kernel locks conflict with this node's."""
-        because = ReasonCode.STALE_DLM_LOCKS(node=self._get_participant().session.me.name)
         self._tasks.create_task(
             self._fence(fencing.FenceNode(nodename=nodename), lambda _: None, submit, because)
         )

@@ -6,10 +6,15 @@ from msgspec.structs import replace
 from standfast.cluster import membership
 from standfast.cluster.proposal import BeginEpoch
 from standfast.cluster.state import ClusterState, Member, MemberStatus
-from standfast.cluster.storage.dlm_use import describe_recovery_obstacle, is_rejoining_after_fencing
+from standfast.cluster.storage.dlm_use import (
+    describe_recovery_obstacle,
+    is_rejoining_after_fencing,
+    list_unfinished_withdrawals,
+)
 from standfast.cluster.tests.test_late_entries import state_after
 from standfast.conf.storage.dlm_model import Dlm
 from standfast.wire.reasons import NO_REASON
+from standfast.wire.storage import StorageItem
 
 
 def build_state(**changes: object) -> tuple[ClusterState, Member]:
@@ -49,3 +54,26 @@ def test_fenced_node_has_stale_locks_until_it_reboots() -> None:
     assert is_rejoining_after_fencing(state, member)
     assert not is_rejoining_after_fencing(state, replace(member, boot_id="next"))
     assert not is_rejoining_after_fencing(state, replace(member, has_been_online=True))
+
+
+@pytest.mark.parametrize(
+    ("mounts", "fencers"),
+    [
+        ("ok:web ok:web failed:web", [1]),
+        ("blocked:web degraded:web failed:web", [2]),
+        ("ok:web ok:web failed:", []),  # the withdrawal has finished
+        ("blocked:web failed:web failed:web", []),  # the array is down
+        ("ok:mail inactive: failed:web", []),
+        ("ok:web ok:web blocked:web", []),
+    ],
+)
+def test_one_working_node_fences_for_an_unfinished_withdrawal(mounts: str, fencers: list[int]) -> None:
+    state, member = build_state(status=MemberStatus.ONLINE)
+    members = []
+    for nodeid, mount in enumerate(mounts.split(), 1):
+        condition, lockspace = mount.split(":")
+        item = StorageItem(kind="gfs2", name="/srv/web", condition=condition, lockspace=lockspace)
+        members.append(replace(member, nodeid=nodeid, storage=(item,)))
+    state = replace(state, members=tuple(members))
+    for me in (1, 2, 3):
+        assert list_unfinished_withdrawals(state, me) == ({(3, "/srv/web")} if me in fencers else set())

@@ -19,7 +19,7 @@ from msgspec import json
 from standfast.cluster.participant import Participant
 from standfast.cluster.participant_events import DlmPhase, DlmPhaseChanged
 from standfast.cluster.state import MemberStatus
-from standfast.cluster.storage.dlm_use import is_rejoining_after_fencing
+from standfast.cluster.storage.dlm_use import is_rejoining_after_fencing, list_unfinished_withdrawals
 from standfast.cluster.storage.export_order import may_stop_shared_storage
 from standfast.conf.model import Cluster
 from standfast.engine.corosync.blocking import call_in_thread_with_timeout
@@ -35,6 +35,7 @@ from standfast.node.daemon.runtime import DaemonRuntime
 from standfast.node.daemon.startup_inputs import build_helper_environment
 from standfast.this_machine.dlm_state import DlmFiles, DlmPlan, build_dlm_plan
 from standfast.wire.health import decode_agent_message
+from standfast.wire.reasons import Reason, ReasonCode
 from standfast.wire.storage import Condition, StorageItem, StorageKind
 
 POLL_S = 1.0
@@ -43,6 +44,7 @@ RETRY_S_MIN, RETRY_S_MAX = 2.0, 30.0
 SERVICE_DELAY_S_MAX = 120.0  # how long service starts wait for new mounts
 STOP_S_MAX = 180.0  # then a stop is reported as failed, although the worker continues
 MERGE_POLL_S = 15.0  # also the time that dlm_controld and eviction get to resolve a merge
+WITHDRAWAL_S_MAX = 60.0  # the kernel waits up to 10 s for another node to replay the journal
 
 
 class DlmSubsystem:
@@ -52,7 +54,7 @@ class DlmSubsystem:
         self,
         runtime: DaemonRuntime,
         *,
-        fence: Callable[[str], None],
+        fence: Callable[[str, Reason], None],
         report_blocked_leave: Callable[[str], None],
     ) -> None:
         self._runtime = runtime
@@ -111,7 +113,12 @@ class DlmSubsystem:
         self._plan = build_dlm_plan(state.config, is_leaving=is_vacant)
         self._plan_changed.set()
         if not self._tasks:
-            work = self._follow_plan(), self._watch_dlm_controld(), self._resolve_merges()
+            work = (
+                self._follow_plan(),
+                self._watch_dlm_controld(),
+                self._resolve_merges(),
+                self._resolve_withdrawals(),
+            )
             self._tasks = [self._runtime.tasks.create_task(one) for one in work]
 
     def _set_phase(self, phase: DlmPhase) -> None:
@@ -227,17 +234,31 @@ class DlmSubsystem:
                 ).merged
                 if merged and not self._files.list_lockspaces():
                     os.kill(pid, signal.SIGTERM)  # its replacement joins with a clean state
-                elif merged & previous:
-                    self._fence_merged_node(NodeId(min(merged)))
+                elif merged & previous and (me := self._runtime.get_participant().session.me).nodeid < min(
+                    merged
+                ):
+                    self._fence_lock_holder(NodeId(min(merged)), ReasonCode.STALE_DLM_LOCKS(node=me.name))
                 previous = merged - previous
 
-    def _fence_merged_node(self, nodeid: NodeId) -> None:
+    async def _resolve_withdrawals(self) -> None:
+        """Fence a node whose GFS2 withdrawal hangs in the kernel, because its locks block this node."""
+        since_s: dict[tuple[NodeId, str], float] = {}
+        while True:
+            await asyncio.sleep(POLL_S)
+            session, now_s = self._runtime.get_participant().session, time.monotonic()
+            found = list_unfinished_withdrawals(session.state, session.me.nodeid) if session.state else ()
+            since_s = {one: since_s.get(one, now_s) for one in found}
+            if overdue := [one for one in since_s if now_s - since_s[one] >= WITHDRAWAL_S_MAX]:
+                nodeid, point = min(overdue)
+                text = f"it did not release its locks after GFS2 had withdrawn from {point}"
+                self._fence_lock_holder(nodeid, ReasonCode.TEXT(text=text))
+                since_s.clear()
+
+    def _fence_lock_holder(self, nodeid: NodeId, because: Reason) -> None:
         node = self._runtime.get_participant()
         state = node.session.state
-        if state is None or state.maintenance is not None:
-            return
-        if is_active_member(node) and not state.fence.victims and node.session.me.nodeid < nodeid:
-            self._fence(state.name_of(nodeid))
+        if state and state.maintenance is None and is_active_member(node) and not state.fence.victims:
+            self._fence(state.name_of(nodeid), because)
 
 
 def probe_lock_daemons(context: ProbeContext) -> Iterator[StorageItem]:
