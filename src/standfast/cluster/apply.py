@@ -560,14 +560,5 @@ def finish_requested_fencing(state: ClusterState, request: FencedRequest) -> Clu
     if member is not None and member.incarnation == request.incarnation:
         return replace(state, fence=replace(domain, cuts=add_fence_request(domain.cuts, cut, state.now_ms)))
     if member is None and victim is not None and victim.incarnation == request.incarnation:
-        state = membership.remove_departed_node(
-            state,
-            request.victim,
-            ReasonCode.OWNER_FENCED_MANUALLY(),
-            how="external",
-            by=request.asked_by,
-            text=request.text,
-            runs=request.runs,
-        )
-        return membership.reevaluate_placement(state)
+        return membership.reevaluate_placement(membership.remove_node_fenced_on_request(state, cut))
     return replace(state, fence=record_operator_agent_runs(domain, cut))

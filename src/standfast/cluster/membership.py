@@ -28,6 +28,7 @@ from standfast.cluster.store.stored_handovers import restore_removal_versions
 from standfast.conf.instances import is_copy, is_primary
 from standfast.fencing import domain as fencing
 from standfast.fencing.requested_fencing import (
+    Cut,
     drop_completed_requests,
     find_fence_request,
     mark_seen_after_fencing,
@@ -113,15 +114,7 @@ def mark_member_lost(state: ClusterState, member: Member, reason: Reason) -> Clu
     )
     if cut is not None and cut.until_ms is not None:
         state = _drop_finished_operator_fencing(replace(state, fence=domain), (member.nodeid,))
-        return remove_departed_node(
-            state,
-            member.nodeid,
-            ReasonCode.OWNER_FENCED_MANUALLY(),
-            how="external",
-            by=cut.by,
-            text=cut.text,
-            runs=cut.runs,
-        )
+        return remove_node_fenced_on_request(state, cut)
     state = replace(_remove_member(state, member.nodeid), fence=domain)
     state = replace(state, services=tuple(_mark_possibly_running(s, member.nodeid) for s in state.services))
     staying = tuple(transitions.mark_migration_target_lost(s, member.nodeid) for s in state.services)
@@ -277,15 +270,7 @@ def _apply_reboot(state: ClusterState, nodeid: NodeId) -> ClusterState:
         return remove_departed_node(state, nodeid, ReasonCode.OWNER_REBOOTED(), how="member")
     if member is not None:
         state = mark_member_lost(state, member, cut.because)
-    return remove_departed_node(
-        state,
-        nodeid,
-        ReasonCode.OWNER_FENCED_MANUALLY(),
-        how="external",
-        by=cut.by,
-        text=cut.text,
-        runs=cut.runs,
-    )
+    return remove_node_fenced_on_request(state, cut)
 
 
 def bring_member_online(state: ClusterState, sender: NodeId, inventory: Inventory) -> ClusterState:
@@ -356,6 +341,15 @@ def record_dlm_use(state: ClusterState, member: Member, *, in_use: bool) -> Clus
         if state.protocol < protocol_versions.STORAGE_SINCE
         else replace_member(state, replace(member, uses_dlm=in_use))
     )
+
+
+def remove_node_fenced_on_request(state: ClusterState, cut: Cut) -> ClusterState:
+    """Remove a node that was fenced while it was a member, by an operator or because of its kernel locks."""
+    reason, how = ReasonCode.OWNER_FENCED_MANUALLY(), "external"
+    is_automatic = cut.because and cut.because.code in {ReasonCode.STALE_DLM_LOCKS, ReasonCode.TEXT}
+    if is_automatic and state.protocol >= protocol_versions.LOCK_FENCING_SINCE:
+        reason, how = ReasonCode.OWNER_FENCED(), "agent"
+    return remove_departed_node(state, cut.nodeid, reason, how=how, by=cut.by, text=cut.text, runs=cut.runs)
 
 
 def remove_departed_node(

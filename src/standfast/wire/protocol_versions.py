@@ -44,6 +44,7 @@ COPY_PURPOSES_SINCE = 5  # a replicated clone can have copies that are never syn
 ENDPOINTS_SINCE = 5  # nodes check endpoints and report the results
 DEVICE_TRUST_SINCE = 5  # a fence device that has reported a running node as off confirms no fencing
 FAILBACK_DELAY_SINCE = 5  # a failback can wait until its node has been a member for some time
+LOCK_FENCING_SINCE = 5  # a fencing because of kernel locks is not attributed to an operator
 IN_PLACE_SINCE = 5  # a change of auxiliary resources, or of notation only, interrupts no dependent
 GROWTH_SINCE = 5  # a node asks another to grow a disk, volume or file system
 GROUP_RELEASE_SINCE = 5  # a node confirms that it has stopped a volume group whose tag it cannot remove

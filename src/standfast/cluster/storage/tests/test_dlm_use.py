@@ -13,7 +13,8 @@ from standfast.cluster.storage.dlm_use import (
 )
 from standfast.cluster.tests.test_late_entries import state_after
 from standfast.conf.storage.dlm_model import Dlm
-from standfast.wire.reasons import NO_REASON
+from standfast.fencing.requested_fencing import Cut
+from standfast.wire.reasons import NO_REASON, ReasonCode
 from standfast.wire.storage import StorageItem
 
 
@@ -77,3 +78,16 @@ def test_one_working_node_fences_for_an_unfinished_withdrawal(mounts: str, fence
     state = replace(state, members=tuple(members))
     for me in (1, 2, 3):
         assert list_unfinished_withdrawals(state, me) == ({(3, "/srv/web")} if me in fencers else set())
+
+
+@pytest.mark.parametrize(
+    ("code", "protocol", "how"),
+    [("STALE_DLM_LOCKS", 5, "agent"), ("STALE_DLM_LOCKS", 4, "external"), ("FENCED_MANUALLY", 5, "external")],
+)
+def test_fencing_for_locks_is_not_attributed_to_an_operator(code: str, protocol: int, how: str) -> None:
+    state, member = build_state()
+    state = membership.mark_member_lost(replace(state, protocol=protocol), member, NO_REASON)
+    cut = Cut(
+        nodeid=member.nodeid, incarnation=member.incarnation, by=1, because=ReasonCode[code](node="vapp1")
+    )
+    assert membership.remove_node_fenced_on_request(state, cut).fence.history[-1].how == how
