@@ -5,9 +5,11 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from standfast.errors import StandfastError
 from standfast.operations.cluster.context import ClusterContext
+from standfast.operations.cluster.transport import STEP_S_MAX
 from standfast.wire.control.protocol import NodeStatus, Status
 from standfast.wire.steps.node_steps import Inspect, NodeFacts, ProbeLinks
 
+PROBE_S_MIN = 20.0
 CLOCK_WARNING_S = 2
 CLOCK_OFFSET_S_MAX = 300
 
@@ -23,7 +25,10 @@ def inspect_nodes(context: ClusterContext, nodes: Collection[str]) -> Facts:
 def run_preflight(context: ClusterContext, nodes: Collection[str], conf: str) -> None:
     """Raise StandfastError with every problem that prevents these connected nodes from running `conf` together."""
     context.reporter.report(f"Checking names, ports, clocks and versions on {', '.join(nodes)}")
+    began_s = time.monotonic()
     inspected = context.access.map(nodes, lambda node: _inspect_node(context, node, conf))
+    # The probes must overlap, although a busy node starts its step later.
+    timeout_s = max(PROBE_S_MIN, 3 * (time.monotonic() - began_s))
     facts = {node: found for node, (found, _) in inspected.items()}
     offsets = {node: offset_s for node, (_, offset_s) in inspected.items()}
     problems, warnings = assess_nodes(facts, offsets, needs_same_release=False)
@@ -33,10 +38,13 @@ def run_preflight(context: ClusterContext, nodes: Collection[str], conf: str) ->
     nodes = [node for node in nodes if facts[node].has_steps]
     if stopped := tuple(node for node in nodes if not facts[node].has_corosync):
         probes = {
-            node: ProbeLinks(node, conf, tuple(nodes) if node in stopped else stopped) for node in nodes
+            node: ProbeLinks(node, conf, tuple(nodes) if node in stopped else stopped, timeout_s)
+            for node in nodes
         }
         try:
-            context.access.map(nodes, lambda node: context.access.run_step(node, probes[node]))
+            context.access.map(
+                nodes, lambda node: context.access.run_step(node, probes[node], STEP_S_MAX + timeout_s)
+            )
         except StandfastError as error:
             refuse_problems(str(error).splitlines())
 
