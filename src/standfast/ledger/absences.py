@@ -17,6 +17,7 @@ from standfast.ledger.service_state import UP, Interruption
 from standfast.wire.ledger import (
     DAEMON_STARTED,
     INTERNAL_ERROR,
+    MISSED,
     NODE_REMOVED,
     ORDERLY_EXITS,
     WOKE,
@@ -24,7 +25,7 @@ from standfast.wire.ledger import (
     LedgerLine,
     RequestKind,
 )
-from standfast.wire.reasons import ReasonCode
+from standfast.wire.reasons import EXPULSIONS, ReasonCode
 
 UNWATCHED_MS = 10_000  # a shorter absence fits between two status checks
 ALIVE_MS_MIN = 1500  # a sign of life this long after a node's last contact is no error of the estimate
@@ -48,6 +49,7 @@ class Absence(Struct, frozen=True, kw_only=True):
     request: str = ""  # the ID of the request that stopped or fenced it
     is_unresponsive: bool = False  # the other nodes know no more than that it stopped answering
     isolated_ms: int = 0  # for how long before `from_ms` it was unresponsive, but ran on by its own records
+    is_daemon_only: bool = False  # its daemon exited without a recorded reason, and the machine ran on
     stalled_ms: int = 0  # it was unresponsive, and has reported a stall of this length
 
 
@@ -86,9 +88,7 @@ def find_absences(
             continue
         elif line.event == "member.lost" or (line.event == DAEMON_STARTED and line.unsure_ms):
             # If all nodes were down, only the node's own daemon reports the power loss.
-            end = signs.estimate_stop_time(
-                "", node, ServiceEndTime(line.at_ms - line.silent_ms, line.unsure_ms)
-            )
+            end = _estimate_loss_time(line, lines, signs)
             away[node] = min(end.at_ms, line.at_ms), line
             uncertainty_ms[node, away[node][0]] = end.unsure_ms
         elif line.event in ("member.left", "member.away"):
@@ -129,6 +129,27 @@ def exclude_refuted_losses(lines: Sequence[LedgerLine]) -> Sequence[LedgerLine]:
     return [line for line in lines if line.id not in refuted] if refuted else lines
 
 
+def _estimate_loss_time(
+    line: LedgerLine, lines: Sequence[LedgerLine], signs: LastAliveIndex
+) -> ServiceEndTime:
+    """Estimate when a node went offline, from its loss or from its own report of a power loss."""
+    if line.event == "member.lost" and get_reason(line).code in EXPULSIONS:
+        return ServiceEndTime(line.at_ms, 0)
+    end = signs.estimate_stop_time(
+        "", line.subject, ServiceEndTime(line.at_ms - line.silent_ms, line.unsure_ms)
+    )
+    alive_ms = line.at_ms - line.took_ms
+    first, last = (bisect_left(lines, ms, key=attrgetter("at_ms")) for ms in (alive_ms, line.at_ms))
+    for one in lines[first:last]:  # a peer without quorum may have missed it since its last sign of life
+        missed_ms = one.at_ms - one.silent_ms
+        if (one.event, one.subject) == (
+            MISSED,
+            line.subject,
+        ) and alive_ms - ALIVE_MS_MIN <= missed_ms < end.at_ms:
+            return ServiceEndTime(missed_ms, max(0, missed_ms - alive_ms))
+    return end
+
+
 def _build_absence(
     first: LedgerLine, from_ms: int, until_ms: int | None, lines: Sequence[LedgerLine]
 ) -> Absence:
@@ -151,18 +172,24 @@ def _build_absence(
     silence_ms = first.at_ms - first.silent_ms
     alive_ms = find_last_alive_ms(first, lines) if is_unresponsive else None
     end = len(lines) if until_ms is None else bisect_left(lines, until_ms, key=attrgetter("at_ms"))
-    during = lines[bisect_left(lines, silence_ms, key=attrgetter("at_ms")) : end] if is_unresponsive else ()
+    during = lines[bisect_left(lines, silence_ms, key=attrgetter("at_ms")) : end]
+    own = [one for one in during if one.subject == first.subject]
+    # A machine that boots faster than its loss is detected looks like a daemon that restarts.
+    following = next(
+        (one for one in own if one.event in (DAEMON_STARTED, "member.lost", "fence.began")), first
+    )
+    is_away = chain[0].event == "member.away" and not is_planned and not exits
+    was_reset = is_away and following.event == DAEMON_STARTED and following.unsure_ms > 0
     return Absence(
         request=request.request if request else _find_stop_request(first, from_ms, lines),
         is_unresponsive=is_unresponsive,
         isolated_ms=max(1, from_ms - silence_ms) if (alive_ms or 0) >= silence_ms + ALIVE_MS_MIN else 0,
-        stalled_ms=max(
-            (one.silent_ms for one in during if (one.event, one.subject) == (WOKE, first.subject)), default=0
-        ),
+        stalled_ms=max((one.silent_ms for one in own if one.event == WOKE), default=0),
         node=first.subject,
         from_ms=from_ms,
         until_ms=until_ms,
-        why=why,
+        why="lost power or was reset" if was_reset else why,
+        is_daemon_only=is_away and not was_reset,
         is_planned=is_planned,
         failed_service=get_expelling_service(first),
     )

@@ -28,7 +28,7 @@ _SERVICE_EVENTS = (FAILURE_EVENTS - {ledger.FAILED_ALONE}) | {
     *(ledger.PARTS_STOP, ledger.PARTS_RUN, ledger.STOPPED_ALONE, ledger.WAIT_BEGAN, ledger.ENDPOINT_CHECKED),
 }
 PRELUDE_MS = 60_000  # a timeline includes the warnings of this long before the incident
-WARNING_EVENTS = frozenset(
+_WARNING_EVENTS = frozenset(
     {
         *(
             "link.down",
@@ -49,7 +49,6 @@ WARNING_EVENTS = frozenset(
         *("replication.changed", "role.unexpected", "agent.slow", "lock.lost", "lock.killed", ledger.FOLDED),
     }
 )
-"""The events that an administrator should know about, although they interrupt no service by themselves."""
 _SECTIONS = re.compile(r"(?:^|(?<=; ))(?:rm/(?:failoverdomains/|resources/)?|clusternodes/|fencedevices/)")
 _NODE_EVENTS = frozenset(
     {
@@ -109,9 +108,10 @@ def describe_user(action: OperatorAction) -> str:
 
 def describe_request(action: OperatorAction) -> str:
     """Return who asked for what, as a short clause."""
-    return shorten_names(
-        f"{describe_user(action)} asked to {action.operation.removesuffix(' of cluster.conf')}"
-    )
+    operation = action.operation.removesuffix(" of cluster.conf")
+    if operation == f"let {action.subject} leave":
+        operation = f"stop {action.subject}"
+    return shorten_names(f"{describe_user(action)} asked to {operation}")
 
 
 def describe_action(action: OperatorAction, *, has_reason: bool = True) -> str:
@@ -121,8 +121,13 @@ def describe_action(action: OperatorAction, *, has_reason: bool = True) -> str:
     return f"{action.requester} {what}{failure if action.refusal else ''}"
 
 
+def is_warning(line: ledger.LedgerLine) -> bool:
+    """Return True for an event of interest that is no request, and interrupts no service by itself."""
+    return line.event in _WARNING_EVENTS and not line.text.endswith(" by an operator")
+
+
 def describe_warning(line: ledger.LedgerLine) -> str:
-    """Describe one of the WARNING_EVENTS."""
+    """Describe an event for which `is_warning` is True."""
     return shorten_names(describe_event(line).removeprefix(f"{line.event} "))
 
 
@@ -173,7 +178,7 @@ def build_timeline(incident: Incident, lines: Sequence[ledger.LedgerLine], servi
     for line in lines:
         if line.event == "config.activated" and incident.change and line.at_ms == incident.change.at_ms:
             steps.append(Step(line.at_ms, f"{describe_change(incident.change)} was activated"))
-        elif line.event in WARNING_EVENTS:
+        elif is_warning(line):
             is_near = incident.from_ms - PRELUDE_MS <= line.at_ms <= (incident.until_ms or line.at_ms)
             if is_near and (line.subject in nodes or line.subject in ends):
                 steps.append(Step(line.at_ms, describe_warning(line)))
@@ -194,6 +199,8 @@ def _describe_absence_cause(root: Absence, incident: Incident) -> str:
     nodes = sorted({one.node for one in incident.absences if one.why == root.why})
     if incident.request:
         return describe_request(incident.request)
+    if root.is_daemon_only:
+        return f"the daemon of {root.node} exited, while the node stayed reachable"
     if len(nodes) > 1 and root.is_unresponsive:
         return f"{join_names(nodes)} stopped answering"
     if not root.is_unresponsive:
@@ -237,6 +244,9 @@ def _describe_outage_cause(root: Outage, incident: Incident) -> str:
 
 def _list_effects(incident: Incident) -> list[str]:
     effects = [describe_fencing(one, one.node) for one in incident.fencings if not one.is_cancelled]
+    if isinstance(root := incident.root, Absence):
+        others = [one.node for one in incident.absences if one.why != root.why and one.node != root.node]
+        effects[:0] = [f"{join_names(others)} went offline too"] if others else []
     if incident.quorum_losses and not isinstance(incident.root, QuorumLoss):
         effects.append(f"{join_names(one.node for one in incident.quorum_losses)} lost quorum")
     downtimes = incident.downtimes

@@ -3,6 +3,7 @@
 The commands, the alerts and the console render these records, and group nothing themselves. Pure.
 """
 
+import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import takewhile
@@ -52,7 +53,7 @@ class Incident(Struct, frozen=True, kw_only=True):
     partial: tuple[PartialPeriod, ...]
     request: OperatorAction | None = None  # the request that began it
     change: NewConfig | None = None  # the configuration change that led to it
-    # Later requests about its services, its nodes or the configuration.
+    # Later requests about its services, its nodes or their configuration.
     actions: tuple[OperatorAction, ...] = ()
 
     @property
@@ -118,6 +119,11 @@ def find_open_outage(incidents: Iterable[Incident], service: str) -> tuple[Incid
         if one.until_ms is None and _get_service(one.service) == service
     )
     return max(found, key=lambda pair: pair[1].from_ms, default=None)
+
+
+def is_named_in(name: str, text: str) -> bool:
+    """Return True if a command or a list of differences has the name of a service or node as a word."""
+    return re.search(rf"(?<![\w./-]){re.escape(name.split(':', 1)[-1])}(?![\w.-])", text) is not None
 
 
 def _group_periods(periods: Sequence[_Period], report: Report) -> Iterable[list[_Period]]:
@@ -237,20 +243,30 @@ def _add_operator_changes(incident: Incident, report: Report) -> Incident:
     actions = tuple(
         one
         for one in report.deeds
-        if one is not request and incident.is_open_at(one.at_ms) and _is_related_action(one, incident)
+        if one is not request and incident.is_open_at(one.at_ms) and _is_related_action(one, incident, report)
     )
     return replace(incident, request=request, change=change, actions=actions)
 
 
-def _is_related_action(action: OperatorAction, incident: Incident) -> bool:
-    """Return True for a request about a node of an incident, or made while a service that it concerns was affected."""
+def _is_related_action(action: OperatorAction, incident: Incident, report: Report) -> bool:
+    """Return True for a request about a node of an incident, or about a service that was still affected."""
+    if action.is_config_change:
+        # Any new version triggers a retry, but that does not make it part of the incident.
+        text = next((one.changes for one in report.configs if one.request == action.request), "")
+        is_shared = (
+            "resources/" in text or "failoverdomain" in text or (bool(incident.fencings) and "fence" in text)
+        )
+        return (
+            not text
+            or is_shared
+            or any(is_named_in(name, text) for name in incident.services | incident.nodes)
+        )
     periods: tuple[Outage | PartialPeriod, ...] = (*incident.outages, *incident.degraded, *incident.partial)
-    if action.subject in incident.nodes or any(action.request == one.end_request for one in incident.outages):
-        return True
-    return any(
-        action.at_ms <= _get_end_ms(one)
-        for one in periods
-        if action.is_config_change or _get_service(one.service) == _get_service(action.subject)
+    own = (one for one in periods if _get_service(one.service) == _get_service(action.subject))
+    return (
+        action.subject in incident.nodes
+        or any(action.request == one.end_request for one in incident.outages)
+        or any(action.at_ms <= _get_end_ms(one) for one in own)
     )
 
 

@@ -1,5 +1,6 @@
 """Finds the periods in which a service ran without some of its resources."""
 
+import re
 from collections.abc import Iterable
 
 from msgspec import Struct
@@ -9,6 +10,7 @@ from standfast.ledger.line_fields import get_reason
 from standfast.ledger.service_state import STATES
 from standfast.wire.ledger import LedgerLine
 
+_RESOURCE_KEY = re.compile(r"^([\w.-]+):(\S+)")
 _ENDS = STATES | {"service.whole", "service.forgotten"}
 
 
@@ -29,7 +31,7 @@ def find_partial_periods(lines: Iterable[LedgerLine], since_ms: int, until_ms: i
     for line in lines:
         if line.event == "service.partial" and line.subject not in ongoing:
             ongoing[line.subject] = len(periods)
-            why = line.text or str(get_reason(line))
+            why = _RESOURCE_KEY.sub(r'\1 "\2"', line.text or str(get_reason(line)))
             periods.append(PartialPeriod(service=line.subject, node=line.node, from_ms=line.at_ms, why=why))
         elif line.event in _ENDS and (index := ongoing.pop(line.subject, None)) is not None:
             periods[index] = replace(periods[index], until_ms=line.at_ms)

@@ -422,6 +422,9 @@ def _list_fencings(lines: Sequence[LedgerLine], since_ms: int) -> tuple[Fencing,
             if line.event == "fence.done":
                 ended.append((open_ones.pop(line.subject), line))
                 rejoined.pop(line.subject, None)
+        elif line.event == "fence.done" and get_fence_outcome(line)[0] == "external":
+            # An operator fenced the node before the cluster had missed it.
+            ended.append(([replace(line, event="fence.victim", text="an operator asked for it")], line))
     ended += [(told, rejoined.get(node)) for node, told in open_ones.items()]
     users = {one.request: split_requester(one)[0] for one in lines if one.event == "operator.asked"}
     found = (

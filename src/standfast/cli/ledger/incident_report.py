@@ -1,6 +1,5 @@
 """Selects incidents, and renders them for `standfast report` as a list, as timelines or as JSON. Pure."""
 
-import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from shlex import quote
 from textwrap import wrap
@@ -15,7 +14,7 @@ from standfast.ledger import incident_text
 from standfast.ledger.absences import Absence
 from standfast.ledger.fencing_timeline import find_last_fencing
 from standfast.ledger.incident_text import label_instance, shorten_names
-from standfast.ledger.incidents import Incident
+from standfast.ledger.incidents import Incident, is_named_in
 from standfast.ledger.report import (
     OperatorAction,
     Outage,
@@ -54,17 +53,15 @@ class ReportFilter(Struct, frozen=True, kw_only=True):
 
     def select_actions(self, report: Report, incidents: Sequence[Incident]) -> list[OperatorAction]:
         """Return the user's requests that are about the service and the node, or belong to one of `incidents`."""
-        related = {action for one in incidents for action in (one.request, *one.actions)}
-        decisive = {one.change.request for one in incidents if one.change}
-        decisive |= {outage.end_request for one in incidents for outage in one.outages}
+        related = {action.request for one in incidents for action in (one.request, *one.actions) if action}
+        related |= {one.change.request for one in incidents if one.change}
         changes = {one.request: one.changes for one in report.configs}
         return [
             one
             for one in report.deeds
             if (not self.user or self._is_user(one.user))
             and (
-                (one in related and not one.is_config_change)
-                or one.request in decisive
+                one.request in related
                 or (is_selected(one.subject, self.service) and self.node in ("", one.subject))
                 or self.is_named_in(f"{one.command} {changes.get(one.request, '')}")
             )
@@ -72,8 +69,7 @@ class ReportFilter(Struct, frozen=True, kw_only=True):
 
     def is_named_in(self, text: str) -> bool:
         """Return True if a command or a list of differences names the service and the node."""
-        names = filter(None, (self.service.partition(":")[2], self.node))
-        return all(re.search(rf"(?<![\w./-]){re.escape(name)}(?![\w.-])", text) for name in names)
+        return all(is_named_in(name, text) for name in (self.service, self.node) if name)
 
     def _is_user(self, user: str) -> bool:
         """Return True if a recorded user is the selected one. "anna as root" is anna, and not root."""
@@ -95,7 +91,9 @@ def format_timeline_command(incident: Incident, now_ms: int) -> str:
     return f"standfast report --incident {time.split()[1] if now_ms - incident.from_ms < DAY_MS // 2 else quote(time)}"
 
 
-def render_incident_list(incidents: Sequence[Incident], report: Report, width: int) -> list[str]:
+def render_incident_list(
+    incidents: Sequence[Incident], report: Report, service: str, width: int
+) -> list[str]:
     """Return one entry for each incident, and then one for each planned interruption."""
     at = report_text.TimeFormatter(report.since_ms, report.until_ms)
     unplanned = [one for one in incidents if not one.is_planned]
@@ -111,7 +109,12 @@ def render_incident_list(incidents: Sequence[Incident], report: Report, width: i
             lines += wrap_entry(
                 f"  {at(one.from_ms)}  {length:>{column}}  ", incident_text.summarize_incident(one), width
             )
-        outages = [outage for one in listed for outage in one.downtimes if not outage.wanted]
+        outages = [
+            outage
+            for one in listed
+            for outage in one.downtimes
+            if not outage.wanted and is_selected(outage.service, service)
+        ]
         if listed is unplanned and len(listed) > 1 and outages:
             worst = max(outages, key=lambda one: one.ms - one.planned_ms)
             longest = f"{label_instance(worst.service)}, {report_text.describe_length(worst)} from {at(worst.from_ms)}"
@@ -134,7 +137,7 @@ def render_timeline(incident: Incident, report: Report, events: Sequence[LedgerL
         fields.append(
             (
                 "Ended",
-                f"{at(incident.until_ms)}{'' if incident.actions else '; no request was made meanwhile'}",
+                f"{at(incident.until_ms)}{'' if incident.actions else '; no request concerned it meanwhile'}",
             )
         )
     title = f"{kind} at {format_local_time(incident.from_ms)} ({_describe_length(incident, report)})"

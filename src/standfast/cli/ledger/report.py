@@ -161,7 +161,7 @@ class ReportDocument(Struct, frozen=True, kw_only=True):
             self.heading,
             *(line for text in self.caveats for line in wrap_entry("", f"({text})", width)),
         ]
-        lines += incident_report.render_incident_list(incidents, page, width)
+        lines += incident_report.render_incident_list(incidents, page, chosen.service, width)
         sections = {
             "Now": [] if chosen.node else self.current_problems or ["no problems"],
             "Downtime": list(summary_sections.iter_totals(self.page, self.lines, chosen)),

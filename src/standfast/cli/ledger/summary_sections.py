@@ -10,12 +10,12 @@ from standfast.cli.ledger.report_text import TimeFormatter, list_service_totals
 from standfast.conf.instances import get_configured_name, is_copy, is_primary
 from standfast.ids import ServiceName
 from standfast.ledger.incident_text import (
-    WARNING_EVENTS,
     describe_action,
     describe_change,
     describe_differences,
     describe_warning,
     format_count,
+    is_warning,
     join_names,
     label_instance,
 )
@@ -93,7 +93,7 @@ def list_warnings(report: Report, lines: Sequence[LedgerLine], chosen: ReportFil
     steps = [
         Step(line.at_ms, describe_warning(line))
         for line in lines
-        if line.event in WARNING_EVENTS
+        if is_warning(line)
         and report.since_ms <= line.at_ms <= report.until_ms
         and is_selected(line.subject, chosen.service)
         and chosen.node in ("", line.subject, line.node)
@@ -118,7 +118,7 @@ def list_requests(report: Report, incidents: Sequence[Incident], chosen: ReportF
         text = describe_action(one)
         if change := changes.get(one.request):
             text += f" (version {change.version}{describe_differences(change)})"
-        elif one.previous:
+        elif one.previous and not one.refusal:
             text += f" (was {one.previous})"
         # One command can make several requests.
         if (
@@ -158,6 +158,8 @@ def _summarize_node(node: str, report: Report) -> str:
     text += " (planned)" if all(one.is_planned for one in absences) else ""
     if absences[-1].until_ms is None:
         text += " or more" if known_ms else ", and still offline"
+    if isolated_ms := sum(one.isolated_ms for one in absences):
+        text += f"; also cut off for {format_duration(isolated_ms)}"
     fencings = [one for one in report.fencings if one.node == node and one.ended_ms and not one.is_cancelled]
     confirmed = sum(one.is_confirmed for one in fencings)
     counts = ("fenced", len(fencings) - confirmed), ("confirmed off", confirmed)

@@ -87,14 +87,13 @@ def main(
             else standfast_fence.render_fencing_explanation(_use_logged_duration(known, found)),
             "" if found is None else render_fencing_timeline(found),
         ]
-        is_logged = (
-            found is not None
-            or known is None
-            or not (known.now or (known.last and known.last.how not in ("member", "left")))
-        )
-        if why_incidents.is_brief_output(args) and is_logged:
-            log = why_incidents.load_incident_log(here, found.lost_ms if found else now_ms, at_ms)
-            blocks = [render_node(name, known, log)]
+        if why_incidents.is_brief_output(args):
+            last = known.last if known and known.last and known.last.how not in ("member", "left") else None
+            event_ms = last.since_s * 1000 if last else found.lost_ms if found else now_ms
+            log = why_incidents.load_incident_log(here, event_ms, at_ms)
+            # The daemon can remember a fencing that the event log lacks.
+            if last is None or any(one.node == name and not one.is_cancelled for one in log.report.fencings):
+                blocks = [render_node(name, known, log)]
         args.out.write(
             replace_instance_names("\n".join(filter(None, blocks))) or _describe_never_fenced(name, at_ms)
         )

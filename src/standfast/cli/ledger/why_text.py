@@ -136,6 +136,10 @@ def render_node(node: str, known: NodeFencingStatus | None, log: IncidentLog) ->
     if fencing:
         outcome = incident_text.describe_fencing(fencing, "it")
         headline = f"{node} had to be fenced at {log.format_time(fencing.from_ms)}; {outcome}."
+        if (request := shown[0].request) and request.subject == node:
+            headline = (
+                f"{incident_text.describe_request(request)} at {log.format_time(request.at_ms)}; {outcome}."
+            )
         if known and known.last and abs(known.last.since_s * 1000 - fencing.from_ms) < SAME_LOSS_MS:
             for run in known.last.runs:
                 done = (
@@ -224,7 +228,7 @@ def _describe_start(location: ServiceLocation, log: IncidentLog) -> str:
     """Return the cause of a state that no outage explains, such as a first start or a live migration."""
     root = location.steps[0]
     request = next((one for one in log.report.deeds if root.request and one.request == root.request), None)
-    if request is None or location.state != "started":
+    if request is None or any(one.event == "service.recoverable" for one in location.steps):
         return describe_state_cause(location)
     creation = [
         "standfast",
@@ -312,7 +316,7 @@ def _iter_node_fields(node: str, log: IncidentLog) -> Iterator[Field]:
             "Standby",
             f"{log.format_time(standby.at_ms)}  {describe_root_cause(trace_causes(standby, log.lines))}",
         )
-    for line in reversed([one for one in own if one.event in incident_text.WARNING_EVENTS][:LISTED_MAX]):
+    for line in reversed([one for one in own if incident_text.is_warning(one)][:LISTED_MAX]):
         yield "Event", f"{log.format_time(line.at_ms)}  {incident_text.describe_warning(line)}"
 
 
@@ -346,7 +350,9 @@ def _list_history_fields(
 def _iter_other_nodes(
     facts: InstanceFacts, others: Sequence[AlternativeNode], log: IncidentLog
 ) -> Iterator[str]:
-    if log.is_past and not _is_running(facts, log):
+    if (log.is_past and not _is_running(facts, log)) or (
+        facts.row and facts.row.state in ("failed", "disabled")
+    ):
         return
     reasons: dict[str, list[str]] = {}
     for one in others:

@@ -182,6 +182,9 @@ def _build_fencing_event(fencing: Fencing) -> Event:
         text = "is lost, and is waiting to be fenced"
     elif fencing.is_cancelled:
         text = "was to be fenced" if fencing.how == UNRECORDED_FENCING else "was not fenced"
+    elif fencing.is_confirmed and fencing.by:
+        took = format_duration(fencing.ended_ms - fencing.from_ms)
+        text, result = f"was confirmed off by {fencing.by} after {took}", ""
     else:
         text = f"was fenced within {format_duration(fencing.ended_ms - fencing.from_ms)}"
     return Event(

@@ -137,3 +137,50 @@ def test_definition_of_a_deleted_service_is_masked(tmp_path: Path) -> None:
     archive_version(versions, 34, f'<cluster name="shop" config_version="34"><rm>{service}</rm></cluster>')
     text = read_last_definition({PREFIX_VARIABLE: str(tmp_path)}, DeletedServiceError("", WEB, 34))
     assert ('<netfs name="n"' in text, "hunter2" in text) == (True, False)
+
+
+def test_fencing_counts_even_if_the_node_was_never_missed(tmp_path: Path) -> None:
+    lines = told(
+        (19, "operator.asked", "vapp1", {"request": "r", "operator": "anna", "text": "fence vapp1"}),
+        (22, "member.away", "vapp1", {}),
+        (23, "fence.done", "vapp1", {"text": "external"}),
+        (24, "member.online", "vapp1", {}),
+    )
+    assert ask_why(keep(tmp_path, lines), 50, "vapp1").startswith(
+        f"anna asked to fence vapp1 at {clock(19)}; it was fenced."
+    )
+
+
+@pytest.mark.parametrize(
+    ("unsure_ms", "cause"), [(0, "the daemon of vapp1 exited"), (4000, "lost power or was reset")]
+)
+def test_fast_reboot_is_told_from_a_crash_of_the_daemon(tmp_path: Path, unsure_ms: int, cause: str) -> None:
+    start = (23, "daemon.started", "vapp1", {"took_ms": 4000, "unsure_ms": unsure_ms})
+    lines = told((22, "member.away", "vapp1", {}), start, (24, "member.online", "vapp1", {}))
+    assert cause in list_records(keep(tmp_path, lines))[0]["cause"]
+
+
+@pytest.mark.parametrize(("changed", "requests"), [("web", ["r"]), ("web2", [])])
+def test_change_belongs_only_to_the_incident_of_its_service(
+    tmp_path: Path, changed: str, requests: list[str]
+) -> None:
+    request, (*activation, fields) = CHANGE
+    change = (*activation, {**fields, "words": f"rm/service {changed}/ip 10.0.0.1 is added"})
+    lines = told(
+        started(0, WEB, "vapp1"),
+        (5, "service.recoverable", WEB, FAILURE),
+        request,
+        change,
+        started(10, WEB, "vapp1"),
+    )
+    assert list_records(keep(tmp_path, lines))[0]["requests"] == requests
+
+
+def test_nodes_that_fail_together_are_both_named_with_that_time(tmp_path: Path) -> None:
+    lines = told(
+        (18, "member.lost", "vapp3", {"text": UNANSWERED, "silent_ms": 8000}),
+        (19, "member.missed", "vapp2", {"node": "vapp1", "told_by": "vapp1", "silent_ms": 8000}),
+        (40, "daemon.started", "vapp2", {"took_ms": 30_000, "unsure_ms": 30_000}),
+    )
+    assert "vapp3 stopped answering; vapp2 went offline too" in ask_report(keep(tmp_path, lines))
+    assert f"vapp2, from {clock(11)}" in run(tmp_path, "--incident", "last")[1]
