@@ -162,7 +162,7 @@ class ReportDocument(Struct, frozen=True, kw_only=True):
             *(line for text in self.caveats for line in wrap_entry("", f"({text})", width)),
         ]
         lines += incident_report.render_incident_list(incidents, page, chosen.service, width)
-        sections = {
+        sections: dict[str, Sequence[str]] = {
             "Now": [] if chosen.node else self.current_problems or ["no problems"],
             "Downtime": list(summary_sections.iter_totals(self.page, self.lines, chosen)),
             "Moves": list(summary_sections.iter_moves(self.page, self.lines, chosen)),

@@ -21,7 +21,7 @@ from standfast.ledger.incident_text import (
 )
 from standfast.ledger.incidents import Incident
 from standfast.ledger.isolation import cut_rows, get_known_end_ms
-from standfast.ledger.report import Report, Step, is_selected
+from standfast.ledger.report import OperatorAction, Report, Step, is_selected
 from standfast.ledger.timeline_rows import build_rows
 from standfast.ledger.unknown_time import FROZEN, MAINTENANCE
 from standfast.text import format_duration
@@ -113,7 +113,7 @@ def list_warnings(report: Report, lines: Sequence[LedgerLine], chosen: ReportFil
 def list_requests(report: Report, incidents: Sequence[Incident], chosen: ReportFilter) -> list[Step]:
     """Return the selected requests and changes, each with what it replaced."""
     changes, steps = {one.request: one for one in report.configs if one.request}, []
-    before = None
+    before: OperatorAction | None = None
     for one in chosen.select_actions(report, incidents):
         text = describe_action(one)
         if change := changes.get(one.request):

@@ -96,6 +96,7 @@ def render_service(
     first = instances[0]
     service, answer = get_configured_name(ServiceName(first.name)), _build_answer(first, log)
     copies = _describe_copies(service, instances, log) if len(instances) > 1 else []
+    fields: list[Field]
     if copies and is_copy(first.name):
         answer, fields, rest = _Answer(copies.pop(), ""), [], instances
     else:
