@@ -64,6 +64,13 @@ def test_archive_is_probed_before_the_demotion_for_the_next_term_only(
         assert calls.read_text().count("00000003.history") == lookups
 
 
+def test_suspended_process_does_not_prevent_a_clean_shutdown(template: Path) -> None:
+    with open_copies(template, 1) as (a,):
+        os.kill(a.find_pid("walwriter"), signal.SIGSTOP)
+        demote_for_switchover(a)
+        assert (a.work / "start-deferred").exists()  # only after a shutdown checkpoint
+
+
 def test_successor_archives_the_last_segment_of_a_switchover(template: Path) -> None:
     archive = PlainArchive()
     with open_copies(template, prepare=archive.prepare) as (a, b):

@@ -372,3 +372,23 @@ def test_primary_reports_only_unlogged_tables_with_rows(template: Path) -> None:
         a.query("insert into cache default values")
         (a.work / "unlogged").unlink()  # as if the interval had passed
         a.wait_for(lambda report: report.has_unlogged_data)
+
+
+def test_summarizer_crosses_earlier_timelines_after_a_restart_and_a_restore(template: Path) -> None:
+    if int((template / "PG_VERSION").read_text()) < 17:
+        pytest.skip(f"the server in {BINDIR} has no summarize_wal")
+    with open_primary(template, lambda copy: copy.write_include("a.conf", "summarize_wal = on\n")) as primary:
+        copy = primary.copy
+        primary.archive.take_backup(copy)
+        for row in (1, 2, 3):
+            write_segments(copy, row)
+            copy.call("demote")
+            copy.promote()
+        await_archived(copy, primary.archive, write_segments(copy, 4))
+        names = primary.archive.list_names()
+        assert not [name for name in names if f"{name}.partial" in names]
+        recovery = Recovery(
+            command=f"cp -a {primary.base}/. %p", restore_command=primary.archive.restore_command, timeline=5
+        )
+        primary.install(primary.run(DataAction.RECOVER, recovery=recovery, timeline=5).identity, timeline=5)
+        assert primary.read_rows() == "1 2 3 4"

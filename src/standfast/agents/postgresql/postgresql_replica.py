@@ -274,6 +274,8 @@ def _follow_order(instance: Instance, out: TextIO) -> ReplicaReport:
     if not is_rebuilding:
         report = archive.maintain_archive(instance, report, out)
         leftovers.discard_outdated_stage(instance)
+        if report.state in {ReplicaState.PRIMARY, ReplicaState.STREAMING}:
+            processes.repair_summarizer(instance)
         report = add_unlogged_data(instance, report)
     if report.state not in {ReplicaState.EMPTY, ReplicaState.SEEDING}:
         report = structs.replace(

@@ -25,6 +25,7 @@ from standfast.agents.postgresql.observation import (
 from standfast.agents.postgresql.processes import (
     POLL_S,
     is_worker_running,
+    repair_summarizer,
     signal_children,
     start_standby,
     stop_server,
@@ -126,6 +127,7 @@ def _prepare_timeline(instance: Instance, replayed: StandbyView, out: TextIO) ->
             locate_history_file(instance, unreached).unlink(missing_ok=True)
         start_standby(instance, out)
         retry_generic_errors(read_final_timeline, time_left_s(instance.env), POLL_S)
+    repair_summarizer(instance, timeline)
     archive.prepare_promotion(instance, timeline, out)
     # The server begins the new history file with a copy of this one, including its comments.
     parent = locate_history_file(instance, timeline)

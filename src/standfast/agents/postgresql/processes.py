@@ -27,6 +27,7 @@ from standfast.agents.postgresql.instance import (
 from standfast.agents.postgresql.shell_commands import read_server_variables
 from standfast.agents.postgresql.sql import ROLE
 from standfast.agents.postgresql.start_fallback import start_with_fallback
+from standfast.agents.postgresql.summarizer import supply_final_segments
 from standfast.agents.servers import postgres_8, server_agent, server_process
 from standfast.agents.servers.resource_processes import resume_processes
 from standfast.linux.process_table import read_proc_file, read_process_stat, scan_other_processes
@@ -119,6 +120,22 @@ def _prepare_wal(instance: Instance, out: TextIO) -> None:
         warn(out, f"WAL that is not archived yet could not be saved: {error}")
     history_files.remove_unreachable(instance)
     restore_filter.close_archive(instance)
+    if any(instance.data.glob("pg_wal/summaries/*")) and not (instance.data / "backup_label").exists():
+        supply_final_segments(instance)
+
+
+def repair_summarizer(instance: Instance, replayed_timeline: int = 0) -> None:
+    """Supply the WAL that a running summarizer lacks, and have the server replace that process.
+
+    After an error, it returns to the oldest timeline, but still expects the end of the one on which it failed.
+    """
+    server = instance.find_postmaster() if (instance.data / "pg_wal/summaries").exists() else None
+    if (
+        server
+        and list_children(server.pid, "walsummarizer")
+        and supply_final_segments(instance, replayed_timeline)
+    ):
+        signal_children(instance, "walsummarizer", signal.SIGTERM)
 
 
 def shut_down(instance: Instance, limit_s: float) -> None:
@@ -134,6 +151,8 @@ def shut_down(instance: Instance, limit_s: float) -> None:
     if instance.order.is_switchover:  # the successor archives the rest
         _stop_archiver(instance)
     if not wait_until(has_checkpointed, min(limit_s, CONSUMER_S_MAX), POLL_S):
+        # Without control groups, `resume_processes` does not find the server's children.
+        signal_children(instance, r"\w+", signal.SIGCONT)
         # The checkpoint begins only after every logical consumer has confirmed all changes.
         signal_children(instance, f"walsender(?! {ROLE} )", signal.SIGTERM)
         wait_until(has_checkpointed, limit_s - CONSUMER_S_MAX, POLL_S)
