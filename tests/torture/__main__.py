@@ -26,7 +26,7 @@ from tests.torture.judge import Violation
 from tests.torture.postgresql.workload import find_bindir
 from tests.torture.seeds import open_trial, run_rounds
 from tests.torture.trial import Interrupted
-from tests.torture.workload import OCF_PROVIDERS, PROGRAMS, Variant
+from tests.torture.workload import DATABASE_KINDS, OCF_PROVIDERS, PROGRAMS, Variant
 
 from standfast.linux import kernel_calls
 
@@ -38,6 +38,7 @@ KINDS = {
     "endpoints": "keep a running web server from serving, and compare the status with what a client gets",
     "hosts": "impair the disk, processes, network or clock of one node, and check that no other node suffers",
     "postgresql": "use replicated PostgreSQL and a client that writes numbered rows",
+    "postgresql-hangs": "like --postgresql, and make the database's disks and processes hang",
     "probe": "turn the power probe on, and cut the power more often",
 }
 OCF_KINDS = ("clones", "commands")
@@ -95,7 +96,7 @@ class Campaign:
 
     def describe_progress(self) -> str:
         counts = self._counts
-        if self._options.kind == "postgresql":
+        if self._options.kind in DATABASE_KINDS:
             results = (
                 f"{counts['failover']} failovers ({counts['failover on 2 nodes']} on two nodes),"
                 f" {counts['called-safe']} faults called safe, {counts['switchover']} switchovers"
@@ -108,6 +109,8 @@ class Campaign:
                 f"{counts['acknowledged']} acknowledged commands ({counts['update']} updates),"
                 f" {counts['launch'] + counts['begin-start']} server starts"
             )
+        if self._options.kind == "postgresql-hangs":
+            results += f", {counts['hung disk']} hung disks, {counts['hung process']} hung processes"
         if self._options.kind == "commands":
             strikes = ", ".join(f"{one}: {counts[one]}" for one in STRIKES)
             results += (
@@ -129,13 +132,13 @@ def main() -> int:
     if options.kind in OCF_KINDS and not OCF_PROVIDERS.is_dir():
         print(f"torture: --{options.kind} needs {OCF_PROVIDERS}; install resource-agents", file=sys.stderr)
         return 2
-    if options.kind == "postgresql" and not find_bindir():
+    if options.kind in DATABASE_KINDS and not find_bindir():
         print(
-            "torture: --postgresql needs a PostgreSQL server; install one, or set POSTGRESQL_BINDIR",
+            f"torture: --{options.kind} needs a PostgreSQL server; install one, or set POSTGRESQL_BINDIR",
             file=sys.stderr,
         )
         return 2
-    if options.plant or options.kind in (*OCF_KINDS, "postgresql"):
+    if options.plant or options.kind in (*OCF_KINDS, *DATABASE_KINDS):
         kernel_calls.unshare(kernel_calls.NEW_MOUNTS)
         kernel_calls.make_mounts_private()
     if options.kind in OCF_KINDS:
@@ -156,7 +159,7 @@ def main() -> int:
 @contextmanager
 def _open_parent(kind: str) -> Iterator[str]:
     """Yield the directory for the clusters. PostgreSQL gets a tmpfs, because its many fsync calls are slow."""
-    if kind != "postgresql":
+    if kind not in DATABASE_KINDS:
         yield "/tmp"
         return
     with tempfile.TemporaryDirectory(prefix="sf-", dir="/tmp") as directory:

@@ -187,6 +187,9 @@ def boot_nodes(
         if workload.variant.hosts:
             daemon = (sys.executable, "-P", f"{workload.directory}/impairable-daemon", *COROSYNC_DAEMON[2:])
             options = replace(options, daemon=daemon, disks=len(workload.variant.nodes))
+        if workload.variant.hangs:
+            daemon = (f"{workload.directory}/mount-database", sys.executable, *COROSYNC_DAEMON)
+            options = replace(options, daemon=daemon, disks=len(workload.variant.nodes))
         with Lab.up(options) as lab:
             nodes = LabNodes(lab)
             nodes.initialize_disks(workload.variant)

@@ -27,6 +27,7 @@ from tests.torture.hosts.trial import HostTrial, HostWorkload
 from tests.torture.judge import Violation
 from tests.torture.nodes import boot_nodes
 from tests.torture.operations import NODE_FAULTS, WEIGHTS, apply_operation, cut_power, slow_down_servers
+from tests.torture.postgresql import hangs
 from tests.torture.postgresql import operations as database_operations
 from tests.torture.postgresql import trial as database_trial
 from tests.torture.postgresql.trial import DatabaseTrial, create_database
@@ -108,7 +109,7 @@ def _get_kind(variant: Variant) -> Kind:
             DatabaseWorkload,
             DatabaseTrial,
             create_database,
-            database_operations.run_round,
+            hangs.run_round if variant.hangs else database_operations.run_round,
             database_trial.await_recovery,
         )
     if variant.endpoints:

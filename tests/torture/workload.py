@@ -16,6 +16,7 @@ from standfast.conf.model import ResourceElement
 from standfast.devtools.simulation.config.structural_edits import Services, drop_resources_without_agent
 from standfast.resources.special_attributes import INDEPENDENT
 
+DATABASE_KINDS = ("postgresql", "postgresql-hangs")
 OCF_PROVIDERS = Path("/usr/lib/ocf/resource.d")
 PROGRAMS = Path(__file__).with_name("programs")
 MARKER = "version-"  # with a number: the server that shows which configuration is active
@@ -35,6 +36,7 @@ class Variant(NamedTuple):
     clones: bool = False
     commands: bool = False
     replication: str = ""  # the initial policy of a PostgreSQL cluster
+    hangs: bool = False  # each node has its PostgreSQL data on a lab disk
     fence_action: str = "reboot"
     power_probe: bool = False
     hosts: bool = False
@@ -45,9 +47,11 @@ class Variant(NamedTuple):
     def from_seed(cls, seed: int, kind: str = "") -> "Variant":
         """`kind` is "", or the name of the option that selects a kind of cluster."""
         nodes = ("vapp1", "vapp2", "vapp3")[: 2 + seed % 2]
-        if kind == "postgresql":
+        if kind in DATABASE_KINDS:
             policy, action = "strict" if seed & 2 else "degrade", "reboot" if seed & 4 else "off"
-            return cls(nodes, False, False, replication=policy, fence_action=action)
+            return cls(
+                nodes, False, False, replication=policy, fence_action=action, hangs=kind != "postgresql"
+            )
         if kind == "clones":
             return cls(nodes, bool(seed & 2), False, clones=True)
         if kind == "commands":

@@ -28,16 +28,18 @@ DROP_WAIT_S = 60
 def run_round(trial: DatabaseTrial, seed: int, number: int) -> None:
     rng = Random(f"{seed}/{number}")
     rows = len(trial.judge.acknowledged)
-    _apply(EDITS, trial, Random(f"{seed}/{number}/edit"))
+    apply_operation(EDITS, trial, Random(f"{seed}/{number}/edit"))
     if number > 1 and (slot_rng := Random(f"{seed}/{number}/slots")).random() < 0.4:
-        _apply({renew_slots: 1}, trial, slot_rng)
-    _apply(SCENARIOS if number % 2 else {replace_primary_repeatedly: 1}, trial, rng)
+        apply_operation({renew_slots: 1}, trial, slot_rng)
+    apply_operation(SCENARIOS if number % 2 else {replace_primary_repeatedly: 1}, trial, rng)
     await_recovery(trial)
     verify_archive(trial)
     trial.counts["row"] += len(trial.judge.acknowledged) - rows
 
 
-def _apply(weights: Mapping[Callable[..., None], int], trial: DatabaseTrial, rng: Random, *node: str) -> None:
+def apply_operation(
+    weights: Mapping[Callable[..., None], int], trial: DatabaseTrial, rng: Random, *node: str
+) -> None:
     """Apply a random operation. One that takes a node is a fault."""
     (operation,) = rng.choices(list(weights), list(weights.values()))
     if node:
@@ -48,7 +50,7 @@ def _apply(weights: Mapping[Callable[..., None], int], trial: DatabaseTrial, rng
     operation(trial, rng, *node)
 
 
-def _choose_standby(trial: DatabaseTrial, rng: Random) -> str:
+def choose_standby(trial: DatabaseTrial, rng: Random) -> str:
     return rng.choice([node for node in trial.names if node != trial.judge.writable])
 
 
@@ -63,21 +65,26 @@ def _list_targets(trial: DatabaseTrial) -> list[str]:
     return [one.node for one in replicas.copies if one.is_eligible and one.is_synchronous] if replicas else []
 
 
-def _watch_takeover(trial: DatabaseTrial, old: str) -> None:
+def watch_takeover(trial: DatabaseTrial, old: str) -> None:
     """Wait for another writable server, but not for long: the cluster may have to wait for the old one."""
     trial.watch(FENCING_WAIT_S, until=lambda: trial.judge.writable != old)
 
 
-def _fail_primary(trial: DatabaseTrial, rng: Random, faults: Mapping[Callable[..., None], int]) -> None:
+def fail_primary(
+    trial: DatabaseTrial,
+    rng: Random,
+    faults: Mapping[Callable[..., None], int],
+    limit_s: float = RECOVERY_TIMEOUT_S,
+) -> None:
     """Apply one fault to the primary. If the status calls a failover safe, a new server must become writable."""
     old = trial.judge.writable
     replicas = trial.read_replicas(old)
     is_safe = bool(replicas) and replicas.failover is FailoverRisk.SAFE
     if is_safe:
         trial.workload.record_event("called-safe", old)
-    _apply(faults, trial, rng, old)
+    apply_operation(faults, trial, rng, old)
     if is_safe:
-        trial.watch(RECOVERY_TIMEOUT_S, until=lambda: not trial.judge.promised)
+        trial.watch(limit_s, until=lambda: not trial.judge.promised)
         trial.judge.check_promise()
 
 
@@ -142,7 +149,7 @@ FAULTS = NODE_LOSSES | {
 
 def _add_fault(trial: DatabaseTrial, rng: Random) -> None:
     node = rng.choice((trial.judge.writable, *trial.names))
-    _apply(FAULTS, trial, rng, node)
+    apply_operation(FAULTS, trial, rng, node)
     trial.watch(rng.choice((0, 2, 8, 12)))
 
 
@@ -152,15 +159,15 @@ def _add_fault(trial: DatabaseTrial, rng: Random) -> None:
 def lose_primary(trial: DatabaseTrial, rng: Random) -> None:
     """Another node must take over without any help."""
     old = trial.judge.writable
-    _fail_primary(trial, rng, {cut_power: 4, hang_node: 2, lose_record: 1})
+    fail_primary(trial, rng, {cut_power: 4, hang_node: 2, lose_record: 1})
     if trial.workload.variant.fence_action == "off":
         trial.await_condition(lambda: trial.judge.writable != old, f"no failover from {old}")
-    _watch_takeover(trial, old)
+    watch_takeover(trial, old)
     trial.watch(rng.choice((0, 1, 2)))
 
 
 def crash_primary(trial: DatabaseTrial, rng: Random) -> None:
-    _fail_primary(trial, rng, {kill_postgres: 1})
+    fail_primary(trial, rng, {kill_postgres: 1})
     trial.watch(2)
 
 
@@ -170,32 +177,32 @@ def partition_primary(trial: DatabaseTrial, rng: Random) -> None:
     has_outage = rng.random() < 0.4
     if has_outage:
         inject_fault(trial, "fencing", "outage")
-    _apply({isolate_node: 3, hang_node: 1}, trial, rng, old)
+    apply_operation({isolate_node: 3, hang_node: 1}, trial, rng, old)
     if has_outage:
         trial.watch(12)
         if rng.random() < 0.5:
             return
         trial.workload.clear_faults()
-    _watch_takeover(trial, old)
+    watch_takeover(trial, old)
 
 
 def lose_primary_with_lagging_standby(trial: DatabaseTrial, rng: Random) -> None:
     """One standby falls behind, for long enough to be dropped or not, before the primary fails."""
-    old, lagging = trial.judge.writable, _choose_standby(trial, rng)
-    _apply({block_replication: 3, cut_power: 1}, trial, rng, lagging)
+    old, lagging = trial.judge.writable, choose_standby(trial, rng)
+    apply_operation({block_replication: 3, cut_power: 1}, trial, rng, lagging)
     if (lag_s := rng.choice((1, 1, 3, None))) is None:
         trial.watch(DROP_WAIT_S, until=lambda: not _is_synchronous(trial, old, lagging))
     trial.watch(lag_s or 4)
-    _apply({cut_power: 2, kill_postgres: 1}, trial, rng, old)
+    apply_operation({cut_power: 2, kill_postgres: 1}, trial, rng, old)
     others = [node for node in trial.names if node not in (old, lagging)]
     if others and rng.random() < 0.4:
-        _apply({kill_postgres: 1, reboot_node: 1}, trial, rng, others[0])
+        apply_operation({kill_postgres: 1, reboot_node: 1}, trial, rng, others[0])
     trial.start_node(lagging)
-    _watch_takeover(trial, old)
+    watch_takeover(trial, old)
 
 
 def disturb_standby(trial: DatabaseTrial, rng: Random) -> None:
-    _apply(FAULTS, trial, rng, _choose_standby(trial, rng))
+    apply_operation(FAULTS, trial, rng, choose_standby(trial, rng))
     trial.watch(rng.choice((1, 4, 10)))
     if rng.random() < 0.6:
         _add_fault(trial, rng)
@@ -204,7 +211,7 @@ def disturb_standby(trial: DatabaseTrial, rng: Random) -> None:
 def disturb_failover(trial: DatabaseTrial, rng: Random) -> None:
     """Add a fault during the detection, the election or the first moments of the new primary."""
     old = trial.judge.writable
-    _apply(NODE_LOSSES | {kill_postgres: 5}, trial, rng, old)
+    apply_operation(NODE_LOSSES | {kill_postgres: 5}, trial, rng, old)
     trial.watch(rng.choice((rng.uniform(0, 10), FENCING_WAIT_S)), until=lambda: trial.judge.writable != old)
     _add_fault(trial, rng)
 
@@ -218,14 +225,14 @@ def disturb_rewind(trial: DatabaseTrial, rng: Random) -> None:
     trial.watch(1)
     trial.record_protected_slots()
     trial.switch_power(old, "off")
-    _watch_takeover(trial, old)
+    watch_takeover(trial, old)
     trial.restore_replication()
     trial.start_node(old)
     _disturb_rebuild(trial, rng, old)
 
 
 def disturb_reseed(trial: DatabaseTrial, rng: Random) -> None:
-    node = _choose_standby(trial, rng)
+    node = choose_standby(trial, rng)
     trial.start_command("db", node, f"standfast replica reseed db {node} --yes")
     _disturb_rebuild(trial, rng, node)
 
@@ -240,7 +247,7 @@ def _disturb_rebuild(trial: DatabaseTrial, rng: Random, node: str) -> None:
     trial.watch(REBUILD_WAIT_S, until=has_begun)
     trial.watch(rng.uniform(0, 2))
     trial.log(f"      {node}: {progress.read_text() if has_begun() else 'no rebuild'}")
-    _apply(FAULTS, trial, rng, rng.choice((node, trial.judge.writable)))
+    apply_operation(FAULTS, trial, rng, rng.choice((node, trial.judge.writable)))
     trial.watch(rng.choice((0, 2, 8)))
 
 
@@ -248,7 +255,7 @@ def disturb_daemons(trial: DatabaseTrial, rng: Random) -> None:
     if rng.random() < 0.5:
         operations.restart_daemons(trial, rng)
     else:
-        _apply({kill_daemon: 1}, trial, rng, trial.judge.writable)
+        apply_operation({kill_daemon: 1}, trial, rng, trial.judge.writable)
     trial.watch(rng.choice((0.3, 2, 15)))
     if rng.random() < 0.6:
         _add_fault(trial, rng)
@@ -257,7 +264,7 @@ def disturb_daemons(trial: DatabaseTrial, rng: Random) -> None:
 def start_cold(trial: DatabaseTrial, rng: Random) -> None:
     """Cut the power of the nodes one by one, sometimes deleting records, and boot them in another order."""
     for node in rng.sample(trial.names, len(trial.names)):
-        _apply({cut_power: 2, lose_record: 1}, trial, rng, node)
+        apply_operation({cut_power: 2, lose_record: 1}, trial, rng, node)
         trial.watch(rng.choice((0, 0, 0, 10)))
     for node in rng.sample(trial.names, len(trial.names)):
         trial.switch_power(node, "on")
@@ -268,7 +275,7 @@ def run_planned_operation(trial: DatabaseTrial, rng: Random) -> None:
     """Switch over, drain or stop a node, or change the configuration, and sometimes add a fault meanwhile."""
     trial.is_planned = True
     trial.record_protected_slots()
-    primary, standby, asked = trial.judge.writable, _choose_standby(trial, rng), rng.choice(trial.names)
+    primary, standby, asked = trial.judge.writable, choose_standby(trial, rng), rng.choice(trial.names)
     match rng.choice(("move", "move", "drain", "down", "edit", "edit")):
         case "move":
             trial.start_command("db", asked, f"standfast move db {rng.choice((standby, ''))}")
@@ -299,7 +306,7 @@ def replace_primary_repeatedly(trial: DatabaseTrial, rng: Random) -> None:
         if command:
             _switch_over(trial, rng, command.format(old=judge.writable, target=rng.choice(targets)))
         else:
-            _fail_primary(trial, rng, {kill_postgres: 1})
+            fail_primary(trial, rng, {kill_postgres: 1})
 
 
 def _switch_over(trial: DatabaseTrial, rng: Random, command: str) -> None:

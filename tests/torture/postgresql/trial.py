@@ -13,11 +13,12 @@ from subprocess import TimeoutExpired
 
 from tests.torture.judge import Violation
 from tests.torture.postgresql.judge import DatabaseJudge
-from tests.torture.postgresql.workload import ADDRESS, HOME, Settings
+from tests.torture.postgresql.workload import ADDRESS, HOME, SERVER_LOG, Settings
 from tests.torture.recovery import NODE_RETRY_S, RECOVERY_TIMEOUT_S
 from tests.torture.trial import Trial
 
 from standfast.errors import StandfastError
+from standfast.lab.client_protocol import DiskState
 from standfast.lab.layout import CORE
 from standfast.wire.control.protocol import Status
 from standfast.wire.control.replicas import FailoverRisk, ReplicaStatus
@@ -37,6 +38,7 @@ class DatabaseTrial(Trial):
         self.connections = 40  # the highest max_connections so far
         self.hung: set[str] = set()  # nodes that may not answer a call
         self._blocked: set[str] = set()  # nodes with a firewall rule against replication
+        self._stalled: set[str] = set()  # nodes with a hung disk or suspended processes
 
     def _count_new_primary(self, old: str, new: str) -> None:
         kind = "switchover" if self.is_planned else "failover"
@@ -73,7 +75,7 @@ class DatabaseTrial(Trial):
             with suppress(OSError):  # a rewind has moved the directory
                 files = self.locate_file(node, HOME / "data").glob("*.conf")
                 if names := " ".join(one.name for one in files if MISTAKE in one.read_text()):
-                    self.run_shell(node, f"cd {HOME}/data && sed -i '/{MISTAKE}/d' {names}")
+                    self.run_shell(node, f"cd {HOME}/data && sed -i '/{MISTAKE}/d' {names} && sync . {names}")
                     self.reload_server(node)
 
     def switch_wal(self) -> str:
@@ -99,8 +101,27 @@ class DatabaseTrial(Trial):
         while self._blocked:
             self.run_shell(self._blocked.pop(), "nft 'add table inet torture; delete table inet torture'")
 
+    def hang_disk(self, node: str) -> None:
+        self._stalled.add(node)
+        self.counts["hung disk"] += 1
+        self.nodes.set_disk_state(node, DiskState.HUNG, None)
+
+    def suspend_processes(self, node: str, pattern: str) -> None:
+        """Stop the processes of the database's user whose command lines match. A node sees only its own."""
+        self._stalled.add(node)
+        self.counts["hung process"] += 1
+        self.run_shell(node, f"kill -STOP $(pgrep -u postgres -f '{pattern}' | tee -a /run/suspended)")
+
+    def end_hangs(self) -> None:
+        """Let the hung writes reach the disks, and the suspended processes continue."""
+        while self._stalled:
+            self.nodes.set_disk_state(node := self._stalled.pop(), DiskState.HEALTHY, None)
+            self.run_shell(node, "xargs -r kill -CONT 2>/dev/null </run/suspended; rm -f /run/suspended")
+
     def locate_file(self, node: str, path: Path) -> Path:
-        """Return the host's path to a private file of a node."""
+        """Return the host's path to a private file of a node. One on a lab disk exists only while the daemon runs."""
+        if self.workload.variant.hangs and path.is_relative_to(HOME):
+            return Path(f"/proc/{self.nodes.find_daemon(node)}/root{path}")
         return self.lab.place.get_machine_root(node) / path.relative_to("/")
 
     def read_replicas(self, node: str) -> ReplicaStatus | None:
@@ -114,12 +135,13 @@ class DatabaseTrial(Trial):
             raise Violation(f"{violation} within {RECOVERY_TIMEOUT_S} s")
 
     def keep_evidence(self, directory: Path) -> None:
+        self.end_hangs()
         archived = sorted(path.name for path in self.workload.directory.glob("archive/*"))
         (directory / "archive.list").write_text("\n".join(archived) + "\n")
         with suppress(OSError):
             shutil.copy(self.workload.directory / "restore.log", directory)
         for node in self.names:
-            for file in (HOME / "server.log", HOME / "data.standfast/state.json"):
+            for file in (SERVER_LOG, HOME / "data.standfast/state.json"):
                 with suppress(OSError):
                     shutil.copy(self.locate_file(node, file), directory / f"{node}.{file.name}")
             with suppress(OSError):
@@ -135,6 +157,8 @@ def create_database(trial: DatabaseTrial) -> None:
         arguments = (str(trial.workload.bindir), str(HOME), *(() if node == first else ("empty",)))
         result = trial.nodes.run_command(node, f"{shared}/create-database", *arguments)
         assert result.returncode == 0, result
+        if trial.workload.variant.hangs:  # a lab disk loses its unflushed writes with the power
+            trial.run_shell(node, f"sync -f {HOME}")
     client = f"{sys.executable} -IS {CLIENT} {shared}/journal {ADDRESS} {' '.join(trial.names)}"
     trial.run_shell(CORE, f"setsid {client} >{shared}/client.log 2>&1 </dev/null &")
     await_recovery(trial)
@@ -149,6 +173,7 @@ def await_recovery(trial: DatabaseTrial) -> None:
         with suppress(StandfastError):  # it is off
             trial.lab.thaw(node)
     trial.hung.clear()
+    trial.end_hangs()
     trial.restore_replication()
     trial.observe()
     due = len(trial.judge.acknowledged)

@@ -12,6 +12,8 @@ from standfast.lab.layout import ISOLATED_NETWORK
 
 ADDRESS = ISOLATED_NETWORK.service_address
 HOME = Path("/var/lib/corosync/postgresql")  # below a directory that is private to each lab machine
+SERVER_LOG = HOME.with_suffix(".log") / "server.log"  # not on the database's disk
+STALL_TIMEOUT_S = 15
 
 
 def find_bindir() -> Path | None:
@@ -66,10 +68,11 @@ class DatabaseWorkload(Workload):
     def render_services(self, services: Settings | None) -> str:
         if services is None:
             return ""
+        limit = f' stall_timeout="{STALL_TIMEOUT_S}"' if self.variant.hangs else ""
         return f"""<clone primaries="1" replication="{services.policy}" sync_standbys="{services.sync_standbys}">
 <service name="db" recovery="{services.recovery}">
 <postgresql-replica name="db" directory="{HOME}/data" password="torture-test-password"
-  listen_addresses="{services.listen_addresses}" bindir="{self.bindir}"/>
+  listen_addresses="{services.listen_addresses}" bindir="{self.bindir}"{limit}/>
 </service></clone>
 <service name="db-ip">
 <colocate service="db" role="primary"/><after service="db" role="primary"/><ip address="{ADDRESS}"/>
