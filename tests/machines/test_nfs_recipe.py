@@ -19,15 +19,12 @@ pytestmark = [pytest.mark.lab, pytest.mark.timeout(1800)]
 # The writer is an ordinary user: fs.protected_regular denies a squashed root its own file in a sticky directory.
 WRITER = """import fcntl, itertools, os, sys, time
 name = sys.argv[1]
-open("/run/pause", "a").close()
 os.setuid(1000)
 file = os.open(f"/mnt/{name}/shared/{name}", os.O_RDWR | os.O_CREAT | os.O_SYNC, 0o666)
 fcntl.lockf(file, fcntl.LOCK_EX)
 os.write(file, bytes(65536))
 for number in itertools.count():
-    with open("/run/pause") as pause:
-        fcntl.flock(pause, fcntl.LOCK_SH)
-        os.pwrite(file, b"%7d\\n" % number, 8 * number)
+    os.pwrite(file, b"%7d\\n" % number, 8 * number)
     print(number, flush=True)
     time.sleep(0.5)
 """
@@ -35,6 +32,7 @@ for number in itertools.count():
 ENABLE_DAEMON = """mkdir -p /etc/systemd/system/standfastd.service.d
 printf '[Service]\\nWatchdogSec=180\\n' >/etc/systemd/system/standfastd.service.d/slow.conf
 systemctl --no-reload enable standfastd"""
+WWID = "36001405f000000000000000000000000"  # in the page
 MOUNTS = ("files", "files3")
 AWAIT_WRITES = """for name in files files3; do
   count=$(wc -l </run/$name.log)
@@ -49,17 +47,22 @@ dd if=/dev/zero of=rest bs=4k oflag=sync 2>&1 | grep 'No space'"""
 
 
 def run_example(machine: Machine, name: str) -> str:
-    """Run commands of the page, with the name that the disk has in the lab."""
-    return machine.shell(read_example(f"nfs-{name}").replace("/dev/mapper/files", DISK.format(0)))
+    """Run commands of the page."""
+    return machine.shell(read_example(f"nfs-{name}"))
 
 
 def start_nodes(lab: StorageLab) -> None:
     """Make a cluster of the first two machines, and prepare them as the page says."""
     conf = build_cluster_conf(2).replace(f'token="{TOKEN_MS}"', f'token="{2 * TOKEN_MS}"')
+    wwid = lab.machines[0].shell(f"/lib/udev/scsi_id -gu {DISK.format(0)}")
+    for node in lab.machines[:2]:
+        node.write_file(
+            "/etc/multipath/conf.d/files.conf", read_example("nfs-multipath-conf").replace(WWID, wwid)
+        )
     lab.shell_on_all(
         "test $(hostname) != vapp3 || exit 0; cat >/etc/cluster/cluster.conf\n"
         f"{ENABLE_DAEMON}\n"
-        f"{read_example('nfs-prepare')}\nsync -f /; standfast node start",
+        f"{read_example('nfs-prepare').replace(WWID, wwid)}\nsync -f /; standfast node start",
         data=conf.encode(),
     )
 
@@ -112,15 +115,13 @@ def test_full_share_moves_to_a_node_that_has_never_served(lab: StorageLab) -> No
     client.shell("rm /mnt/files3/shared/big /mnt/files3/shared/rest")
 
 
-def test_locks_survive_a_disk_that_returns_errors(lab: StorageLab) -> None:
-    """The writers pause until the address is gone, because the server passes disk errors on."""
-    first, second, client = lab.machines
-    holder = client.shell("exec 5>/run/pause; flock 5; sleep infinity >/dev/null 2>&1 & echo $!")
+def test_disk_that_returns_errors_is_a_pause(lab: StorageLab) -> None:
+    first, second, _ = lab.machines
     second.set_disk_state(DiskState.FAILING)
-    second.wait_until("! ip -o address | grep 10.1.4.150/")
-    client.shell(f"kill {holder}")
-    assert_served_by(lab, first)
+    first.wait_until("ip -o address | grep 10.1.4.150/")
     second.set_disk_state(DiskState.HEALTHY)
+    assert_served_by(lab, first)
+    second.wait_until("test -b /dev/mapper/files; standfast wait")
     run_example(first, "cleanup")
 
 
