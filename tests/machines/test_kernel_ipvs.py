@@ -96,6 +96,7 @@ def test_table_accepts_marks_udp_and_ipv6(machine: Machine, given: dict[str, str
     given = {**given, "port": "53", "protocol": "udp", "persistent": "60", "persistent_prefix": "24"}
     machine.succeed("lvs", "start", "status", "reconfig", **given)
     assert line in machine.shell("ipvsadm -S -n")
+    assert machine.shell("cat /proc/sys/net/ipv4/vs/expire_nodest_conn") == "1"
     machine.succeed("lvs", "stop", **given)
     assert line not in machine.shell("ipvsadm -S -n")
 

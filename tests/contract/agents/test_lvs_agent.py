@@ -30,7 +30,7 @@ def call(bench: Bench, operation: str, **given: str) -> tuple[dict[str, int], Re
     state = find_resource_state(text)
     assert status == 0, text
     assert state, text
-    table = bench.state["-t10.1.4.150:80"]
+    table = bench.state["-u10.1.4.150:80" if given.get("protocol") == "udp" else "-t10.1.4.150:80"]
     return {name: int(value.split()[1]) for name, value in table.items() if name != "scheduler"}, state
 
 
@@ -53,6 +53,16 @@ def test_servers_change_in_place(bench: Bench, pool: dict[str, str], tmp_path: P
     (tmp_path / A).touch()
     weights, state = call(bench, "reconfig", **pool | {"servers": f"{A}*3 {C}*2", "drained": A})
     assert (weights, state.problem, state.summary) == ({A: 0, C: 2}, "", "1 of 2 real servers up, 1 drained")
+
+
+@pytest.mark.parametrize("drained", ["", B])
+def test_dead_udp_server_loses_its_flows(
+    bench: Bench, pool: dict[str, str], tmp_path: Path, drained: str
+) -> None:
+    pool |= {"protocol": "udp", "drained": drained}
+    assert B in call(bench, "start", **pool)[0]
+    (tmp_path / B).touch()
+    assert call(bench, "status", **pool)[0] == {A: 3}
 
 
 def test_fallback_replaces_dead_servers(bench: Bench, pool: dict[str, str], tmp_path: Path) -> None:

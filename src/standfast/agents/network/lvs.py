@@ -136,7 +136,10 @@ class _Balancer:
             name, result = virtual.format_entry(server), self.results.get(server.name)
             outcome = result.outcome if result else CheckOutcome.UNKNOWN
             if server.name in self._drained:
-                if not virtual.is_sticky or (virtual.can_drain and outcome is not CheckOutcome.UNREACHABLE):
+                has_stopped = outcome is CheckOutcome.UNREACHABLE or (
+                    virtual.is_udp and outcome not in {CheckOutcome.PASSED, CheckOutcome.UNKNOWN}
+                )
+                if not virtual.is_sticky or (virtual.can_drain and not has_stopped):
                     weights.setdefault(name, 0)
             elif parts[server.name].state in SERVING or (is_hopeful and outcome is CheckOutcome.UNREACHABLE):
                 weights[name] = server.weight

@@ -21,6 +21,7 @@ from standfast.resources.real_servers import RealServer, format_server
 PACKAGE = "ipvsadm"
 CONNECTIONS_MAX = 100_000  # the kernel lists a larger table too slowly for a monitor
 
+_EXPIRE_WITHOUT_SERVER = Path("/proc/sys/net/ipv4/vs/expire_nodest_conn")
 _FORWARDING = {"masquerading": "-m", "gatewaying": "-g", "tunneling": "-i"}
 
 
@@ -48,14 +49,15 @@ class VirtualServer:
         self._scheduler = parameter(env, "scheduler") or "wlc"
         self._persistent_s = read_integer_parameter(env, "persistent")
         self._prefix = read_integer_parameter(env, "persistent_prefix")
-        self._selector = ["-u" if parameter(env, "protocol") == "udp" else "-t", self.name]
+        self.is_udp = parameter(env, "protocol") == "udp"
+        self._selector = ["-u" if self.is_udp else "-t", self.name]
         if self._mark:
             self._selector = ["-f", str(self._mark), *(["-6"] if self.address.version == 6 else [])]
 
     @property
     def is_sticky(self) -> bool:
-        """Whether clients stay assigned to a real server whose weight is 0."""
-        return bool(self._persistent_s) or self._scheduler in {"dh", "sh", "mh"}
+        """Whether clients stay assigned to a real server whose weight is 0. Nothing resets a UDP flow."""
+        return self.is_udp or bool(self._persistent_s) or self._scheduler in {"dh", "sh", "mh"}
 
     @property
     def can_drain(self) -> bool:
@@ -83,6 +85,9 @@ class VirtualServer:
                     ),
                 )
         run_ipvsadm("-E" if exists else "-A", *self._selector, *words)
+        if self.is_udp:  # by default, the flows of a removed server are dropped for five minutes
+            with suppress(OSError):
+                _EXPIRE_WITHOUT_SERVER.write_text("1")
 
     def delete(self) -> None:
         """Delete the virtual server if it exists."""
