@@ -36,3 +36,11 @@ def test_later_service_stops_if_both_run():
     assert list(cluster.placed) == ["old"]
     cluster.update(OLD, TWIN.replace("150", "151"))
     assert sorted(cluster.placed) == ["old", "twin"]
+
+
+def test_services_with_volumes_of_one_group_never_start_together():
+    """A file that names the group in both lvm resources does not load at all."""
+    services = (define(name, f'<lvm name="{name}" lv_name="{name}"/>') for name in "ab")
+    cluster = ConstrainedCluster('<resource-defaults><lvm vg_name="data"/></resource-defaults>', *services)
+    assert list(cluster.placed) == ["a"]
+    assert "service:a holds its volume group data" in cluster.explain("service:b")
