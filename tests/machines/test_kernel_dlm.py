@@ -102,19 +102,6 @@ def test_exclusive_volume_follows_its_service(lab: StorageLab) -> None:
             other.shell(WRITE)
 
 
-def test_stop_without_disks_releases_only_its_own_volume(lab: StorageLab) -> None:
-    """A filter hides the disk from LVM, so that the GFS2 in the same group does not withdraw."""
-    with expect_fencings(lab, 0) as (first, second):
-        second.run("clusvcadm -r db -m vapp2")
-        second.shell("test -b /dev/data/db; lvcreate -asy -Zn -L 4M -n idle data")
-        second.shell("""sed -i.saved '/^devices {/a global_filter=["r|.*|"]' /etc/lvm/lvm.conf""")
-        assert second.run("vgs data").returncode != 0
-        first.shell("standfast service move db vapp1; test -b /dev/data/db")
-        second.shell("mv /etc/lvm/lvm.conf.saved /etc/lvm/lvm.conf; test -b /dev/data/idle")
-        assert "locked by other host" in first.run("lvchange -aey data/idle").stderr
-        second.shell("lvremove -y data/idle")
-
-
 def test_file_system_of_another_cluster_is_refused(lab: StorageLab) -> None:
     with expect_fencings(lab, 0) as (node, _):
         node.shell("mkfs.gfs2 -O -t theirs:x -j 1 /dev/disk/shared1")

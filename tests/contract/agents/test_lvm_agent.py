@@ -236,7 +236,6 @@ def test_group_that_is_active_without_its_disks_is_a_reason_to_give_the_node_up(
     status, text = bench.agent("lvm", "stop", vg_name="shm", self_fence="1")
     assert (status, "self_fence is ignored" in text) == (150, True)
     assert bench.agent("lvm", "stop", vg_name="shm")[0] == 150
-    assert bench.agent("lvm", "stop", vg_name="shm", lv_name="inactive", self_fence="1")[0] == 5
     assert bench.agent("lvm", "stop", vg_name="shm", activation="shared")[0] == 0
     assert bench.agent("lvm", "stop", vg_name="none", self_fence="1")[0] == 5
 

@@ -36,10 +36,10 @@ from standfast.agents.contract import (
 )
 from standfast.agents.programs import REPORT_BYTES_MAX, run_checked, run_program, summarize_failure
 from standfast.agents.storage import shared_volumes
-from standfast.agents.storage.lvm_mappings import list_mappings, remove_mappings, select_mappings_to_remove
 from standfast.agents.storage.selffence import self_fence_or_fail
 from standfast.decoding import UnreadableError, from_json
 from standfast.errors import StandfastError
+from standfast.linux.block_device import read_attribute
 from standfast.linux.control_client import send_daemon_request
 from standfast.linux.dlm import list_kernel_lockspaces
 from standfast.linux.waiting import poll
@@ -340,20 +340,30 @@ def _deactivate(env: Mapping[str, str], group: str, volume: str, out: TextIO) ->
             )
 
 
+def list_mappings(group: str, volume: str, sysfs: Path = Path("/sys")) -> list[str]:
+    """Return the device mapper's names for one volume, or with "" for all, including their internal layers."""
+    pattern = "-".join(re.escape(name.replace("-", "--")) or "[^-].*" for name in (group, volume))
+    devices = (one for one in sysfs.glob("block/dm-*/dm") if read_attribute(one / "uuid").startswith("LVM-"))
+    names = (read_attribute(one / "name") for one in devices)
+    return sorted(name for name in names if re.fullmatch(f"{pattern}(-[^-]+)?", name))
+
+
 def _deactivate_without_disks(env: Mapping[str, str], group: str, volume: str) -> bool:
-    """Deactivate unused volumes through the device mapper, and return whether another node may activate them."""
+    """Deactivate unused volumes through the device mapper, and return whether another node may activate them.
+
+    The locks of a shared group can only be dropped together, so all its volumes must be unused.
+    """
     if is_precautionary_stop(env):
         return False
     if is_parameter_true(env, "self_fence") and read_members(env).protocol < GROUP_RELEASE_SINCE:
         return False  # an earlier release takes over the tag only from a fenced node
-    mappings = select_mappings_to_remove(group, volume)
-    if not (mappings and remove_mappings(mappings)):
-        return False
-    if f"lvm_{group}" not in list_kernel_lockspaces():
-        return True
-    if list_mappings(group, ""):
-        return shared_volumes.release_volume_locks(group, {one.volume_id for one in mappings})
-    return shared_volumes.drop_group_locks(group)
+    is_locked = f"lvm_{group}" in list_kernel_lockspaces()
+    previous: list[str] = []
+    while (names := list_mappings(group, "" if is_locked else volume)) and names != previous:
+        for name in names:  # each pass frees the next layer
+            run_program(("dmsetup", "remove", "--retry", name), package="dmsetup")
+        previous = names
+    return bool(previous) and not names and (not is_locked or shared_volumes.drop_group_locks(group))
 
 
 def _stop(env: Mapping[str, str], out: TextIO) -> None:
@@ -365,7 +375,7 @@ def _stop(env: Mapping[str, str], out: TextIO) -> None:
     except OperationError as failure:
         if _is_activation_shared(env):
             return
-        if not (Path("/dev", group, volume).exists() or list_mappings(group, volume)):
+        if not (Path("/dev", group).exists() or list_mappings(group, volume)):
             _record_release(env, group)  # its tag may date from before a reboot
             raise
         if not _deactivate_without_disks(env, group, volume):

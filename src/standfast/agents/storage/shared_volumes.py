@@ -1,7 +1,6 @@
 """Volume groups that lvmlockd locks through the DLM. Source: lvmlockd(8), lvmlockctl(8), lvmreport(7)."""
 
 import shutil
-import socket
 from collections.abc import Collection, Iterator
 
 from standfast.agents.contract import Exit, OperationError
@@ -11,7 +10,6 @@ from standfast.linux.programs import FULL_PATH
 from standfast.linux.waiting import wait_until
 
 LOCK_S_MAX = 120.0  # lock requests wait while a failed node is being fenced
-LVMLOCKD_SOCKET = "/run/lvm/lvmlockd.socket"
 UNLOCKED_REPORT = ("--shared", "--config", 'global/use_lvmlockd=0 devices/hints="none"')
 """Options with which a report includes shared groups, and neither needs nor waits for their locks.
 
@@ -68,35 +66,6 @@ def drop_group_locks(group: str) -> bool:
     """Leave the lockspace of an inactive group without reading its disks, and return whether that succeeded."""
     run_program(("lvmlockctl", "--drop", group), package="lvm2-lockd")
     return wait_until(lambda: f"lvm_{group}" not in list_kernel_lockspaces(), LOCK_S_MAX, 0.2)
-
-
-def release_volume_locks(group: str, volume_ids: Collection[str]) -> bool:
-    """Unlock inactive volumes, given as UUIDs without hyphens, and return whether that succeeded.
-
-    No LVM command does this without reading the disks, so lvmlockd gets the request that `lvchange -an` would send.
-    That protocol is internal to LVM (lib/locking/lvmlockd.c); lvmlockctl therefore verifies the result.
-    """
-    try:
-        for uuid in _list_locked_volumes(volume_ids):
-            request = (
-                f'request="lock_lv"\nmode="un"\nopts="persistent"\nvg_lock_type="dlm"\n'
-                f'vg_name="{group}"\nlv_uuid="{uuid}"\n\n##\n'
-            )
-            with socket.socket(socket.AF_UNIX) as connection:
-                connection.settimeout(LOCK_S_MAX)
-                connection.connect(LVMLOCKD_SOCKET)
-                connection.sendall(request.encode())
-                connection.recv(4096)
-        return not _list_locked_volumes(volume_ids)
-    except (OSError, OperationError):
-        return False
-
-
-def _list_locked_volumes(volume_ids: Collection[str]) -> list[str]:
-    """Return LVM's spelling of those UUIDs for which this node holds a lock. Raises OperationError."""
-    lines = run_checked(("lvmlockctl", "--info"), package="lvm2-lockd").splitlines()
-    uuids = (line.split()[-1] for line in lines if line.startswith(("LK LV ex ", "LK LV sh ")))
-    return [uuid for uuid in uuids if uuid.replace("-", "") in volume_ids]
 
 
 def list_volumes_to_share(group: str, reserved: Collection[tuple[str, str]]) -> Iterator[str]:
