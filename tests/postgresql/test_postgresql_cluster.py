@@ -214,10 +214,13 @@ def test_ten_minutes_of_saturating_pgbench_cause_no_failover() -> None:
         def list_servers() -> list[str | None]:
             return [database.query(node, "select pg_postmaster_start_time()") for node in cluster.nodes]
 
-        servers, pgbench = list_servers(), f"/usr/lib/postgresql/15/bin/pgbench -h {ADDRESS} -U postgres"
-        cluster.run("core", f"{pgbench} --initialize --scale=10")
+        servers, pgbench = (
+            list_servers(),
+            f"env PGUSER=postgres /usr/lib/postgresql/15/bin/pgbench -h {ADDRESS} postgres",
+        )
+        cluster.run("core", f"{pgbench} --initialize")
         # It fails if any client loses its connection.
-        words = f"{pgbench} --client=32 --jobs=2 --time=600".split()
+        words = f"{pgbench} --builtin=simple-update --client=32 --jobs=2 --time=600".split()
         print(cluster.lab.core.run(words, timeout_s=720, check=True).stdout)
         assert (database.verify(), list_servers()) == ("node1", servers)
         database.wait_for_status("node1", "term 1\n.*Failover safe")
