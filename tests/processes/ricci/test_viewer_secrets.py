@@ -146,6 +146,8 @@ def iter_viewer_command_lines() -> Iterator[list[str]]:
         start += [VALUES[one.placeholder] for one in arguments]
         start += ["--timeout=1"] * (name == "standfast wait")
         yield start
+        if name == "standfast status":  # the options of clustat take no service
+            start = name.split()
         options = {flag: one for one in reversed(command.list_options()) for flag in one.flags}
         for flag in sorted((form.allowed - form.required) & options.keys()):
             placeholder = options[flag].placeholder
