@@ -45,17 +45,15 @@ class LedgerSummaryCache(Generic[T]):
 
     def get_summary(self, now_ms: int) -> T | None:
         """Return the summary, or None if the event log is unreadable or has not been read yet."""
-        try:
-            sizes = self._list_file_sizes(now_ms)
-        except OSError:
-            return None
-        is_old = self._known is None or self._known[0] != sizes
         is_busy = self._thread is not None and self._thread.is_alive()
-        if is_old and not is_busy and time.monotonic() >= self._rest_until_s:
-            self._thread = threading.Thread(target=self._refresh_summary, args=(sizes, now_ms), daemon=True)
-            self._thread.start()
-            self._thread.join(self._wait_s)
-        return None if self._known is None else self._known[1]
+        if not is_busy and time.monotonic() >= self._rest_until_s:
+            self._thread = thread = threading.Thread(
+                target=self._refresh_summary, args=(now_ms,), daemon=True
+            )
+            thread.start()
+            thread.join(self._wait_s)
+        known = self._known
+        return None if known is None else known[1]
 
     def wait_for_summary(self, now_ms: int) -> None:
         """Block until the summary has been computed."""
@@ -73,7 +71,15 @@ class LedgerSummaryCache(Generic[T]):
                 found.append((day, number, (directory / make_log_file_name(day, number)).stat().st_size))
         return tuple(found)
 
-    def _refresh_summary(self, sizes: Sizes, now_ms: int) -> None:
+    def _refresh_summary(self, now_ms: int) -> None:
+        """Recompute the summary if the log has changed. All disk access is here, because it can hang."""
+        try:
+            sizes = self._list_file_sizes(now_ms)
+        except OSError:
+            self._known = None
+            return
+        if self._known is not None and self._known[0] == sizes:
+            return
         began_s = time.thread_time()
         since_ms, first_ms = now_ms - self._back_ms, find_first_day_within_limit(sizes) * DAY_MS
         lines, _ = read_with_initial_states(self._prefix, max(first_ms, since_ms - DAY_MS), now_ms + DAY_MS)

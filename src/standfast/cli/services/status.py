@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
+from functools import cache, partial
 from io import StringIO
 from shlex import quote
 from typing import TextIO
@@ -56,13 +57,15 @@ def _run_status(args: Invocation) -> int:
 
         args.out.write(render_help(args.command))
         return 0
+    # --watch keeps one reader, so that its readings of a large event log do not pile up.
+    get_reader = cache(partial(_make_incident_reader, args.environ.get(PREFIX_VARIABLE, "")))
     own = [word for word in args.argv if word in _OWN_OPTIONS]
     names = [word for word in args.argv if not word.startswith("-")]
     others = [word for word in args.argv if word not in own and word not in names]
     if len(names) == 1 and not own and others == ["--json"]:
         return main(("--json", "-s", *names), clustat.fetch_raw_status, args.out, args.err, screen)
     if len(names) == 1 and list(args.argv) == ["-s", *names] and args.is_for_terminal:
-        _show_summary(args, args.out, args.err, screen, names)
+        _show_summary(args, args.out, args.err, screen, names, get_reader=get_reader)
         return main(args.argv, clustat.fetch_raw_status, StringIO(), StringIO(), screen)
     if others and not own:
         return main(args.argv, clustat.fetch_raw_status, args.out, args.err, screen)
@@ -72,7 +75,7 @@ def _run_status(args: Invocation) -> int:
 
     def show(out: TextIO, err: TextIO) -> int:
         if names or args.out.isatty() or "--summary" in own or "--all" in own:
-            return _show_summary(args, out, err, screen, names)
+            return _show_summary(args, out, err, screen, names, get_reader=get_reader)
         return main((), clustat.fetch_raw_status, out, err, screen)
 
     def render() -> str:
@@ -86,8 +89,20 @@ def _run_status(args: Invocation) -> int:
     return 0
 
 
+def _make_incident_reader(prefix: str) -> Callable[[Status], Status]:
+    from standfast.operations.status_incidents import IncidentReader
+
+    return IncidentReader(prefix).add_details
+
+
 def _show_summary(
-    args: Invocation, out: TextIO, err: TextIO, screen: clustat.DisplayEnvironment, names: Sequence[str]
+    args: Invocation,
+    out: TextIO,
+    err: TextIO,
+    screen: clustat.DisplayEnvironment,
+    names: Sequence[str],
+    *,
+    get_reader: Callable[[], Callable[[Status], Status]],
 ) -> int:
     """Print the layout for a terminal. If the daemon hangs, print the last status that it saved."""
     from standfast.cli.services.status_summary import SummaryStyle, render_summary
@@ -101,9 +116,7 @@ def _show_summary(
     try:
         status = parse_status(clustat.fetch_raw_status(local=False))
         if any(one.place.page == "services" and not one.planned for one in status.problems or ()):
-            from standfast.operations.status_incidents import IncidentReader
-
-            status = IncidentReader(args.environ.get(PREFIX_VARIABLE, "")).add_details(status)
+            status = get_reader()(status)
         out.write(render_summary(status, style))
     except StandfastError as error:
         err.write(join_printable_lines(f"{PROGRAM}: {error}".split("\n")))
