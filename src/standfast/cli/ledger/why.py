@@ -495,9 +495,7 @@ def _explain_other_nodes(
     then: ServiceLocation | None,
 ) -> tuple[AlternativeNode, ...]:
     if places is not None:
-        return tuple(
-            AlternativeNode(place.node, _add_placement_reason(place, then), place.could) for place in places
-        )
+        return tuple(replace(place, because=_add_placement_reason(place, then)) for place in places)
     if then is None:
         return ()
     return tuple(  # the daemon is of an older release
@@ -512,7 +510,9 @@ def _explain_other_nodes(
 def _add_placement_reason(place: AlternativeNode, then: ServiceLocation | None) -> str:
     """For an eligible node, add why another one was chosen when the service started."""
     chosen = [one.because for one in then.passed if one.node == place.node] if then and place.could else []
-    return f"{place.because}; when it started: {chosen[0]}" if chosen else place.because
+    return (
+        f"{place.because}; when it started: {chosen[0]}" if chosen and not place.is_delayed else place.because
+    )
 
 
 def _format_dated_placement_reason(then: ServiceLocation, why: str) -> str:

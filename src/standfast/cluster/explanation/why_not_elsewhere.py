@@ -124,7 +124,7 @@ def _explain_why_not_moved(
         there in record.awaited_nodes or (there in preferred and there not in record.passed_over)
     ):
         wait = f"the service moves there once the node has been a member for {service.failback_delay_s} s (failback_delay)"
-        return AlternativeNode(name, wait, could=True)
+        return AlternativeNode(name, wait, could=True, is_delayed=True)
     if there in preferred:
         return AlternativeNode(name, _explain_delayed_preference(record, there, context), could=True)
     if other.fit != current.fit and explain_ranking(service, current, other, placement):

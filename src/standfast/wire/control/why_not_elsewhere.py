@@ -17,6 +17,7 @@ class AlternativeNode(Struct, frozen=True):
     node: str
     because: str
     could: bool = False
+    is_delayed: bool = False  # only `failback_delay` keeps the service from moving there
 
 
 class AlternativeNodes(Struct, frozen=True, tag="other-places"):

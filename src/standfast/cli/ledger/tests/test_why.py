@@ -377,3 +377,11 @@ def test_request_is_also_given_as_fields(here: QueryContext) -> None:
 
 def test_unknown_name_may_be_a_mistyped_node(here: QueryContext) -> None:
     assert asked(here, "vapp", "--at", "4:00")[2].endswith("; known nodes: vapp1, vapp2, vapp3\n")
+
+
+def test_failback_delay_is_the_only_reason_given_for_its_node(here: QueryContext) -> None:
+    places = AlternativeNodes(
+        (AlternativeNode("vapp3", "it moves there later", could=True, is_delayed=True),)
+    )
+    daemon = Answers(seen(service(HTTP, "started", "vapp2", BEST)), History(()), places)
+    assert asked(here, "VirtualHTTP", daemon=daemon)[1].endswith("not on vapp3: it moves there later\n")
