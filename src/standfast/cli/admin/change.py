@@ -10,7 +10,12 @@ from msgspec import UNSET, Struct, UnsetType, json
 from msgspec.structs import replace
 
 from standfast.alerting.problem_builder import format_names
-from standfast.cli.admin.change_outcome import follow_change, is_wait_requested
+from standfast.cli.admin.change_outcome import (
+    follow_change,
+    is_wait_requested,
+    may_roll_back,
+    suggest_rollback,
+)
 from standfast.cli.config.plan import render_plan
 from standfast.cli.progress_line import ProgressLine
 from standfast.cli.services.wait import WAIT_OPTIONS, WaitOutcome
@@ -133,6 +138,8 @@ def report_change(args: Invocation, result: ChangeResult, services: Collection[s
         outcome = follow_change(args, result.plan, services)
         result = replace(result, wait=outcome.wait, rollback_version=outcome.rollback_version or UNSET)
         status = outcome.exit_status
+        if result.changed and outcome.wait and outcome.wait.problems and not may_roll_back(args):
+            suggest_rollback(args, result.old)
     if args.values.get("json"):
         args.print_line(json.encode(result).decode())
     return status

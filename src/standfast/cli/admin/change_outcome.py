@@ -36,6 +36,16 @@ def is_wait_requested(args: Invocation) -> bool:
     return bool(args.values.get("wait") or args.values.get("rollback_on_failure"))
 
 
+def may_roll_back(args: Invocation) -> bool:
+    """Return True if `follow_change` makes, offers or suggests the rollback of a failed change."""
+    return bool(args.values.get("rollback_on_failure")) or args.is_for_terminal
+
+
+def suggest_rollback(args: Invocation, version: int) -> None:
+    """Print the command that restores a version."""
+    args.print_error(f"the change remains active; undo it with: standfast config rollback {version}")
+
+
 def follow_change(args: Invocation, plan: Plan | None, services: Collection[str] | None) -> ChangeOutcome:
     """On request, wait for the services of an activated plan and for `services` (None means all), and print the outcome.
 
@@ -52,23 +62,22 @@ def follow_change(args: Invocation, plan: Plan | None, services: Collection[str]
         return ChangeOutcome(INTERRUPTED)
     print_wait_outcome(args, outcome := tracker.outcome)
     kept = ChangeOutcome(outcome.exit_status if is_requested else 0, outcome)
-    if plan is None or not outcome.problems:
+    if plan is None or not outcome.problems or not may_roll_back(args):
         return kept
     context = Context(
         ask=make_daemon_client(args.environ), environ=args.environ, reporter=CommandReporter(args)
     )
     is_automatic = args.values.get("rollback_on_failure")
     try:
-        if is_automatic or args.is_for_terminal:
-            if not tracker.has_failure(list_services_at_risk(context, plan)):
-                return kept
-            question = f"Roll back to version {plan.old}?"
-            if is_automatic or (args.is_interactive and not args.yes and args.confirm(question)):
-                return ChangeOutcome(1, outcome, _roll_back(args, context, plan))
+        if not tracker.has_failure(list_services_at_risk(context, plan)):
+            return kept
+        question = f"Roll back to version {plan.old}?"
+        if is_automatic or (args.is_interactive and not args.yes and args.confirm(question)):
+            return ChangeOutcome(1, outcome, _roll_back(args, context, plan))
     except StandfastError as error:
         args.print_error(error)
         return kept
-    args.print_error(f"the change remains active; undo it with: standfast config rollback {plan.old}")
+    suggest_rollback(args, plan.old)
     return kept
 
 
