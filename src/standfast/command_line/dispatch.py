@@ -19,7 +19,13 @@ from standfast.command_line.declaration import (
     UsageError,
     load_command,
 )
-from standfast.command_line.table import MAIN_PROGRAM, find_form, is_subcommand, list_subcommands
+from standfast.command_line.table import (
+    MAIN_PROGRAM,
+    find_form,
+    get_primary_name,
+    is_subcommand,
+    list_subcommands,
+)
 from standfast.errors import StandfastError
 from standfast.linux.command_wrapper import run_cli_main
 
@@ -125,7 +131,14 @@ class _CommandLineParser:
         args = self._args
         args.values["help"] = False
         errors = self._read_words()
-        if args.command.with_arguments and self._positional:
+        if args.command.with_arguments and self._positional and not args.help:
+            if (primary := get_primary_name(args.command_name)) != args.command_name:
+                word = self._positional[0]  # a former name keeps refusing it
+                raise (
+                    errors[0]
+                    if errors
+                    else UsageError(f'unexpected argument "{word}"; did you mean "{primary} {word}"?')
+                )
             name, args.command_name = args.command_name, args.command.with_arguments
             self._words, self._positional, self._options = list(reversed(args.argv)), [], []
             errors, args.command_name = self._read_words(), name
