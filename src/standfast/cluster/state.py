@@ -100,7 +100,6 @@ class ConfigRequest(Struct, frozen=True, tag=True, kw_only=True):
     If `plan` is set, the update is accepted only while the state matches that fingerprint (plan_staleness.py).
     `is_startup_offer` means that node `asked_by` offers its startup configuration and no operator is involved. `checked_by`
     identifies the program that validated the whole file; a node with the same program cannot find further errors.
-    With `moves_to_preferred`, services move to newly preferred nodes; it is set only if an operator has seen the plan.
     """
 
     id: str
@@ -110,7 +109,6 @@ class ConfigRequest(Struct, frozen=True, tag=True, kw_only=True):
     plan: str = ""
     is_startup_offer: bool = field(default=False, name="brought")
     checked_by: str = ""
-    moves_to_preferred: bool = False
 
 
 class HaltRequest(Struct, frozen=True, tag=True, kw_only=True):

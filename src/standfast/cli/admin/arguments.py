@@ -10,6 +10,7 @@ from msgspec import json
 from standfast.cli.admin.change import CHANGE_OPTIONS, FILE_OPTION, FORCE, change_config
 from standfast.cli.admin.change_outcome import ROLLBACK_ON_FAILURE
 from standfast.cli.admin.pacemaker_settings import explain_pacemaker_setting
+from standfast.cli.admin.preferred_move import PreferredMove
 from standfast.command_line.declaration import JSON, Argument, Invocation, UsageError
 from standfast.conf.edit.named_edits import MissingElementError, Settings
 from standfast.conf.edit.refusals import XML_NAME, check_xml_characters, make_edit_error
@@ -46,6 +47,7 @@ _SETTING = re.compile(r"([^=@]+)([=@])(.*)", re.DOTALL)
 def run_edit(
     args: Invocation,
     edit: Callable[[Document], Document],
+    move: PreferredMove | None = None,
     *,
     service: str | None = None,
 ) -> int:
@@ -63,7 +65,7 @@ def run_edit(
         return edit(document)
 
     return change_config(
-        args, check_and_edit, services=[awaited] if awaited else [], refused_codes=MISTAKE_CODES
+        args, check_and_edit, services=[awaited] if awaited else [], refused_codes=MISTAKE_CODES, move=move
     )
 
 

@@ -30,6 +30,7 @@ from standfast.operations.config.change import (
     ChangeConfig,
     ConfigChange,
     Edit,
+    FollowUp,
 )
 from standfast.operations.config.documents import (
     CONF_NAME,
@@ -77,10 +78,11 @@ def change_config(
     *,
     services: Collection[str] | None = (),
     refused_codes: Collection[str] = (),
+    move: FollowUp | None = None,
 ) -> int:
     """Make a change, print its result and return the exit status. Options that `args` lacks count as not given."""
     try:
-        return report_change(args, make_change(args, edit, refused_codes=refused_codes), services)
+        return report_change(args, make_change(args, edit, refused_codes=refused_codes, move=move), services)
     except StandfastError as error:
         if args.values.get("json"):
             failure = {"changed": False, "diff": "", "code": error.code, "error": str(error)}
@@ -91,12 +93,15 @@ def change_config(
         return INTERRUPTED
 
 
-def make_change(args: Invocation, edit: Edit, *, refused_codes: Collection[str] = ()) -> ChangeResult:
+def make_change(
+    args: Invocation, edit: Edit, *, refused_codes: Collection[str] = (), move: FollowUp | None = None
+) -> ChangeResult:
     """Apply an edit to the cluster or to --file, and print its plan but not its result. Raises StandfastError.
 
     New validation warnings with one of `refused_codes` are errors unless --force is given.
+    `move` is confirmed with the plan, and made after the activation.
     """
-    context, operation = make_context(args), _build_operation(args, edit, refused_codes)
+    context, operation = make_context(args), _build_operation(args, edit, refused_codes, move)
     if operation.file is not None and is_wait_requested(args):
         raise UsageError(
             f"{'--wait' if args.wait else '--rollback-on-failure'} cannot be combined with --file"
@@ -195,13 +200,16 @@ def _join_names(args: Invocation, services: list[str]) -> str:
     return replace_unprintable(format_names(services) if args.is_for_terminal else ", ".join(services))
 
 
-def _build_operation(args: Invocation, edit: Edit, refused_codes: Collection[str]) -> ChangeConfig:
+def _build_operation(
+    args: Invocation, edit: Edit, refused_codes: Collection[str], move: FollowUp | None
+) -> ChangeConfig:
     return ChangeConfig(
         edit=edit,
         file=args.values.get("conf_file"),
         refused_codes=refused_codes,
         force=bool(args.values.get("force")),
         overwrites_local_edits=_is_applying_local_file(args),
+        follow_up=move,
         review=partial(review_change, args),
     )
 

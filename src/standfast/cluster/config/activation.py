@@ -7,7 +7,6 @@ from msgspec.structs import replace
 
 from standfast.cluster import leaving
 from standfast.cluster.config import staging
-from standfast.cluster.config.new_preferences import evaluate_new_preferences
 from standfast.cluster.config.plan_staleness import compute_plan_fingerprint
 from standfast.cluster.config.renames import find_renames
 from standfast.cluster.entry import ConfigWritten
@@ -57,7 +56,6 @@ from standfast.wire.operations import Code
 from standfast.wire.protocol_versions import (
     DEVICE_CHANGES_SINCE,
     EXCLUSION_SINCE,
-    NEW_PREFERENCE_SINCE,
     UNPROVEN_SINCE,
 )
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
@@ -116,8 +114,6 @@ def activate_config(state: ClusterState, proposal: ActivateConfig) -> ClusterSta
             waiting=tuple(m.nodeid for m in state.members),
         ),
     )
-    if request.moves_to_preferred and state.protocol >= NEW_PREFERENCE_SINCE:
-        active = evaluate_new_preferences(active, old)
     if state.protocol >= DEVICE_CHANGES_SINCE:
         device_changes = record_device_changes(state.fence.device_changes, old, new)
         active = replace(active, fence=replace(active.fence, device_changes=device_changes))

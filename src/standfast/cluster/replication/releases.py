@@ -153,7 +153,6 @@ FIELDS_SINCE: dict[str, int] = {
     "DrainRequest.reason": 5,
     "SetDrained.reason": 5,
     "Drained.reason": 5,
-    "ConfigRequest.moves_to_preferred": 5,
     "BeginEpoch.hung": 5,
     "Inventory.awaits_readiness": 5,
     "Member.awaits_readiness": 5,

@@ -54,16 +54,10 @@ class ConstrainedCluster:
         if not self.world.slowly:
             self.world.settle()
 
-    def update(self, *services, nodes=EMPTY_NODES, is_planned=False):
+    def update(self, *services, nodes=EMPTY_NODES):
         version = self.state.config.config_version + 1
         config = load_config("".join(services), nodes, version).cluster
-        request = ConfigRequest(
-            id=f"v{version}",
-            asked_by=1,
-            document=f"version {version}",
-            cluster=config,
-            moves_to_preferred=is_planned,
-        )
+        request = ConfigRequest(id=f"v{version}", asked_by=1, document=f"version {version}", cluster=config)
         self.world.open_requests[request.id] = 1
         self.world.feed(self.world.machines[1], RequestSubmitted(request))
         self.tell("settle")

@@ -164,7 +164,6 @@ class ConfigHandler:
             document=document,
             cluster=cluster,
             plan=plan,
-            moves_to_preferred=bool(plan),
             is_startup_offer=is_startup_config,
             checked_by=format_validator_version(session.me.release) if is_for_all else "",
         )

@@ -8,6 +8,7 @@ from collections.abc import Callable, Collection
 from functools import partial
 from random import uniform
 from time import monotonic
+from typing import Protocol
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -40,13 +41,23 @@ from standfast.this_machine.conf_file import lock_for_edit, replace_file
 from standfast.this_machine.facts import collect_machine_facts
 from standfast.this_machine.required_programs import check_configured_programs
 from standfast.wire.control.config import GetPlan, Updated
-from standfast.wire.control.config_plan import Plan
+from standfast.wire.control.config_plan import Plan, ServicePlan
 
 RETRY_S_MAX = 300.0  # how long to repeat an edit that loses against other changes
 UNKNOWN_OUTCOME = "the change is applied completely or not at all; it is safe to repeat the command"
 
 Edit = Callable[[Document], Document]
 """Returns the edited document, whose config_version is ignored. It is called again after a concurrent change."""
+
+
+class FollowUp(Protocol):
+    """Service actions that belong to a change, and that run after its activation."""
+
+    def plan(self) -> tuple[ServicePlan, ...]:
+        """Return the actions, which are added to the plan of the change."""
+
+    def run(self) -> str:
+        """Carry out the planned actions. Return a warning if they failed, otherwise ""."""
 
 
 class ConfigChange(Struct, frozen=True, kw_only=True):
@@ -103,6 +114,7 @@ class ChangeConfig(Struct, frozen=True, kw_only=True):
     force: bool = False  # accept the warnings of `refused_codes`
     overwrites_local_edits: bool = False  # go on if this node's cluster.conf differs from the active version
     source: str = ""  # the file that a person edited; findings then name their line in it
+    follow_up: FollowUp | None = None
     review: Callable[[ConfigChange], None] = refuse_other_effects
 
     def validate(self, context: Context, old: Document) -> ConfigChange:
@@ -155,7 +167,9 @@ class ChangeConfig(Struct, frozen=True, kw_only=True):
             if isinstance(outcome, Undetermined):
                 raise outcome.make_error()
             if isinstance(outcome, Updated):
-                warnings = outcome.warning.splitlines()
+                warnings = outcome.warning.splitlines() + (
+                    self.follow_up.run().splitlines() if self.follow_up else []
+                )
                 for warning in warnings:
                     context.reporter.warn(warning)
                 return replace(plan, warnings=(*plan.warnings, *warnings))
@@ -188,7 +202,9 @@ class ChangeConfig(Struct, frozen=True, kw_only=True):
             elif not _has_lost_race(context, answer, change.old):
                 if answer.refusals:
                     raise make_edit_error("\n".join((*answer.refusals, "nothing was changed")))
-                return replace(change, plan=answer)
+                return replace(
+                    change, plan=_add_steps(answer, self.follow_up.plan() if self.follow_up else ())
+                )
             _pause_before_retry(deadline)
 
 
@@ -228,6 +244,15 @@ def _list_new_findings(
 
     findings = list_findings(new)
     return list(split_new_findings(findings, list_findings(old))[0]) if findings else []
+
+
+def _add_steps(plan: Plan, steps: tuple[ServicePlan, ...]) -> Plan:
+    names = {step.service for step in steps}
+    return replace(
+        plan,
+        services=plan.services + steps,
+        untouched=tuple(name for name in plan.untouched if name not in names),
+    )
 
 
 def _report_progress(context: Context, plan: Plan, text: str) -> None:
