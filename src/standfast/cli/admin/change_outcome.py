@@ -58,6 +58,8 @@ def follow_change(args: Invocation, plan: Plan | None, services: Collection[str]
     try:
         tracker = track_services(args, None if services is None else {*services, *awaited})
     except KeyboardInterrupt:
+        if not may_roll_back(args):  # a script gets the released message, and no JSON result
+            raise
         args.print_error("interrupted; the configuration remains active, see: standfast status")
         return ChangeOutcome(INTERRUPTED)
     print_wait_outcome(args, outcome := tracker.outcome)
