@@ -67,6 +67,10 @@ def _read_resource_logs(resource: ResourceToCheck, env: Mapping[str, str]) -> It
     for place in places:
         with suppress(FileNotFoundError):  # it was rotated meanwhile
             files = program_output.measure_log_sizes([place]).keys() - outputs
+            if (
+                not user
+            ):  # no owner is checked, and the server could replace its log with a link to a directory
+                files &= {Path(place)}
             if newest := max(files, key=lambda path: path.lstat().st_mtime_ns, default=None):
                 yield _read_log_file(name, newest, user)
 

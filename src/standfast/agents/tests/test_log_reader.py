@@ -57,3 +57,12 @@ def test_only_the_newest_regular_file_of_the_servers_user_is_read(env, tmp_path,
     os.mkfifo(logs / "pipe")
     program_output.record_log_locations(env, user, [str(logs)])
     assert read_lines(env, b"") == lines
+
+
+def test_log_that_became_a_link_to_a_directory_is_not_read(env, tmp_path):
+    (private := tmp_path / "private").mkdir()
+    (private / "key").write_text("key")
+    (link := tmp_path / "replaced.log").symlink_to(private)
+    (log := tmp_path / "error.log").write_text("error")
+    program_output.record_log_locations(env, "", [str(link), str(log)])
+    assert read_lines(env, b"") == ["error"]
