@@ -17,6 +17,8 @@ from standfast.cluster.replicas.orders import build_assignment
 from standfast.cluster.replicas.replica_state import apply_replica_report, is_report_needed
 from standfast.cluster.replication.releases import reset_newer_protocol_fields
 from standfast.cluster.state import ConfigRequest
+from standfast.cluster.store.durable_store import FENCING, StoredRecord
+from standfast.cluster.store.store_replication import write_record_if_changed
 from standfast.conf.policy_model import Replication, ReplicationPolicy
 from standfast.devtools.simulation.chronicle import OperatorRequestAnswered, ReplicaPromoted
 from standfast.devtools.simulation.faults.fault import Ask, Crash
@@ -107,6 +109,16 @@ def test_only_standby_that_cannot_be_promoted_is_one_problem_and_no_switchover_t
     assert (replica.failover, replica.copies[1].is_eligible) == ("unavailable", False)
     assert replica.copies[1].is_synchronous
     assert run.promoted == [1]
+
+
+def test_safe_failover_names_the_fencing_limit():
+    state = Run(2, "node2").state
+    (before,) = list_replica_statuses(state)
+    record = StoredRecord(FENCING, before.service, permanent='{"node":"node2","at_s":1}')
+    (after,) = list_replica_statuses(write_record_if_changed(state, record))
+    assert after.failover == "safe"  # for the loss of the node
+    assert after.text.startswith(f"{before.text}, but none follows if the primary cannot be stopped")
+    assert after.text.endswith("standfast service cleanup s0")
 
 
 def test_standby_that_cannot_be_promoted_is_still_tried_if_no_other_has_the_data():

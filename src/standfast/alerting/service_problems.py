@@ -42,6 +42,8 @@ from standfast.wire.health import (
 from standfast.wire.node_maintenance import index_maintained_services
 from standfast.wire.replica_agent import ReplicaState
 
+FENCING_LIMIT = "fencing limit"  # `about` of the notice that a service may cause no further fencing
+
 _NO_CAUSE = Cause(kind=CauseKind.OTHER.value, text="")
 _CLUSVCADM_OPTIONS = {
     RemedyOperation.DISABLE: "-d",
@@ -138,6 +140,20 @@ def build_unstable_service_problem(service: str, failures: int, cause: Cause, te
         node=cause.node,
         remedy=Remedy(RemedyOperation.CLEANUP.value, (service,)),
     )
+
+
+def merge_fencing_limits(problems: Sequence[Problem]) -> list[Problem]:
+    """Return the problems with the notice of each withheld fencing merged into the problem of its failed stop."""
+    limits = {(one.subjects, one.node): one for one in problems if one.about == FENCING_LIMIT}
+    merged = []
+    for one in problems:
+        is_failed = one.kind == ProblemKind.SERVICE_FAILED and one.node
+        if is_failed and (limit := limits.pop((one.subjects, one.node), None)):
+            found = add_effects(one, (), (f"{limit.state}: {limit.cause}",))
+            merged.append(replace(found, advice=limit.advice))
+        elif one.about != FENCING_LIMIT:
+            merged.append(one)
+    return [*merged, *limits.values()]
 
 
 def _find_causing_node(row: ServiceStatus, fenced: set[str]) -> str:

@@ -20,7 +20,7 @@ from standfast.alerting.problem_builder import (
     merge_equal_problems,
 )
 from standfast.alerting.resource_problems import find_resource_problems
-from standfast.alerting.service_problems import find_service_problems
+from standfast.alerting.service_problems import find_service_problems, merge_fencing_limits
 from standfast.wire.boot_receipt import RAM_ONLY
 from standfast.wire.control.fencing import FenceReport
 from standfast.wire.control.full_stop import FullStop, StopPhase
@@ -87,7 +87,7 @@ def complete_status(status: Status, reported: Iterable[Problem], fencing: FenceR
         for warning in node.warning_fields
         if status.quorate  # otherwise they are part of that problem
     )
-    problems = sort_problems_by_severity(merge_equal_problems(found))
+    problems = sort_problems_by_severity(merge_equal_problems(merge_fencing_limits(found)))
     return replace(status, problems=tuple(make_keys_unique(problems)))
 
 

@@ -65,7 +65,14 @@ def suspend_auxiliary_process(trial: DatabaseTrial, rng: Random, node: str) -> N
 
 
 def hang_disk_of_primary(trial: DatabaseTrial, rng: Random) -> None:
-    """Another server must become writable before the lab turns the hang into I/O errors."""
+    """Another server must become writable before the lab turns the hang into I/O errors.
+
+    If the status says that no failover would follow, its remedy is applied first.
+    """
+    replicas = trial.read_replicas(trial.judge.writable)
+    if replicas and "limit of one fencing" in replicas.text:
+        trial.run_shell(trial.judge.writable, replicas.text.rpartition("run: ")[2])
+        await_recovery(trial)
     fail_primary(trial, rng, {hang_disk: 1}, HANG_S_MAX)
 
 

@@ -2,12 +2,14 @@
 
 from collections.abc import Mapping
 
+from standfast.cluster.explanation.fencing_limit_status import describe_fencing_limit
 from standfast.cluster.replicas.clone_view import CloneView, index_replicated_clones
 from standfast.cluster.replicas.conditions import find_promotion_blocker
 from standfast.cluster.replicas.promotion_rule import has_enough_standbys, has_final_position, join_nodes
 from standfast.cluster.replicas.replica_set import DataCopy, ReplicaSet, ReplicationRecord
 from standfast.cluster.state import ClusterState
 from standfast.conf.policy_model import ReplicationPolicy
+from standfast.services.scheduler.operator_advice import format_service_command
 from standfast.wire.control.replicas import CopyStatus, FailoverRisk, ReplicaStatus
 from standfast.wire.replica_agent import ReplicaReport, ReplicaState
 from standfast.wire.replica_slots import list_lost_slots
@@ -66,6 +68,11 @@ def _build_status(state: ClusterState, view: CloneView) -> ReplicaStatus:
     blockage = _describe_blocked_writes(record, reports, view, is_fixed=is_fixed) if is_serving else ""
     if not (text := text or blockage):
         failover, text = _assess_failover(record, present, reports, view)
+    if failover is not FailoverRisk.UNAVAILABLE and (limit := describe_fencing_limit(state, view.name)):
+        text += (
+            f", but none follows if the primary cannot be stopped: {limit}; "
+            f"fix the cause, then run: {format_service_command('cleanup', view.name)}"
+        )
     own = reports.get(primary or "", ReplicaReport())
     successors = [reports[copy.node] for copy in present if copy.node != primary]
     unprotected = list_lost_slots(own, successors) if successors else own.slots

@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from standfast.alerting.node_problems import build_device_problem
 from standfast.alerting.problem_builder import build_remark_problem, build_warning
 from standfast.alerting.service_problems import build_unstable_service_problem
+from standfast.cluster.explanation.fencing_limit_status import list_fencing_limit_problems
 from standfast.cluster.explanation.service_cause import convert_reason_to_cause
 from standfast.cluster.explanation.service_reason import describe_handover_wait
 from standfast.cluster.fencing.distrusted_devices import list_distrusted_devices
@@ -95,6 +96,7 @@ def list_status_warnings(
     reports = (NodeStorage(node=state.name_of(m.nodeid), items=m.storage) for m in state.members if m.storage)
     problems = (
         *_list_handover_wait_warnings(state),
+        *list_fencing_limit_problems(state),
         *_list_conflict_warnings(state.config),
         *_list_suspended_guest_warnings(state),
         *_list_store_and_peer_warnings(state, session.me.nodeid),

@@ -2,6 +2,7 @@
 
 The durable store records the fencing by configured service, so all instances of a clone share the limit. The record ends
 when the service has run for RECOVERED_AFTER_S, more than its timeouts change, or an operator has cleaned it up.
+A recovery on another node does not end it: a fault that the workload triggers returns after each recovery.
 Part of `apply`.
 """
 
@@ -60,7 +61,9 @@ def find_caused_fencing(state: ClusterState, instance: ServiceName) -> CausedFen
 
 def find_next_recovery_ms(state: ClusterState) -> int | None:
     """Return the cluster time at which the next service that has caused a fencing counts as recovered."""
-    times = [at_s for name in _list_limited(state) if (at_s := _find_recovery_s(state, name)) is not None]
+    times = [
+        at_s for name in list_limited_services(state) if (at_s := _find_recovery_s(state, name)) is not None
+    ]
     return state.now_ms + max(1, min(times) - state.wall_s) * 1000 if times else None
 
 
@@ -68,7 +71,7 @@ def update_fencing_limits(before: ClusterState, state: ClusterState) -> ClusterS
     """Record the fencings that one log entry attributes to services, and end the records that no longer apply."""
     if state.protocol < CONFIRMED_STOP_SINCE:
         return state
-    for name in _list_limited(state):
+    for name in list_limited_services(state):
         at_s = _find_recovery_s(state, name)
         has_recovered = at_s is not None and at_s <= state.wall_s
         if has_recovered or _is_redefined(before, state, name) or _is_cleaned_up(before, state, name):
@@ -84,7 +87,7 @@ def update_fencing_limits(before: ClusterState, state: ClusterState) -> ClusterS
 
 def _carry_over_renamed_limits(before: ClusterState, state: ClusterState) -> ClusterState:
     """Give a renamed service the limit of its old name, unless the update also changes its resources."""
-    if before.config is state.config or not _list_limited(before):
+    if before.config is state.config or not list_limited_services(before):
         return state
     old, new = resolve_definitions(before.config.rm), resolve_definitions(state.config.rm)
     if state.protocol >= UNPROVEN_SINCE:
@@ -97,12 +100,14 @@ def _carry_over_renamed_limits(before: ClusterState, state: ClusterState) -> Clu
     return state
 
 
-def _list_limited(state: ClusterState) -> list[ServiceName]:
+def list_limited_services(state: ClusterState) -> list[ServiceName]:
+    """Return the configured services that may cause no further fencing."""
     names = (ServiceName(record.name) for record in select_kind(state.store, FENCING) if record.value)
     return [name for name in names if find_caused_fencing(state, name)]
 
 
-def _list_instances(state: ClusterState, name: ServiceName) -> list[ServiceRecord]:
+def list_instances(state: ClusterState, name: ServiceName) -> list[ServiceRecord]:
+    """Return the instances that share the limit of a configured service."""
     copies = select_by_prefix(state.services, make_copy_prefix(name))
     found = (state.service(name), *copies, *select_by_prefix(state.services, "primary"))
     return [record for record in found if record and get_configured_name(record.name) == name]
@@ -137,7 +142,7 @@ def _may_self_fence(element: ResourceElement) -> bool:
 
 def _find_recovery_s(state: ClusterState, name: ServiceName) -> int | None:
     """Return the Unix time at which the service will have run long enough, or None if it is not running properly."""
-    instances, fencing = _list_instances(state, name), find_caused_fencing(state, name)
+    instances, fencing = list_instances(state, name), find_caused_fencing(state, name)
     if fencing is None or any(record.state not in _AT_REST for record in instances):
         return None
     # The start time of an adopted instance is unknown, and not later than the time at which its daemon joined.
@@ -178,7 +183,7 @@ def _is_cleaned_up(before: ClusterState, state: ClusterState, name: ServiceName)
 
 def _end_limit(state: ClusterState, name: ServiceName) -> ClusterState:
     """Allow a fencing for the next failure. One that was withheld does not follow now, as a surprise."""
-    for record in _list_instances(state, name):
+    for record in list_instances(state, name):
         owner = record.failed_stop and record.failed_stop.owner
         if record.failed_stop and owner and not is_left_untouched(record, owner):
             spared = replace(record, failed_stop=replace(record.failed_stop, owner=None))

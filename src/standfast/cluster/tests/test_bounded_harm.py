@@ -2,6 +2,7 @@
 
 import pytest
 
+from standfast.cluster.explanation.status import build_cluster_status
 from standfast.cluster.store.fencing_limit import RECOVERED_AFTER_S, find_caused_fencing
 from standfast.cluster.tests.constrained_cluster import ConstrainedCluster
 from standfast.services.state.record import ServiceState
@@ -46,6 +47,39 @@ def test_second_failure_fences_no_node(settings, restarts):
     assert (cluster.state.service(WEB).state, cluster.placed) == (ServiceState.FAILED, {"web": 3})
     assert "has already had node2 fenced" in cluster.explain(WEB)
     assert "standfast service confirm-stopped web" in cluster.explain(WEB)
+
+
+def list_service_problems(cluster):
+    status = build_cluster_status(
+        cluster.world.machines[1].daemon, cluster.state.wall_s, addresses={}, clients=0
+    )
+    return [one for one in status.problems if one.place.page == "services"]
+
+
+@pytest.mark.parametrize(
+    "end", [f"time {RECOVERED_AFTER_S * 1000}", f"ask cleanup {WEB} by=1", f"ask -d {WEB} by=1"]
+)
+def test_status_announces_the_limit_while_it_matters(end):
+    cluster = ConstrainedCluster(write_service())
+    assert fail(cluster) == [2]
+    (notice,) = (
+        one for one in list_service_problems(cluster) if "limit of one fencing with node2" in one.cause
+    )
+    assert notice.headline == "web: no failover would follow a failed stop"
+    assert notice.remedy.command == ("standfast", "service", "cleanup", "web")
+    cluster.tell(end)
+    assert "limit of one fencing" not in str(list_service_problems(cluster))
+
+
+@pytest.mark.parametrize("instance", [WEB, "copy:web@node{}"])
+def test_problem_of_a_failed_stop_names_the_limit_and_the_node_to_fence(instance):
+    clone = f'{DOMAIN}<clone primaries="1"><service name="web" domain="d"/></clone>'
+    cluster = ConstrainedCluster(write_service() if instance == WEB else clone)
+    assert [fail(cluster, instance.format(n)) for n in (2, 3)] == [[2], []]
+    (problem,) = list_service_problems(cluster)
+    assert problem.kind == "service-failed"
+    assert "node3 is not fenced: the service reached its limit of one fencing with node2" in problem.risk
+    assert "standfast fence node node3" in problem.advice
 
 
 def test_on_fail_fence_falls_back_on_the_recovery_policy():
