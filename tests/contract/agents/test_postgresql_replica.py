@@ -125,6 +125,7 @@ def test_primary_is_recognized_and_stopped_whatever_its_files_say(template: Path
         assert "no user" in a.call("status", 5)
         a.call("stop")
         assert not is_running(pid)
+        assert a.find_observer() is None
 
 
 def test_links_of_the_database_user_give_no_access_to_files_of_root(template: Path) -> None:

@@ -6,12 +6,13 @@ import shutil
 import signal
 import socket
 import sys
+from collections.abc import Mapping
 from contextlib import suppress
 from typing import TextIO
 
 from standfast.agents.contract import OperationError, build_helper_environment, read_integer_parameter
 from standfast.agents.postgresql.instance import Instance, is_recent
-from standfast.agents.postgresql.observer_socket import VERSION, Findings
+from standfast.agents.postgresql.observer_socket import VERSION, Findings, ObserverClient
 from standfast.agents.postgresql.processes import POLL_S, switch_to_root
 from standfast.agents.servers import server_process
 from standfast.agents.servers.control_group import remove_group
@@ -42,7 +43,7 @@ def maintain_observer(instance: Instance, out: TextIO, findings: Findings | None
                     return ""
                 if not _is_port_free(port):
                     return f"health checks cannot use port {port}: {findings.port_error}; check that health_port is free"
-            stop_observer(instance)
+            stop_observer(instance.env)
             directory.mkdir(0o700, parents=True, exist_ok=True)
             command = server_process.Command(words=(sys.executable, *arguments))
             server_process.start_server(
@@ -53,9 +54,9 @@ def maintain_observer(instance: Instance, out: TextIO, findings: Findings | None
     return "the observer has exited, and was started again" if has_exited else ""
 
 
-def stop_observer(instance: Instance) -> None:
+def stop_observer(resource: Mapping[str, str]) -> None:
     """Kill the observer, and abandon it if it hangs with a disk."""
-    env = build_helper_environment(instance.env, _HELPER)
+    env = build_helper_environment(resource, _HELPER)
     with switch_to_root():
         if pid := server_process.find_main_pid(env):
             with suppress(ProcessLookupError):
@@ -63,7 +64,7 @@ def stop_observer(instance: Instance) -> None:
             wait_until(lambda: server_process.find_main_pid(env) is None, EXIT_S_MAX, POLL_S)
         server_process.forget_main_process(env)
         remove_group(env)
-        shutil.rmtree(instance.observer.directory, ignore_errors=True)
+        shutil.rmtree(ObserverClient(resource).directory, ignore_errors=True)
 
 
 def _has_arguments(pid: int, arguments: tuple[str, ...]) -> bool:

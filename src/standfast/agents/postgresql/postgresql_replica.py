@@ -54,6 +54,7 @@ def _build_operation(action: Callable[[Instance, TextIO], None]) -> contract.Ope
             instance = Instance(env)
         except OperationError:  # the user is unknown, though a server may have started while it was known
             if action is _stop:
+                stop_observer(env)
                 server_process.stop_server(env, out, number=signal.SIGINT, hurry=signal.SIGQUIT)
                 return
             if action is _check_status and server_process.find_main_pid(env) is None:
@@ -174,7 +175,7 @@ def _restart_as_standby(instance: Instance, out: TextIO, *, may_defer: bool = Fa
 
 
 def _stop(instance: Instance, out: TextIO) -> None:
-    stop_observer(instance)
+    stop_observer(instance.env)
     for worker in ("rebuild", "archiver"):
         processes.stop_worker(instance, worker, out)
     if stalls.has_failed_to_write(instance):
