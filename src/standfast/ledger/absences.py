@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from standfast.ledger.causes import REACTION_MS, trace_causes
 from standfast.ledger.fencing_timeline import find_last_alive_ms
 from standfast.ledger.last_alive import LastAliveIndex, ServiceEndTime
+from standfast.ledger.legacy.text import is_departure_request
 from standfast.ledger.line_fields import get_expelling_service, get_reason, get_request
 from standfast.ledger.sentences import describe_root_cause
 from standfast.ledger.service_state import UP, Interruption
@@ -211,8 +212,7 @@ def _find_stop_request(first: LedgerLine, from_ms: int, lines: Sequence[LedgerLi
         elif (line.event, line.subject) == ("operator.asked", first.subject) and line.request not in refused:
             if get_request(line)[0] == RequestKind.RECORD_FAILED_FENCING:
                 break
-            # No release records a kind for these two requests.
-            if not line.told_by and ("leave" if has_left else "fence") in line.text.split():
+            if not line.told_by and is_departure_request(line.text, has_left=has_left):
                 return line.request
     return ""
 

@@ -10,11 +10,11 @@ from standfast.ledger.absences import Absence
 from standfast.ledger.causes import NODE_RETURNS
 from standfast.ledger.incidents import GAP_MS, Incident
 from standfast.ledger.instance_names import describe_instance, replace_instance_names
+from standfast.ledger.legacy.text import is_operator_decision
 from standfast.ledger.partial_periods import PartialPeriod
 from standfast.ledger.report import Fencing, NewConfig, OperatorAction, Outage, QuorumLoss, Step
 from standfast.ledger.sentences import describe_event, describe_step
 from standfast.ledger.service_state import FAILURE_EVENTS
-from standfast.ledger.storage_periods import StoragePeriod
 from standfast.ledger.unknown_time import UNSURE_MS
 from standfast.text import format_duration
 from standfast.wire import ledger
@@ -86,7 +86,7 @@ def describe_incident_cause(incident: Incident) -> str:
             text = f"{root.node} had to be fenced: {root.why}"
         case QuorumLoss():
             text = f"{root.node} lost quorum: {root.text}"
-        case StoragePeriod():
+        case _:
             text = f"{root.text} on {join_names(sorted(incident.nodes))}"
     return shorten_names(text)
 
@@ -123,7 +123,7 @@ def describe_action(action: OperatorAction, *, has_reason: bool = True) -> str:
 
 def is_warning(line: ledger.LedgerLine) -> bool:
     """Return True for an event of interest that is no request, and interrupts no service by itself."""
-    return line.event in _WARNING_EVENTS and not line.text.endswith(" by an operator")
+    return line.event in _WARNING_EVENTS and not is_operator_decision(line.text)
 
 
 def describe_warning(line: ledger.LedgerLine) -> str:

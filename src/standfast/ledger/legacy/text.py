@@ -80,6 +80,16 @@ def parse_request(subject: str, text: str) -> tuple[str, str]:
     return (verb, target) if name == subject else ("", "")
 
 
+def is_departure_request(text: str, *, has_left: bool) -> bool:
+    """Return whether a request made a node leave, or else fenced it. No release records a kind for these."""
+    return ("leave" if has_left else "fence") in text.split()
+
+
+def is_operator_decision(text: str) -> bool:
+    """Return whether a warning only repeats what an operator has decided, such as a ban."""
+    return text.endswith(" by an operator")
+
+
 def parse_requester(operator: str) -> Requester:
     """Return the parts of `LedgerLine.operator`."""
     caller, _, command = operator.partition(": ")

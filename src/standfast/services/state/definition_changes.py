@@ -16,6 +16,7 @@ from standfast.ids import ServiceName
 from standfast.resources.builtin import AUXILIARY_TYPES, BUILTIN_AGENTS, NON_OVERRIDABLE_AGENTS
 from standfast.resources.delta import is_restart_needed_for_clone
 from standfast.resources.legacy.reconfig import kept_running_in_protocol_4
+from standfast.services.identity_cache import cache_by_identity
 from standfast.services.instance_index import index_instances, resolve_instance_definitions
 from standfast.services.state.failed_nodes import clear_failures
 from standfast.services.state.record import ServiceRecord
@@ -58,9 +59,7 @@ def compare_definitions(old: Cluster, new: Cluster, protocol: int) -> Definition
     """Compare the definitions of all instances. Earlier protocol versions ignore the settings of a copy's <clone>."""
     before, after = resolve_instance_definitions(old), resolve_instance_definitions(new)
     if protocol >= DESCRIPTION_SINCE:
-        before, after = (
-            {name: omit_description(tree) for name, tree in one.items()} for one in (before, after)
-        )
+        before, after = _omit_descriptions(before), _omit_descriptions(after)
     previous, with_clone_settings = index_instances(old), protocol >= DEFINITION_SINCE
     clones = {
         name: (previous[name].clone, one.clone)
@@ -110,6 +109,14 @@ def omit_timeouts(element: ResourceElement) -> ResourceElement:
 def omit_description(tree: ResourceElement) -> ResourceElement:
     """Return a service's resource tree without its description."""
     return replace(tree, attributes=tuple(pair for pair in tree.attributes if pair[0] != "description"))
+
+
+@cache_by_identity
+def _omit_descriptions(trees: Mapping[ServiceName, ResourceElement]) -> Mapping[ServiceName, ResourceElement]:
+    """Return the trees without descriptions, as the same object if there are none, so that caches recognize it."""
+    if not any(name == "description" for tree in trees.values() for name, _ in tree.attributes):
+        return trees
+    return {name: omit_description(tree) for name, tree in trees.items()}
 
 
 def _keeps_serving(old: ResourceElement, new: ResourceElement) -> bool:
