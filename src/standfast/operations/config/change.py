@@ -14,6 +14,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.conf.checks.findings import Finding, Level, render_finding, split_new_findings
+from standfast.conf.checks.machine import MachineFacts
 from standfast.conf.checks.update import REFUSED_IN_EDITS
 from standfast.conf.edit.diff import diff_configurations
 from standfast.conf.edit.refusals import make_edit_error
@@ -235,15 +236,24 @@ def _list_new_findings(
 ) -> list[Finding]:
     """Return the findings that the edit introduced, so that an invalid file can be fixed one step at a time."""
 
-    def list_findings(document: Document) -> tuple[Finding, ...]:
-        machine = collect_machine_facts(context.environ, document)
+    def list_findings(document: Document, machine: MachineFacts) -> tuple[Finding, ...]:
         loaded = load_document(CONF_NAME, document, machine=machine)
         if not checks_programs or loaded.cluster is None:
             return loaded.findings
         return (*loaded.findings, *check_configured_programs(document, loaded.cluster, machine.hostname))
 
-    findings = list_findings(new)
-    return list(split_new_findings(findings, list_findings(old))[0]) if findings else []
+    facts = collect_machine_facts(context.environ, new)
+    if not (findings := list_findings(new, facts)):
+        return []
+    # A slow fence agent may answer only one of the two queries, which is not an effect of the edit.
+    old_facts = replace(
+        collect_machine_facts(context.environ, old),
+        endless_agents=facts.endless_agents,
+        fence_keys=facts.fence_keys,
+        fence_numbers=facts.fence_numbers,
+        unfenced=facts.unfenced,
+    )
+    return list(split_new_findings(findings, list_findings(old, old_facts))[0])
 
 
 def _add_steps(plan: Plan, steps: tuple[ServicePlan, ...]) -> Plan:
