@@ -14,9 +14,9 @@ from msgspec.structs import replace
 from tests.manual.pages import read_example
 from tests.support.lab_logs import report_lab_logs
 
-from standfast.devtools.demos.demo_output import Machine, Narrator
+from standfast.devtools.demos.demo_output import Machine, Narrator, wait_until
 from standfast.devtools.emulated import boot_site
-from standfast.devtools.emulated.boot_site import WAIT_S, BootSite, HostNetworkCommandRunner
+from standfast.devtools.emulated.boot_site import WAIT_S, BootSite, ClusterStatus, HostNetworkCommandRunner
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(3600)]
 
@@ -44,9 +44,7 @@ ON_SECOND = (
     'exec nsenter --target "$(cat /run/second.pid)" --mount --net --root --wd "$@"',
     "sh",
 )
-STOP_FIRST_SERVER = (
-    'for file in /run/standfast/boot/*.pid /run/sshd.pid; do kill "$(cut -d " " -f 1 "$file")"; done'
-)
+STOP_FIRST_SERVER = "kill $(cut -d ' ' -f 1 /run/standfast/boot/standfast-*.pid /run/sshd.pid)"
 
 
 @pytest.fixture(scope="module")
@@ -73,6 +71,21 @@ def run_on_node(site: BootSite, name: str, script: str) -> str:
 def is_served(site: BootSite) -> bool:
     """Whether a client outside the cluster gets Apache's page from the virtual IP."""
     return boot_site.request_service_owner(site.core) == "</html>"
+
+
+def await_service(site: BootSite) -> None:
+    """Wait for Apache's page, because a single request can time out under emulation."""
+    site.wait("the service answers", lambda: is_served(site))
+
+
+def await_status(site: BootSite) -> ClusterStatus:
+    """Return the first status of vapp1 that lists services."""
+    return wait_until(
+        "vapp1 reports its services",
+        lambda: status if (status := site.fetch_status("vapp1")).services else None,
+        timeout_s=WAIT_S,
+        pause_s=1,
+    )
 
 
 def test_server_is_set_up_with_an_image(site: BootSite) -> None:
@@ -105,7 +118,7 @@ def test_nodes_boot_their_images(site: BootSite) -> None:
 
 def test_service_is_created_and_moves(site: BootSite) -> None:
     run_script(site, read_example("diskless-service"))
-    assert is_served(site)
+    await_service(site)
     assert boot_site.ADDRESS in run_on_node(site, "vapp2", "ip -brief address")
 
 
@@ -121,7 +134,8 @@ def test_own_key_and_the_server_key_both_log_in(site: BootSite) -> None:
 def test_service_fails_over_after_a_power_loss(site: BootSite) -> None:
     site.lab.switch_off("vapp2")
     assert not is_served(site)
-    site.wait("the service answers again", lambda: is_served(site))
+    await_service(site)
+    site.lab.switch_off("vapp2")  # fencing has powered it on, and its boot would slow down the others
 
 
 def test_disabled_service_stays_disabled_after_an_outage_of_all_nodes(site: BootSite) -> None:
@@ -133,10 +147,10 @@ def test_disabled_service_stays_disabled_after_an_outage_of_all_nodes(site: Boot
         site.lab.switch_off(name)
     site.power_on_and_await_join(*site.nodes)
     site.await_members(*site.nodes)
-    assert [service.state for service in site.fetch_status("vapp1").services or ()] == ["disabled"]
+    assert [service.state for service in await_status(site).services or ()] == ["disabled"]
     assert not is_served(site)
     run_on_node(site, "vapp1", "standfast service enable web")
-    assert is_served(site)
+    await_service(site)
 
 
 def test_old_image_is_removed(site: BootSite) -> None:
@@ -151,7 +165,7 @@ def test_second_link_connects_and_bonds_survive_a_pulled_cable(site: BootSite) -
     run_script(site, read_example("diskless-link"))
     for name in site.nodes:
         site.lab.disconnect_network(name)
-    site.wait("the service answers through the second card", lambda: is_served(site))
+    await_service(site)
     assert "eth1" in run_on_node(
         site, "vapp1", "ping -c 1 -w 30 10.20.0.202; cat /sys/class/net/bond0/bonding/active_slave"
     )
@@ -175,6 +189,6 @@ def test_second_server_is_promoted(site: BootSite) -> None:
 
 def test_promoted_server_removes_a_node(site: BootSite) -> None:
     run_script(site, read_example("diskless-remove"), *ON_SECOND)
-    assert [node.name for node in site.fetch_status("vapp1").nodes] == ["vapp1", "vapp2"]
+    assert [node.name for node in await_status(site).nodes] == ["vapp1", "vapp2"]
     assert not site.lab.is_on("vapp3")
-    assert is_served(site)
+    await_service(site)
