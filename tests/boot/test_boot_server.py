@@ -25,8 +25,9 @@ MACS = ("00:0c:29:10:52:d4", "00:0c:29:10:52:d5")
 @pytest.fixture(scope="module")
 def core():
     with boot_server() as machine:
-        said = machine.must("init", "--network", NETWORK, "--domain", "test.example.com", *FOLDERS)
-        assert "Next: standfast boot image build" in said
+        init = (PROGRAM, "boot", "init", "--network", NETWORK, "--domain", "test.example.com", *FOLDERS)
+        done = machine.run("sh", "-c", 'umask 077; exec "$@"', "sh", *init)  # as on a hardened server
+        assert "Next: standfast boot image build" in done.stdout, done.stderr
         machine.must("node", "add", "vapp[1-2]", "--mac", ",".join(MACS))
         yield machine
 
@@ -189,6 +190,9 @@ def test_a_second_server_has_all_that_the_first_one_has(core) -> None:
     core.path("/srv/www/img/7").mkdir(parents=True)
     core.path("/srv/www/img/7/manifest").write_text("an image")
     core.path("/etc/cluster/image.d/users.sh").write_text("useradd shop")
+    cache = "/var/lib/standfast/boot/image-parts"
+    core.path(f"{cache}/new-build").mkdir(parents=True)
+    core.path(f"{cache}/last-number").write_text("7")
     try:
         done = core.from_client(PROGRAM, "boot", "mirror", "10.1.4.1")
         assert done.returncode == 0, done.stderr
@@ -198,6 +202,7 @@ def test_a_second_server_has_all_that_the_first_one_has(core) -> None:
         assert core.from_client("curl", "-s", "http://10.1.4.99/img/7/manifest").stdout == "an image"
         both = [run("cat", "/var/lib/standfast/boot/site.key").stdout for run in (core.run, core.from_client)]
         assert both[0] == both[1]
+        assert core.from_client("ls", cache).stdout == "last-number\n"
         assert core.from_client(PROGRAM, "boot", "apply").stdout == "everything is up to date\n"
         # The first one admits a machine, of which its settings say nothing.
         admit = (

@@ -13,7 +13,13 @@ from standfast.conf.checks.single_failures import check_quorum_after_node_failur
 from standfast.conf.edit.ccs_tool_edits import AddNodeOptions, add_node
 from standfast.conf.edit.fence_edits import add_unfencing, is_used_for_unfencing
 from standfast.conf.edit.named_edits import require_node
-from standfast.conf.edit.node_edits import find_lowest_free_id, find_node, remove_node_entry, render_skeleton
+from standfast.conf.edit.node_edits import (
+    delete_node,
+    find_lowest_free_id,
+    find_node,
+    remove_node_entry,
+    render_skeleton,
+)
 from standfast.conf.edit.versions import increment_config_version
 from standfast.conf.fencing.fence_agent_quirks import needs_unfencing
 from standfast.conf.load import load
@@ -62,7 +68,11 @@ def remove_nodes_from_conf(text: str, names: Sequence[str]) -> str:
     document = parse(FILE, text.encode())
     for name in names:
         if find_node(document, name) is not None:
-            document = increment_config_version(remove_node_entry(document, name))
+            try:
+                document = delete_node(document, name, allows_two_node=False)  # that mode needs a full stop
+            except ConfError:  # a failover domain has no other node; validation warns about it
+                document = remove_node_entry(document, name)
+            document = increment_config_version(document)
     _load_valid_cluster(document.text)
     return document.text
 

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from standfast.boot.cluster_conf_nodes import get_cluster_key_path, read_configuration
 from standfast.boot.identity.ssh_keys import ensure_key_pair
+from standfast.boot.image.store import LAST_NUMBER
 from standfast.boot.node_ssh import build_ssh_prefix
 from standfast.boot.program_call import call
 from standfast.boot.saved_decisions import adopt_primary_decisions
@@ -45,8 +46,11 @@ def pull_from_primary(paths: BootPaths, first: str, interface: str, address: str
     state.mkdir(mode=0o700, parents=True, exist_ok=True)
     theirs = parse_settings(_fetch_primary_settings(paths, first), f"boot.toml of {first}")
     own = (*OWN, Path(paths.last_active_conf).name, Path(paths.decisions).name)
+    # The build cache is large, and changes throughout a build. Only its counter of image numbers is needed.
+    cache = Path(paths.image_cache_dir).name
+    filters = (f"--include=/{cache}/{LAST_NUMBER}", *(f"--exclude=/{name}" for name in (*own, f"{cache}/*")))
     with lock_directory(paths.state_dir):
-        _rsync_from_primary(paths, first, f"{paths.state_dir}/", tuple(f"--exclude=/{name}" for name in own))
+        _rsync_from_primary(paths, first, f"{paths.state_dir}/", filters)
     for directory in (paths.additions, paths.overlays):
         _rsync_from_primary(paths, first, f"{directory}/", ())
     scripts = Path(paths.image_scripts)  # may be missing there
@@ -59,7 +63,7 @@ def pull_from_primary(paths: BootPaths, first: str, interface: str, address: str
             paths, first, str(get_cluster_key_path(paths, configuration)), ("--ignore-missing-args",)
         )
     for directory in (f"{theirs.www}/img/", f"{theirs.tftp}/img/", f"{theirs.nfs}/"):
-        _rsync_from_primary(paths, first, directory, ("--hard-links",))
+        _rsync_from_primary(paths, first, directory, ("--hard-links", "--exclude=/.new-*"))
     site = replace(theirs, interface=interface, address=address, mirror_of=first)
     with lock_directory(str(Path(paths.settings).parent)):
         _refuse_if_promoted(paths)

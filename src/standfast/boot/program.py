@@ -1,6 +1,7 @@
 """standfast boot: manages diskless machines that boot from the network."""
 
 import errno
+import os
 from collections.abc import Mapping
 
 from standfast.boot.site.paths import boot_paths_under
@@ -22,6 +23,7 @@ CURES: Mapping[int | None, str] = {
 @Command(PROGRAM)
 def main(args: Invocation) -> int:
     """Run the subcommand with the boot server's paths, and report operating system errors."""
+    os.umask(0o022)  # dnsmasq, Apache and the users of an image are unprivileged; secrets get explicit modes
     try:
         return args.run_subcommand(boot_paths_under(args.environ.get(PREFIX_VARIABLE, "")))
     except OSError as failure:

@@ -51,17 +51,20 @@ def create_site(paths: BootPaths, site: Site) -> None:
     replace_file_durably(file, render_settings(site).encode(), mode=MODE)
 
 
+def require_primary(site: Site) -> None:
+    """Raise ConfError on a secondary server, where the next synchronization would undo a change."""
+    if site.mirror_of:
+        first = f"this boot server mirrors {site.mirror_of} and would lose the change: make it there"
+        raise make_settings_error(f"{first}. If that server is permanently gone, run: standfast boot promote")
+
+
 def edit_site(paths: BootPaths, edit: Callable[[Site], Site]) -> Site:
     """Edit the settings under the lock and return them. On ConfError or OSError, nothing has changed."""
     file = Path(paths.settings)
     load_site(paths)  # fails clearly if this machine is not a boot server
     with lock_directory(str(file.parent)):
         text, before = _read(file)
-        if before.mirror_of:
-            first = f"this boot server mirrors {before.mirror_of} and would lose the change: make it there"
-            raise make_settings_error(
-                f"{first}. If that server is permanently gone, run: standfast boot promote"
-            )
+        require_primary(before)
         after = edit(before)
         check_site(after, str(file))
         if after != before:

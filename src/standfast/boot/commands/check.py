@@ -12,6 +12,7 @@ from standfast.boot.dhcp_probe import find_other_dhcp_server
 from standfast.boot.identity.admission import read_machine_secret
 from standfast.boot.identity.contents import HOSTS, SharedContents, is_loopback, parse_hosts_file
 from standfast.boot.identity.identities import collect_node_files, is_stale, read_shared_contents
+from standfast.boot.identity.overlay import find_ineffective_overlays
 from standfast.boot.image.shared_root import find_shared_root_problems
 from standfast.boot.image.store import ImageStore, find_damaged_files
 from standfast.boot.mirror import read_mirror_lag_s
@@ -37,7 +38,11 @@ def main(args: Invocation, paths: BootPaths) -> int:
     args.out.writelines(f"{fault}\n" for fault in faults)
     args.out.writelines(
         f"note: {risk}\n"
-        for risk in (*boot_checks.find_risks(site), *boot_checks.warn_if_routed_via_boot_server(facts))
+        for risk in (
+            *boot_checks.find_risks(site),
+            *boot_checks.warn_if_routed_via_boot_server(facts),
+            *find_ineffective_overlays(paths, site),
+        )
     )
     if not faults:
         args.out.write("no problems found\n")

@@ -11,7 +11,7 @@ from standfast.boot.image.build import build_image, edit_image_in_chroot, import
 from standfast.boot.image.manifest import Manifest, diff_package_versions, make_image_error
 from standfast.boot.image.store import ImageStore, check_bootable, find_damaged_files, remove
 from standfast.boot.rollout import find_running_image
-from standfast.boot.settings_store import edit_site, load_site
+from standfast.boot.settings_store import edit_site, load_site, require_primary
 from standfast.boot.site.node_ranges import expand_node_ranges
 from standfast.boot.site.paths import BootPaths
 from standfast.boot.site.settings import RootMode, Site
@@ -47,6 +47,7 @@ _NUMBER = Argument("<number>", convert=_parse_image_number)
     description="The scripts /etc/cluster/image.d/*.sh run inside the new image, in the order of their names.",
 )
 def _build(args: Invocation, store: ImageStore, out: TextIO) -> int:
+    require_primary(store.site)
     say = args.print_line
     made = build_image(store, say)
     size = sum(file.size for file in made.files) // 1_000_000
@@ -127,6 +128,7 @@ def _pin_nodes_to_image(args: Invocation, store: ImageStore, out: TextIO) -> int
 
 @Command("standfast boot image remove", _NUMBER)
 def _remove(args: Invocation, store: ImageStore, out: TextIO) -> int:
+    require_primary(store.site)
     store.load_manifest(args.number)
     running = [node.name for node in store.site.nodes if find_running_image(store.paths, node) == args.number]
     if running:
@@ -144,6 +146,7 @@ def _remove(args: Invocation, store: ImageStore, out: TextIO) -> int:
 
 @Command("standfast boot image shell", _NUMBER)
 def _edit_image_in_shell(args: Invocation, store: ImageStore, out: TextIO) -> int:
+    require_primary(store.site)
     made = edit_image_in_chroot(store, args.number, args.print_line)
     if made is None:
         out.write("nothing was changed, so there is no new image\n")
@@ -157,6 +160,7 @@ def _edit_image_in_shell(args: Invocation, store: ImageStore, out: TextIO) -> in
 
 @Command("standfast boot image adopt", Argument("<directory>", convert=Path))
 def _import_nfs_root_as_image(args: Invocation, store: ImageStore, out: TextIO) -> int:
+    require_primary(store.site)
     made = import_nfs_root(store, args.directory, args.print_line)
     out.write(
         f'image {made.number} is {store.nfs_roots_directory / made.adopted}, for nodes with root = "nfs"\n'

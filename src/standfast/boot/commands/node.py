@@ -23,7 +23,7 @@ from standfast.boot.node_hosts import update_node_hosts
 from standfast.boot.node_ssh import list_booted_nodes, ssh_command
 from standfast.boot.power import PowerAction, switch_node_power
 from standfast.boot.running_nodes import select_cluster_members
-from standfast.boot.settings_store import edit_site, load_site
+from standfast.boot.settings_store import edit_site, load_site, require_primary
 from standfast.boot.site import settings
 from standfast.boot.site.node_ranges import expand_node_ranges
 from standfast.boot.site.paths import BootPaths
@@ -250,9 +250,11 @@ def _show(args: Invocation, paths: BootPaths, say: Say) -> int:
 @Command("standfast boot node admit", _NAMES)
 def _create_admission_tokens(args: Invocation, paths: BootPaths, say: Say) -> int:
     site = load_site(paths)
-    for name in expand_node_ranges(args.names):
-        admission.create_admission_token(paths, settings.require_node(site, name).name)
-        say(f"{name}: the next machine that boots with its MAC address is admitted")
+    require_primary(site)
+    nodes = [settings.require_node(site, name) for name in expand_node_ranges(args.names)]
+    for node in nodes:
+        admission.create_admission_token(paths, node.name)
+        say(f"{node.name}: the next machine that boots with its MAC address is admitted")
     apply_site(paths, site, say)
     return 0
 

@@ -58,8 +58,7 @@ def _push(args: Invocation, paths: BootPaths, site: Site, out: TextIO) -> int:
     for node in nodes:
         files = read_overlay_files(paths, site, node)
         said = run_on_node(paths, node, (_LAY,), pack_files(files))
-        out.write(
-            f"{node.name}: {said.error or said.exit_code if said.exit_code else f'{len(files)} files'}\n"
-        )
+        count = "1 file" if len(files) == 1 else f"{len(files)} files"
+        out.write(f"{node.name}: {said.error or said.exit_code if said.exit_code else count}\n")
         failed += said.exit_code != 0
     return 1 if failed else 0

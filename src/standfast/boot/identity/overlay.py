@@ -6,6 +6,7 @@ file of that name away, the image's, too.
 
 import os
 import stat
+from collections.abc import Iterator
 from pathlib import Path, PurePosixPath
 from string import Template
 
@@ -60,6 +61,19 @@ def list_overlay_directories(paths: BootPaths, node: BootNode) -> tuple[Path, ..
     overlays = Path(paths.overlays)
     group = (overlays / "group" / node.group,) if node.group else ()
     return (overlays / "all", *group, overlays / "node" / node.name)
+
+
+def find_ineffective_overlays(paths: BootPaths, site: Site) -> Iterator[str]:
+    """Yield a note for each overlay that no node receives, and each network file that would be ignored. Raises OSError."""
+    top = Path(paths.overlays)
+    used = {top / "all", *(one for node in site.nodes for one in list_overlay_directories(paths, node))}
+    parents = {top / "group", top / "node"}
+    found = {path for parent in (top, *parents) for path in parent.glob("[!.]*")}
+    for path in sorted(found - used - parents):
+        yield f"no node receives {path}; use all, group/NAME or node/NAME, with a name from: standfast boot node list"
+    for path in sorted(path for one in used for path in one.glob("etc/systemd/network/*.net*")):
+        if path.suffix != REMOVED and not path.lstat().st_mode & stat.S_IROTH:
+            yield f"systemd-networkd cannot read {path}; change its mode to 644, then run: standfast boot apply"
 
 
 def merge_overlay(files: dict[str, OverlayFile], own: dict[str, OverlayFile]) -> dict[str, OverlayFile]:

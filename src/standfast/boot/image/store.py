@@ -31,6 +31,7 @@ from standfast.linux.file_replacement import replace_file_durably, sync_director
 from standfast.linux.files import read_file
 
 LOADED = ("vmlinuz", "initrd.img")  # by boot loaders
+LAST_NUMBER = "last-number"  # the file in the build cache that has the highest image number ever used
 
 
 class ImageStore(Struct, frozen=True, kw_only=True):
@@ -122,7 +123,7 @@ def open_staging_directory(store: ImageStore) -> Iterator[Path]:
 
 def allocate_image_number(store: ImageStore) -> int:
     """Allocate an image number that has never been used. Raises OSError."""
-    file = store.build_cache / "last-number"
+    file = store.build_cache / LAST_NUMBER
     last = 0
     with suppress(FileNotFoundError):
         last = int(read_file(file, 32) or 0)

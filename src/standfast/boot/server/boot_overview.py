@@ -65,7 +65,8 @@ def list_recommended_actions(status: BootStatus) -> tuple[str, ...]:
     never = [line.name for line in lines if not line.stage and line.next_image]
     if never:
         said.append(
-            f"Never booted: {', '.join(never)}. Power them on: standfast boot node on {' '.join(never)}"
+            f"Never booted from this server: {', '.join(never)}. If they are off, run: "
+            f"standfast boot node on {' '.join(never)}"
         )
     older = [line.name for line in lines if line.stage == JOINED and line.image != line.next_image]
     if older:
@@ -99,7 +100,7 @@ def _summarize_node_boot(site: Site, name: str, boots: Sequence[BootProgress], n
         return NodeBoot(
             name=name,
             stage="",
-            says="has not booted yet",
+            says="has not booted from this server",
             since=0.0,
             took_s=0.0,
             image=0,

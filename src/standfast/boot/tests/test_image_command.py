@@ -122,3 +122,13 @@ def test_an_image_that_a_node_runs_is_kept(store) -> None:
 
 def test_packages_that_differ_are_shown(store) -> None:
     assert run("diff", "1", "2") == (0, "  corosync 3.1 -> 3.2\n")
+
+
+@pytest.mark.parametrize(
+    "line", ["image remove 4", "image shell 9", "image adopt /missing", "node admit vapp1"]
+)
+def test_secondary_server_refuses_what_its_next_copy_would_undo(store, line: str) -> None:
+    create_site(store.paths, replace(store.site, mirror_of="10.1.4.2"))
+    out = io.StringIO()
+    assert dispatch_command("standfast boot", line.split(), out, out) == 1
+    assert "mirrors 10.1.4.2 and would lose the change" in out.getvalue()

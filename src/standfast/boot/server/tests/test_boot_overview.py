@@ -32,7 +32,7 @@ def test_each_node_has_its_stage_and_what_is_to_be_done_follows() -> None:
     assert [line.says for line in lines] == [
         "is in the cluster",
         "has its address, with no progress for 5 minutes: check its console",
-        "has not booted yet",
+        "has not booted from this server",
     ]
     said = list_recommended_actions(BootStatus(nodes=lines, unknown=("00:0c:29:10:52:99",)))
     assert said[0].endswith("standfast boot node on vapp3")

@@ -107,7 +107,7 @@ def test_machines_without_disks_are_shown_by_their_boot_server(visitor: Visitor)
     page = shown(visitor.get(f"{ONE}/nodes/vapp1/boots"))
     assert "vapp5runningis in the cluster14 min ago 3 (next: 4)" in page, "cells have no spaces between them"
     assert "vapp7not booted none (next: 4)" in page
-    assert "Never booted: vapp7." in page
+    assert "Never booted from this server: vapp7." in page
 
 
 def test_whole_cluster_is_stopped_by_its_nodes_and_only_when_it_is_meant(visitor: Visitor) -> None:
