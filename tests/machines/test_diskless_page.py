@@ -183,12 +183,16 @@ def test_second_server_is_promoted(site: BootSite) -> None:
     run_script(site, refusal.partition("run there:")[2])
     run_script(site, read_example("diskless-mirror"), *ON_SECOND)
     run_script(site, STOP_FIRST_SERVER)
-    site.wait("the first server has stopped", lambda: not site.run_quietly("ss", "-Htln", "src", "10.1.4.1"))
+    site.wait(
+        "the first server has stopped",
+        lambda: not site.run_quietly("ss", "-Htln", "sport = :80 or sport = :16853"),
+    )
     assert "10.1.4.2 is the primary" in run_script(site, read_example("diskless-promote"), *ON_SECOND)
 
 
 def test_promoted_server_removes_a_node(site: BootSite) -> None:
     run_script(site, read_example("diskless-remove"), *ON_SECOND)
-    assert [node.name for node in await_status(site).nodes] == ["vapp1", "vapp2"]
+    assert await_status(site).members == {"vapp1", "vapp2"}
+    assert "vapp3" not in run_on_node(site, "vapp1", "standfast config show")
     assert not site.lab.is_on("vapp3")
     await_service(site)
