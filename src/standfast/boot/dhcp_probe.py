@@ -9,6 +9,7 @@ import struct
 import time
 
 WAIT_S = 6.0  # a server may probe an address before offering it
+PROBE_MAC = "02:53:46:9d:c7:e1"  # locally administered, and fixed so that dnsmasq's log can be filtered
 _HEAD = struct.Struct("!4B I 2H 16x 16s 192x")
 _COOKIE = b"\x63\x82\x53\x63"
 _DISCOVER = b"\x35\x01\x01"
@@ -17,7 +18,7 @@ _END = 255
 
 def find_other_dhcp_server(interface: str) -> str:
     """Return the address of a DHCP server that answers an unknown MAC address, or "". Raises OSError."""
-    card = b"\x02" + os.urandom(5)  # a random, locally administered MAC address
+    card = bytes.fromhex(PROBE_MAC.replace(":", ""))
     number = int.from_bytes(os.urandom(4), "big")
     question = _HEAD.pack(1, 1, 6, 0, number, 0, 0x8000, card) + _COOKIE + _DISCOVER + bytes([_END])
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as connection:

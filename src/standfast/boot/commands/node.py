@@ -34,6 +34,7 @@ from standfast.conf.model import ClusterNode
 from standfast.errors import ConfError
 from standfast.text import align_columns
 from standfast.this_machine.facts import collect_machine_facts
+from standfast.wire.boot_receipt import RAM_ONLY
 
 Say = Callable[[str], None]
 _HEADS = ("NAME", "ADDRESS", "CARD", "IMAGE", "ROOT", "GROUP")
@@ -171,6 +172,12 @@ def _change_node_settings(args: Invocation, paths: BootPaths, say: Say) -> int:
 def _remove(args: Invocation, paths: BootPaths, say: Say) -> int:
     names = expand_node_ranges(args.names)
 
+    def report_warnings(text: str) -> None:
+        # No receipt can be sent while this command holds the settings lock; it stores the file itself.
+        for line in text.splitlines():
+            if RAM_ONLY not in line:
+                say(line)
+
     def edit(site: settings.Site) -> settings.Site:
         try:
             gone = [settings.require_node(site, name) for name in names]
@@ -182,7 +189,7 @@ def _remove(args: Invocation, paths: BootPaths, say: Say) -> int:
         if (
             reason := ""
             if member is None or text == before
-            else activate_cluster_conf(paths, member, text, say)
+            else activate_cluster_conf(paths, member, text, report_warnings)
         ):
             raise settings.make_settings_error(
                 f"the running cluster refuses to remove {', '.join(names)}; nothing was changed: "

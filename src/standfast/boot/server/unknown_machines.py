@@ -4,6 +4,7 @@ import re
 from collections.abc import Iterable
 from pathlib import Path
 
+from standfast.boot.dhcp_probe import PROBE_MAC
 from standfast.boot.served.units import DNSMASQ
 from standfast.boot.site.paths import BootPaths
 from standfast.boot.site.settings import Site
@@ -25,7 +26,7 @@ def list_unknown_macs(paths: BootPaths, site: Site) -> tuple[str, ...]:
 
 def parse_unknown_macs(lines: Iterable[str], site: Site) -> tuple[str, ...]:
     """Return the MAC addresses that dnsmasq's log shows as ignored and that are still not listed."""
-    known = {mac for node in site.nodes for mac in node.macs}
+    known = {mac for node in site.nodes for mac in node.macs} | {PROBE_MAC}
     found = [match[1] for line in lines if (match := _REFUSED.search(line))]
     return tuple(mac for mac in dict.fromkeys(reversed(found)) if mac not in known)
 

@@ -40,7 +40,7 @@ for last; do :; done
 case "$*" in
   *"clustat --json") cat status ;;
   *boot_id*) cat running ;;
-  *"ccs_tool update"*) cat >in-force ;;
+  *"ccs_tool update"*) cat >in-force; test ! -e warnings || cat warnings >&2 ;;
   */versions*) cat in-force ;;
   *"systemctl reboot")
     echo "$*" | grep -o 'root@[0-9.]*' >>rebooted
@@ -172,6 +172,14 @@ def test_a_member_that_does_not_answer_is_spared_for_what_the_others_say(paths, 
     (tmp_path / "running").write_text("")
     (tmp_path / "status").write_bytes(status("ab"))
     assert select_cluster_members(paths, SITE, NODES[1:]) == ["b"]
+
+
+def test_removal_does_not_warn_that_the_file_it_stores_is_only_in_ram(paths, tmp_path) -> None:
+    (tmp_path / "warnings").write_text("version 5 of cluster.conf exists only in RAM\nanother warning\n")
+    Path(paths.additions).touch()  # ends the command before it writes served files or starts programs
+    dispatch_command("standfast boot node", ("remove", "c"), out := io.StringIO(), io.StringIO())
+    assert out.getvalue().startswith("another warning\n")
+    assert Path(paths.cluster_conf).read_text() == (tmp_path / "in-force").read_text() != CONF.format(4)
 
 
 def test_a_newer_file_is_brought_in_force_once(paths, tmp_path) -> None:

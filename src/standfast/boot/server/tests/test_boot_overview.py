@@ -1,5 +1,6 @@
 """What an operator sees of his nodes' boots."""
 
+from standfast.boot.dhcp_probe import PROBE_MAC
 from standfast.boot.server.boot_overview import (
     BootStatus,
     ProgramState,
@@ -60,6 +61,10 @@ dnsmasq-dhcp[127]: DHCPDISCOVER(eth0) 00:0c:29:10:52:99 no address available
 """
     cards = ("00:0c:29:10:52:99", "00:0c:29:10:52:98")  # the third was listed after it had asked
     assert parse_unknown_macs(log.splitlines(), SITE) == cards
+
+
+def test_probe_for_other_dhcp_servers_is_not_an_unlisted_machine() -> None:
+    assert parse_unknown_macs([f"DHCPDISCOVER(eth0) {PROBE_MAC} ignored"], SITE) == ()
 
 
 def test_programs_of_the_boot_server_that_do_not_run_come_first() -> None:
