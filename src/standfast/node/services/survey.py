@@ -3,6 +3,7 @@
 from msgspec import Struct
 
 from standfast.conf.policy_model import Role
+from standfast.conf.resource_identity import is_single_node_resource
 from standfast.node.services.running_tree import RunningTree
 from standfast.node.services.trees import TreePhase
 from standfast.node.services.walker import ResourceTreeWalker, WalkContext
@@ -40,7 +41,7 @@ async def probe_resources(walker: ResourceTreeWalker, context: WalkContext, tree
     depths = {timer.key: timer.depth for timer in build_probe_schedule(root).timers}
     promotable = {node.key for node in list_promotable(root)} if root.clone else set()
     codes: list[int | None] = []  # None: the agent gave no answer
-    is_promoted = is_role_unknown = False
+    is_promoted = is_role_unknown = has_own_part = False
     missing: dict[ResourceKey, AgentFailure | None] = {}  # None: the agent gave no answer
     for node in iter_subtree(root):
         is_container = node is root and not is_guest(context.service)
@@ -51,6 +52,8 @@ async def probe_resources(walker: ResourceTreeWalker, context: WalkContext, tree
         codes.append(code)
         if code not in PROMOTED and code not in UNPROMOTED:
             missing[node.key] = None if code is None else _build_failure(node, code)
+        elif tree.root is not None or not _is_shared_storage(node):
+            has_own_part = True
         if node.key in promotable:
             is_role_unknown |= code is None
             is_promoted |= tree.primary is not None if code is None else is_wrong_role(Role.SECONDARY, code)
@@ -59,7 +62,7 @@ async def probe_resources(walker: ResourceTreeWalker, context: WalkContext, tree
     passed = [code in PROMOTED or code in UNPROMOTED for code in codes]
     if tree.phase is TreePhase.CHANGING:  # a status check can pass after an interrupted start
         passed.append(False)
-    is_partial = not all(passed) and (any(passed) or None in codes or is_promoted)
+    is_partial = not all(passed) and (has_own_part or None in codes or is_promoted)
     independent = {key for subtree in find_independent_subtrees(root) for key in subtree.keys}
     critical = [answer for key, answer in missing.items() if key not in independent]
     is_tolerated = is_partial and not critical and tree.phase is not TreePhase.CHANGING
@@ -71,6 +74,11 @@ async def probe_resources(walker: ResourceTreeWalker, context: WalkContext, tree
         is_tolerated=is_tolerated,
         failure=next(filter(None, critical), None) if is_partial else None,
     )
+
+
+def _is_shared_storage(node: ResourceNode) -> bool:
+    """Return True for a mount or volume that is normally also active on nodes that do not run its service."""
+    return node.type in {"clusterfs", "lvm"} and not is_single_node_resource(node.type, dict(node.parameters))
 
 
 def _build_failure(node: ResourceNode, exit_code: int) -> AgentFailure:
