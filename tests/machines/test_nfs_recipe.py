@@ -133,7 +133,7 @@ def test_power_loss_is_a_pause(lab: StorageLab) -> None:
 
 def test_disk_that_hangs_is_a_pause(lab: StorageLab) -> None:
     first, second, _ = lab.machines
-    first.wait_until("standfast wait")
+    first.wait_until("test -b /dev/mapper/files; standfast wait")
     second.set_disk_state(DiskState.HUNG)
     assert_served_by(lab, first)
 
