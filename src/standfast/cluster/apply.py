@@ -250,6 +250,11 @@ def _increment_index(state: ClusterState) -> ClusterState:
 def _apply_proposal(
     state: ClusterState, proposal: Proposal, coordinator: NodeId, view_id: int
 ) -> ClusterState:
+    """Return the state after one proposal of the coordinator.
+
+    The result must depend only on the arguments, and be the same in every release that speaks `state.protocol`.
+    Otherwise the members' states diverge.
+    """
     match proposal:
         case cluster_proposal.BeginEpoch():
             return membership.begin_epoch(state, proposal, coordinator, view_id)
@@ -344,6 +349,11 @@ def _apply_placements(
 
 
 def _apply_service_proposal(state: ClusterState, proposal: ServiceProposal) -> ClusterState:
+    """Apply a proposal about a service, and finish the requests that it answers or supersedes.
+
+    A record changes only if it still has the generation for which the proposal was made. A stale proposal could
+    start a service that has since been assigned to another node.
+    """
     if isinstance(proposal, service_proposal.Answer):
         return finish_request(
             state, proposal.request, proposal.code, owner=proposal.owner, text=proposal.text
@@ -403,6 +413,11 @@ def _fail_superseded_request(state: ClusterState, request: str) -> ClusterState:
 
 
 def _apply_service_report(state: ClusterState, fact: ServiceFact, sender: NodeId) -> ClusterState:
+    """Apply a node's report to the record of a service, together with the service's `on_fail` policy.
+
+    A failed check triggers the policy only if the report has advanced the record's generation. Otherwise a repeated
+    or outdated report could interrupt a service that has recovered.
+    """
     record = state.service(fact.service)
     if record is None:
         return state

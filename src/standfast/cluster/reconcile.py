@@ -145,6 +145,12 @@ def reconcile(
 def _stop_everything(
     state: ClusterState | None, me: Identity, own_work: NodeWork, allowed: Permission
 ) -> ReconcileResult:
+    """Return the tasks that stop all local services, and whether the daemon may then restart or leave.
+
+    Nothing starts, and `state` may be missing or outdated. A restart and a leave both wait for the inventory and
+    for every stop. An evicted daemon restarts even after a failed stop. A leave requires that nothing may run here
+    and that no lock is in use: nobody fences a node that has left, so a service that remained could run twice.
+    """
     tasks: list[Task] = []
     for work in own_work.services:
         task = reconcile_service(None, work, me.nodeid, may_start=False, must_stop=allowed.must_stop)
@@ -282,6 +288,13 @@ def _reconcile_joining(
     own_work: NodeWork,
     requests: tuple[Entry, ...],
 ) -> ReconcileResult:
+    """Return the next step towards the inventory with which this node comes online.
+
+    The inventory must name every service that may run here; an uncertain one counts as broken. The cluster may
+    start an omitted service a second time. A node that fences itself must be armed first. A slow probe or stop is
+    reported as pending if the protocol allows, so that it delays no other service, but a victim must first finish
+    with the resources that it has found.
+    """
     if not own_work.inventory_taken:
         return ReconcileResult(tasks=() if own_work.inventory_asked else (TakeInventory(),), entries=requests)
     pending = [w for w in own_work.services if w.phase in (Phase.STOPPING, Phase.SEEKING)]

@@ -37,6 +37,11 @@ def reconcile_configuration(step: Reconciliation) -> None:
 
 
 def _reconcile_written_version(step: Reconciliation) -> None:
+    """Add the task that writes the target configuration, and the report that a distribution awaits.
+
+    One write runs at a time, and success is reported only when the distributed version is on this node's disk. An
+    earlier report would acknowledge an update that a crash can undo.
+    """
     own_work, distribution = step.own_work, step.state.distribution
     version, document = get_target_config(step.state)
     # A failure to write another version does not delay this one: an operator may have freed disk space.

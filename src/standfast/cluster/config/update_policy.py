@@ -54,6 +54,12 @@ def _describe_origin(state: ClusterState, request: ConfigRequest | HaltRequest) 
 
 
 def _decide_activation(state: ClusterState, request: ConfigRequest) -> ActivateConfig | RejectConfig:
+    """Return the activation of a configuration, or its rejection for the first objection.
+
+    The version must grow, the cluster's name must stay, and a confirmed plan must still be current. The caller asks
+    again at each step, and proposes the activation only once all members have staged the file. A wrong activation
+    can overwrite a concurrent update, lose quorum or interrupt services unannounced; a rejection changes nothing.
+    """
     proposed, current = request.cluster.config_version, state.config.config_version
     if state.halt is not None:
         return RejectConfig(request=request.id, reason="invalid", because=ReasonCode.HALTING())

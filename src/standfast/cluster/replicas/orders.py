@@ -39,7 +39,12 @@ def build_assignment(state: ClusterState, name: ServiceName, me: NodeId) -> Assi
 
 
 def build_order(state: ClusterState, view: CloneView, me: NodeId) -> ReplicaOrder | None:
-    """Return the order for this node's copy, or None while the record or the primary is uncertain."""
+    """Return the order for this node's copy, or None while the record or the primary is uncertain.
+
+    An order follows a record only once that is verified and durable. Otherwise a primary could stop waiting for a
+    standby that the record on disk still trusts. A rebuild destroys data, so it is allowed only while the recorded
+    primary is promoted and running.
+    """
     replicas, node = state.replicas[view.name], state.name_of(me)
     record = replicas.record if replicas.is_verified else None
     order = ReplicaOrder(node=node, nodes=view.nodes, refuses_reads=node in view.settings.noread)
@@ -94,6 +99,11 @@ def is_report_final(order: ReplicaOrder, report: ReplicaReport) -> bool:
 
 
 def _is_replaceable(record: ReplicationRecord, view: CloneView, node: str) -> bool:
+    """Return True if an election or another copy's promotion can be expected to succeed without this copy.
+
+    The agent may then postpone a crash recovery. The promotion rule does not use the answer, so a wrong one only
+    prolongs the outage.
+    """
     if view.owner is None:
         others = [copy for copy in record.standbys if copy.node != node and copy.node in view.running]
         return has_enough_standbys(record, others)

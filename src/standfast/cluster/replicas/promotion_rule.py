@@ -42,7 +42,12 @@ def has_enough_standbys(record: ReplicationRecord, present: Collection[DataCopy]
 
 
 def elect_by_record(record: ReplicationRecord, reports: Reports, *, accepts_loss: bool) -> Election:
-    """Apply the rule to the newest record. With `accepts_loss`, any one recorded standby is enough."""
+    """Apply the rule to the newest record. With `accepts_loss`, any one recorded standby is enough.
+
+    The recorded primary must answer, or so many standbys that each acknowledged write is on one of them. A copy
+    answers only with the recorded `data_id`, because replaced files prove nothing. Any copy that contains the logs
+    of all those is a candidate. Accepting one answer too few loses the writes that only the absent copies have.
+    """
     answers = {
         DataCopy(node, report.data_id): report
         for node, report in reports.items()
@@ -76,6 +81,11 @@ def join_nodes(nodes: Iterable[str]) -> str:
 
 
 def _select_most_advanced(reports: Reports, required: Collection[str]) -> Election:
+    """Return the copies with a final position whose logs contain those of all `required` nodes.
+
+    `required` must not be empty, or every such copy qualifies. Histories are compared as well as positions: a copy
+    that is further along another branch lacks writes, and its promotion would discard them.
+    """
     candidates = tuple(
         node
         for node, report in sorted(reports.items())

@@ -74,7 +74,12 @@ def record_promotion(
 def change_setting(
     record: ReplicationRecord, standbys: Collection[DataCopy], settings: Replication
 ) -> ReplicationRecord:
-    """Return the record in which the primary is to use these standbys. It waits for none in `nosync`."""
+    """Return the record in which the primary is to use these standbys. It waits for none in `nosync`.
+
+    The guarantee must hold under both settings, because the primary may still use the old one. `guaranteed`
+    therefore never grows here, and while it is positive, `standbys` includes the old and the new ones. Otherwise an
+    election could overlook the only standby that has a write.
+    """
     record = replace(
         record, followers=tuple(sorted(copy for copy in standbys if copy.node in settings.nosync))
     )
@@ -92,7 +97,11 @@ def change_setting(
 
 
 def apply_primary_report(record: ReplicationRecord, fact: ReplicaReported) -> ReplicationRecord:
-    """Return the record after a report that the primary has made under this revision."""
+    """Return the record after a report that the primary has made under this revision.
+
+    Only a passed barrier makes the setting the guarantee: before it, the standbys may lack earlier writes, and
+    promoting one would lose them. A synchronous setting that has drifted cancels the guarantee.
+    """
     report = fact.report
     if report.state is not ReplicaState.PRIMARY:
         return record

@@ -98,6 +98,13 @@ def _drop_obsolete_entries(replicas: ReplicaSet, view: CloneView) -> ReplicaSet:
 
 
 def _advance_record(state: ClusterState, view: CloneView) -> ClusterState:
+    """Store the record that follows from a promotion, a primary found running, or the copies' reports.
+
+    The caller ensures `may_write_record`, and that maintenance mode is off. A promotion is recorded only for a
+    candidate of the current election. An unverified record passes on no guarantee, and a primary found running
+    begins without one. A record that claims too much lets a later election lose acknowledged writes; one that
+    claims too little makes that election wait for the former primary.
+    """
     replicas, owner = state.replicas[view.name], view.owner
     record, reports = replicas.record, view.select_current_reports(replicas)
     if owner is not None and view.is_promoting and replicas.is_electing and owner in replicas.scores:
@@ -135,6 +142,12 @@ def _advance_record(state: ClusterState, view: CloneView) -> ClusterState:
 
 
 def _update_scores(state: ClusterState, view: CloneView) -> ReplicaSet:
+    """Return the replica set with its durability, election and promotion scores brought up to date.
+
+    An election begins only when the primary role can run on no node. It changes the report key, because a position
+    measured earlier may lack the last writes. During it, exactly the candidates have a score: force, replay speed,
+    `nosync` and slots only rank them. A score for any other copy could promote stale data.
+    """
     replicas = state.replicas[view.name]
     if not replicas.is_durable and replicas.version and is_store_durable(state, replicas.store_index):
         replicas = replace(replicas, is_durable=True)
@@ -160,6 +173,13 @@ def _update_scores(state: ClusterState, view: CloneView) -> ReplicaSet:
 
 
 def _hold_election(state: ClusterState, replicas: ReplicaSet, view: CloneView) -> Election:
+    """Return the copies that may be promoted, or the reason to wait.
+
+    No other partition may be able to write a record, and every running copy that is not frozen must have reported
+    in this election. Without a verified record that identifies the database, all copies are compared. Only the
+    asynchronous policy accepts a loss, and not while the former primary is expected to report. A wrong candidate
+    loses acknowledged writes; a wrong obstacle prolongs the outage.
+    """
     if not may_write_record(state):
         return Election(
             (), ReasonCode.PROMOTION_AWAITS_FENCING(node=state.name_of(state.fence.victims[0].nodeid))

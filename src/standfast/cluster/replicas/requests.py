@@ -43,6 +43,12 @@ def find_discarded_data(replicas: ReplicaSet, node: str) -> str:
 
 
 def _find_refusal(state: ClusterState, change: ChangeReplica) -> Reason:
+    """Return why a forced promotion, reseed or declaration must be refused, or NO_REASON.
+
+    A force or reseed must name the `data_id` that the copy last reported. A reseed needs a primary on another node,
+    and a force needs an election without a candidate. A wrong acceptance can erase the last good copy, or give up
+    writes that a candidate still has.
+    """
     if state.maintenance is not None:
         return ReasonCode.IN_MAINTENANCE()
     name, unusable = ServiceName(change.service), ReasonCode.REPLICA_UNUSABLE(node=change.node)
@@ -66,6 +72,12 @@ def _find_refusal(state: ClusterState, change: ChangeReplica) -> Reason:
 
 
 def _find_declaration_refusal(state: ClusterState, view: CloneView, change: ChangeReplica) -> Reason:
+    """Return why a copy must not be declared the only holder of the database, or NO_REASON.
+
+    The identity must be new, no fencing may be pending, the members' copies must be stopped, and the term must be
+    the one in the request. No absent node may be able to resume alone. The other copies are reseeded afterwards, so
+    a wrong acceptance destroys writes that the operator did not give up, or leaves two primaries.
+    """
     replicas = state.replicas[view.name]
     record = replicas.record
     used = (record.identity, *record.superseded) if record else ()

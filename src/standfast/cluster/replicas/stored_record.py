@@ -88,6 +88,12 @@ def load_record(state: ClusterState, name: ServiceName, joiners: Collection[Join
 
 
 def _is_newest_record(state: ClusterState, replicas: ReplicaSet, witnesses: Collection[NodeId]) -> bool:
+    """Return True only if no absent node can hold a later record that has taken effect.
+
+    A record takes effect once a majority has stored it, so witnesses with a majority of the votes have the newest.
+    With an arbiter, one node can write alone: all nodes must be witnesses, unless the sole primary is one or the
+    record is already verified. A wrong True can promote a stale copy; a wrong False waits for all copies.
+    """
     record, table = replicas.record, state.ballot.table
     if record is None:
         return False

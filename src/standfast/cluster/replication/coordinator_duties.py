@@ -34,6 +34,12 @@ def run_coordinator_step(session: Session, local_ms: int, wall_s: int) -> tuple[
 
 
 def _coordinate(session: Session, local_ms: int, wall_s: int) -> tuple[Session, list[Entry]]:
+    """Return the session and the coordinator's next entries: a decision, and a snapshot for joiners.
+
+    At most one decision is in flight, because a second would be made on a state that lacks the first. A snapshot
+    waits until the epoch has begun and the protocol suits the joiners. It must name the log position of its state,
+    or a joiner would skip or repeat entries and diverge.
+    """
     state, view = session.state, session.view
     assert state is not None
     assert view is not None

@@ -96,6 +96,11 @@ def _choose_deciding_node(session: Session) -> NodeId | None:
 
 
 def _apply_vote_decision(session: Session, sender: NodeId, decision: Decision) -> Session:
+    """Answer the pending vote requests that a decision settles, and ignore its other proposals.
+
+    Each request is answered once. The provisional votes change only while no member has a state. The replicated
+    state is not changed here: without quorum, any other decision could contradict those of a quorate partition.
+    """
     for proposal in decision.proposals:
         if not isinstance(proposal, SetExpected | SetVotes | Answer):
             continue

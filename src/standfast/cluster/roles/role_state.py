@@ -56,6 +56,11 @@ def updates_roles(apply: _Apply[_Arguments]) -> _Apply[_Arguments]:
 
 
 def _update_roles(before: ClusterState, state: ClusterState) -> ClusterState:
+    """Bring the primary roles and notification barriers up to date with the records of the copies.
+
+    Every clone with a changed record must be visited, and all clones after a change of the configuration or the
+    members. A skipped clone could keep a primary whose copy has failed, or a barrier that waits for a lost node.
+    """
     clones = _index_clones(state.config)
     if not clones and not state.notifications:
         return state

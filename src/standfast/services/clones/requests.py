@@ -131,6 +131,12 @@ def _may_overtake(request: ServiceRequest, first: ServiceRequest) -> bool:
 
 
 def _advance(request: ServiceRequest, context: SchedulerContext, decide: Decide) -> AddSteps | Answer | None:
+    """Return the next steps of a request for a clone, its answer, or None to wait.
+
+    Progress is read from the request's results and the records, so that a new coordinator can continue. A stop or
+    disable of the whole clone handles the primary roles before the copies, and a restart takes one copy at a time.
+    Another order could leave a primary without its standbys, or interrupt all copies at once.
+    """
     operation = request.operation
     if operation is Operation.UNFREEZE and request.target is None:
         return _unfreeze_all(request, context)

@@ -31,6 +31,12 @@ def propose_change(record: ServiceRecord, copies: CopySet, decide: Decide) -> Ch
 
 
 def _is_next(record: ServiceRecord, copies: CopySet, decide: Decide) -> bool:
+    """Return True if it is this copy's turn to apply the current definition.
+
+    At most one copy qualifies, and none while a copy is changing, has failed with this definition without a
+    replacement, or must catch up first. A wrong True can interrupt several copies at once, or spread a faulty
+    definition to all of them; a wrong False only pauses the change.
+    """
     if (
         _find_changing_copy(copies)
         or _find_failed_copy(copies)

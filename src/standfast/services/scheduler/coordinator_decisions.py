@@ -294,6 +294,12 @@ def _are_possible_hosts_reachable(record: ServiceRecord, context: SchedulerConte
 def _decide_started(
     record: ServiceRecord, service: Service | None, head: ServiceRequest | None, context: SchedulerContext
 ) -> ServiceProposal | None:
+    """Return the next proposal for a started service, or None to leave it alone.
+
+    The order is: the operation in progress, an operator's request, a required stop, an optional move. The last
+    three need a reachable owner, and the last two spare a frozen service unless its owner is leaving. A wrong
+    proposal interrupts a healthy service; a missing one blocks a request or a leave.
+    """
     owner = record.owner
     assert owner is not None
     if record.intent is not None and record.intent.goal is Goal.REPAIR:
@@ -492,6 +498,11 @@ def _handle_request(
 def _start_automatically(
     record: ServiceRecord, service: Service, context: SchedulerContext
 ) -> Start | FinishOperation | None:
+    """Propose a start that no operator has requested, or clear a retry timer that has expired in vain.
+
+    `may_run_on` must be empty and no probe awaited, or a resource could run twice. A parked or frozen service stays
+    down, as do all while services are locked. A wrong None leaves the service down although a node could run it.
+    """
     if record.parked or record.frozen or record.may_run_on or context.locked:
         return None
     if context.awaits_other_probes(record):

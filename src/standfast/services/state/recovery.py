@@ -125,6 +125,12 @@ def _start_on_best_node(
     failures_ms: tuple[int, ...],
     count_restart: bool = False,
 ) -> Start | FinishOperation:
+    """Propose a start on the intent's target or the best eligible node, or abandon the start.
+
+    The caller ensures that a start is safe; this function only chooses the node. It never chooses one that is
+    leaving or that the intent has tried, or a failing start could repeat forever. A relocation returns to its
+    origin as a last resort, so that a failed move does not leave the service down.
+    """
     avoided: list[NodeId] = [*intent.tried, *context.leaving]
     if intent.goal is Goal.RELOCATE and intent.origin is not None and intent.target != intent.origin:
         avoided.append(intent.origin)

@@ -198,6 +198,12 @@ def count_locally_active(works: Sequence[ServiceWork]) -> int:
 def _reconcile_starting(
     record: ServiceRecord, work: ServiceWork, *, may_start: bool
 ) -> ServiceTask | ServiceFact | None:
+    """Return the owner's next task or report for a service that is to start.
+
+    A start needs `may_start` and a fully stopped service, and runs at most once per generation. A start in progress
+    for another generation is aborted. Repeating a start that a loss of quorum has ended could run the service on
+    two nodes; reporting success before it runs would start its dependents too early.
+    """
     generation = record.generation
     match work.phase:
         case Phase.RUNNING:
@@ -236,6 +242,12 @@ def _reconcile_starting(
 def _reconcile_started(
     record: ServiceRecord, work: ServiceWork, *, may_start: bool
 ) -> ServiceTask | ServiceFact | None:
+    """Return the owner's next task or report for a service that is recorded as started.
+
+    A missing or failed service is only reported, because the coordinator decides on its recovery. A failure takes
+    precedence over a new definition, and is withheld while the service is frozen. A false report interrupts a
+    healthy service; a missing one leaves a failed service without recovery.
+    """
     match work.phase:
         case Phase.STOPPED:
             return ServiceMissing(
@@ -358,6 +370,11 @@ def _restore_partial_reason(record: ServiceRecord, work: ServiceWork) -> Partial
 
 
 def _reconcile_stopping(record: ServiceRecord, work: ServiceWork) -> ServiceTask | ServiceFact | None:
+    """Return the owner's next task or report for a service that is to stop.
+
+    Success is reported only when no resource runs, because another node may then start the service. Work that could
+    start a resource is aborted first. A stop that failed for another generation is tried again.
+    """
     generation = record.generation
     match work.phase:
         case Phase.STOPPED:
@@ -386,6 +403,13 @@ def _reconcile_stopping(record: ServiceRecord, work: ServiceWork) -> ServiceTask
 def _reconcile_not_owned(
     record: ServiceRecord, work: ServiceWork, me: NodeId
 ) -> ServiceTask | ServiceFact | None:
+    """Return the next task or report for a service that this node is not assigned to run.
+
+    `ConfirmedStopped` lets other nodes start the service, so a false one makes it run twice. It requires a stopped
+    service, and a probe for a guest, which may have migrated here. Whatever runs is stopped, except after a debug
+    start, when `on_fail` leaves it untouched, or when a probe has found it and the cluster may adopt it. Stopping
+    those would be a needless interruption.
+    """
     if record.debug_node == me and record.state is ServiceState.DISABLED:
         if work.phase is Phase.STOPPED and work.generation != record.generation:
             return TrackDebugStart(service=record.name, generation=record.generation)
