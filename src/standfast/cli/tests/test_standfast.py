@@ -210,7 +210,7 @@ def test_history_with_a_wrong_option_is_refused(argv: tuple[str, ...]) -> None:
     assert (
         dispatch_command("standfast history", argv, io.StringIO(), err, ask=asking(HISTORY), here=HERE) == 1
     )
-    assert "usage: standfast history [-n <lines>] [--output <service>] [--json]" in err.getvalue()
+    assert "usage: standfast history [<options>]" in err.getvalue()
 
 
 @pytest.mark.parametrize(

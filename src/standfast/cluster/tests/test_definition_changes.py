@@ -38,6 +38,8 @@ CLONE_VALUES = {
     "replication": ('primaries="1"', "strict"),
     "sync_standbys": (REPLICATED, "2"),
     "max_lag": (REPLICATED, "1M"),
+    "nosync": (REPLICATED, "node3"),
+    "noread": (REPLICATED, "node3"),
 }
 SERVICE_VALUES = {
     "domain": "d",

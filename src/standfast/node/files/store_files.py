@@ -40,7 +40,7 @@ from standfast.cluster.store.durable_store import (
 )
 from standfast.cluster.store.stored_decisions import encode_drain
 from standfast.decoding import UnreadableError
-from standfast.ids import BootId
+from standfast.ids import BootId, NodeId, ServiceName
 from standfast.linux import file_replacement, files
 from standfast.node.files.boot_and_epoch import is_epoch_from_earlier_release
 from standfast.node.files.damaged_files import save_damaged_file
@@ -54,6 +54,11 @@ logger = logging.getLogger(__name__)
 T = TypeVar("T")
 
 
+class _LegacyDrained(Struct, frozen=True):
+    nodeid: NodeId
+    services: tuple[ServiceName, ...] = ()
+
+
 class _LegacyOperatorDecisions(Struct, frozen=True, kw_only=True):
     """Operators' decisions in the format of the releases before the store."""
 
@@ -61,7 +66,7 @@ class _LegacyOperatorDecisions(Struct, frozen=True, kw_only=True):
     enabled: tuple[str, ...] = ()
     frozen: tuple[str, ...] = ()
     locked: bool = False
-    drained: tuple[Drained, ...] = ()
+    drained: tuple[_LegacyDrained, ...] = ()
     rollout: Rollout | None = field(default=None, name="tour")
 
 
@@ -191,7 +196,7 @@ def _convert_to_legacy_format(store: Store) -> _LegacyOperatorDecisions:
         enabled=tuple(r.name for r in store if r.kind == SERVICE and r.value == ENABLED),
         frozen=tuple(r.name for r in store if r.kind == FREEZE and r.value),
         locked=bool(get_record(store, LOCK).value),
-        drained=tuple(drain for r in store if r.kind == DRAIN and (drain := decode_value(r, Drained))),
+        drained=tuple(drain for r in store if r.kind == DRAIN and (drain := decode_value(r, _LegacyDrained))),
         rollout=decode_value(get_record(store, ROLLOUT), Rollout),
     )
 
@@ -205,7 +210,10 @@ def _convert_from_legacy_format(decisions: _LegacyOperatorDecisions, stored: Sto
         *(StoredRecord(SERVICE, name, temporary=DISABLED) for name in decisions.disabled),
         *(StoredRecord(SERVICE, name, temporary=ENABLED) for name in decisions.enabled),
         *(StoredRecord(FREEZE, name, temporary=YES) for name in decisions.frozen),
-        *(StoredRecord(DRAIN, str(d.nodeid), permanent=encode_drain(d)) for d in decisions.drained),
+        *(
+            StoredRecord(DRAIN, str(d.nodeid), permanent=encode_drain(Drained(d.nodeid, d.services)))
+            for d in decisions.drained
+        ),
         StoredRecord(LOCK, temporary=YES if decisions.locked else ""),
         StoredRecord(ROLLOUT, temporary=rollout),
     ):

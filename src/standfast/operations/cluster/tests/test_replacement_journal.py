@@ -22,7 +22,13 @@ FINISHED = replace(
 
 def make_database(journal):
     return Database(
-        clone=REPLICA, parameters={}, nodes=("a",), standby_nodes=(), is_enabled=True, journal=journal
+        clone=REPLICA,
+        parameters={},
+        nodes=("a",),
+        standby_nodes=(),
+        is_enabled=True,
+        journal=journal,
+        protocol=5,
     )
 
 
@@ -37,7 +43,12 @@ def make_database(journal):
             "the declaration is unfinished",
             "declare db a",
         ),
-        (FINISHED, Severity.HINT, "the restore is not confirmed", "confirm db"),
+        (
+            FINISHED,
+            Severity.HINT,
+            "the restore is not confirmed",
+            "confirm db; to undo it, run: standfast replica revert db",
+        ),
         (replace(FINISHED, is_confirmed=True), Severity.HINT, "some nodes still have the data", "confirm db"),
     ],
 )
