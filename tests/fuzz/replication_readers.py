@@ -157,6 +157,8 @@ REPLICATION_READERS = (
         bytes_max=JSON_BYTES_MAX,
         sound=st.just(b"# comment\nwork_mem = '4MB'\napp.note = 'it''s'\njit off\n"),
         read=plain(lambda data: parse_values(data.decode(errors="replace"))),
+        refuses=(OperationError,),
+        depth="–",
     ),
     Reader(
         name="a replica order",

@@ -17,7 +17,7 @@ from msgspec import json, structs
 
 from standfast.agents.contract import Exit, OperationError
 from standfast.agents.postgresql import config_snapshots, layout, settings, sql
-from standfast.agents.postgresql.config_includes import join_lines
+from standfast.agents.postgresql.config_includes import BYTES_MAX, join_lines
 from standfast.agents.postgresql.file_settings import AUTOMATIC, describe_settings_error, expand_settings_file
 from standfast.agents.postgresql.instance import JSON_BYTES_MAX, Instance, read_text, update_file
 from standfast.conf.redact import redact_arguments
@@ -69,7 +69,9 @@ def perform_step(instance: Instance, step: ReplaceData) -> SettingFacts:
 
 
 def parse_values(text: str) -> dict[str, str]:
-    """Return the values in postgresql.auto.conf by lower-case name."""
+    """Return the values in postgresql.auto.conf by lower-case name. Raises OperationError if it is too large."""
+    if len(text) > BYTES_MAX:
+        raise OperationError(Exit.GENERIC, f"{AUTOMATIC} is larger than {BYTES_MAX >> 20} MiB; shorten it")
     return {
         name.lower(): bare or re.sub(r"['\\](['\\])", r"\1", quoted)
         for name, quoted, bare in _LINE.findall(text)
