@@ -45,6 +45,7 @@ SERVICE_DELAY_S_MAX = 120.0  # how long service starts wait for new mounts
 STOP_S_MAX = 180.0  # then a stop is reported as failed, although the worker continues
 MERGE_POLL_S = 15.0  # also the time that dlm_controld and eviction get to resolve a merge
 WITHDRAWAL_S_MAX = 60.0  # the kernel waits up to 10 s for another node to replay the journal
+FENCE_RETRY_S = 600.0  # a fenced node remains a member until corosync has formed a new membership
 
 
 class DlmSubsystem:
@@ -242,23 +243,33 @@ class DlmSubsystem:
 
     async def _resolve_withdrawals(self) -> None:
         """Fence a node whose GFS2 withdrawal hangs in the kernel, because its locks block this node."""
-        since_s: dict[tuple[NodeId, str], float] = {}
+        due_s: dict[NodeId, float] = {}
         while True:
             await asyncio.sleep(POLL_S)
             session, now_s = self._runtime.get_participant().session, time.monotonic()
-            found = list_unfinished_withdrawals(session.state, session.me.nodeid) if session.state else ()
-            since_s = {one: since_s.get(one, now_s) for one in found}
-            if overdue := [one for one in since_s if now_s - since_s[one] >= WITHDRAWAL_S_MAX]:
-                nodeid, point = min(overdue)
+            points = dict(
+                list_unfinished_withdrawals(session.state, session.me.nodeid) if session.state else ()
+            )
+            due_s = {nodeid: due_s.get(nodeid, now_s + WITHDRAWAL_S_MAX) for nodeid in points}
+            for nodeid, point in points.items():
                 text = f"it did not release its locks after GFS2 had withdrawn from {point}"
-                self._fence_lock_holder(nodeid, ReasonCode.TEXT(text=text))
-                since_s.clear()
+                if now_s >= due_s[nodeid] and self._fence_lock_holder(nodeid, ReasonCode.TEXT(text=text)):
+                    due_s = {other: max(due, now_s + WITHDRAWAL_S_MAX) for other, due in due_s.items()}
+                    due_s[nodeid] = now_s + FENCE_RETRY_S
 
-    def _fence_lock_holder(self, nodeid: NodeId, because: Reason) -> None:
+    def _fence_lock_holder(self, nodeid: NodeId, because: Reason) -> bool:
+        """Begin to fence a member if this node may do so now, and return whether it has begun."""
         node = self._runtime.get_participant()
         state = node.session.state
-        if state and state.maintenance is None and is_active_member(node) and not state.fence.victims:
-            self._fence(state.name_of(nodeid), because)
+        if (
+            state is None
+            or state.maintenance is not None
+            or state.fence.victims
+            or not is_active_member(node)
+        ):
+            return False
+        self._fence(state.name_of(nodeid), because)
+        return True
 
 
 def probe_lock_daemons(context: ProbeContext) -> Iterator[StorageItem]:
