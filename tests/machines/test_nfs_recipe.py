@@ -111,7 +111,7 @@ def test_full_share_moves_to_a_node_that_has_never_served(lab: StorageLab) -> No
     first.shell(FILL)
     run_example(first, "move")
     assert_served_by(lab, second)
-    assert second.shell("cat /proc/fs/nfsd/threads") == "16"
+    assert second.shell("cat /proc/fs/nfsd/threads /proc/sys/fs/nfs/nlm_grace_period").split() == ["16", "90"]
     client.shell("rm /mnt/files3/shared/big /mnt/files3/shared/rest")
 
 

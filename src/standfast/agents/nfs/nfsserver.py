@@ -60,6 +60,7 @@ from standfast.linux.process_table import read_proc_file
 _UNDER_NAME = "import os, socket, sys; socket.sethostname(sys.argv[1]); os.execv(sys.argv[2], sys.argv[2:])"
 _UNITS = {"rpc.mountd": "nfs-mountd.service", "nfsdcld": "nfsdcld.service", "rpc.statd": "rpc-statd.service"}
 _REPLACED_STATD = "replaced-statd"  # marks that the start has stopped the node's own rpc.statd
+_LOCK_GRACE_TIME = Path("/proc/sys/fs/nfs/nlm_grace_period")
 _NOTIFIER = "sm-notify"
 _LOCKS_LOST = "NFSv3 clients are not notified to reclaim their locks"
 _HELPERS = ("rpc.mountd", "nfsdcld", "rpc.statd")  # in start order
@@ -94,6 +95,7 @@ def _start(env: Mapping[str, str], out: TextIO) -> None:
     export_table.rebuild_table(env)
     queues = _queue_notifications(env, out)
     started = _start_helpers(env, out)
+    _align_lock_grace_period()
     _start_nfsd_threads(load_server_identity(SHARED).identity)
     for program in started:
         _warn_if_helper_exited(env, program, out)
@@ -195,6 +197,16 @@ def _start_lock_notifier(env: Mapping[str, str], queues: list[Path], out: TextIO
         start_server(build_helper_environment(env, _NOTIFIER), command, out, lambda: True, within_s=10)
     except OperationError as failure:
         warn(out, f"{_LOCKS_LOST}: {failure}")
+
+
+def _align_lock_grace_period() -> None:
+    """Give NFSv3 clients as long to reclaim as NFSv4 clients, unless the administrator has set a time.
+
+    lockd waits only 50 s by default, and nfsd ends its own grace period as soon as its clients are back.
+    """
+    with suppress(OSError):
+        if not int(_LOCK_GRACE_TIME.read_text()):
+            _LOCK_GRACE_TIME.write_text((CONTROL / "nfsv4gracetime").read_text())
 
 
 def _start_nfsd_threads(name: str) -> None:
