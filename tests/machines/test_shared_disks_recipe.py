@@ -192,3 +192,9 @@ def test_new_node_mounts_with_its_own_journal(lab: StorageLab) -> None:
     new.shell(WRITE)
     assert first.shell("tail -1 /srv/web/log") == new.name
     first.shell("standfast wait")
+
+
+def test_maintenance_does_not_mistake_shared_mounts_for_services(lab: StorageLab) -> None:
+    first = lab.machines[0]
+    first.shell("standfast cluster maintenance on --yes")
+    assert re.search(r'"differences":\s*\[\]', first.shell("standfast cluster maintenance off --yes --json"))

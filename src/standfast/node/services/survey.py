@@ -67,7 +67,7 @@ async def probe_resources(walker: ResourceTreeWalker, context: WalkContext, tree
     critical = [answer for key, answer in missing.items() if key not in independent]
     is_tolerated = is_partial and not critical and tree.phase is not TreePhase.CHANGING
     return ProbeResult(
-        is_running=all(passed) and (has_own_part or not codes),
+        is_running=all(passed) and has_own_part,
         is_partial=is_partial,
         is_promoted=is_promoted,
         is_role_unknown=is_role_unknown,
