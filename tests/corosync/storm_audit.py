@@ -1,7 +1,7 @@
 """What the nodes of a cluster must agree on, what may be in their logs, and what may be left on them after a situation."""
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 
 from msgspec import Struct
 
@@ -13,6 +13,7 @@ TROUBLE = re.compile(
     r"|\d (warning|error|crit|alert|emerg) +\["  # corosync's log
     r"|lab: .* (was killed by signal|exited with status [^0])"
 )
+UNKNOWN_ENTRY = re.compile(r'ERROR log\.unreadable sender=\d+ reason="Invalid value')
 ORDINARY = (
     "memory.not-spared",  # the lab's machines may not: theirs is a user namespace
     "RLIMIT_MEMLOCK",
@@ -60,9 +61,26 @@ def lost(*names: str) -> tuple[str, ...]:
     return tuple(f"{event} subject={name}" for name in names for event in ("member.lost", "fence.victim"))
 
 
+def list_trouble(log: str) -> Iterator[str]:
+    """Yield the lines that report trouble.
+
+    An entry that is in flight when an earlier release joins reaches it in the new view, and no sender can prevent
+    that. All members discard such an entry, so it is trouble only for a daemon that already has the state.
+    """
+    joining = set()
+    for line in log.splitlines():
+        node = tuple(line.split()[1:2])
+        if " INFO daemon.started " in line:
+            joining.add(node)
+        elif " INFO node.synced " in line:
+            joining.discard(node)
+        if TROUBLE.search(line) and not (node in joining and UNKNOWN_ENTRY.search(line)):
+            yield line
+
+
 def check_log(log: str, explained: Sequence[str], possible: Sequence[str]) -> None:
     """Fail where a line of trouble is not explained, or an explained one is missing."""
-    trouble = [line for line in log.splitlines() if TROUBLE.search(line)]
+    trouble = list(list_trouble(log))
     expected = (*explained, *possible)
     # Who is lost to the others, and lives, has no quorum.
     alone = (words.replace("member.lost", "quorum.lost") for words in expected if "member.lost" in words)

@@ -19,9 +19,8 @@ pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
 
 NODES = ("vapp1", "vapp2", "vapp3")
 TOTEM = '<totem token="5000"/>'  # long enough that no node is fenced merely because the host is busy
-ON_ITS_WAY = (
-    "Invalid value 'Ledger"  # sent just before a daemon of 0.1.0 came; it passes over that, and says so
-)
+# Queries of the event log change no state, so they need not wait while an earlier release joins.
+ON_ITS_WAY = "Invalid value 'Ledger"
 
 
 class ClusterKeeper:

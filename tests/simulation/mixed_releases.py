@@ -33,6 +33,7 @@ class StoryMachine(story_machine.Machine):
     """A machine for scripted scenarios. Its next daemon runs the `installed` core; None is the checkout's."""
 
     installed: ReleasedCore | None = None
+    skipped = 0  # entries that an earlier release could not read
     _running: ReleasedCore | None = None
 
     def begin(self) -> None:
@@ -45,7 +46,11 @@ class StoryMachine(story_machine.Machine):
     def step(self, event: Event, world_ms: int) -> tuple[Effect, ...]:
         if self._running is None:
             return super().step(event, world_ms)
-        assert not isinstance(event, EntryDelivered) or self._running.can_read(event), event
+        if isinstance(event, EntryDelivered) and not self._running.can_read(event):
+            greeted = {hello.nodeid for hello in self.daemon.real.session.hellos}
+            assert self.daemon.session.state is None, event
+            assert event.sender not in greeted, event  # its sender did not know of this node yet
+            self.skipped += 1
         local_ms, wall_s = self.clock.local_ms(world_ms), 1_000_000 + world_ms // 1000
         self.daemon, effects = self._running.step(self.daemon, event, local_ms, wall_s)
         return effects

@@ -23,13 +23,14 @@ from tests.support.releases import (
 from tests.support.tiers import mark_long_after
 
 from standfast.cluster import participant
-from standfast.cluster.participant_events import ManagerSwitched
+from standfast.cluster.participant_events import ManagerSwitched, ReadinessChecked
 from standfast.cluster.tests.cluster_story import ClusterStory
 from standfast.cluster.tests.story_world import state_of
 from standfast.devtools.simulation.chronicle import AgentCalled, ConditionsChanged
 from standfast.devtools.simulation.faults.fault import Crash, Fault, KillDaemon, PowerCut
 from standfast.devtools.simulation.run import ScenarioFamily, run_world
 from standfast.devtools.simulation.scenario import Scenario, Scheduled
+from standfast.wire.readiness import ServiceResult
 
 MIXTURES = [one for one in product(ALL_RELEASES, repeat=3) if CURRENT in one and len(set(one)) > 1]
 ORDERS = mark_long_after(2, permutations((1, 2, 3)))
@@ -105,6 +106,21 @@ def test_upgrade_and_downgrade_touch_no_service(cores: Cores, old: int, order: t
         line for line in cluster.said if any(deed in line for deed in (" starts ", " stops ", " fences "))
     ] == []
     assert spoken == ([old, old, CURRENT, old, old, old] if cores else [CURRENT] * 6)
+
+
+@pytest.mark.parametrize("old", COMMITS)
+def test_entry_in_flight_during_a_downgrade_is_discarded_by_all(cores: Cores, old: int) -> None:
+    cluster = Cluster(cores, [CURRENT] * 3)
+    world, joiner, before = cluster.story.world, cluster.machines[1], cluster.owners()
+    joiner.installed = cores.get(old)
+    cluster.tell("daemon 1 dies")
+    world.start_daemon(joiner)
+    world.network.form_views()
+    world.feed(cluster.machines[3], ReadinessChecked(results=(ServiceResult(name="service:web"),)))
+    cluster.tell("time 20000")
+    assert joiner.skipped == (1 if cores else 0)
+    assert len({state_of(machine).index for machine in cluster.machines.values()}) == 1
+    assert (cluster.owners(), cluster.protocols()) == (before, {old if cores else CURRENT})
 
 
 @pytest.mark.parametrize("releases", sample_mixtures(permutations(ALL_RELEASES, 3)), ids=str)
