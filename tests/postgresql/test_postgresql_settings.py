@@ -5,13 +5,17 @@ import shutil
 from pathlib import Path
 
 import pytest
+from lxml import html
+from tests.console.browser import signed_in
+from tests.console.test_console_bulk import await_end, confirm
 from tests.contract.agents.postgresql_copies import create_template  # noqa: F401 - a fixture
 from tests.postgresql.test_postgresql_recovery import open_primary
 from tests.postgresql.test_postgresql_restore import open_site
-from tests.processes.agents.ocf_cluster import MARKS
+from tests.processes.agents.ocf_cluster import MARKS, WAIT_S_MAX
 from tests.support.waiting import eventually
 
 from standfast.errors import RefusedError
+from standfast.lab.console import start_console
 from standfast.wire.steps.replacements import DataAction
 
 pytestmark = MARKS
@@ -71,6 +75,14 @@ def test_settings_and_their_history_survive_a_switchover() -> None:
         assert "CHANGED" in site.run(
             f"{ansible} -m standfast.ha.postgresql_settings -a '{arguments}' </dev/null 2>&1 | cat"
         )
+        admin = signed_in(site.cluster.lab.place.directory / "console", [start_console(site.cluster.lab)])
+        page = "/clusters/ocf/do/database-set?name=service:db&setting=lock_timeout&value=9s&preview=yes"
+        assert eventually(lambda: "set lock_timeout to" in admin.get(page).text, within_s=WAIT_S_MAX)
+        for path in (page, "/clusters/ocf/do/database-settings?name=service:db"):
+            task = await_end(admin, confirm(admin, html.fromstring(admin.get(path).text).find(".//article")))
+            assert task["state"] == "done", task
+
         found = json.loads(site.run("standfast replica settings --json"))["settings"]
-        assert found["values"] == {"max_files_per_process": "500", "jit": "off"}
-        assert [one["new"] for one in found["history"]] == ["500", "9MB", "off", None]
+        assert found["values"] == {"max_files_per_process": "500", "jit": "off", "lock_timeout": "9s"}
+        assert [one["new"] for one in found["history"]] == ["500", "9MB", "off", None, "9s"]
+        assert "by the console" in found["history"][-1]["user"]

@@ -161,13 +161,16 @@ class AlwaysArchive(PlainArchive):
         }
 
 
-def is_supported_by_pgbackrest() -> bool:
+def read_major_version(bindir: str) -> int:
+    return int(subprocess.check_output([f"{bindir}/postgres", "-V"], text=True).split()[2].partition(".")[0])
+
+
+def is_supported_by_pgbackrest(bindir: str = BINDIR) -> bool:
     """Return whether the installed pgBackRest knows this version of PostgreSQL. Release 2.45 ends at 15."""
     if not shutil.which("pgbackrest"):
         return False
-    major = int(subprocess.check_output([f"{BINDIR}/postgres", "-V"], text=True).split()[2].partition(".")[0])
     release = int(subprocess.check_output(["pgbackrest", "version"], text=True).split(".")[1])
-    return release >= {15: 41, 16: 47, 17: 54}.get(major, 57)
+    return release >= {15: 41, 16: 47, 17: 54}.get(read_major_version(bindir), 57)
 
 
 def write_segments(primary: Copy, *rows: int) -> set[str]:
