@@ -29,9 +29,11 @@ def test_slots_that_any_successor_lacks_are_named() -> None:
 
 
 def test_unlogged_data_are_named() -> None:
-    primary = CopyStatus(node="a", report=ReplicaReport(has_unlogged_data=True))
+    primary = CopyStatus(
+        node="a", report=ReplicaReport(has_unlogged_data=True, unlogged_tables="shop.public.cache")
+    )
     assert list(predict_switchover_losses([replace(CLONE, copies=(primary,))], ["a"])) == [
-        "service:db: the rows of unlogged tables would be lost when the primary leaves a"
+        "service:db: the rows of unlogged tables (shop.public.cache) would be lost when the primary leaves a"
     ]
 
 

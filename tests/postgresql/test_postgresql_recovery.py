@@ -295,6 +295,7 @@ def test_backup_tool_alone_recovers_the_writes_after_a_reverted_upgrade(
         )
         await_archived(copy, primary.archive, write_segments(copy, 3))
         assert primary.archive.recover_rows() == "1 3"
+        assert [one.timeline for one in primary.run(DataAction.INSPECT).discarded] == [0]
 
 
 def test_cloned_upgrade_leaves_the_old_data_usable(template: Path, new_bindir: Path) -> None:
@@ -371,7 +372,7 @@ def test_primary_reports_only_unlogged_tables_with_rows(template: Path) -> None:
         assert not a.wait_for(lambda report: report.links).has_unlogged_data
         a.query("insert into cache default values")
         (a.work / "unlogged").unlink()  # as if the interval had passed
-        a.wait_for(lambda report: report.has_unlogged_data)
+        a.wait_for(lambda report: report.unlogged_tables == "postgres.public.cache")
 
 
 def test_summarizer_crosses_earlier_timelines_after_a_restart_and_a_restore(template: Path) -> None:

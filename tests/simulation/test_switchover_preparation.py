@@ -110,6 +110,7 @@ def test_plan_names_the_slots_that_the_successor_lacks(state):
     assert [(one.service, one.because) for one in plan.moves if "slot" in one.because] == [
         ("primary:s0", "although the replication slot capture would be lost")
     ]
+    assert [one.loss for one in plan.moves if one.loss] == ["the replication slot capture would be lost"]
 
 
 def test_switchover_that_lasts_is_an_outage():

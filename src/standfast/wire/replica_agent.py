@@ -147,6 +147,7 @@ class ReplicaReport(Struct, frozen=True, kw_only=True, omit_defaults=True):
     links: tuple[StandbyLink, ...] = ()
     unreachable: tuple[str, ...] = ()  # the nodes of `links` to whose port it cannot connect
     has_unlogged_data: bool = False  # which no other copy receives
+    unlogged_tables: str = ""  # the first few names, if they are known
     # The order's setting is in effect, and `wait_count` of `wait_for` have flushed up to a position that was read
     # afterwards, under this revision.
     has_passed_barrier: bool = False

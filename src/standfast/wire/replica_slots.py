@@ -19,8 +19,9 @@ def list_lost_slots(primary: ReplicaReport, successors: Iterable[ReplicaReport])
 
 
 def describe_losses(primary: ReplicaReport, successors: Iterable[ReplicaReport]) -> str:
-    """Return what is lost if one of these copies replaces the primary, or ""."""
-    losses = ["the rows of unlogged tables"] if primary.has_unlogged_data else []
+    """Return what is lost if the primary stops and any of these copies replaces it, or ""."""
+    tables = f" ({primary.unlogged_tables})" if primary.unlogged_tables else ""
+    losses = [f"the rows of unlogged tables{tables}"] if primary.has_unlogged_data else []
     if names := list_lost_slots(primary, successors):
         losses.append(f"the replication slot{'s' * (len(names) > 1)} {format_slot_names(names)}")
     return f"{' and '.join(losses)} would be lost" if losses else ""

@@ -149,11 +149,9 @@ def install_data(instance: Instance, other: Instance, step: ReplaceData) -> Data
         }
         skipped = range(timeline + 1, step.timeline + 1)
         if step.old_token:
-            replaced = instance.relocate(layout.locate_stage(instance, f"replaced-{step.token}"))
-            history_files.archive_skipped(
-                instance, replaced if other.data == instance.data else other, skipped
-            )
-        offline_server.recover_to_new_timeline(instance, settings, skipped)
+            _recover_old_data(instance, other, step, settings, skipped)
+        else:
+            offline_server.recover_to_new_timeline(instance, settings, skipped)
     elif control.is_shut_down and control.identity != step.identity:
         offline_server.run_single_user(instance, {})  # data from elsewhere lack the agent's role
     history_files.fill_gaps(instance)
@@ -203,6 +201,20 @@ def delete_old_data(instance: Instance, other: Instance, step: ReplaceData) -> N
             if not any(other.work.glob("discarded-*")):
                 shutil.rmtree(other.work)
     _delete_kept_stages(instance, step.replaced)
+
+
+def _recover_old_data(
+    instance: Instance, other: Instance, step: ReplaceData, settings: dict[str, str], skipped: range
+) -> None:
+    """Move reverted data past the timelines of the abandoned data, and record the period that those covered."""
+    replaced = instance.relocate(layout.locate_stage(instance, f"replaced-{step.token}"))
+    abandoned = replaced if other.data == instance.data else other
+    history_files.archive_skipped(instance, abandoned, skipped)
+    stop_time = discarded_periods.read_checkpoint_time(instance)
+    log = offline_server.recover_to_new_timeline(instance, settings, skipped)
+    if abandoned.read_version() != instance.read_version():
+        step = structs.replace(step, timeline=0)
+    discarded_periods.begin_period(instance, instance, step, discarded_periods.find_end_time(log, stop_time))
 
 
 def _list_kept_stages(instance: Instance, replaced: Collection[str]) -> list[Path]:

@@ -8,7 +8,7 @@ import re
 import shutil
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
-from datetime import UTC, datetime, timedelta
+from datetime import datetime
 from pathlib import Path
 
 from standfast.agents.contract import Exit, OperationError
@@ -24,6 +24,7 @@ from standfast.agents.postgresql import (
     wal_spool,
 )
 from standfast.agents.postgresql.declared_data import copy_settings, mark_data, measure_data
+from standfast.agents.postgresql.discarded_periods import LAST_COMMIT, find_end_time, read_checkpoint_time
 from standfast.agents.postgresql.instance import Instance, read_text
 from standfast.agents.postgresql.observation import read_newest_history
 from standfast.agents.postgresql.offline_server import LOG, STAGE, TARGET_SETTINGS
@@ -54,8 +55,6 @@ _SWITCH_WAL = """
     select pg_current_xact_id() \\gset
     select pg_switch_wal() where current_setting('archive_mode') <> 'off';
 """
-_LAST_COMMIT = re.compile(r"last completed transaction was at log time (.*)")
-_STOP_TIME = re.compile(r"recovery stopping .*, time (.*)")
 
 
 def restore_backup(instance: Instance, step: ReplaceData) -> DataFacts:
@@ -63,18 +62,21 @@ def restore_backup(instance: Instance, step: ReplaceData) -> DataFacts:
     if step.recovery.command:
         archived = _archive_latest_wal(instance)
         staged = _fill_stage(instance, step)
-        backup_time = _read_checkpoint_time(staged)
+        backup_time = read_checkpoint_time(staged)
         with _forbid_new_tablespaces(staged):
             log = _recover(instance, staged, step, _build_disk_guard(staged))
         _check_end(instance, staged, step.recovery, log, archived=archived, backup_time=backup_time)
         if instance.read_control_file().identity:
             copy_settings(instance, staged)
-        discarded_periods.begin_period(instance, staged, step, _find_end_time(log, backup_time).timestamp())
+        discarded_periods.begin_period(instance, staged, step, find_end_time(log, backup_time))
         staging.prepare_activation(instance, STAGE)
     else:
+        backup_time = read_checkpoint_time(instance)
         staged, log = instance, _recover(instance, instance, step)
+        if get_base_identity(instance.read_control_file().identity) == get_base_identity(step.identity):
+            discarded_periods.begin_period(instance, instance, step, find_end_time(log, backup_time))
     mark_data(staged, step.token)
-    progress = "".join(f"the last recovered commit was at {time}" for time in _LAST_COMMIT.findall(log)[-1:])
+    progress = "".join(f"the last recovered commit was at {time}" for time in LAST_COMMIT.findall(log)[-1:])
     return DataFacts(identity=staged.read_control_file().identity, progress=progress)
 
 
@@ -158,26 +160,6 @@ def _build_disk_guard(staged: Instance) -> offline_server.Watcher:
     return watch
 
 
-def _read_checkpoint_time(staged: Instance) -> datetime:
-    """Return a time by which a backup's last checkpoint had begun. The control file has whole seconds."""
-    output = staged.run(("env", "TZ=UTC", staged.find_program("pg_controldata"), str(staged.data)))
-    text = output.partition("Time of latest checkpoint:")[2].partition("\n")[0].strip()
-    try:
-        return datetime.strptime(text, "%a %b %d %H:%M:%S %Y").replace(tzinfo=UTC) + timedelta(seconds=1)
-    except ValueError:
-        raise OperationError(
-            Exit.GENERIC, "the backup's control file is damaged; choose another backup"
-        ) from None
-
-
-def _find_end_time(log: str, backup_time: datetime) -> datetime:
-    """Return the time of the record at which a recovery has stopped, or else the latest time that it has reached."""
-    for text in (*_STOP_TIME.findall(log), *_LAST_COMMIT.findall(log)):
-        with suppress(ValueError):
-            return datetime.fromisoformat(text)
-    return backup_time
-
-
 def _check_end(
     instance: Instance,
     staged: Instance,
@@ -193,7 +175,7 @@ def _check_end(
     stops at the first file that the restore command does not deliver.
     """
     kind, value = recovery.target or ("", "")
-    if kind == "time" and not _LAST_COMMIT.search(log) and datetime.fromisoformat(value) < backup_time:
+    if kind == "time" and not LAST_COMMIT.search(log) and datetime.fromisoformat(value) < backup_time:
         raise OperationError(Exit.GENERIC, _EARLY_TARGET)
     end = read_newest_history(staged)[-1].start
     is_live_timeline = str(recovery.timeline) == read_newest_history(instance)[-1].name

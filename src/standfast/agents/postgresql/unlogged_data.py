@@ -1,23 +1,29 @@
-"""Finds out whether a primary has unlogged data, which a switchover would lose.
+"""Finds a primary's unlogged data, which a switchover or restart would lose.
 
-It reads directories, because a query would need a connection to each database.
+It reads directories first, so that it connects only to the databases that have such data.
 Source: the PostgreSQL documentation, "The Initialization Fork".
 """
 
 import os
 import time
+from collections.abc import Collection, Iterator
 from contextlib import suppress
 from pathlib import Path
 
 from msgspec.structs import replace
 
+from standfast.agents.contract import OperationError
+from standfast.agents.postgresql import sql
 from standfast.agents.postgresql.instance import Instance, is_recent
 from standfast.wire.replica_agent import ReplicaReport
+from standfast.wire.replica_slots import NAMES_MAX
+from standfast.wire.steps.postgresql_losses import UNLOGGED_QUERY, abbreviate_names
 
 INTERVAL_S = 30
 SCAN_S_MAX = 0.5  # the copy's report waits for it
+NAMING_S_MAX = 2.0  # likewise
 
-_RESULT = "unlogged"  # in the agent's directory; empty if the last scan found nothing
+_RESULT = "unlogged"  # in the agent's directory; a line with the names, if the last scan found any data
 
 
 def add_unlogged_data(instance: Instance, report: ReplicaReport) -> ReplicaReport:
@@ -26,14 +32,28 @@ def add_unlogged_data(instance: Instance, report: ReplicaReport) -> ReplicaRepor
     with suppress(OSError):  # a full disk must not hide the copy's position
         if report.links:
             if not (instance.order.is_switchover or is_recent(result, INTERVAL_S)):
-                result.write_text("1" * _has_unlogged_data(instance))
-            return replace(report, has_unlogged_data=result.stat().st_size > 0)
+                oids = set(_scan_databases(instance))
+                result.write_bytes(f"{_name_tables(instance, oids)}\n".encode() if oids else b"")
+            line = result.read_bytes().decode(errors="replace")
+            return replace(report, has_unlogged_data=bool(line), unlogged_tables=line.strip())
         result.unlink()
     return report
 
 
-def _has_unlogged_data(instance: Instance) -> bool:
-    """Return whether a relation is larger than the initialization fork that a secondary's start resets it to."""
+def _name_tables(instance: Instance, oids: Collection[str]) -> str:
+    """Return the names of the unlogged tables with data in these databases, or "" unless all of them answer in time."""
+    deadline, names = time.monotonic() + NAMING_S_MAX, list[str]()
+    select = f"select datname from pg_database where oid in ({', '.join(oids)}) order by 1"
+    with suppress(OperationError):
+        for database in sql.query(instance, select, limit_s=NAMING_S_MAX).splitlines():
+            conninfo = f"{sql.build_local_conninfo(instance)} dbname={sql.quote_value(database)}"
+            names += sql.run_sql(instance, UNLOGGED_QUERY, conninfo, deadline - time.monotonic()).splitlines()
+        return abbreviate_names(names, NAMES_MAX)
+    return ""
+
+
+def _scan_databases(instance: Instance) -> Iterator[str]:
+    """Yield the database's OID for each relation that is larger than the initialization fork to which a start resets it."""
     deadline, data = time.monotonic() + SCAN_S_MAX, instance.data
     for database in (
         *data.glob("base/[0-9]*"),
@@ -42,9 +62,8 @@ def _has_unlogged_data(instance: Instance) -> bool:
         with os.scandir(database) as entries:
             for entry in entries:
                 if time.monotonic() > deadline:
-                    return False
-                if entry.name.endswith("_init"):
+                    return
+                if entry.name.endswith("_init") and database.name.isdecimal():
                     with suppress(FileNotFoundError):  # it is being dropped
                         if Path(entry.path.removesuffix("_init")).stat().st_size > entry.stat().st_size:
-                            return True
-    return False
+                            yield database.name

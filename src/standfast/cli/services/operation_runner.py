@@ -121,11 +121,19 @@ def _poll_moves(ask: DaemonRequestSender, moves: Sequence[Move]) -> str:
 
 
 def confirm_side_effects(args: Invocation, moves: Sequence[Move], named: Collection[str]) -> None:
-    """On a terminal, ask before interrupting a service that is not `named`. Raises StandfastError if the user declines."""
+    """On a terminal, ask before losing data or interrupting a service that is not `named`. Raises StandfastError."""
+    confirm_losses(args, [one.loss for one in moves])
     meant = {get_configured_name(one.service) for one in moves if one.service in named}.union(named)
     others = [one for one in moves if get_configured_name(one.service) not in meant and not one.keeps_running]
     if args.is_interactive and args.is_for_terminal and (effects := _describe_effects(others)):
         confirm_interruption(args, f"This {'also ' if named else ''}{effects}. Continue?")
+
+
+def confirm_losses(args: Invocation, losses: Sequence[str]) -> None:
+    """On a terminal, ask before a primary loses data. Raises StandfastError if the user declines."""
+    text = replace_unprintable("; ".join(filter(None, losses)))
+    if text and args.is_interactive and args.is_for_terminal:
+        confirm_interruption(args, f"Continue, although {text}?")
 
 
 def confirm_moves(args: Invocation, moves: Sequence[Move], piped_question: str) -> None:

@@ -60,6 +60,7 @@ def forecast_moves(state: ClusterState, request: MoveCause) -> Moves:
                 m,
                 target=m.source,
                 keeps_running=True,
+                loss="",
                 because=f"it stays while {ReasonCode.SERVICES_LOCKED()}",
             )
             for m in moves
@@ -145,6 +146,9 @@ def _describe_move(
         why = actions[0].because
         because = f"it is restarted on {source}, since {why}" if target == source else f"since {why}"
     warnings = _list_warnings(state, before, source, target) if before and target else []
+    clone = get_configured_name(name)
+    if loss := predict_switchover_loss(state, clone, source, target) if source and is_primary(name) else "":
+        warnings.append(loss)
     if obstacle := describe_obstacle(state, name, target):
         warnings.append(f"it cannot start on {target}: {obstacle}")
     for warning in warnings:
@@ -157,6 +161,7 @@ def _describe_move(
         keeps_running=is_live,
         is_redundant=bool(others),
         obstacle=obstacle,
+        loss=loss,
     )
 
 
@@ -167,12 +172,6 @@ def _list_warnings(state: ClusterState, record: ServiceRecord, source: str | Non
     name, warnings = record.name, []
     if target in map(state.name_of, record.failed_on):
         warnings.append(f"{'its promotion' if is_primary(name) else 'it'} has failed on {target} before")
-    if (
-        source
-        and is_primary(name)
-        and (loss := predict_switchover_loss(state, get_configured_name(name), source, target))
-    ):
-        warnings.append(loss)
     return warnings
 
 

@@ -43,9 +43,11 @@ def _is_healthy(record: ServiceRecord) -> bool:
     return record.state in (ServiceState.STARTED, ServiceState.STOPPING) and not is_recovering
 
 
-def predict_switchover_loss(state: ClusterState, clone: ServiceName, source: str, target: str) -> str:
-    """Return what a switchover between these nodes would lose, or ""."""
+def predict_switchover_loss(state: ClusterState, clone: ServiceName, source: str, target: str | None) -> str:
+    """Return what is lost if the primary on `source` moves to `target`, restarts there, or with None stops."""
     reports = state.replicas[clone].reports if clone in state.replicas else {}
-    if source not in reports or target not in reports:
+    if source not in reports:
         return ""
-    return describe_losses(reports[source].report, [reports[target].report])
+    return describe_losses(
+        reports[source].report, [one.report for node, one in reports.items() if node == target]
+    )

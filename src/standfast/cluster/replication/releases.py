@@ -96,6 +96,7 @@ FIELDS_SINCE: dict[str, int] = {
     "ReplicationRecord.superseded": 4,
     "ReplicationRecord.followers": 5,
     "ReplicaReport.has_unlogged_data": 5,
+    "ReplicaReport.unlogged_tables": 5,
     "ReplicaSet.ready_followers": 5,
     "Replication.nosync": 5,
     "Replication.noread": 5,

@@ -248,7 +248,7 @@ LIFETIMES: Mapping[str, Mapping[str, Lifetime]] = {
     "ReplicaReport": {
         **_declare(_REPORT, "state identity data_id history position replay_lag links"),
         **_declare(_REPORT, "has_passed_barrier has_drifted progress pending_restart problem conditions"),
-        **_declare(_REPORT, "is_preparing slots missing_slots unreachable has_unlogged_data"),
+        **_declare(_REPORT, "is_preparing slots missing_slots unreachable has_unlogged_data unlogged_tables"),
     },
     "ReplicaCondition": _declare(
         _REPORT, "kind text remedy since_s grace_s prevents_promotion blocks_writes is_advisory"

@@ -13,6 +13,7 @@ from standfast.operations.cluster import replacement
 from standfast.operations.cluster.context import ClusterContext, ClusterResult
 from standfast.operations.cluster.replacement import Database, ReplacementPlan
 from standfast.wire.control.replicas import get_base_identity, make_declared_identity
+from standfast.wire.protocol_versions import DATA_OPTIONS_SINCE
 from standfast.wire.steps.postgresql_losses import add_losses, describe_setback
 from standfast.wire.steps.replacements import (
     TABLESPACE_STAGE,
@@ -101,8 +102,10 @@ class RestoreDatabase(Struct, frozen=True, kw_only=True):
         for period in () if self.recovery.timeline else facts.discarded:
             if period.start_s < target_s < period.end_s:
                 text = (
-                    f"an earlier restore has discarded the writes at {target}; "
+                    f"an earlier restore or revert has discarded the writes at {target}; "
                     f"to recover them, add --target-timeline {period.timeline}"
+                    if period.timeline
+                    else f"the writes at {target} belong to a reverted upgrade; choose a time before that upgrade"
                 )
                 raise StandfastError(text, code="request-failed")
 
@@ -209,4 +212,8 @@ def _recover(context: ClusterContext, database: Database, journal: Replacement, 
         timeline=journal.timeline,
         recovery=recovery,
     )
+    if not recovery.command and database.protocol >= DATA_OPTIONS_SINCE:
+        copies = _inspect_nodes(context, database, recovery)
+        known = (one.discarded for one in copies.values() if one.identity == journal.old_identity)
+        step = replace(step, discarded=max(known, key=len, default=()))
     return replacement.run_step(context, journal.node, step).identity

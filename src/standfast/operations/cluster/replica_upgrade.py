@@ -17,6 +17,8 @@ from standfast.wire.protocol_versions import DATA_OPTIONS_SINCE, DECLARATION_SIN
 from standfast.wire.steps.postgresql_losses import add_losses, describe_unlogged_loss
 from standfast.wire.steps.replacements import DataAction, DataFacts, ReplaceData, Replacement, ReplacementKind
 
+_CONSUMER_NOTE = "pg_upgrade fails if their consumers lag, so stop the writes first"
+
 
 class UpgradeDatabase(Struct, frozen=True, kw_only=True):
     """Run pg_upgrade on the primary, change the resource's paths, and seed the secondaries."""
@@ -73,7 +75,7 @@ class UpgradeDatabase(Struct, frozen=True, kw_only=True):
             f"set {', '.join(f'{name} to {path}' for name, path in paths.items())}",
             f"start the primary on {node}, and keep its old data until you confirm",
             *(
-                f"{line}, unless they are logical ones" if old >= 17 else line
+                f"{line}, unless they are logical ones; {_CONSUMER_NOTE}" if old >= 17 else line
                 for line in replacement.describe_lost_slots(database)
             ),
             *describe_unlogged_loss(tables),

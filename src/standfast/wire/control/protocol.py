@@ -429,6 +429,7 @@ class Move(Struct, frozen=True, kw_only=True):
     keeps_running: bool | None = None  # it stays or is live-migrated; None from an earlier release
     is_redundant: bool = False  # it stops, but its clone continues in the same role on other nodes
     obstacle: str = ""  # why its start on `target` is expected to fail; `because` includes it
+    loss: str = ""  # the data that a primary would lose; `because` includes it
 
 
 class Moves(Struct, frozen=True, tag="moves"):

@@ -19,10 +19,10 @@ SUBSCRIPTIONS_QUERY = """select format('%I.%I', datname, subname)
     from pg_subscription join pg_database d on d.oid = subdbid order by 1"""
 
 
-def abbreviate_names(names: Sequence[str]) -> str:
-    """Return the first NAMES_MAX names and the number of the others, or "" if there are none."""
-    others = len(names) - NAMES_MAX
-    return ", ".join(names[:NAMES_MAX]) + (f" and {others} more" if others > 0 else "")
+def abbreviate_names(names: Sequence[str], count: int = NAMES_MAX) -> str:
+    """Return the first `count` names and the number of the others, or "" if there are none."""
+    others = len(names) - count
+    return ", ".join(names[:count]) + (f" and {others} more" if others > 0 else "")
 
 
 def describe_unlogged_loss(tables: str) -> list[str]:

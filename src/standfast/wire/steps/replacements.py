@@ -100,6 +100,14 @@ class Recovery(Struct, frozen=True, kw_only=True):
         return "%t" in re.findall("%.", self.command) or TABLESPACE_STAGE in self.command
 
 
+class DiscardedPeriod(Struct, frozen=True):
+    """The Unix times whose writes a replacement has discarded, and the timeline that has them."""
+
+    timeline: Timeline  # 0: another major version made these writes
+    start_s: float
+    end_s: float = 0  # 0 until the restored data are installed
+
+
 class ReplaceData(
     Struct, frozen=True, tag="replace-data", kw_only=True, forbid_unknown_fields=True, omit_defaults=True
 ):
@@ -122,6 +130,7 @@ class ReplaceData(
     clones_files: bool = False
     settings: Settings = {}
     history: tuple[SettingChange, ...] = ()  # to add to the copy's own
+    discarded: tuple[DiscardedPeriod, ...] = ()  # from another copy, for data that were restored in place
 
 
 class KeptData(Struct, frozen=True):
@@ -129,14 +138,6 @@ class KeptData(Struct, frozen=True):
 
     path: str
     identity: str
-
-
-class DiscardedPeriod(Struct, frozen=True):
-    """The Unix times whose writes a restore has discarded, and the timeline that has them."""
-
-    timeline: Timeline
-    start_s: float
-    end_s: float = 0  # 0 until the restored data are installed
 
 
 class DataFacts(Struct, frozen=True, kw_only=True, omit_defaults=True):
