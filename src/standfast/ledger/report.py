@@ -18,6 +18,7 @@ from standfast.ledger.line_fields import (
     get_fence_failure,
     get_fence_outcome,
     get_new_version,
+    get_reason,
     get_refusal,
     get_requester_fields,
 )
@@ -44,6 +45,7 @@ from standfast.wire.ledger import (
     LedgerLine,
     Requester,
 )
+from standfast.wire.reasons import EXPULSIONS
 
 
 class Step(Struct, frozen=True):
@@ -360,13 +362,23 @@ def _build_degradation(
     return replace(outage, service=get_outage_subject(outage.service), running=one.running, wanted=one.wanted)
 
 
+def _trace_outage_causes(outage: Interruption, lines: Sequence[LedgerLine]) -> tuple[LedgerLine, ...]:
+    """Return the causes of an outage. The exit of an expelled node's daemon is one, although it follows the loss."""
+    first = outage.first
+    if first.event == "member.lost" and get_reason(first).code in EXPULSIONS and outage.lines[1:]:
+        root = trace_causes(outage.lines[1], lines)[0]
+        if (root.event, root.subject) == ("daemon.ended", first.subject):
+            return root, first
+    return trace_causes(first, lines)
+
+
 def _build_outage(
     one: Interruption, divider: OutageDivider, lines: Sequence[LedgerLine], until_ms: int
 ) -> Outage:
     restored_ms = None
     if one.until_ms is not None and one.until_ms > until_ms:
         one, restored_ms = replace(one, until_ms=None, target=""), one.until_ms
-    causes = trace_causes(one.first, lines)
+    causes = _trace_outage_causes(one, lines)
     shares = divider.divide_outage(one, causes, one.from_ms + one.compute_duration_ms(until_ms))
     troubles = [line for line in one.lines[1:] if line.event in _TROUBLES]
     is_planned = all(share.is_planned for share in shares)

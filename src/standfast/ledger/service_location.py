@@ -124,11 +124,16 @@ def _describe_request(found: ServiceLocation) -> str:
     is_indirect = any(line.event in STATES and line.subject != found.service for line in found.steps)
     is_indirect |= bool(first.told_by) or any(line.event == WAIT_ENDED for line in found.steps)
     failures = (line for line in found.steps if line.event == "service.recoverable")
-    failed = next((line.node for line in failures if line.subject == found.service), "")
-    is_indirect |= bool(failed) and found.state != "started"
+    failed = next((line for line in failures if line.subject == found.service), None)
+    is_down = not found.node or found.state == "recoverable"
+    is_indirect |= failed is not None and is_down
     what = f"to {describe_operation(first)}" if is_indirect else "for it"
     asked = f"{get_requester(first)} asked {what}{f' with: {command}' if command else ''}"
-    return f"{asked}, and it failed on {failed}" if failed else asked
+    if failed is None:
+        return asked
+    if not is_down:
+        return f"{asked}, and it failed on {failed.node}"
+    return f"{describe_root_cause((failed,))}, after {asked}"
 
 
 def describe_wait(lines: Sequence[LedgerLine], found: ServiceLocation) -> str:

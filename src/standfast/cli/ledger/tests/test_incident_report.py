@@ -14,6 +14,8 @@ from standfast.ledger.tests.small_ledgers import START_MS, UNANSWERED, night, st
 from standfast.node.daemon import exit_reason
 from standfast.wire.control.protocol import History
 from standfast.wire.ledger import Cause, CauseKind
+from standfast.wire.reason_encoding import encode_reason
+from standfast.wire.reasons import ReasonCode
 
 WEB = "service:web"
 CHANGE = (
@@ -103,9 +105,7 @@ def test_node_that_rejoined_before_the_result_arrived_was_fenced(tmp_path: Path)
 def test_failure_during_a_change_names_that_change(tmp_path: Path) -> None:
     stop = (10, "parts.stopping", WEB, {"node": "vapp1"})
     lines = told(started(0, WEB, "vapp1"), *CHANGE, stop, (11, "service.recoverable", WEB, FAILURE))
-    assert describe_state_cause(locate_service(lines, WEB)).startswith(
-        "deploy as root asked to use version 35"
-    )
+    assert describe_state_cause(locate_service(lines, WEB)).endswith("deploy as root asked to use version 35")
     assert [one["version"] for one in list_records(keep(tmp_path, lines), "--user", "deploy")] == [35]
     assert "\x1b" not in run(tmp_path, "--summary")[1] + run(tmp_path, "--incident", "last")[1]
 
@@ -131,3 +131,25 @@ def test_orderly_stop_of_the_last_node_is_planned(tmp_path: Path, reason: exit_r
     )
     (record,) = list_records(keep(tmp_path, lines))
     assert record["is_planned"] == exit_reason.is_planned_exit(reason)
+
+
+def test_piped_cause_of_a_failed_change_begins_with_the_error() -> None:
+    failure = (11, "service.recoverable", WEB, {**FAILURE, "words": "/srv is missing"})
+    lines = told(started(0, WEB, "vapp1"), *CHANGE, (10, "parts.stopping", WEB, {"node": "vapp1"}), failure)
+    assert (
+        describe_state_cause(locate_service(lines, WEB))
+        == "/srv is missing, after deploy as root asked to use version 35"
+    )
+
+
+def test_piped_cause_of_killed_services_is_the_exit_of_the_daemon(tmp_path: Path) -> None:
+    reason = ReasonCode.HARD_RECOVERY(service="service:files")
+    lines = told(
+        started(0, WEB, "vapp1"),
+        (10, "member.lost", "vapp1", {"text": str(reason), "reason": encode_reason(reason)}),
+        (11, "daemon.ended", "vapp1", {"text": str(reason), "node": "vapp1", "told_by": "vapp1"}),
+        (20, "service.stopped", WEB, {"cause": Cause(CauseKind.NODE, "vapp1")}),
+        started(22, WEB, "vapp2"),
+    )
+    assert f"12 s: the daemon of vapp1 exited: {reason}" in " ".join(run(keep(tmp_path, lines))[1].split())
+    assert len(list_records(tmp_path)) == 1
