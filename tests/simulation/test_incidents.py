@@ -106,29 +106,41 @@ def test_retries_and_later_changes_alter_neither_the_cause_nor_the_start() -> No
     cluster.write(2, "site", "b")
     cluster.tell("start_fails service:web 1,2,3")
     cluster.update(broken)
-    began_s = read_status(cluster).problems[0].since_s
+    began_s = cluster.world.now_ms // 1000
     cluster.tell("time 5000")
     cluster.update(broken, '<service name="other"/>')
     cluster.tell("time 400000")
 
     assert "version 2 of" in describe_state_cause(locate_service(cluster.read_log(), "service:web"))
-    assert read_status(cluster).problems[0].since_s == began_s
     (incident,) = build_incidents(cluster.build_report())
     problem = add_incident_details(read_status(cluster), [incident]).problems[0]
+    assert problem.since_s == began_s
     assert problem.advice.startswith("this began with version 2 by ")
     assert "undo it and all later changes (standfast config rollback 1)" in problem.advice
 
-    cluster.tell("works service:web", "time 900000")
-    assert {one.failing_since_s for one in read_status(cluster).services} == {0}
+
+def test_service_that_has_never_run_is_down_from_its_first_start() -> None:
+    cluster = LoggedCluster()
+    cluster.tell("start_fails service:web 1,2,3")
+    cluster.update(WEB)
+    began_s = cluster.world.now_ms // 1000
+    cluster.tell("time 400000")
+
+    status, incidents = read_status(cluster), build_incidents(cluster.build_report())
+    assert add_incident_details(status, incidents).problems[0].since_s == began_s
+    assert add_incident_details(status, ()).problems[0].since_s == 0
 
 
 @pytest.mark.parametrize(
     ("event", "kind"),
-    [("service.partial", ProblemKind.SERVICE_DEGRADED), ("service.recoverable", ProblemKind.SERVICE_STOPPED)],
+    [
+        ("service.partial", ProblemKind.SERVICE_DEGRADED),
+        ("service.recoverable", ProblemKind.SERVICE_RECOVERING),
+    ],
 )
-@pytest.mark.parametrize(("reported_s", "shown_s"), [(40, 10), (50, 50)])
+@pytest.mark.parametrize(("reported_s", "shown_s"), [(40, 10), (50, None)])
 def test_start_of_a_problem_is_read_from_a_current_event_log(
-    tmp_path: Path, event: str, kind: str, reported_s: int, shown_s: int
+    tmp_path: Path, event: str, kind: str, reported_s: int, shown_s: int | None
 ) -> None:
     name, start_s = "service:web", START_MS // 1000
     keep(
@@ -146,4 +158,4 @@ def test_start_of_a_problem_is_read_from_a_current_event_log(
     status = IncidentReader(str(tmp_path), wait_s=60).add_details(
         replace(STATUS, time_s=start_s + 60, problems=(problem,))
     )
-    assert status.problems[0].since_s == start_s + shown_s
+    assert status.problems[0].since_s == (start_s + shown_s if shown_s else 0)

@@ -266,7 +266,7 @@ def _build_problem(row: ServiceStatus, kind: ProblemKind, predicate: str, state:
         state=state or predicate.removeprefix("is "),
         cause=cause.text,
         node=cause.node,
-        since_s=row.failing_since_s or row.transition_s,
+        since_s=row.transition_s,
     )
 
 

@@ -121,7 +121,6 @@ class Participant(Struct, frozen=True, kw_only=True):
     grace_until_ms: int | None = None
     arrivals: tuple[tuple[NodeId, int], ...] = ()
     transition_times: Mapping[str, int] = field(default={}, name="turns")
-    failure_times: Mapping[str, int] = {}  # see `update_failure_times`
     outdated_failures: tuple[tuple[ServiceName, int], ...] = ()
     inherited: frozenset[NodeId] | None = None
     stop_deadlines: Mapping[ServiceName, int] = {}  # when each unplanned stop ceases to wait for dependents
@@ -380,24 +379,14 @@ def _announce_changes(
         effects.append(UseConfig(cluster=after.config, document=after.document))
         if before is not None and after.fail_counts:
             node = replace(node, outdated_failures=_list_outdated_failures(node, before, after))
-    transition_times, failure_times = (
-        ({}, {}) if before is None else (node.transition_times, node.failure_times)
-    )
+    transition_times = {} if before is None else node.transition_times
     if changes := state_change_text.list_log_events_since(before, session):
         effects += map(_to_log_event, state_change_text.collapse_new_service_events(changes, before, after))
         transition_times = state_change_text.update_transition_times(transition_times, changes, wall_s)
-        if before is not None and after is not None:
-            failure_times = state_change_text.update_failure_times(
-                failure_times, changes, before, after, wall_s
-            )
     elif had_quorum is node.had_quorum and transition_times is node.transition_times:
         return node
     return replace(
-        node,
-        session=replace(session, notes=()),
-        transition_times=transition_times,
-        failure_times=failure_times,
-        had_quorum=had_quorum,
+        node, session=replace(session, notes=()), transition_times=transition_times, had_quorum=had_quorum
     )
 
 

@@ -14,7 +14,7 @@ from standfast.ledger.report import build_report
 from standfast.operations.ledger_files import read_gap_file
 from standfast.operations.ledger_summary_cache import WAIT_S_MAX, LedgerSummaryCache
 from standfast.wire.control.protocol import Status
-from standfast.wire.health import Problem, ProblemKind
+from standfast.wire.health import Problem, ProblemKind, RemedyOperation
 from standfast.wire.ledger import DAY_MS, LedgerLine
 from standfast.wire.paths import paths_under
 
@@ -32,12 +32,12 @@ class IncidentReader:
         self._cache = LedgerSummaryCache(prefix, BACK_MS, self._build_incidents, wait_s)
 
     def add_details(self, status: Status) -> Status:
-        """Return the status with details from its incidents, or unchanged if they have not been read yet."""
+        """Return the status with details from its incidents. Those of a log that is older than a problem are not used."""
         starts = [one.since_s for one in status.problems or () if is_service_fault(one)]
-        summary = self._cache.get_summary(status.time_s * 1000) if starts else None
-        if summary is None or summary[0] // 1000 + 1 < max(starts):
+        if not starts:
             return status
-        return add_incident_details(status, summary[1])
+        last_ms, incidents = self._cache.get_summary(status.time_s * 1000) or (0, [])
+        return add_incident_details(status, incidents if last_ms // 1000 + 1 >= max(starts) else ())
 
     def _build_incidents(self, lines: Sequence[LedgerLine], since_ms: int) -> tuple[int, list[Incident]]:
         """Return the time of the last event, and the incidents. An incomplete log has none."""
@@ -60,12 +60,20 @@ def is_service_fault(problem: Problem) -> bool:
     return problem.kind in _KINDS and not problem.planned and bool(problem.subjects)
 
 
+def _is_retried(problem: Problem) -> bool:
+    """Return True for an outage in which the cluster keeps trying to start the service."""
+    if problem.kind == ProblemKind.SERVICE_STOPPED:
+        return problem.remedy is not None and problem.remedy.operation == RemedyOperation.CLEANUP
+    return problem.kind == ProblemKind.SERVICE_RECOVERING
+
+
 def _add_details(problem: Problem, incidents: Sequence[Incident], active_version: int) -> Problem:
+    """Return a problem with its incident's details. Without one, omit a time that may be only that of the last retry."""
     service = problem.subjects[0]
     if problem.kind in _OUTAGES:
         found = find_open_outage(incidents, service)
         if found is None or found[1].is_planned:
-            return problem
+            return replace(problem, since_s=0) if _is_retried(problem) else problem
         change, outage = found[0].change, found[1]
         requested_ms = sum(one.ms for one in outage.shares[:1] if one.is_planned)
         problem = replace(problem, since_s=(outage.from_ms + requested_ms) // 1000)
@@ -74,7 +82,7 @@ def _add_details(problem: Problem, incidents: Sequence[Incident], active_version
     else:
         periods = (period for one in incidents if service in one.services for period in one.partial)
         starts = (one.from_ms // 1000 for one in periods if one.until_ms is None)
-        return replace(problem, since_s=next(starts, problem.since_s))
+        return replace(problem, since_s=next(starts, 0))
     # A rollback does not repeat a failed stop.
     if change is None or not change.previous_version or problem.kind == ProblemKind.SERVICE_FAILED:
         return problem

@@ -300,28 +300,6 @@ def describe_quorum_change(
     ), has
 
 
-def update_failure_times(
-    known: Mapping[str, int],
-    changes: Sequence[StateChange],
-    before: ClusterState,
-    after: ClusterState,
-    wall_s: int,
-) -> Mapping[str, int]:
-    """Return the Unix time at which each failing service first failed or lost a resource. Retries do not change it."""
-    times = dict(known)
-    for name in (one.subject for one in changes if one.event.startswith("service.")):
-        old, new = before.service(name), after.service(name)
-        if old is None or new is None or new.state is ServiceState.DISABLED:
-            times.pop(name, None)
-            continue
-        is_partial = new.state is ServiceState.STARTED and new.is_partial
-        if ServiceState.STARTED in (old.state, new.state) and not (is_partial and old.state is new.state):
-            times.pop(name, None)
-        if is_partial or new.state in (ServiceState.RECOVERABLE, ServiceState.FAILED):
-            times.setdefault(name, wall_s)
-    return times
-
-
 def update_transition_times(
     transition_times: Mapping[str, int], changes: Sequence[StateChange], wall_s: int
 ) -> Mapping[str, int]:

@@ -111,7 +111,6 @@ def build_cluster_status(
                     node.transition_times.get(record.name),
                     default=defaults.get(record.name),
                     fail_count=fail_counts.get(record.name, 0),
-                    failing_since_s=node.failure_times.get(record.name, 0),
                 )
                 for record in state.services
             )
@@ -343,7 +342,6 @@ def _build_service_status(
     *,
     default: str | None,
     fail_count: int,
-    failing_since_s: int,
 ) -> ServiceStatus:
     """Return the status of one service. A migrating service is shown on its destination.
 
@@ -360,7 +358,6 @@ def _build_service_status(
         last_owner=None if record.last_owner is None else state.name_of(record.last_owner),
         restarts=record.restarts,
         fail_count=fail_count,
-        failing_since_s=failing_since_s,
         restarts_counted=len(list_counted_restarts(record, service, context.now_ms)) if service else 0,
         max_restarts=service.max_restarts if service else 0,
         transition_s=record.transition_s if transition_s is None else transition_s,

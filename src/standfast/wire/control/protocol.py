@@ -329,7 +329,6 @@ class ServiceStatus(Struct, frozen=True, kw_only=True):
     preferred_node: str = ""  # the node that it prefers, if it runs on another
     endpoints: tuple[EndpointStatus, ...] = ()  # while it is started
     resources: tuple[ResourceState, ...] = ()  # those that report their own state
-    failing_since_s: int = 0  # Unix time of the first failure since it last ran in full; 0: none, or unknown
     has_blocker: bool = False  # `because` names what it waits for
     remark_fields: WarningFields | None = None  # of `remark`
     change_obstacle: str = (
