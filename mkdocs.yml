@@ -23,6 +23,7 @@ nav:
       - start/installation.md
       - start/first-cluster.md
       - start/concepts.md
+      - start/production.md
   - Operate:
       - operate/clusters.md
       - operate/services.md
@@ -37,6 +38,7 @@ nav:
       - operate/monitoring.md
       - operate/troubleshooting.md
       - operate/console.md
+      - operate/security.md
       - operate/automation.md
   - Workloads:
       - workloads/virtual-ip.md

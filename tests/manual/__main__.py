@@ -21,9 +21,9 @@ def build_site() -> int:
 
 def generate_reference() -> int:
     """Rewrite the reference pages that are out of date."""
-    from tests.manual.generated import REFERENCE_PAGES, regenerate_page
+    from tests.manual.generated import GENERATED_PAGES, regenerate_page
 
-    for page in REFERENCE_PAGES:
+    for page in GENERATED_PAGES:
         if (text := regenerate_page(page)) != read_page(page):
             page.write_text(text, encoding="utf-8")
             print(f"updated {get_page_name(page)}")

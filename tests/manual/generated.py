@@ -1,17 +1,20 @@
-"""Regenerates the pages of docs/reference."""
+"""Regenerates the pages of docs/reference, and the figures of the README."""
 
 from pathlib import Path
 
 from tests.manual.error_page import update_page
+from tests.manual.figures import fill_figures
 from tests.manual.pages import DOCS, ROOT, read_page
 
 from standfast.devtools.manual.reference import fill_reference_page
 
-REFERENCE_PAGES = sorted((DOCS / "reference").glob("*.md"))
+GENERATED_PAGES = [ROOT / "README.md", *sorted((DOCS / "reference").glob("*.md"))]
 
 
 def regenerate_page(page: Path) -> str:
-    """Return the text that a reference page should have."""
+    """Return the text that a page with generated regions should have."""
     if page.name == "errors.md":
         return update_page(read_page(page))
+    if page.name in ("README.md", "platforms.md"):
+        return fill_figures(read_page(page))
     return fill_reference_page(read_page(page), ROOT / "monitoring/standfast.rules.yml")

@@ -7,7 +7,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from tests.manual.generated import REFERENCE_PAGES, regenerate_page
+from tests.manual.generated import GENERATED_PAGES, regenerate_page
 from tests.manual.lab_examples import Step, find_unmatched_line, read_steps
 from tests.manual.messages import trees
 from tests.manual.pages import DOCS, ROOT, get_page_name, list_examples, list_pages, read_example, read_page
@@ -18,7 +18,7 @@ from standfast.resources.builtin import BUILTIN_AGENTS
 
 GUIDE = DOCS / "operate/services.md"
 PAGE_MENTION = re.compile(r'(?:\bdocs|share/doc/standfast)/([\w/-]+\.md)`?(?:[,:] "([^"\n]+)")?')
-GENERATED = [page for page in REFERENCE_PAGES if "<!-- generated: " in read_page(page)]
+GENERATED = [page for page in GENERATED_PAGES if "<!-- generated: " in read_page(page)]
 
 
 @pytest.mark.parametrize("page", list_pages(), ids=get_page_name)

@@ -1,0 +1,60 @@
+"""Copies measurements from docs/dev/benchmarks.md, their only source, into the README and the platforms page."""
+
+import re
+from collections.abc import Iterator
+from functools import partial
+
+from tests.manual.pages import DOCS, read_page
+
+from standfast.devtools.manual.markdown import fill_regions
+
+_FAILOVER, _OPERATIONS = "Failover and stalls", "Beside Pacemaker"
+_TABLES = {
+    "failover-figures": _FAILOVER,
+    "operation-figures": _OPERATIONS,
+    "postgresql-figures": "PostgreSQL beside Patroni",
+    "lock-figures": "Locks beside etcd",
+}
+# For each row of the README: the heading of its source table, the start of its row there, and its own label.
+_HEADLINES = (
+    (_FAILOVER, "two nodes:", "Failover on two nodes after a power loss, with an instant fence device"),
+    (
+        _FAILOVER,
+        "with the power probe",
+        "The same with the experimental [power probe](docs/operate/fencing.md#the-power-probe)",
+    ),
+    (
+        _FAILOVER,
+        "with the probe, if each device request takes 0.3 s",
+        "With the probe, if each request to the device takes 0.3 s",
+    ),
+    (
+        _OPERATIONS,
+        "downtime of a killed web server, with checks every 10 s",
+        "Downtime of a killed web server, with checks every 10 s",
+    ),
+    (_OPERATIONS, "`crm_mon -1`", "Showing the status with `crm_mon -1` or `clustat`"),
+    (_OPERATIONS, "a small change", "Activating a small change"),
+)
+
+
+def fill_figures(page: str) -> str:
+    """Return a page with the current measurements in its generated regions."""
+    tables = {name: partial(_copy_table, heading) for name, heading in _TABLES.items()}
+    return fill_regions(page, {**tables, "headline-figures": _render_headlines})
+
+
+def _copy_table(heading: str) -> Iterator[str]:
+    section = read_page(DOCS / "dev/benchmarks.md").partition(f"# {heading}\n")[2].partition("\n#")[0]
+    table = re.search(r"(?m)(^\|.*\n)+", section)
+    assert table, f'benchmarks.md has no table under "{heading}"'
+    yield table[0].rstrip()
+
+
+def _render_headlines() -> Iterator[str]:
+    rows = ["| | Pacemaker | Standfast |", "|---|---|---|"]
+    for heading, start, label in _HEADLINES:
+        cells = re.search(rf"(?m)^\| {re.escape(start)}[^|]*(\|[^|]+\|[^|]+\|)", next(_copy_table(heading)))
+        assert cells, f'benchmarks.md has no row "{start}" under "{heading}"'
+        rows.append(f"| {label} {cells[1]}")
+    yield "\n".join(rows)

@@ -1,0 +1,56 @@
+"""An entry of the platforms page is "supported" only if CI runs its tests, or they have a recorded pass."""
+
+import ast
+import re
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+
+import pytest
+from tests.manual.pages import DOCS, ROOT, read_page
+from tests.runner.slow_results import Result, read_results
+from tests.support.tiers import SLOW_TIERS, find_file_tiers
+
+
+def has_tests_in_ci(path: Path) -> bool:
+    """Return False if a test file is missing, or is slow as a whole by its directory or its `pytestmark`."""
+    if not path.is_file() or find_file_tiers(path, ROOT) <= {*SLOW_TIERS}:
+        return False
+    statements = (
+        ast.unparse(one) for one in ast.parse(path.read_bytes()).body if isinstance(one, ast.Assign)
+    )
+    return not any(re.match(rf"pytestmark = .*mark\.({'|'.join(SLOW_TIERS)})", one) for one in statements)
+
+
+def find_unproven_claims(tables: str, results: Mapping[str, Result]) -> Iterator[str]:
+    """Yield what is missing from the evidence of each supported row."""
+    for row in re.findall(r"(?im)^.*\| supported\b.*$", tables):
+        evidence = re.findall(r"<!-- (ci|slow): (.+?) -->", row)
+        if not evidence:
+            yield f"no test is named in {row}"
+        for kind, names in evidence:
+            for file in (f"tests/{name}" for name in names.split()):
+                if kind == "ci" and not has_tests_in_ci(ROOT / file):
+                    yield f"CI does not run {file}"
+                if kind == "slow" and results.get(file, Result()).outcome != "passed":
+                    yield f"no pass is recorded for {file}"
+
+
+def test_every_supported_entry_has_passed():
+    _, tables = read_page(DOCS / "reference/platforms.md").split("\n## Distributions\n")
+    assert list(find_unproven_claims(tables, read_results(ROOT))) == []
+
+
+@pytest.mark.parametrize(
+    ("evidence", "fault"),
+    [
+        ("", "no test is named"),
+        ("<!-- ci: test_missing.py -->", "CI does not run"),
+        ("<!-- ci: machines/test_iscsi.py -->", "CI does not run"),
+        ("<!-- ci: corosync/test_ansible.py -->", "CI does not run"),
+        ("<!-- slow: test_good.py test_bad.py -->", "no pass is recorded for tests/test_bad.py"),
+    ],
+)
+def test_claim_without_a_pass_is_found(evidence, fault):
+    results = {"tests/test_good.py": Result("passed"), "tests/test_bad.py": Result("failed")}
+    (found,) = find_unproven_claims(f"| Feature | supported {evidence} | |", results)
+    assert fault in found
