@@ -98,7 +98,7 @@ def kill_services(
     A process is recognized by the environment inherited from its agent. If it has overwritten that, as PostgreSQL's
     workers do, its parent's environment is used. Processes started by a service manager are not found, and those in
     `spared` are skipped.
-    Raises StandfastError if any process remains after `limit_s`, or sooner if only those remain that have already
+    Raises StandfastError if any process remains after `limit_s`, or sooner if one remains that has already
     survived an earlier SIGKILL, because the fencing of the node waits for this.
     """
     killed: dict[int, str] = {}
@@ -108,7 +108,7 @@ def kill_services(
     while found := {
         pid: began for pid, began in _find_service_processes(prefix, killed).items() if pid not in spared
     }:
-        is_overdue = time.monotonic() >= began_s + process.KILL_S_MAX and found.keys() <= survivors
+        is_overdue = time.monotonic() >= began_s + process.KILL_S_MAX and not survivors.isdisjoint(found)
         if (time.monotonic() >= began_s + limit_s or is_overdue) and killed:
             staying = ", ".join(process_table.describe_process(pid) for pid in sorted(found))
             raise StandfastError(

@@ -125,6 +125,15 @@ def test_process_that_hangs_in_the_kernel_is_given_up_and_named(start: Start, tm
     assert mine[1].wait(WAIT_S_MAX) == -9
 
 
+@pytest.mark.system
+def test_process_that_has_survived_sigkill_is_not_awaited_again(start: Start, tmp_path: Path) -> None:
+    survivor, other = (start({**MARK, "STANDFAST_PREFIX": str(tmp_path)}) for _ in range(2))
+    with undying(survivor.pid), undying(other.pid):
+        survivor.kill()
+        with pytest.raises(StandfastError, match="survived SIGKILL"):
+            kill_services(str(tmp_path), limit_s=3600)
+
+
 def test_processes_are_killed_though_the_search_for_them_took_all_the_time(
     start: Start, tmp_path: Path
 ) -> None:
