@@ -39,6 +39,7 @@ _MANAGED = frozenset(
 )
 # The agent passes these to the server, but derives them from the administrator's values.
 _DERIVED = frozenset(("restore_command", "ssl", "ssl_cert_file", "ssl_key_file", "unix_socket_directories"))
+_PLUGINS = "$libdir/plugins/"  # the only directory that local_preload_libraries may use
 _RESTART_NAMES = "select lower(name) from pg_settings where context = 'postmaster'"
 _REJECTED_NAMES = """select lower(f.name) from pg_file_settings f join pg_settings s on lower(s.name) = lower(f.name)
     where error is not null and context <> 'postmaster'"""
@@ -85,6 +86,13 @@ def edit_values(text: str, wanted: Settings) -> str:
     return "".join(f"{line}\n" for line in (kept, *added) if line)
 
 
+def _list_login_libraries(wanted: Settings) -> list[str]:
+    """Return the libraries that each session would load, in the syntax of shared_preload_libraries."""
+    names = (one.strip(' "') for one in (wanted.get("local_preload_libraries") or "").split(","))
+    plugins = (f'"{_PLUGINS}{name.removeprefix(_PLUGINS)}"' for name in names if name)
+    return [one for one in (wanted.get("session_preload_libraries"), *plugins) if one]
+
+
 def _mask_values(values: Mapping[str, str | None]) -> dict[str, str]:
     pairs = (
         (name, os.fsencode(one).decode(errors="replace")) for name, one in values.items() if one is not None
@@ -123,8 +131,8 @@ def _check_settings(instance: Instance, wanted: Settings) -> None:
             Exit.GENERIC,
             f"the server would need {needed_mb} MiB of shared memory, but the node has {memory_mb} MiB; lower it",
         )
-    if libraries := wanted.get("session_preload_libraries"):  # a missing one would prevent every login
-        _rehearse_start(instance, edit_values(text, {"shared_preload_libraries": libraries}))
+    if libraries := _list_login_libraries(wanted):  # a missing one would prevent every login
+        _rehearse_start(instance, edit_values(text, {"shared_preload_libraries": ",".join(libraries)}))
 
 
 def _rehearse_start(instance: Instance, automatic: str) -> int:

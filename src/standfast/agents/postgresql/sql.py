@@ -57,6 +57,7 @@ _INTACT_VERIFIER = f"""
 _SCRAM_ITERATIONS = 4096
 _SESSION = (
     "-c search_path=pg_catalog -c statement_timeout=0 -c default_transaction_isolation=read\\ committed"
+    " -c idle_session_timeout=0 -c idle_in_transaction_session_timeout=0"
 )
 _Row = TypeVar("_Row")
 
