@@ -29,7 +29,10 @@ def demote_for_switchover(primary: Copy) -> None:
     primary.call("demote")
 
 
-def test_logical_consumer_that_confirms_nothing_does_not_prevent_a_clean_shutdown(template: Path) -> None:
+@pytest.mark.parametrize("size", [1, 20_000_000], ids=["unconfirmed", "full-socket"])
+def test_logical_consumer_that_confirms_nothing_does_not_prevent_a_clean_shutdown(
+    template: Path, size: int
+) -> None:
     settings = "wal_level = logical\nwal_sender_timeout = 0\n"
     with open_copies(template, 1, prepare=lambda copy: copy.write_include("a.conf", settings)) as (a,):
         a.query("select pg_create_logical_replication_slot('capture', 'test_decoding')")
@@ -38,7 +41,7 @@ def test_logical_consumer_that_confirms_nothing_does_not_prevent_a_clean_shutdow
             try:
                 a.wait_for(lambda _: a.query("select active from pg_replication_slots") == "t")
                 os.kill(consumer.pid, signal.SIGSTOP)
-                a.query("insert into t values (1)")
+                a.query(f"select pg_logical_emit_message(true, 'x', repeat('x', {size}))")
                 demote_for_switchover(a)
             finally:
                 consumer.kill()
@@ -69,6 +72,40 @@ def test_suspended_process_does_not_prevent_a_clean_shutdown(template: Path) -> 
         os.kill(a.find_pid("walwriter"), signal.SIGSTOP)
         demote_for_switchover(a)
         assert (a.work / "start-deferred").exists()  # only after a shutdown checkpoint
+
+
+def test_session_that_ignores_the_shutdown_delays_it_only_for_the_stall_timeout(template: Path) -> None:
+    with open_copies(template, 1) as (a,):
+        words = a.build_psql("copy t to program $$trap '' TERM; touch ../hung; sleep 900$$")
+        with subprocess.Popen(words, user="postgres", cwd="/") as session:
+            try:
+                assert eventually((a.folder / "hung").exists, within_s=WAIT_S_MAX)
+                a.parameters["stall_timeout"], a.given_s = (
+                    "5",
+                    3600,
+                )  # the test would time out before the call
+                demote_for_switchover(a)
+            finally:
+                session.kill()
+        a.promote()
+
+
+@pytest.mark.parametrize("process", ["walsender", "walreceiver"])
+def test_standby_that_confirms_nothing_is_disconnected_unless_it_has_everything(
+    template: Path, process: str
+) -> None:
+    with open_copies(template) as (a, b):
+        a.write_include("a.conf", "wal_sender_timeout = 0\n")
+        a.query("select pg_reload_conf()")
+        b.follow(a)
+        a.parameters["stall_timeout"] = "5"
+        sender = int(a.query("select active_pid from pg_replication_slots"))
+        is_old = f"select now() - backend_start > '7 s' from pg_stat_replication where pid = {sender}"
+        a.wait_for(lambda _: a.query(is_old) != "f")
+        assert read_start_time(sender)
+        os.kill(sender if process == "walsender" else b.find_pid(process), signal.SIGSTOP)
+        a.query("insert into t values (1)")
+        a.wait_for(lambda _: read_start_time(sender) is None)
 
 
 def test_successor_archives_the_last_segment_of_a_switchover(template: Path) -> None:

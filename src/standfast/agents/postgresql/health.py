@@ -44,7 +44,7 @@ _ACCEPTED = {
     **{path: {_PRIMARY} for path in ("", "primary", "master", "leader", "read-write")},
     **{path: {_SYNC} for path in ("sync", "synchronous", "quorum")},
     **{path: {_ASYNC} for path in ("async", "asynchronous")},
-    **{path: {_PRIMARY, _SYNC} for path in ("read-only-sync", "read-only-quorum")},
+    **{path: {_PRIMARY, _SYNC} for path in ("read-only-sync", "read-only-synchronous", "read-only-quorum")},
     **{path: {_PRIMARY, _SYNC, _ASYNC} for path in ("read-only", "health", "readiness")},
     "replica": {_SYNC, _ASYNC},
     **{path: set() for path in ("standby-leader", "standby_leader")},

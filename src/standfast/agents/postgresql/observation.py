@@ -88,6 +88,11 @@ class Sender(Struct, frozen=True):
     is_synchronous: bool
     lag_s: int
 
+    @property
+    def is_link(self) -> bool:
+        """Whether it streams to a standby of the cluster, through that standby's own slot."""
+        return self.has_role and self.has_slot and self.is_streaming
+
 
 class PrimaryView(Struct, frozen=True):
     """The state of the local primary."""

@@ -73,7 +73,9 @@ class Observer(socketserver.ThreadingUnixStreamServer):
             if sampling.done():
                 sample, sampling = sampling.result(), sampler.submit(progress.take_sample, self._instance)
             is_probing = probe is not None and probe.poll() is None
-            self._progress = progress.track_progress(self._progress, sample, is_probing=is_probing)
+            self._progress = progress.track_progress(
+                self._progress, sample, is_probing=is_probing, is_primary=self._instance.order.is_primary
+            )
             if self._progress.needs_probe and not is_probing:
                 with suppress(OSError):
                     probe = progress.start_disk_probe(self._instance)
@@ -84,7 +86,9 @@ class Observer(socketserver.ThreadingUnixStreamServer):
             request = from_json(lines.readline(MESSAGE_BYTES_MAX), _REQUESTS, bytes_max=MESSAGE_BYTES_MAX)
         if isinstance(request, GetFindings):
             order = self._instance.order
-            self._instance.order = replace(order, nodes=request.nodes or order.nodes)
+            self._instance.order = replace(
+                order, nodes=request.nodes or order.nodes, is_primary=request.is_primary
+            )
             findings = replace(progress.summarize_progress(self._progress), port_error=self._port_error)
             agent.sendall(json.encode(findings) + b"\n")
         elif self._pool:

@@ -42,9 +42,10 @@ class QueryResult(Struct, frozen=True):
 
 
 class GetFindings(Struct, frozen=True, tag=True):
-    """Ask for the findings, and name the nodes that may hold a copy now."""
+    """Ask for the findings, and pass on the nodes and the role in the current order."""
 
     nodes: tuple[str, ...]
+    is_primary: bool = False
 
 
 class Findings(Struct, frozen=True):
@@ -77,9 +78,9 @@ class ObserverClient:
         """Run a query. After None, any of its statements may have run."""
         return self._exchange(query, QueryResult, query.limit_s + GREETING_S_MAX)
 
-    def fetch_findings(self, nodes: tuple[str, ...]) -> Findings | None:
+    def fetch_findings(self, nodes: tuple[str, ...], *, is_primary: bool = False) -> Findings | None:
         """Return what the observer has found. That needs neither the server nor its disk."""
-        return self._exchange(GetFindings(nodes), Findings, GREETING_S_MAX)
+        return self._exchange(GetFindings(nodes, is_primary), Findings, GREETING_S_MAX)
 
     def _exchange(self, request: Struct, kind: type[_Answer], limit_s: float) -> _Answer | None:
         if self.has_timed_out:

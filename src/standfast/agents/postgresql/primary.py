@@ -32,7 +32,7 @@ from standfast.agents.postgresql.processes import (
 )
 from standfast.agents.postgresql.replay import finish_replay
 from standfast.agents.postgresql.shared_config import publish_config
-from standfast.agents.postgresql.stalls import PromotionWatch
+from standfast.agents.postgresql.stalls import PromotionWatch, end_stalled_senders
 from standfast.agents.postgresql.timelines import ORIGIN_COMMENT
 from standfast.linux.waiting import poll, wait_until
 from standfast.wire.postgresql_names import derive_standby_name
@@ -181,8 +181,7 @@ def _prepare_switchover(instance: Instance) -> bool:
 def _map_flushed(instance: Instance, view: PrimaryView) -> dict[str, int]:
     """Return the flushed position of each node that streams through its own slot."""
     nodes = {derive_standby_name(node): node for node in instance.peers}
-    genuine = (one for one in view.senders if one.has_role and one.has_slot and one.is_streaming)
-    return {nodes[one.name]: one.flushed for one in genuine if one.name in nodes}
+    return {nodes[one.name]: one.flushed for one in view.senders if one.is_link and one.name in nodes}
 
 
 def _list_foreign_senders(view: PrimaryView) -> list[int]:
@@ -209,8 +208,9 @@ def _apply_standby_names(instance: Instance) -> None:
 
 
 def _maintain_server(instance: Instance, view: PrimaryView) -> str:
-    """Repair the slots, files and grants, disconnect foreign synchronous receivers, and return any problem."""
+    """Repair the slots, files and grants, disconnect stalled and foreign synchronous receivers, and return any problem."""
     peers = instance.peers
+    end_stalled_senders(instance, view)
     try:
         for pid in _list_foreign_senders(view):
             sql.query(instance, f"select pg_terminate_backend({pid})")

@@ -24,6 +24,7 @@ from standfast.agents.postgresql.instance import (
     switch_user,
     update_file,
 )
+from standfast.agents.postgresql.progress import Activity, read_activity, read_stall_timeout_s
 from standfast.agents.postgresql.shell_commands import read_server_variables
 from standfast.agents.postgresql.sql import ROLE
 from standfast.agents.postgresql.start_fallback import start_with_fallback
@@ -37,6 +38,7 @@ from standfast.wire.agent_calls import DEADLINE_VARIABLE
 POLL_S = 0.005
 SEND_S_MAX = 2.0  # how long WAL senders and the archiver may continue after the shutdown checkpoint
 CONSUMER_S_MAX = 1.0  # how long the WAL senders of other tools may delay that checkpoint
+SIGNAL_INTERVAL_S = 0.5  # for repeating the signal to those senders
 QUIT_S_MAX = 7.0  # an immediate shutdown kills unresponsive children after 5 s
 STALLED_STOP_S = 9.0  # the timeout for stopping a stalled server; a quarter of it is the wait after SIGKILL
 ARCHIVE_HUNG_S = 5.0  # a switchover does not wait for an archive_command that is older
@@ -144,18 +146,10 @@ def shut_down(instance: Instance, limit_s: float) -> None:
     def has_exited() -> bool:
         return instance.find_postmaster() is None
 
-    def has_checkpointed() -> bool:
-        return has_exited() or instance.read_control_file().is_shut_down
-
     _signal_server(instance, signal.SIGINT)
     if instance.order.is_switchover:  # the successor archives the rest
         _stop_archiver(instance)
-    if not wait_until(has_checkpointed, min(limit_s, CONSUMER_S_MAX), POLL_S):
-        # Without control groups, `resume_processes` does not find the server's children.
-        signal_children(instance, r"\w+", signal.SIGCONT)
-        # The checkpoint begins only after every logical consumer has confirmed all changes.
-        signal_children(instance, f"walsender(?! {ROLE} )", signal.SIGTERM)
-        wait_until(has_checkpointed, limit_s - CONSUMER_S_MAX, POLL_S)
+    _await_shutdown_checkpoint(instance, limit_s)
     if (
         instance.order.is_switchover
         and not wait_until(has_exited, SEND_S_MAX / 10, POLL_S)
@@ -198,6 +192,7 @@ def terminate_child(instance: Instance, pid: int) -> None:
     if server and process and process.parent == server.pid:
         with suppress(ProcessLookupError):
             os.kill(pid, signal.SIGTERM)
+            os.kill(pid, signal.SIGCONT)
 
 
 def list_children(server: int, kind: str) -> list[int]:
@@ -212,6 +207,30 @@ def signal_children(instance: Instance, kind: str, number: int) -> None:
     for pid in list_children(server.pid, kind) if server else ():
         with suppress(ProcessLookupError):
             os.kill(pid, number)
+
+
+def _await_shutdown_checkpoint(instance: Instance, limit_s: float) -> None:
+    """Wait for the checkpoint of a fast shutdown, and end what delays it.
+
+    Give up once the checkpointer has been idle for the stall timeout, as when a session ignores the shutdown.
+    """
+
+    def has_checkpointed() -> bool:
+        return instance.find_postmaster() is None or instance.read_control_file().is_shut_down
+
+    deadline, idle_s, activities = time.monotonic() + limit_s, 0.0, list[Activity]()
+    wait_s = min(limit_s, CONSUMER_S_MAX)
+    while not wait_until(has_checkpointed, wait_s, POLL_S) and (server := instance.find_postmaster()):
+        # Without control groups, `resume_processes` does not find the server's children.
+        signal_children(instance, r"\w+", signal.SIGCONT)
+        # The checkpoint begins only after every logical consumer has confirmed all changes. If one has stopped
+        # reading, its sender blocks on the error message about the first signal, and needs a second one.
+        signal_children(instance, f"walsender(?! {ROLE} )", signal.SIGTERM)
+        before, activities = activities, list(map(read_activity, list_children(server.pid, "checkpointer")))
+        is_idle = activities == before and [one.state for one in activities] == ["S"]
+        idle_s, wait_s = idle_s + wait_s if is_idle else 0, SIGNAL_INTERVAL_S
+        if idle_s >= read_stall_timeout_s(instance) or time.monotonic() >= deadline:
+            return
 
 
 def _signal_server(instance: Instance, number: int) -> None:

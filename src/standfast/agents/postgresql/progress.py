@@ -14,7 +14,7 @@ from contextlib import suppress
 from msgspec import Struct
 from msgspec.structs import replace
 
-from standfast.agents.contract import PROGRAM_PATH, OperationError
+from standfast.agents.contract import PROGRAM_PATH, OperationError, read_integer_parameter
 from standfast.agents.postgresql import sql
 from standfast.agents.postgresql.instance import Instance
 from standfast.agents.postgresql.observer_socket import Findings
@@ -22,6 +22,7 @@ from standfast.decoding import UnreadableError
 from standfast.linux.process_table import read_proc_file
 
 ROUND_S = 1
+DEFAULT_TIMEOUT_S = 35  # a SCSI command times out after 30 s, and may then succeed on another path
 PROBE_AFTER_S = 3  # of waits for I/O, or of unanswered queries, without a flush
 
 _SAMPLE = """
@@ -77,8 +78,20 @@ class Progress(Struct, frozen=True):
         return self.last.is_primary and self.doubtful_s >= PROBE_AFTER_S
 
 
-def track_progress(before: Progress, sample: Sample | None, *, is_probing: bool) -> Progress:
-    """Return the state after a round. `sample` is None if the server has not answered, which alone is no stall."""
+def read_stall_timeout_s(instance: Instance) -> int:
+    """Return how long a server may make no progress before it fails."""
+    return read_integer_parameter(instance.env, "stall_timeout") or DEFAULT_TIMEOUT_S
+
+
+def track_progress(
+    before: Progress, sample: Sample | None, *, is_probing: bool, is_primary: bool
+) -> Progress:
+    """Return the state after a round. `sample` is None if the server has not answered, which alone is no stall.
+
+    `is_primary` is the role in the cluster's order. It applies to a server that has not answered in that role yet.
+    """
+    if sample is None and is_primary and not before.last.is_primary:
+        return Progress(Sample(is_primary=True))
     if sample is None:
         waiting_s = max(0, before.waiting_s - ROUND_S)
     elif not sample.position or (sample.position, sample.replay) != (

@@ -13,21 +13,35 @@ from msgspec.structs import replace
 
 from standfast.agents import contract
 from standfast.agents.contract import Exit, OperationError
-from standfast.agents.postgresql.instance import Instance
+from standfast.agents.postgresql.instance import Instance, is_recent
+from standfast.agents.postgresql.observation import PrimaryView
 from standfast.agents.postgresql.observer_socket import Findings
-from standfast.agents.postgresql.processes import POLL_S, list_children, stop_server, switch_to_root
-from standfast.agents.postgresql.progress import PROBE_AFTER_S, ROUND_S, read_activity, start_disk_probe
+from standfast.agents.postgresql.processes import (
+    POLL_S,
+    list_children,
+    stop_server,
+    switch_to_root,
+    terminate_child,
+)
+from standfast.agents.postgresql.progress import (
+    PROBE_AFTER_S,
+    ROUND_S,
+    read_activity,
+    read_stall_timeout_s,
+    start_disk_probe,
+)
 from standfast.agents.servers.server_process import find_main_pid
 from standfast.linux.waiting import repeat_until, wait_until
 from standfast.wire.replica_agent import ConditionKind, ReplicaCondition, ReplicaReport
 
 REPORT_S = 10
 ELECTION_REPORT_S = 2  # in an election, the condition only orders the candidates
-DEFAULT_TIMEOUT_S = 35  # a SCSI command times out after 30 s, and may then succeed on another path
 MONITOR_INTERVAL_S = 10
 PROBE_S_MAX = 5.0
 STOP_PROBE_S_MAX = 1.0
 SHUTDOWN_S_MAX = 3.0  # of a server whose promotion has stalled
+
+_UNCONFIRMED = "unconfirmed"  # the prefix of files in the agent's directory
 
 
 class PromotionWatch:
@@ -87,12 +101,28 @@ class DiskWatch:
 
 def fetch_findings(instance: Instance) -> Findings:
     """Return the observer's findings, which are empty if it does not answer."""
-    return instance.observer.fetch_findings(instance.order.nodes) or Findings()
+    order = instance.order
+    return instance.observer.fetch_findings(order.nodes, is_primary=order.is_primary) or Findings()
 
 
-def read_stall_timeout_s(instance: Instance) -> int:
-    """Return how long a server may make no progress before it fails."""
-    return contract.read_integer_parameter(instance.env, "stall_timeout") or DEFAULT_TIMEOUT_S
+def end_stalled_senders(instance: Instance, view: PrimaryView) -> None:
+    """Disconnect each standby that lacks WAL and has confirmed none for the stall timeout, since commits may wait for it.
+
+    wal_sender_timeout is not enough: it may be off, and a sender that hangs does not apply it.
+    """
+    marks = {
+        instance.work / f"{_UNCONFIRMED}-{one.pid}-{one.flushed}": one.pid
+        for one in view.senders
+        if one.is_link and one.flushed < view.position
+    }
+    with suppress(OSError):  # a full disk must not hide the copy's position
+        for outdated in set(instance.work.glob(f"{_UNCONFIRMED}-*")).difference(marks):
+            outdated.unlink()
+        for mark, pid in marks.items():
+            if not mark.exists():
+                mark.touch()
+            elif not is_recent(mark, read_stall_timeout_s(instance)):
+                terminate_child(instance, pid)
 
 
 def report_stalled_writes(findings: Findings) -> ReplicaReport | None:

@@ -17,11 +17,13 @@ FLUSHING = replace(READING, is_waiting=True)
 STANDBY = Sample(position="0/1", replay=Activity("S"))
 
 
-def run_rounds(samples, *, is_disk_hung):
+def run_rounds(samples, *, is_disk_hung, is_primary=True):
     """Return the findings, and whether a test write was started."""
     progress, has_probed = Progress(), False
     for sample in samples:
-        progress = track_progress(progress, sample, is_probing=has_probed and is_disk_hung)
+        progress = track_progress(
+            progress, sample, is_probing=has_probed and is_disk_hung, is_primary=is_primary
+        )
         has_probed |= progress.needs_probe
     return summarize_progress(progress), has_probed
 
@@ -36,6 +38,8 @@ def run_rounds(samples, *, is_disk_hung):
         pytest.param([FLUSHING] * 61, False, 60, True, id="hung-flush"),
         pytest.param([READING] * 61, True, 57, True, id="hung-read"),
         pytest.param([IDLE] + [None] * 60, True, 57, True, id="hung-login"),
+        pytest.param([STANDBY] + [None] * 61, True, 57, True, id="hung-since-the-promotion"),
+        pytest.param([None] * 61, True, 57, True, id="hung-before-the-first-sample"),
         pytest.param([FLUSHING] * 60 + [replace(FLUSHING, position="0/2")], True, 0, True, id="recovered"),
         pytest.param([FLUSHING] * 60 + [Sample()], True, 0, True, id="stopped"),
     ],
@@ -57,4 +61,4 @@ def test_primary_stalls_only_with_a_write_that_does_not_complete(samples, is_dis
     ],
 )
 def test_standby_stalls_only_while_its_replay_does_not_run(samples, stall_s):
-    assert run_rounds(samples, is_disk_hung=True)[0].replay_stall_s == stall_s
+    assert run_rounds(samples, is_disk_hung=True, is_primary=False)[0].replay_stall_s == stall_s
