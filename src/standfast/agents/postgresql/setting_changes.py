@@ -7,6 +7,7 @@ Source: postgres(1), option -C; the PostgreSQL documentation, "Setting Parameter
 import os
 import re
 import shutil
+import ssl
 import subprocess
 import tempfile
 from collections.abc import Mapping
@@ -124,6 +125,11 @@ def _check_settings(instance: Instance, wanted: Settings) -> None:
         is_path = name.startswith("ssl_") and name.endswith(("_file", "_dir"))
         if value and is_path and not os.access(instance.data / value, os.R_OK, effective_ids=True):
             raise OperationError(Exit.GENERIC, f"the server cannot read {value}; provide it on every node")
+    if (ciphers := wanted.get("ssl_ciphers")) is not None:  # the rehearsal ends before TLS is set up
+        try:
+            ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).set_ciphers(ciphers)
+        except (ssl.SSLError, ValueError):
+            raise OperationError(Exit.GENERIC, "ssl_ciphers selects no cipher; choose another") from None
     text = edit_values(read_text(instance.data / AUTOMATIC), wanted)
     needed_mb = _rehearse_start(instance, text)
     if needed_mb > (memory_mb := os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") >> 20):
