@@ -134,7 +134,7 @@ KERNEL_ENTRIES = (
         type="lvs-sync",
         parameters={"interface": "sync0"},
         setup="ip link add sync0 up type veth; ip address add 10.9.3.1/24 dev sync0",
-        serves="ss -Hlun | grep 224.0.0.81:8848",
+        serves="ss -Hlun | grep 224.0.0.81%sync0:8848",
     ),
     ISCSI_EXPORT,
     Entry(
