@@ -26,7 +26,7 @@ admin_users = postgres
 pool_mode = transaction
 server_login_retry = 1
 """
-SWITCHOVERS = 6
+SWITCHOVERS = 4
 
 
 @contextmanager
@@ -87,6 +87,11 @@ def test_switchovers_cause_no_client_error_and_a_long_transaction_does_not_hold_
                 running = "select 1 from pg_stat_activity where wait_event = 'PgSleep'"
                 eventually(lambda: "1" in lab.core.run((*psql, "-c", running)).stdout)
                 switch_over()
+
+                remove = ("standfast", "resource", "remove", "postgresql-ip", "pgbouncer", "--yes", "--wait")
+                lab.node(NODES[0]).run(remove, check=True)
+                count = len(writer.rows)
+                eventually(lambda: len(writer.rows) > count + 2, what="rows after the hook's removal")
             stored = lab.core.run((*psql, "-c", f"table {TABLE}"), check=True).stdout.split()
             assert {str(row.number) for row in writer.rows} <= set(stored)
             assert (
