@@ -96,6 +96,8 @@ def run_single_user(
     require_stopped(instance)
     (instance.data / "standby.signal").unlink(missing_ok=True)
     (instance.data / "postmaster.pid").unlink(missing_ok=True)  # a backup may have the live server's
+    if instance.read_version() >= "17":  # the end of a recovery would wait for a summarizer that never runs
+        settings = {**settings, "summarize_wal": "off"}
     paths = {"config_file": config or instance.config, "data_directory": instance.data}
     options = (f"--{name}={value}" for name, value in {**paths, **_SETTINGS, **settings}.items())
     program = instance.find_program("postgres")
