@@ -6,9 +6,11 @@ import sys
 import tempfile
 from pathlib import Path
 
+from msgspec.structs import replace
+
 from packages import deb, rpm
 from packages.contents import lay_out, make_wheel
-from packages.targets import TARGETS, Form, Target
+from packages.targets import MACHINES, TARGETS, Form, Target
 
 ROOT = Path(__file__).resolve().parents[1]
 
@@ -21,6 +23,9 @@ def main() -> int:
     names = [target.name for target in TARGETS]
     parser.add_argument("name", nargs="*", metavar="NAME", help=f"one of {', '.join(names)} (default: all)")
     parser.add_argument(
+        "--arch", choices=MACHINES, default="amd64", help="the architecture of the nodes (default: amd64)"
+    )
+    parser.add_argument(
         "--into", type=Path, default=ROOT / "dist", metavar="FOLDER", help="another place than dist/"
     )
     parser.add_argument(
@@ -29,7 +34,11 @@ def main() -> int:
     asked = parser.parse_args()
     if unknown := [name for name in asked.name if name not in names]:
         parser.error(f'there is no distribution "{unknown[0]}"; choose among: {", ".join(names)}')
-    targets = [target for target in TARGETS if not asked.name or target.name in asked.name]
+    targets = [
+        replace(target, architecture=asked.arch)
+        for target in TARGETS
+        if not asked.name or target.name in asked.name
+    ]
     try:
         asked.into.mkdir(parents=True, exist_ok=True)
         with tempfile.TemporaryDirectory(prefix="standfast-package-") as scratch:

@@ -17,12 +17,13 @@ MAINTAINER = "The Standfast authors <standfast@localhost>"
 _CONTROL = """\
 Package: standfast
 Version: {version}
-Architecture: amd64
+Architecture: {architecture}
 Maintainer: {maintainer}
 Installed-Size: {size}
 Depends: {needs}
 Recommends: logrotate, openssh-client
-Suggests: corosync-qdevice, dlm-controld, fence-agents, gfs2-utils, lvm2-lockd, open-iscsi, resource-agents
+Suggests: corosync-qdevice, dlm-controld, fence-agents, gfs2-utils, lvm2-lockd, open-iscsi,
+ resource-agents | resource-agents-extra
 Section: admin
 Priority: optional
 Description: high-availability cluster manager
@@ -76,7 +77,9 @@ def build(target: Target, release: str, folder: Path, dist: Path) -> Path:
     control.mkdir()
     (control / "md5sums").write_text(sums)
     (control / "control").write_text(
-        _CONTROL.format(version=version, maintainer=MAINTAINER, size=size, needs=needs)
+        _CONTROL.format(
+            version=version, architecture=target.architecture, maintainer=MAINTAINER, size=size, needs=needs
+        )
     )
     (control / "conffiles").write_text("".join(f"/{place}\n" for place in CONFIGURATION.values()))
     parts = {**pieces(release, folder), "uncompile": UNCOMPILE}
@@ -86,7 +89,7 @@ def build(target: Target, release: str, folder: Path, dist: Path) -> Path:
     for name, text in _SCRIPTS.items():
         (control / name).write_text(f"#!/bin/sh\nset -e\n{text.format(**parts)}")
         (control / name).chmod(0o755)
-    package = dist / f"standfast_{version}_amd64.deb"
+    package = dist / f"standfast_{version}_{target.architecture}.deb"
     options = ("--root-owner-group", "--build")
     subprocess.run(("dpkg-deb", *options, folder, package), check=True, stdout=subprocess.DEVNULL)
     return package

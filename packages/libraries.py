@@ -15,12 +15,7 @@ from packages.targets import Target
 
 EXTRAS = ("console", "vmware")  # a package has no pip by which they could be added
 _BLOCK = re.compile(r"^([a-z0-9._-]+)==\S+ \\\n(?:    \S.*\n)+", re.MULTILINE)
-_PLATFORMS = (
-    "manylinux_2_34_x86_64",
-    "manylinux_2_28_x86_64",
-    "manylinux_2_17_x86_64",
-    "manylinux2014_x86_64",
-)
+_PLATFORMS = ("manylinux_2_34", "manylinux_2_28", "manylinux_2_17", "manylinux2014")
 
 
 def install(root: Path, target: Target, folder: Path) -> None:
@@ -31,7 +26,7 @@ def install(root: Path, target: Target, folder: Path) -> None:
     with tempfile.NamedTemporaryFile("w", suffix=".txt") as chosen:
         chosen.writelines(blocks[name] for name in sorted(wanted))
         chosen.flush()
-        platforms = [word for platform in _PLATFORMS for word in ("--platform", platform)]
+        platforms = [f"--platform={platform}_{target.machine}" for platform in _PLATFORMS]
         own = ("--implementation", "cp", "--python-version", target.python, "--only-binary", ":all:")
         options = (
             "--no-deps",
@@ -63,6 +58,7 @@ def needed(name: str, target: Target, found: frozenset[str] = frozenset()) -> fr
     environment: dict[str, str] = {
         **{name: str(value) for name, value in default_environment().items()},
         "implementation_name": "cpython",
+        "platform_machine": target.machine,
         "platform_python_implementation": "CPython",
         "python_version": target.python,
         "python_full_version": f"{target.python}.0",

@@ -19,7 +19,6 @@ Summary: High-availability cluster manager
 License: Apache-2.0 AND LGPL-3.0-only
 Group: System Environment/Daemons
 Packager: {maintainer}
-BuildArch: x86_64
 AutoReqProv: no
 {needs}
 Recommends: fence-agents-all
@@ -86,11 +85,11 @@ def build(target: Target, release: str, folder: Path, dist: Path) -> Path:
     places = {"_topdir": top, "_rpmdir": dist, "_rpmfilename": "%{name}-%{version}-%{release}.%{arch}.rpm"}
     options = [word for name, value in places.items() for word in ("--define", f"{name} {value}")]
     subprocess.run(
-        ("rpmbuild", "-bb", "--quiet", *options, "--target", "x86_64", spec),
+        ("rpmbuild", "-bb", "--quiet", *options, "--target", target.machine, spec),
         check=True,
         stdout=subprocess.DEVNULL,
     )
-    return dist / f"standfast-{release}-{target.suffix}.x86_64.rpm"
+    return dist / f"standfast-{release}-{target.suffix}.{target.machine}.rpm"
 
 
 def _files(folder: Path) -> Iterator[str]:

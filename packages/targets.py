@@ -7,6 +7,9 @@ from enum import StrEnum
 
 from msgspec import Struct
 
+MACHINES = {"amd64": "x86_64", "arm64": "aarch64"}
+"""Debian's name of each architecture, and the name that the kernel, RPM and wheels use."""
+
 
 class Form(StrEnum):
     """The kind of a package."""
@@ -28,6 +31,12 @@ class Target(Struct, frozen=True, kw_only=True):
     needs: tuple[str, ...]
     provided: dict[str, str] = {}
     zsh: str = "usr/share/zsh/vendor-completions"
+    architecture: str = "amd64"
+
+    @property
+    def machine(self) -> str:
+        """The architecture as `uname -m` prints it."""
+        return MACHINES[self.architecture]
 
 
 _DEBIAN = ("libc6 (>= 2.34)", "corosync (>= 3.0)", "iproute2", "systemd")
