@@ -31,6 +31,7 @@ from standfast.agents.fence.fence_agent import (
 )
 from standfast.agents.fence.fence_login import ADDRESS, PASSWORD, PASSWORD_SCRIPT, USERNAME, resolve_password
 from standfast.agents.fence.fence_power import POWER_ACTIONS, Power, perform_power_action
+from standfast.alerting.tls_context import create_client_context
 from standfast.linux.waiting import repeat_until
 
 MACHINES_MAX = 100_000  # further machines are not searched
@@ -233,12 +234,12 @@ def _build_tls_context(host: str, port: int, options: Options) -> ssl.SSLContext
         found = hashlib.sha256(ssl.PEM_cert_to_DER_cert(certificate)).hexdigest()
         if found != wanted.replace(":", "").lower():
             raise FenceError(f"{host}: its certificate has a different fingerprint: {found}")
-        context = ssl.create_default_context(cadata=certificate)
+        context = create_client_context(cadata=certificate)
         context.verify_flags |= ssl.VerifyFlags.VERIFY_X509_PARTIAL_CHAIN
         context.check_hostname = False  # the certificate is pinned
         context.set_ciphers("DEFAULT:@SECLEVEL=1")  # old hosts have short keys
         return context
-    context = ssl.create_default_context(cafile=options.get(_CA.name))
+    context = create_client_context(cafile=options.get(_CA.name))
     if options.get(_INSECURE.name, "0").lower() in {"1", "yes", "on", "true"}:
         context.check_hostname = False
         context.verify_mode = ssl.CERT_NONE

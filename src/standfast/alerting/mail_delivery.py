@@ -8,6 +8,7 @@ from email.message import EmailMessage
 from msgspec import Struct
 
 from standfast.alerting.mail_settings import MailSettings, Protection
+from standfast.alerting.tls_context import create_client_context
 from standfast.decoding import collapse_to_line
 
 ANSWER_S = 20.0
@@ -33,7 +34,7 @@ def deliver_email(settings: MailSettings, mail: EmailMessage) -> DeliveryResult:
     try:
         with _connect_to_server(settings) as server:
             if settings.protection is Protection.STARTTLS:
-                server.starttls(context=ssl.create_default_context())
+                server.starttls(context=create_client_context())
             if settings.user:
                 _log_in(server, settings)
             refused = server.send_message(mail)
@@ -76,7 +77,7 @@ def deliver_email(settings: MailSettings, mail: EmailMessage) -> DeliveryResult:
 def _connect_to_server(settings: MailSettings) -> smtplib.SMTP:
     host, port = settings.server
     if settings.protection is Protection.TLS:
-        return smtplib.SMTP_SSL(host, port, timeout=ANSWER_S, context=ssl.create_default_context())
+        return smtplib.SMTP_SSL(host, port, timeout=ANSWER_S, context=create_client_context())
     return smtplib.SMTP(host, port, timeout=ANSWER_S)
 
 

@@ -10,6 +10,7 @@ from urllib.parse import SplitResult, parse_qs, unquote_to_bytes, urlsplit
 from msgspec import Struct, json
 
 from standfast.alerting.alerts import News
+from standfast.alerting.tls_context import create_client_context
 from standfast.alerting.webhook_formats import HookFormat, build_body, detect_format
 from standfast.decoding import collapse_to_line
 
@@ -77,16 +78,15 @@ def post_webhook(hook: HookTarget, batch: Sequence[News], node: str = "") -> str
 
 
 def _send_request(url: SplitResult, proxy_url: str, headers: dict[str, str], body: bytes) -> int:
-    kind = HTTPSConnection if url.scheme == "https" else HTTPConnection
     peer = urlsplit(proxy_url) if proxy_url else url
     assert url.hostname
     assert peer.hostname
     target = f"{url.path or '/'}{'?' if url.query else ''}{url.query}"
-    with closing(kind(peer.hostname, peer.port or kind.default_port, timeout=ANSWER_S)) as connection:
+    with closing(_create_connection(url.scheme, peer.hostname, peer.port)) as connection:
         if proxy_url and url.scheme == "https":
             connection.set_tunnel(
                 url.hostname,
-                url.port or kind.default_port,
+                url.port or connection.default_port,
                 _build_basic_auth_header("Proxy-Authorization", peer),
             )
         elif proxy_url:
@@ -95,6 +95,14 @@ def _send_request(url: SplitResult, proxy_url: str, headers: dict[str, str], bod
         connection.request("POST", target, body, headers)
         with connection.getresponse() as response:
             return response.status
+
+
+def _create_connection(scheme: str, host: str, port: int | None) -> HTTPConnection:
+    if scheme != "https":
+        return HTTPConnection(host, port or HTTPConnection.default_port, timeout=ANSWER_S)
+    context = create_client_context()
+    context.set_alpn_protocols(["http/1.1"])
+    return HTTPSConnection(host, port or HTTPSConnection.default_port, timeout=ANSWER_S, context=context)
 
 
 def _build_basic_auth_header(header: str, url: SplitResult) -> dict[str, str]:
