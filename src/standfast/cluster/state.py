@@ -1,11 +1,12 @@
 """The replicated state, which is identical on all synced members at the same log position."""
 
 from enum import StrEnum
-from hashlib import blake2b
+from hashlib import sha256
 
 from msgspec import Struct, field
 from msgspec.structs import replace
 
+from standfast.checksums import compute_checksum
 from standfast.cluster.health_entries import Remark
 from standfast.cluster.maintenance.survey import Survey
 from standfast.cluster.replicas.replica_set import ReplicaRequest, ReplicaSet
@@ -29,6 +30,7 @@ from standfast.wire.control.maintenance import Maintenance, MaintenanceAction
 from standfast.wire.control.rollout import Rollout
 from standfast.wire.endpoints import EndpointResults
 from standfast.wire.operations import Code
+from standfast.wire.protocol_versions import SHA256_SINCE
 from standfast.wire.readiness import ServiceResult
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 from standfast.wire.resource_state import ResourceState
@@ -468,20 +470,23 @@ def reset_protocol_2_fields(state: ClusterState) -> ClusterState:
 
 def digest(state: ClusterState) -> str:
     """Return a short digest of the state. Equal states have equal digests on every node."""
-    return blake2b(encode_for_protocol(state, state.protocol), digest_size=16).hexdigest()
+    return _digest_value(state, state.protocol, size=16)
 
 
 def digest_document(document: str) -> str:
     """Return the digest by which two configurations with the same version number are told apart."""
-    return blake2b(document.encode(), digest_size=16).hexdigest()
+    return compute_checksum(document.encode(), size=16)
 
 
 def compute_field_digests(state: ClusterState) -> tuple[str, ...]:
     """Return a short digest of each state field, in field order, to identify the fields that have diverged."""
     parts = (getattr(state, name) for name in ClusterState.__struct_fields__)
-    return tuple(
-        blake2b(encode_for_protocol(part, state.protocol), digest_size=4).hexdigest() for part in parts
-    )
+    return tuple(_digest_value(part, state.protocol, size=4) for part in parts)
+
+
+def _digest_value(value: object, protocol: int, size: int) -> str:
+    data = encode_for_protocol(value, protocol)
+    return sha256(data).hexdigest()[: 2 * size] if protocol >= SHA256_SINCE else compute_checksum(data, size)
 
 
 def finish_request(

@@ -4,11 +4,11 @@ A device that failed its check is still tried, unless it reported a running node
 """
 
 from collections.abc import Collection
-from hashlib import blake2b
 
 from msgspec import Struct, json
 from msgspec.structs import replace
 
+from standfast.checksums import compute_checksum
 from standfast.conf.model import Cluster, ClusterNode, FenceStep
 from standfast.conf.redact import redact_arguments
 from standfast.fencing.device_trust import DeviceEvidence
@@ -81,7 +81,7 @@ def _group_steps_by_device(config: Cluster) -> dict[tuple[NodeId, str], list[Fen
 def compute_step_digest(step: FenceStep) -> str:
     """Return a digest of a device's settings for one node. It leaves out secrets, since any user may read it."""
     settings = (step.agent, sorted(redact_arguments(step.arguments, "device")))
-    return blake2b(json.encode(settings), digest_size=8).hexdigest()
+    return compute_checksum(json.encode(settings), size=8)
 
 
 def replace_check_report(reports: tuple[CheckReport, ...], report: CheckReport) -> tuple[CheckReport, ...]:

@@ -5,10 +5,10 @@ See docs/dev/decisions/fence-device-trust.md.
 
 from collections.abc import Collection, Iterable
 from enum import StrEnum
-from hashlib import blake2b
 
 from msgspec import Struct, json
 
+from standfast.checksums import compute_checksum
 from standfast.conf.fencing.fence_agent_quirks import MANUAL, WATCHDOG, agent_name
 from standfast.conf.fencing.fence_effects import OffProof, get_fence_effect
 from standfast.conf.fencing.fence_option_names import (
@@ -60,7 +60,7 @@ def compute_target_digest(step: FenceStep) -> str:
         for key, value in redact_arguments(step.arguments, "device")
         if (name := normalize_option_name(key)) not in _ACCESS_KEYS and not name.endswith(TIMEOUT_SUFFIXES)
     )
-    return blake2b(json.encode((step.agent, settings)), digest_size=8).hexdigest()
+    return compute_checksum(json.encode((step.agent, settings)), size=8)
 
 
 def is_power_device(step: FenceStep, metadata: AgentMetadata | None = None) -> bool:

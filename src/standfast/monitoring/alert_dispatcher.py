@@ -7,7 +7,6 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from email.message import EmailMessage
 from functools import partial
-from hashlib import blake2b
 from pathlib import Path
 
 from msgspec import Struct, json
@@ -23,6 +22,7 @@ from standfast.alerting.mail_settings import MailSettings
 from standfast.alerting.webhook_delivery import HookTarget, post_webhook
 from standfast.alerting.webhook_formats import REFRESH_S, HookFormat, format_text, select_notifications
 from standfast.alerting.webhook_queue import enqueue_notifications
+from standfast.checksums import compute_checksum
 from standfast.decoding import UnreadableError
 from standfast.engine.corosync.blocking import call_in_thread_with_timeout
 from standfast.linux.file_replacement import remove_file, replace_file, replace_file_durably
@@ -85,7 +85,7 @@ class AlertDispatcher:
         """`memory` is saved at `path`. `look` may block, and returns the poll result and the recent occurrences."""
         self._mail = settings.mail
         self._hooks = {
-            blake2b(h.url.encode(), digest_size=8).hexdigest(): (f"hook {number}", h)
+            compute_checksum(h.url.encode(), size=8): (f"hook {number}", h)
             for number, h in enumerate(settings.hook, 1)
         }
         self._path = path

@@ -20,7 +20,13 @@ from standfast.ricci import rate_limit
 from standfast.ricci.connection import Client
 from standfast.ricci.consoles import TrustedConsoles
 from standfast.wire.control.protocol import Failure
-from standfast.wire.management.pairing import CODE_SYMBOLS, SYMBOLS, derive_shared_key
+from standfast.wire.management.pairing import (
+    CODE_SYMBOLS,
+    FIPS_CODE_SYMBOLS,
+    SYMBOLS,
+    derive_shared_key,
+    has_scrypt,
+)
 
 CODE_S = 15 * 60  # validity of a code
 WRONG_MAX = 20  # failed attempts from any address that invalidate the code
@@ -39,7 +45,8 @@ class ActivePairingCode(Struct, frozen=True):
 
 def create_code(path: Path, node: str) -> str:
     """Create and return a pairing code, replacing any other. `node` is this node's fingerprint. Raises OSError."""
-    code = "".join(secrets.choice(SYMBOLS) for _ in range(CODE_SYMBOLS))
+    length = CODE_SYMBOLS if has_scrypt() else FIPS_CODE_SYMBOLS
+    code = "".join(secrets.choice(SYMBOLS) for _ in range(length))
     path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
     _write(path, ActivePairingCode(derive_shared_key(code, node), _now_ms() + CODE_S * 1000))
     return code

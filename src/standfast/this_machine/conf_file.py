@@ -48,9 +48,9 @@ def read_file(path: str, bytes_max: int) -> bytes:
 
 def compute_version_checksum(data: bytes) -> str:
     """Return the checksum of an archived version. Every release also names superseded content after it."""
-    from hashlib import blake2b  # slow to import, and most commands do not need it
+    from standfast.checksums import compute_checksum  # most commands do not need it
 
-    return blake2b(data, digest_size=4).hexdigest()
+    return compute_checksum(data, size=4)
 
 
 def get_superseded_path(path: Path, checksum: str) -> Path:

@@ -71,7 +71,7 @@ def quote_file_name(text: str) -> str:
     whole = "".join(chr(byte) if byte in _PLAIN else f"%{byte:02X}" for byte in text.encode())
     if len(whole) <= FILE_NAME_MAX:
         return whole
-    from hashlib import blake2b  # rarely needed, and it loads OpenSSL
+    from standfast.checksums import compute_checksum  # most commands do not need it
 
-    ending = f"+{blake2b(text.encode(), digest_size=16).hexdigest()}"  # other names contain no "+"
+    ending = f"+{compute_checksum(text.encode(), size=16)}"  # other names contain no "+"
     return f"{whole[: FILE_NAME_MAX - len(ending)]}{ending}"

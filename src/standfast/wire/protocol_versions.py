@@ -40,6 +40,7 @@ SUSPENSION_SINCE = 4  # a freeze and maintenance mode end with a probe of all ro
 TUNED_TIMERS_SINCE = 4  # shorter default timers for three and more nodes
 UNIT_PLACEMENT_SINCE = 4  # services that must run together are placed as one unit
 BALANCER_SINCE = 5  # lvs has checks, drained servers, a fallback server and firewall marks
+SHA256_SINCE = 5  # digests of the state use SHA-256, because BLAKE2b is slow in FIPS mode
 COPY_PURPOSES_SINCE = 5  # a replicated clone can have copies that are never synchronous or never read from
 ENDPOINTS_SINCE = 5  # nodes check endpoints and report the results
 DEVICE_TRUST_SINCE = 5  # a fence device that has reported a running node as off confirms no fencing

@@ -53,6 +53,7 @@ from standfast.agents.storage.disks import find_disk_if_present
 from standfast.conf.syntax.document import Document, walk
 from standfast.conf.syntax.parse import BYTES_MAX, parse_or_report
 from standfast.linux.mount_table import list_mounts
+from standfast.linux.security_modes import read_selinux_mode
 from standfast.wire.agent_calls import normalize_unit_name
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 
@@ -131,7 +132,8 @@ def propose_service(options: AdoptOptions) -> AdoptionPlan:
         kind = None
     survey = kind.survey(server) if kind else web_and_other_servers.inspect_generic_unit(server)
     keeps_confinement = (
-        not (options.as_unit or options.as_agent or "unit" in survey.attributes) and _is_selinux_enforcing()
+        not (options.as_unit or options.as_agent or "unit" in survey.attributes)
+        and read_selinux_mode() == "enforcing"
     )
     if keeps_confinement:
         note = "It keeps its unit, because SELinux would not confine it otherwise; --agent overrides that."
@@ -343,12 +345,6 @@ def _collect_requirements(
         disks=placing.disks,
         address=address,
     )
-
-
-def _is_selinux_enforcing() -> bool:
-    with suppress(OSError):
-        return Path("/sys/fs/selinux/enforce").read_text().strip() == "1"
-    return False
 
 
 def list_unit_only_env_variables(unit: units.Unit, resource_type: str) -> list[str]:

@@ -186,7 +186,12 @@ def find_damaged_files(store: ImageStore, number: int) -> tuple[str, ...]:
 
 def _hash_image_file(path: Path, *, is_layer: bool) -> ImageFile:
     with path.open("rb") as file:
-        digest = file_digest(file, "blake2b").hexdigest()
+        try:
+            digest = file_digest(file, "blake2b").hexdigest()
+        except ValueError as refusal:
+            raise make_image_error(
+                'images are verified with BLAKE2b, which FIPS mode forbids; run "standfast boot" on another machine'
+            ) from refusal
     return ImageFile(name=path.name, size=path.stat().st_size, blake2b=digest, is_layer=is_layer)
 
 

@@ -1,9 +1,8 @@
 """Detects outdated plans with a fingerprint of the parts of the state that a plan depends on."""
 
-from hashlib import blake2b
-
 from msgspec import json
 
+from standfast.checksums import compute_checksum
 from standfast.cluster.state import ClusterState
 
 
@@ -16,4 +15,4 @@ def compute_plan_fingerprint(state: ClusterState) -> str:
     members = [(m.nodeid, m.status, m.leaving) for m in state.members]
     victims = [v.nodeid for v in state.fence.victims]
     inputs = (state.config.config_version, state.document, members, victims, services)
-    return blake2b(json.encode(inputs, order="deterministic"), digest_size=6).hexdigest()
+    return compute_checksum(json.encode(inputs, order="deterministic"), size=6)

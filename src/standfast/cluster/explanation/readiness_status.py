@@ -1,9 +1,9 @@
 """Derives the readiness rows of the status, and their problems, from the results that the members have reported."""
 
 from collections.abc import Iterable, Iterator, Mapping
-from hashlib import blake2b
 
 from standfast.alerting.problem_builder import shorten_service_name
+from standfast.checksums import compute_checksum
 from standfast.cluster.attributes.values import build_stored_record
 from standfast.cluster.services.readiness import get_instance_on
 from standfast.cluster.state import ClusterState
@@ -98,8 +98,8 @@ def _build_difference(
     state: ClusterState, service: ServiceName, path: str, holders: Mapping[str, list[str]]
 ) -> FileDifference:
     """Describe a file, given the nodes that have each of its digests."""
-    attribute = ACCEPTED_FILE_PREFIX + blake2b(f"{service} {path}".encode(), digest_size=6).hexdigest()
-    versions = tuple(blake2b(digest.encode(), digest_size=2).hexdigest() for digest in holders)
+    attribute = ACCEPTED_FILE_PREFIX + compute_checksum(f"{service} {path}".encode(), size=6)
+    versions = tuple(compute_checksum(digest.encode(), size=2) for digest in holders)
     stored = get_record(
         state.store, ATTRIBUTE, build_stored_record(NodeAttribute(CLUSTER, attribute, None)).name
     )

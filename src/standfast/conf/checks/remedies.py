@@ -75,7 +75,8 @@ REMEDIES = {
     "I67": "Stop that node first.",
     "I68": "Run `standfast config apply --full-stop FILE`, which stops all nodes and installs the file.",
     "I70": "Remove the setting.",
-    "I71": "Install the agent on every node (Debian: `fence-agents`, `resource-agents`), or correct the name.",
+    "I71": "Install the agent on every node (Debian: `fence-agents`, `resource-agents`; "
+    "Ubuntu splits each into `-base` and `-extra`), or correct the name.",
     "I72": "Move the password to a file that only root can read. For `cifs`, use `credentials=FILE`.",
     "I73": 'Add a node to the domain, or set `restricted="0"`.',
     "I74": "Correct the address, or give the node an address in that subnet.",

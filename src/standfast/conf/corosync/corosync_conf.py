@@ -6,9 +6,9 @@ corosync-qdevice(8); docs/dev/decisions/encryption.md.
 
 import re
 from collections.abc import Iterator, Sequence
-from hashlib import blake2b
 from ipaddress import ip_address
 
+from standfast.checksums import compute_checksum
 from standfast.conf.checks.findings import render_finding
 from standfast.conf.corosync.node_addresses import Addresses, check_addresses
 from standfast.conf.corosync.ports import list_link_ports
@@ -52,7 +52,7 @@ def render_corosync_conf(
         *_render_section("quorum", _render_quorum(cluster)),
         *_render_section("logging", _render_logging(cluster)),
     ]
-    mark = blake2b("\n".join(settings).encode(), digest_size=8).hexdigest()
+    mark = compute_checksum("\n".join(settings).encode(), size=8)
     lines = [
         f"# Written by Standfast from version {cluster.config_version} of cluster.conf; edit that file instead.",
         *settings,

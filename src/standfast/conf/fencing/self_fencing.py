@@ -6,10 +6,10 @@ docs/dev/decisions/self-fencing.md.
 
 import re
 from collections.abc import Iterator
-from hashlib import blake2b
 
 from msgspec import Struct, json
 
+from standfast.checksums import compute_checksum
 from standfast.conf.checks.findings import Finding, error, warning
 from standfast.conf.corosync.timers import compute_detection_delay, forbid_tuning
 from standfast.conf.fencing.fence_agent_quirks import WATCHDOG
@@ -64,7 +64,7 @@ class SelfFencingPlan(Struct, frozen=True, kw_only=True):
     def digest(self) -> str:
         """A short identifier of the plan, which is stored on the disks."""
         values = (self.disks, self.watchdog_ms, self.lease_ms, self.witness_lag_ms)
-        return blake2b(json.encode(values), digest_size=6).hexdigest()
+        return compute_checksum(json.encode(values), size=6)
 
 
 def count_required_writes(disks: int) -> int:

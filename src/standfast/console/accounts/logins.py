@@ -12,12 +12,14 @@ from standfast.console.accounts.two_factor import TwoFactor
 from standfast.console.http_errors import RequestError, SignedOutError, TooManyRequestsError
 from standfast.console.store.records import Records
 from standfast.ricci.rate_limit import get_rate_limit_key
+from standfast.wire.management.pairing import has_scrypt
 
 FREE_ATTEMPTS = 5  # failures allowed without a delay
 WAIT_MS_MAX = 60_000
 FORGOTTEN_MS = 15 * 60_000  # the failure count resets after this idle time
 COUNTS_MAX = 20_000
 
+_FIPS_REMEDY = "if it was set before FIPS mode was enabled, reset it under Users: standfast console --login"
 _NAME_CHARS_MAX = 256  # of a name that failures are counted against
 _AT_ONCE = 2  # each check of a password needs a processor and 32 MiB
 _SYSTEM_AT_ONCE = 8  # PAM delays for seconds after a failure
@@ -120,7 +122,8 @@ class Authenticator:
                     passwords.verify_password, password, account.password if account else ""
                 )
         if account is None or not right:
-            raise SignedOutError("incorrect user name or password", code="wrong-password")
+            remedy = "" if has_scrypt() else _FIPS_REMEDY  # for every name, so that it reveals no account
+            raise SignedOutError("incorrect user name or password", code="wrong-password", remedy=remedy)
         self._attempts.reset_failures(host, name)
         return account.name
 

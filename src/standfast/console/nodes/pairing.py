@@ -41,6 +41,12 @@ async def pair(identity: ClientIdentity, address: AgentAddress, code: str) -> Pa
             f'invalid pairing code "{code}"; run "standfast node pair" on the node to get one, such as K7QF-29XM',
             code="pairing-code",
         )
+    if not pairing.can_derive_key(typed):
+        raise RequestError(
+            "a console in FIPS mode can pair only with nodes in FIPS mode; "
+            'run "standfast console" on a machine without FIPS mode',
+            code="pairing-fips",
+        )
     connection = await connect(identity, address)
     try:
         key = await asyncio.to_thread(pairing.derive_shared_key, typed, connection.fingerprint)

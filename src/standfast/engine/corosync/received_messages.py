@@ -6,8 +6,7 @@ lack messages that another received, and corosync does not always report that pa
 Pure.
 """
 
-from hashlib import blake2b
-
+from standfast.checksums import start_checksum
 from standfast.engine.contract import Message
 from standfast.engine.corosync.group_frames import MessageFragment
 from standfast.ids import NodeId
@@ -20,7 +19,7 @@ class MessageReassembler:
 
     def __init__(self) -> None:
         self._parts: dict[NodeId, list[bytes]] = {}
-        self._messages = blake2b(digest_size=TALLY_BYTES)
+        self._messages = start_checksum(TALLY_BYTES)
 
     def add_fragment(self, sender: NodeId, part: MessageFragment) -> tuple[bool, Message | None]:
         """Add a fragment. Return whether it was in sequence, and the message if it is now complete."""

@@ -6,7 +6,7 @@ While the members agree on a new view, which normally takes milliseconds, the st
 import asyncio
 from collections import deque
 from collections.abc import Callable
-from hashlib import blake2b
+from hashlib import sha256
 
 from msgspec import Struct, json
 from msgspec.structs import replace
@@ -121,4 +121,4 @@ class StatusLongPollHandler:
         election = None if found.election is None else replace(found.election, clients=0)
         locks = found.locks if found.locks and found.locks.blocked else None  # the counts change constantly
         comparable = replace(found, time_s=0, election=election, locks=locks)
-        return StatusUpdate(found, blake2b(json.encode(comparable), digest_size=12).hexdigest())
+        return StatusUpdate(found, sha256(json.encode(comparable)).hexdigest()[:24])

@@ -2,7 +2,11 @@
 
 import gc
 import sys
+from contextlib import suppress
 from importlib import import_module
+from importlib.util import find_spec
+
+from standfast.linux.security_modes import is_fips_enabled
 
 # Allocations between garbage collections; Python's 700 slow down a large cluster.conf.
 NEW_OBJECTS_MAX = 10_000
@@ -25,10 +29,18 @@ def _load_without_openssl() -> None:
 
     The modules behave as in a Python built without OpenSSL. Python's built-in digests suffice, and only endpoint
     checks use TLS, which load it on demand.
+
+    The digests do come from OpenSSL in FIPS mode, and with a Python that has no built-in SHA-256, such as RHEL's.
     """
-    absent = ("ssl", "_hashlib")
-    sys.modules.update(dict.fromkeys(absent))  # type: ignore[arg-type]  # None: importing it raises ImportError
-    for name in ("asyncio", "hashlib", "hmac"):
+    if (find_spec("_sha2") or find_spec("_sha256")) and not is_fips_enabled():  # renamed in Python 3.12
+        with suppress(ImportError):  # a distribution's hashlib may require OpenSSL
+            _import_without("hmac", absent="_hashlib")  # it imports hashlib
+    _import_without("asyncio", absent="ssl")
+
+
+def _import_without(name: str, absent: str) -> None:
+    sys.modules[absent] = None  # type: ignore[assignment]  # importing it raises ImportError
+    try:
         import_module(name)
-    for name in absent:
-        del sys.modules[name]
+    finally:
+        del sys.modules[absent]

@@ -8,9 +8,9 @@ import os
 import stat
 from collections.abc import Iterable
 from contextlib import suppress
-from hashlib import blake2b
 from pathlib import Path
 
+from standfast.checksums import compute_checksum
 from standfast.conf.last_usable_version import suggest_restore_command
 from standfast.conf.syntax.parse import BYTES_MAX
 from standfast.linux.file_replacement import remove_file, replace_file, replace_file_durably
@@ -119,13 +119,13 @@ def record_drift(cluster_conf: Path, versions: Path) -> None:
     """Remember that the cluster ran with other content than the file has now. Raises OSError."""
     data = read_file(cluster_conf)
     if not is_known_drift(data, versions):
-        replace_file_durably(versions.with_name(DRIFT_FILE), blake2b(data).hexdigest().encode())
+        replace_file_durably(versions.with_name(DRIFT_FILE), compute_checksum(data, size=64).encode())
 
 
 def is_known_drift(data: bytes, versions: Path) -> bool:
     """Whether a running daemon has reported this content of cluster.conf as not in use."""
     try:
-        return read_file(versions.with_name(DRIFT_FILE)) == blake2b(data).hexdigest().encode()
+        return read_file(versions.with_name(DRIFT_FILE)) == compute_checksum(data, size=64).encode()
     except OSError:
         return False
 

@@ -2,11 +2,11 @@
 
 import os
 import sys
-from hashlib import blake2b
 from pathlib import Path
 
 from msgspec import Struct
 
+from standfast.checksums import compute_checksum
 from standfast.wire.paths import AGENT_OUTPUT, RUNNING_TREES, paths_under
 
 OUTPUT_MODE = 0o1755
@@ -48,7 +48,7 @@ class NodePaths(Struct, frozen=True, kw_only=True):
 
     def get_watcher_socket(self, boot_id: str) -> Path:
         """Return the watcher's socket. It is removed only when the watchdog is disarmed."""
-        return self.run_dir / f"wd-{blake2b(boot_id.encode(), digest_size=4).hexdigest()}"
+        return self.run_dir / f"wd-{compute_checksum(boot_id.encode(), size=4)}"
 
     @property
     def decisions(self) -> Path:

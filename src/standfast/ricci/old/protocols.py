@@ -18,7 +18,12 @@ from standfast.ricci.old.service_module import ServiceModule
 from standfast.ricci.pairing_code import ActivePairingCode
 from standfast.ricci.session import AgentContext
 from standfast.wire.control.protocol import Failure
-from standfast.wire.management.pairing import derive_shared_key, is_valid_proof, normalize_pairing_code
+from standfast.wire.management.pairing import (
+    can_derive_key,
+    derive_shared_key,
+    is_valid_proof,
+    normalize_pairing_code,
+)
 
 ASKED_S = 30.0  # timeout for a request on the status port
 LIBVIRT = Path("/run/libvirt/libvirt-sock")  # with it, the node can run virtual machines
@@ -111,7 +116,10 @@ class PairingCodeClient:
         """Pair the client if `code` is the active pairing code. Raises OSError."""
 
         def is_known(opened: ActivePairingCode) -> bool:
-            key = derive_shared_key(normalize_pairing_code(code), self._fingerprint)
+            typed = normalize_pairing_code(code)
+            if not can_derive_key(typed):
+                return False
+            key = derive_shared_key(typed, self._fingerprint)
             return is_valid_proof(key.hex(), opened.key.hex())
 
         agent = self._agent

@@ -1,11 +1,11 @@
 """The cluster.conf of a simulated cluster, as values."""
 
-from hashlib import blake2b
 from random import Random
 
 from msgspec import json
 from msgspec.structs import replace
 
+from standfast.checksums import compute_checksum
 from standfast.conf import model
 from standfast.conf.fencing.self_fencing import FenceDisk
 from standfast.conf.messaging import Messaging, QuorumDevice
@@ -90,7 +90,7 @@ def build_initial_config(scenario: Scenario, version: int) -> model.Cluster:
 
 def make_placeholder_document(cluster: model.Cluster) -> str:
     """Return a placeholder for the configuration file that is equal only for equal configurations."""
-    return f"version {cluster.config_version} {blake2b(json.encode(cluster), digest_size=6).hexdigest()}"
+    return f"version {cluster.config_version} {compute_checksum(json.encode(cluster), size=6)}"
 
 
 def add_foreign_node(cluster: model.Cluster, name: str, nodeid: NodeId) -> model.Cluster:

@@ -7,8 +7,8 @@ import asyncio
 import fcntl
 import socket
 import struct
-from hashlib import blake2b
 
+from standfast.checksums import compute_checksum
 from standfast.cluster.participant import Participant
 from standfast.cluster.participant_events import LinksAndMountsChecked
 from standfast.linux.mount_table import list_mounts
@@ -61,7 +61,7 @@ def hash_links_and_mounts() -> str:
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
         links = sorted(name for _, name in socket.if_nameindex() if _has_link(sock, name))
     mounts = sorted(_list_storage_mounts())
-    return blake2b(repr((links, mounts)).encode(), digest_size=8).hexdigest()
+    return compute_checksum(repr((links, mounts)).encode(), size=8)
 
 
 def _has_link(sock: socket.socket, name: str) -> bool:
