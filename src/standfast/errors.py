@@ -4,11 +4,14 @@
 class StandfastError(Exception):
     """An expected failure: its text says where, what is wrong and what to do; `code` is in docs/reference/errors.md."""
 
-    def __init__(self, text: str, *, code: str, where: str = "", remedy: str = "") -> None:
-        """`where` and `remedy` may be given apart from the rest of the text, which is then kept as `problem`."""
+    def __init__(self, text: str, *, code: str, where: str = "", remedy: str = "", brief: str = "") -> None:
+        """`where` and `remedy` may be given apart from the rest of the text, which is then kept as `problem`.
+
+        `brief` replaces the whole message on a terminal.
+        """
         located = f"{where}: {text}" if where else text
         super().__init__(f"{located}; {remedy}" if remedy else located)
-        self.code, self.problem, self.remedy = code, text, remedy
+        self.code, self.problem, self.remedy, self.brief = code, text, remedy, brief
 
 
 class ConfError(StandfastError):

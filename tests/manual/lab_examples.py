@@ -58,7 +58,7 @@ def find_unmatched_line(shown: list[str], output: str) -> str | None:
     return None
 
 
-def _run_on_terminal(node: Node, command: str, directory: Path) -> tuple[int, str]:
+def run_on_terminal(node: Node, command: str, directory: Path) -> tuple[int, str]:
     """Return the exit status and output of a shell command on a terminal, where every question is answered with yes."""
     near, far = os.openpty()
     termios.tcsetwinsize(far, (50, TERMINAL_COLUMNS))
@@ -101,7 +101,7 @@ def run_examples(text: str, directory: Path) -> Iterator[tuple[Step, str, str]]:
     with Lab.up(LabOptions(directory=paths.directory, config=config)) as lab:
         assert wait_until_ready(lab) == ""
         for step in read_steps(text):
-            status, output = _run_on_terminal(lab.node("vapp1"), step.command, work)
+            status, output = run_on_terminal(lab.node("vapp1"), step.command, work)
             unmatched = find_unmatched_line(step.shown, output)
             if status != step.status:
                 yield step, output, f"exit status {status} instead of {step.status}"

@@ -31,6 +31,8 @@ def texts_in(expression: ast.expr) -> Iterator[str]:
     elif isinstance(expression, ast.JoinedStr):
         parts = (value.value if isinstance(value, ast.Constant) else "…" for value in expression.values)
         yield "".join(map(str, parts))
+    elif isinstance(expression, ast.Call) and getattr(expression.func, "id", "") == "report_setting":
+        yield from (f"…/@…{text}" for text in texts_in(expression.args[-1]))  # it adds the attribute's path
     elif isinstance(expression, ast.Constant) and isinstance(expression.value, str):
         yield re.sub(r"\{\w+\}", "…", expression.value)
 
@@ -38,7 +40,7 @@ def texts_in(expression: ast.expr) -> Iterator[str]:
 @cache
 def said() -> str:
     """Every text in our sources, one a line."""
-    kinds = (ast.JoinedStr, ast.Constant)
+    kinds = (ast.JoinedStr, ast.Constant, ast.Call)
     return "\n".join(
         text
         for tree in trees()
@@ -59,6 +61,7 @@ def messages_in(tree: ast.Module) -> Iterator[tuple[str, str]]:
             codes = [*texts_in(named["code"])] if "code" in named else []
             texts = [text for argument in node.args for text in texts_in(argument)]
             codes += filter(FINDING.fullmatch, texts)
+            texts = [*texts_in(node)] or texts
             texts += [*texts_in(named["text"])] if "text" in named else []
             for code in codes:
                 yield from ((code, text) for text in ("", *texts) if text not in codes)

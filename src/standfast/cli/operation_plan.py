@@ -5,8 +5,13 @@ from typing import TextIO
 
 from msgspec import json, to_builtins
 
-from standfast.text import replace_unprintable
+from standfast.conf.instances import is_primary
+from standfast.ledger.instance_names import label_instance, label_instance_on_node, shorten_names
+from standfast.text import join_printable_lines
 from standfast.wire.control.protocol import Move, Moves
+from standfast.wire.reasons import ReasonCode
+
+_DISABLED = str(ReasonCode.REQUESTED(operation="disable"))  # evident to whoever is asking for it
 
 
 def show_forecast(
@@ -15,6 +20,7 @@ def show_forecast(
     streams: tuple[TextIO, TextIO],
     *,
     is_json: bool,
+    is_brief: bool = False,
     extra_fields: Mapping[str, object] | None = None,
 ) -> int:
     """Print a dry run and return the exit status. If it is refused, print `refused` and the reason, and return 1."""
@@ -23,17 +29,32 @@ def show_forecast(
         out.write(
             json.encode(to_builtins(forecast) | dict(extra_fields or {})).decode() + "\n"
             if is_json
-            else render_moves(forecast.moves)
+            else render_moves(forecast.moves, is_brief=is_brief)
         )
     why = forecast if isinstance(forecast, str) else forecast.refusal
     if why:
-        err.write(f"{refused}: {why}\n")
+        err.write(f"{refused}: {shorten_names(why) if is_brief else why}\n")
     return 1 if why else 0
 
 
-def render_moves(moves: Sequence[Move]) -> str:
-    """Return a line for each service."""
-    return "".join(replace_unprintable(f"{move.service}: {describe_move(move)}") + "\n" for move in moves)
+def render_moves(moves: Sequence[Move], *, is_brief: bool) -> str:
+    """Return a line for each service; with `is_brief`, a sentence."""
+    return join_printable_lines(
+        _summarize_move(one) if is_brief else f"{one.service}: {describe_move(one)}" for one in moves
+    )
+
+
+def _summarize_move(move: Move) -> str:
+    name, because = label_instance_on_node(move.service), shorten_names(move.because)
+    if not move.source and move.target:
+        return f"{name} {describe_move(move)}"
+    if move.source and move.target is None:
+        verb = "is demoted" if is_primary(move.service) else "stops"
+        detail = "the others keep running" if move.is_redundant else because
+        return f"{name} {verb} on {move.source}" + ("" if because.endswith(_DISABLED) else f"; {detail}")
+    if move.target in (None, move.source):
+        return f"{label_instance(move.service)}: {because}"
+    return f"{name} moves from {move.source} to {move.target}{because and f', {because}'}"
 
 
 def describe_move(move: Move) -> str:

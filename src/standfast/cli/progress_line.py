@@ -24,7 +24,7 @@ class ProgressLine:
     def __init__(self, args: Invocation, text: str = "", poll: Callable[[], str] = str) -> None:
         self.text = text
         self.is_shown = args.is_for_terminal and args.err.isatty()
-        self._terminal, self._poll = args.err, poll
+        self._terminal, self._poll, self._format = args.err, poll, args.format_message
         self._lock, self._ended = Lock(), Event()
         self._width = 0
 
@@ -48,7 +48,7 @@ class ProgressLine:
     def _redraw_until_end(self) -> None:
         began = monotonic()
         while not self._ended.wait(REDRAW_S):
-            text = self._poll() or self.text
+            text = self._format(self._poll() or self.text)
             with self._lock:
                 if text and not self._ended.is_set():
                     elapsed = f" ({monotonic() - began:.0f} s)"

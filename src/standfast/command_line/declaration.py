@@ -10,7 +10,12 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, TextIO, TypeVar
 
-from standfast.command_line.table import get_canonical_name, get_module_name, get_recommended_name
+from standfast.command_line.table import (
+    MAIN_PROGRAM,
+    get_canonical_name,
+    get_module_name,
+    get_recommended_name,
+)
 
 Handler = TypeVar("Handler", bound=Callable[..., int])
 
@@ -169,6 +174,20 @@ class Invocation:
         name = self.command_name
         return self.out.isatty() and not self.values.get("json") and get_recommended_name(name) == name
 
+    @property
+    def is_brief(self) -> bool:
+        """Whether to use plain words and omit details: on a terminal, except with --verbose and in RHCS commands."""
+        is_own = self.command.name.startswith(f"{MAIN_PROGRAM} ")
+        return is_own and self.is_for_terminal and not self.values.get("verbose")
+
+    def format_message(self, message: object) -> str:
+        """Return the text of a message or error; if `is_brief`, with the names that the user chose."""
+        if not self.is_brief:
+            return str(message)
+        from standfast.ledger.instance_names import shorten_names
+
+        return shorten_names(getattr(message, "brief", "") or str(message))
+
     def run_subcommand(self, *arguments: object, **keywords: object) -> int:
         """Call the next function on the way to the selected subcommand, and return its exit status."""
         self._depth += 1
@@ -179,13 +198,18 @@ class Invocation:
         """Write a line to standard output immediately."""
         print(text, file=self.out, flush=True)
 
+    def print_message(self, text: str) -> None:
+        """Write a message that may name services to standard output. Data, such as a log, needs `print_line`."""
+        self.print_line(self.format_message(text))
+
     def print_error(self, text: object) -> None:
         """Write a line to standard error, prefixed with the name by which the command was called."""
-        print(f"{self.command_name}: {text}", file=self.err, flush=True)
+        shown = self.format_message(text) if self.err.isatty() else text
+        print(f"{self.command_name}: {shown}", file=self.err, flush=True)
 
     def confirm(self, question: str, accepted: Sequence[str] = ("y", "yes")) -> bool:
         """Return True if --yes was given, or if the user agrees to `question`."""
         if self.yes:
             return True
-        print(f"{question} [yes/no] ", end="", file=self.out, flush=True)
+        print(f"{self.format_message(question)} [yes/no] ", end="", file=self.out, flush=True)
         return self.stdin is not None and self.stdin.readline().strip().lower() in accepted

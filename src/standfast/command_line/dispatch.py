@@ -76,7 +76,8 @@ def dispatch_command(
         err.write(render_usage_error(args.command, str(error), args.command_name))
         return USAGE_STATUS if isinstance(error, UnknownCommandError) else _get_usage_status(args.command)
     except StandfastError as error:
-        args.print_error("\n".join((str(error), *getattr(error, "__notes__", ()))))
+        args.print_error(error)
+        err.writelines(f"{note}\n" for note in getattr(error, "__notes__", ()))
         return 1
 
 

@@ -6,13 +6,15 @@ from collections.abc import Collection, Iterator, Mapping
 from functools import lru_cache
 
 from standfast.conf.checks import grammar_checks
-from standfast.conf.checks.findings import Finding, cite_line, error, warning
+from standfast.conf.checks.findings import Finding, Level, cite_line, error, warning
+from standfast.conf.checks.grammar_checks import report_setting
 from standfast.conf.checks.settings_without_effect import OBSOLETE, UNIMPLEMENTED
 from standfast.conf.events import explain_ignored_event
 from standfast.conf.model import Arguments
 from standfast.conf.service_attributes import SERVICE_ATTRIBUTES
 from standfast.conf.spelling import did_you_mean, suggest_resource_type
 from standfast.conf.syntax.document import BLANKS, Element, walk
+from standfast.conf.syntax.element_names import describe_element
 from standfast.conf.syntax.grammar import TEXT, ElementSchema
 from standfast.conf.syntax.service_elements import CLONE, GROUPS, RULE_ELEMENTS, service_name
 from standfast.conf.syntax.values import parse_duration_s, parse_zone, read_exclusive_rank, read_integer
@@ -232,7 +234,9 @@ def _check_service_attributes(
     yield from _check_ignored_attributes(service)
     for key, _ in service.attributes:
         if key not in SERVICE.attributes and key not in own and not key.startswith("__"):
-            yield grammar_checks.report_unknown_attribute(service, key, {*SERVICE.attributes, *own})
+            yield grammar_checks.report_unknown_attribute(
+                service, key, {*SERVICE.attributes, *own}, service.name
+            )
     domain = service.get("domain") or ""
     if domain and domain.lower() not in domains:
         yield error(
@@ -246,10 +250,8 @@ def _check_service_attributes(
     for key in ("restart_expire_time", "failback_delay"):
         duration = service.get(key) or "0"
         if parse_duration_s(duration) is None:
-            yield error(
-                service.locate_attribute(key),
-                "I53",
-                f'{service.name}/@{key}: "{duration}" is not a number of seconds',
+            yield report_setting(
+                Level.ERROR, service, key, "I53", f': "{duration}" is not a number of seconds'
             )
 
 
@@ -284,9 +286,7 @@ def _check_action(action: Element) -> Iterator[Finding]:
         if name not in ACTION_ATTRIBUTES:
             yield grammar_checks.report_unknown_attribute(action, name, ACTION_ATTRIBUTES)
         elif name in {"interval", "timeout"} and text and not _TIMES.fullmatch(text.strip(BLANKS)):
-            yield error(
-                action.locate_attribute(name), "I53", f'action/@{name}: "{text}" is not a number of seconds'
-            )
+            yield report_setting(Level.ERROR, action, name, "I53", f': "{text}" is not a number of seconds')
         elif name == "depth" and text and (depth := text.strip(BLANKS)) != "*":
             number = read_integer(depth)
             if number is None or number < 0:
@@ -300,7 +300,7 @@ def _check_resource(element: Element, where: str, agents: Agents) -> Iterator[Fi
             element.name, RULE_ELEMENTS if element.get("service") or element.get("attribute") else agents
         )
         why = "this machine has no agent for it, so its service does not start here"
-        yield warning(element.spot, "I71", f"<{element.name}>: {why}{meant}")
+        yield warning(element.spot, "I71", f"<{element.name}>: {why}{meant}", brief=f"{element.name}: {why}")
         return
     if element.get("ref") is not None:
         return
@@ -342,6 +342,7 @@ def _check_duplicate_resources(tops: tuple[Element, ...]) -> Iterator[Finding]:
                 element.spot,
                 "I57",
                 f'{element.name} "{value}" defined twice (first at {cite_line(first.line)}){hint}',
+                brief=f"{describe_element(element)} already exists{hint or '; see: standfast service list'}",
             )
 
 

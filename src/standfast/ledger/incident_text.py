@@ -9,7 +9,7 @@ from standfast.ids import ServiceName
 from standfast.ledger.absences import Absence
 from standfast.ledger.causes import NODE_RETURNS
 from standfast.ledger.incidents import GAP_MS, Incident
-from standfast.ledger.instance_names import describe_instance, replace_instance_names
+from standfast.ledger.instance_names import label_instance, shorten_names
 from standfast.ledger.legacy.text import is_operator_decision
 from standfast.ledger.partial_periods import PartialPeriod
 from standfast.ledger.report import Fencing, NewConfig, OperatorAction, Outage, QuorumLoss, Step
@@ -58,16 +58,6 @@ _NODE_EVENTS = frozenset(
 )
 
 
-def shorten_names(text: str) -> str:
-    """Return a text with the names that the user chose in place of the internal names of services."""
-    return replace_instance_names(text, label_instance)
-
-
-def label_instance(name: str) -> str:
-    """Return a name such as "web" or "the primary of db"."""
-    return describe_instance(name).replace("service:", "")
-
-
 def summarize_incident(incident: Incident) -> str:
     """Return the cause and the effects of an incident as one line."""
     return "; ".join((describe_incident_cause(incident), *_list_effects(incident)))
@@ -98,7 +88,7 @@ def describe_change(change: NewConfig) -> str:
 
 def describe_differences(change: NewConfig) -> str:
     """Return a colon and what a version changed, or "" if that is not recorded."""
-    return change.changes and f": {_SECTIONS.sub('', change.changes)}"
+    return change.changes and f": {change.summary or _SECTIONS.sub('', change.changes)}"
 
 
 def describe_user(action: OperatorAction) -> str:

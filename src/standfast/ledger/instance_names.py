@@ -8,7 +8,7 @@ from standfast.ids import ServiceName
 
 _COMMAND = r"\b(?:standfast|clusvcadm) [^;,)\n]*"
 _COPY_WITH_NODE = r"copy:(?P<clone>[\w.-]+)@(?P<node>[\w.-]+)(?= (?:\w+ ){1,4}on (?P=node)\b)"
-_INSTANCE = r"(?P<name>(?:service|copy|primary\d*):[\w@.-]*\w)"
+_INSTANCE = r"(?P<name>(?:service:|copy:(?=\S+@)|primary\d*:(?!\d+\b))[\w@.-]*\w)"
 _NAME = re.compile(rf"{_COMMAND}|(?<![^\s(])(?:{_COPY_WITH_NODE}|{_INSTANCE})")
 
 
@@ -32,3 +32,30 @@ def replace_instance_names(text: str, describe: Callable[[str], str] = describe_
         return describe(found["name"]) if found["name"] else found[0]
 
     return _NAME.sub(substitute, text)
+
+
+def label_instance(name: str) -> str:
+    """Return the name that the user chose, or a phrase such as "the primary of db"."""
+    return describe_instance(name).replace("service:", "", 1)
+
+
+def label_instance_on_node(name: str) -> str:
+    """Like `label_instance`, for a sentence that names the node itself."""
+    is_copy = get_copy_node(name) is not None
+    return (
+        f"a copy of {label_instance(get_configured_name(ServiceName(name)))}"
+        if is_copy
+        else label_instance(name)
+    )
+
+
+def shorten_names(text: str) -> str:
+    """Return a message with `label_instance` applied to each name, and without "service:" in its commands.
+
+    Reasons contain full names, because every release must compute the same replicated text.
+    """
+    return re.sub(
+        r"(?:(?<= )|(?<=service \"))service:(?=\w[\w.-]*(?![\w.:-]))",
+        "",
+        replace_instance_names(text, label_instance),
+    )

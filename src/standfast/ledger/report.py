@@ -169,6 +169,7 @@ class NewConfig(Struct, frozen=True, kw_only=True):
     command: str = ""
     request: str = ""  # its ID
     previous_version: int = 0
+    summary: str = ""  # `changes` in the words of the commands
 
     @property
     def requester(self) -> str:
@@ -507,6 +508,7 @@ def _build_config_change(line: LedgerLine, asked: Mapping[str, LedgerLine]) -> N
         text=line.text,
         operator="" if by is None else by.operator or get_requester(by),
         changes=line.words,
+        summary=line.detail,
         node="" if by is None else by.node,
         version=get_new_version(line),
         previous_version=line.previous_version,

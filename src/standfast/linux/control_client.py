@@ -163,7 +163,7 @@ def _make_connection_error(error: OSError, socket_path: str) -> UnreachableError
             "its log shows what it is waiting for",
         )
     )
-    return UnreachableError(f"{where}: {what}", remedy=remedy, code="daemon-down")
+    return UnreachableError(f"{where}: {what}", remedy=remedy, code="daemon-down", brief=f"{what}; {remedy}")
 
 
 def _find_daemon_pid(socket_path: str) -> str | None:

@@ -61,6 +61,7 @@ def _run_agents(args: Invocation) -> int:
             out,
             args.err,
             guarded=(operation,),
+            is_brief=args.is_brief,
             announce=lambda: tracker.announce_start(locks) if is_start else "",
         )
     if operation == "stop" and not (args.dry_run or status or tracker.stop_instance(is_local=True)):
@@ -146,7 +147,11 @@ class _DebugTracker:
         )
 
     def _build_refusal(self, cause: str) -> str:
-        return "" if self._args.force else f"refusing to start {self._service}: {cause}"
+        return (
+            ""
+            if self._args.force
+            else self._args.format_message(f"refusing to start {self._service}: {cause}")
+        )
 
 
 def _get_local_name(status: control.Status) -> str:

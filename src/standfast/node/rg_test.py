@@ -16,6 +16,7 @@ from standfast.conf.load import load_services
 from standfast.conf.model import Cluster, EventScript, FailoverDomain
 from standfast.conf.syntax.parse import BYTES_MAX
 from standfast.errors import UnreachableError
+from standfast.ledger.instance_names import shorten_names
 from standfast.linux.command_wrapper import run_cli_main
 from standfast.linux.programs import FULL_PATH
 from standfast.node.agents.installed_agents import (
@@ -71,10 +72,12 @@ def main(
     *,
     guarded: Sequence[str] = ("start", "migrate"),
     announce: Callable[[], str] = lambda: "",
+    is_brief: bool = False,
 ) -> int:
     """Run the command and return its exit status. The `guarded` operations are refused for managed resources.
 
     `announce` is called after those checks and before any agent. It returns a reason to refuse, or "".
+    `is_brief` omits the banners, the file's warnings and the name of this program.
     """
     arguments = [word for word in argv if word != "--force"]
     directory: Path | None = None
@@ -91,7 +94,7 @@ def main(
             | ["test" | "noop", _, "start" | "stop" | "status", _, _]
             | ["test" | "noop", _, "migrate", _, _, _]
         ):
-            err.write("Running in test mode.\n")
+            err.write("" if is_brief else "Running in test mode.\n")
         case _:
             out.write(render_rhcs_help("rg_test"))
             return 1
@@ -110,21 +113,25 @@ def main(
             out.writelines(
                 f"Loading resource rule from {agents.programs[kind].path}\n" for kind in agents.metadata
             )
-        err.write(f"Loaded {len(agents.metadata)} resource rules\n")
-        configurations = tuple(_load_configuration(file, data, agents, err) for file, data in files)
+        err.write("" if is_brief else f"Loaded {len(agents.metadata)} resource rules\n")
+        configurations = tuple(
+            _load_configuration(file, data, agents, err, is_brief=is_brief) for file, data in files
+        )
         if (
             arguments[0] == "test"
             and len(arguments) > 2
             and arguments[2] in guarded
             and "--force" not in argv
         ):
-            _refuse_duplicate_start(arguments[2:], configurations[0], agents, environ)
+            _refuse_duplicate_start(
+                arguments[2:], configurations[0], agents, environ, "" if is_brief else f"{PROGRAM}: "
+            )
         if refusal := announce():
             err.write(f"{refusal}\n")
             return 1
         return _run_subcommand(arguments, configurations, agents, environ, out)
     except _CommandError as failure:
-        err.write(str(failure))
+        err.write(shorten_names(str(failure)) if is_brief else str(failure))
         return 1
 
 
@@ -141,8 +148,9 @@ def _refuse_duplicate_start(
     configuration: _ConfigWithTrees,
     agents: InstalledAgents,
     environ: Mapping[str, str],
+    prefix: str,
 ) -> None:
-    """Raise _Failure if the cluster may be running the resource that `arguments` (operation, type, name) would start."""
+    """Raise _CommandError if the cluster may run the resource that `arguments` (operation, type, name) would start."""
     operation, kind, name, *_ = arguments
     paths = paths_under(environ.get(PREFIX_VARIABLE, ""))
     status = fetch_status_if_running(paths)
@@ -151,8 +159,8 @@ def _refuse_duplicate_start(
         subtrees, agents.metadata, paths, status, is_migration=operation == "migrate"
     ):
         raise _CommandError(
-            f"{PROGRAM}: refusing to {operation} {name}: {conflict}\n"
-            f"{PROGRAM}: a second copy can corrupt data; if you are certain that there is none, use --force\n"
+            f"{prefix}refusing to {operation} {name}: {conflict}\n"
+            f"{prefix}a second copy can corrupt data; if you are certain that there is none, use --force\n"
         )
 
 
@@ -211,9 +219,11 @@ def _read_config_file(file: str) -> bytes:
         raise _CommandError(f"{file}: {failure.strerror or failure}\nError parsing {file}\n") from failure
 
 
-def _load_configuration(file: str, data: bytes, agents: InstalledAgents, err: TextIO) -> _ConfigWithTrees:
+def _load_configuration(
+    file: str, data: bytes, agents: InstalledAgents, err: TextIO, *, is_brief: bool
+) -> _ConfigWithTrees:
     loaded = load_services(file, data, tuple(agents.metadata))
-    err.writelines(f"{line}\n" for line in loaded.lines)
+    err.writelines(f"{line}\n" for line in loaded.lines if not is_brief or loaded.cluster is None)
     if loaded.cluster is None:
         # Differs from rgmanager, which exits with 0: a script that validates a file must see the failure.
         raise _CommandError(f"Error parsing {file}\n")

@@ -114,7 +114,7 @@ class _AcceptanceTest:
                     self._run_steps(record, leaves_last=False)
                 self._write_report(record)
             text = self._path.read_text(errors="replace")
-        self._args.print_line(text)
+        self._args.print_message(text)
 
     @contextmanager
     def _lock(self, *, waits: bool) -> Iterator[None]:

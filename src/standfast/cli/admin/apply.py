@@ -7,7 +7,14 @@ from msgspec import json, to_builtins
 
 from standfast.cli.admin.change import DRY_RUN, ChangeResult, change_config, report_change
 from standfast.cli.admin.change_outcome import ROLLBACK_ON_FAILURE, follow_change
-from standfast.cli.config.plan import NEW_FILE, StopError, activate_config, print_plan, read_valid_conf
+from standfast.cli.config.plan import (
+    NEW_FILE,
+    VERBOSE,
+    StopError,
+    activate_config,
+    print_plan,
+    read_valid_conf,
+)
 from standfast.cli.services.wait import WAIT_OPTIONS
 from standfast.command_line.declaration import JSON, YES, Command, Invocation, Option, UsageError
 from standfast.conf.checks.machine import FactCollector
@@ -35,6 +42,7 @@ _AUTO_VERSION = Option(
     "standfast plan",
     NEW_FILE,
     JSON,
+    VERBOSE,
     description="Shows which services would be interrupted, and for how long. Nothing is changed.",
     exit_status="0 if the file can be activated or is already active, otherwise 1.",
     getopt=True,
@@ -49,6 +57,7 @@ _AUTO_VERSION = Option(
     Option("--json", "Print the plan and the result as JSON, one per line; requires --yes or --plan"),
     _AUTO_VERSION,
     DRY_RUN,
+    VERBOSE,
     *WAIT_OPTIONS,
     ROLLBACK_ON_FAILURE,
     description="Shows the plan and asks for confirmation. If the cluster has changed since then, the plan is refused.\n\n"

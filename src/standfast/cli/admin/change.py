@@ -16,7 +16,8 @@ from standfast.cli.admin.change_outcome import (
     may_roll_back,
     suggest_rollback,
 )
-from standfast.cli.config.plan import render_plan
+from standfast.cli.config.plan import VERBOSE, describe_activation, render_plan
+from standfast.cli.config.plan_summary import summarize_plan
 from standfast.cli.progress_line import ProgressLine
 from standfast.cli.services.wait import WAIT_OPTIONS, WaitOutcome
 from standfast.command_line.declaration import JSON, YES, Invocation, Option, UsageError
@@ -44,7 +45,7 @@ from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 FILE_OPTION = Option("-f, --file <file>", "Use this file instead of the running cluster", key="conf_file")
 DRY_RUN = Option("-n, --dry-run", "Show the plan and change nothing")
 FORCE = Option("--force", "Accept unknown agents, unknown parameters and other likely mistakes")
-CHANGE_OPTIONS = (DRY_RUN, YES, JSON, *WAIT_OPTIONS, FILE_OPTION)
+CHANGE_OPTIONS = (DRY_RUN, YES, JSON, VERBOSE, *WAIT_OPTIONS, FILE_OPTION)
 
 
 class ChangeResult(Struct, frozen=True, kw_only=True):
@@ -66,7 +67,7 @@ class _Printer(Struct, frozen=True):
     args: Invocation
 
     def report(self, text: str) -> None:
-        _print_lines(self.args, [text])
+        _print_lines(self.args, [self.args.format_message(text)])
 
     def warn(self, text: str) -> None:
         self.args.print_error(f"warning: {replace_unprintable(text)}")
@@ -112,7 +113,7 @@ def make_change(
     if change.changed and not args.values.get("dry_run"):
         change = operation.execute(context, change)
     if operation.file is not None:
-        _print_lines(args, change.changes)
+        _print_lines(args, change.list_changes(is_brief=args.is_brief))
     return build_change_result(args, change)
 
 
@@ -132,11 +133,11 @@ def report_change(args: Invocation, result: ChangeResult, services: Collection[s
     if not result.changed:
         summary = f"The configuration is unchanged (version {result.old})"
     elif result.dry_run:
-        summary = f"\n{result.diff}\nDry run: nothing was changed"
+        summary = ("" if args.is_brief else f"\n{result.diff}\n") + "Dry run: nothing was changed"
     elif args.values.get("conf_file") is not None:
         summary = f"Version {result.new} is saved in {args.conf_file}"
     else:
-        summary = f"\nVersion {result.new} is active on every member (previously version {result.old})"
+        summary = ("" if args.is_brief else "\n") + describe_activation(args, result.old, result.new)
     _print_lines(args, summary.split("\n"))
     status = 0
     if not result.dry_run:
@@ -152,9 +153,11 @@ def report_change(args: Invocation, result: ChangeResult, services: Collection[s
 
 def print_change(args: Invocation, change: ConfigChange) -> None:
     """Print the warnings of a change, and its plan if it has one."""
-    for warning in change.warnings:
+    for warning in change.list_warnings(is_brief=args.is_brief):
         _Printer(args).warn(warning)
-    if (plan := change.plan) is not None:
+    if (plan := change.plan) is not None and args.is_brief:
+        _print_lines(args, list(summarize_plan(plan, change.list_changes(is_brief=True))))
+    elif plan is not None:
         _print_lines(
             args,
             list(

@@ -12,6 +12,7 @@ from pathlib import Path
 
 from standfast.cli.admin.change import build_change_result, make_context, print_change, report_change
 from standfast.cli.admin.change_outcome import ROLLBACK_ON_FAILURE
+from standfast.cli.config.plan import VERBOSE
 from standfast.cli.services.wait import WAIT_OPTIONS
 from standfast.command_line.declaration import Command, Invocation, Option, UsageError
 from standfast.conf.edit.masks import mask_secrets
@@ -73,6 +74,7 @@ class _WorkingCopy:
     Option("--resume <file>", "Continue with the text that an earlier run has saved"),
     Option("-n, --dry-run", "Show the plan and keep the text, but change nothing"),
     Option("--yes", "Do not ask for confirmation, and do not reopen the editor after an error"),
+    VERBOSE,
     *WAIT_OPTIONS,
     ROLLBACK_ON_FAILURE,
     description="Opens cluster.conf in $VISUAL or $EDITOR. Afterwards it validates the text, shows the plan and asks "

@@ -5,7 +5,7 @@ from functools import partial
 from standfast.cli.admin.apply import follow_activation
 from standfast.cli.admin.change import DRY_RUN
 from standfast.cli.config.config import PROGRAM, fetch_active_version, parse_version, read_stored_version
-from standfast.cli.config.plan import StopError, activate_config
+from standfast.cli.config.plan import VERBOSE, StopError, activate_config
 from standfast.cli.services.wait import WAIT_OPTIONS
 from standfast.command_line.declaration import JSON, YES, Argument, Command, Invocation
 from standfast.conf.edit.versions import set_config_version
@@ -19,6 +19,7 @@ from standfast.operations.daemon_client import DaemonRequestSender
     DRY_RUN,
     YES,
     JSON,
+    VERBOSE,
     *WAIT_OPTIONS,
     description="A rollback is a change too, so a second one without a version undoes the first.",
 )

@@ -9,6 +9,7 @@ from typing import Self
 from msgspec import Struct, json
 
 from standfast.cli.admin.change import DRY_RUN, review_change
+from standfast.cli.config.plan import VERBOSE
 from standfast.cli.services.wait import DEFAULT_TIMEOUT_S, WaitOutcome, assess_progress
 from standfast.command_line.declaration import JSON, YES, Invocation, Option
 from standfast.command_line.interruption import interrupt_on_termination
@@ -41,7 +42,7 @@ ACCESS_OPTIONS = (
         convert=_parse_pairing,
     ),
 )
-OPERATION_OPTIONS = (DRY_RUN, YES, JSON, *ACCESS_OPTIONS)
+OPERATION_OPTIONS = (DRY_RUN, YES, JSON, VERBOSE, *ACCESS_OPTIONS)
 
 
 class OperationResult(Struct, kw_only=True):
@@ -77,6 +78,7 @@ class CommandRun:
             ask=local.ask,
             environ=args.environ,
             reporter=self,
+            is_brief=args.is_brief,
             access=self.access,
             coordinator=LocalCoordinator(local, partial(review_change, args)),
             confirm=self.confirm,
@@ -93,7 +95,7 @@ class CommandRun:
     def report(self, text: str) -> None:
         """Print progress, on standard error with --json. A closed terminal must not prevent a rollback."""
         with suppress(OSError):
-            for line in text.splitlines():
+            for line in self.args.format_message(text).splitlines():
                 print(
                     replace_unprintable(line),
                     file=self.args.err if self.args.json else self.args.out,
@@ -116,7 +118,10 @@ class CommandRun:
             return False
         self.report("\n  ".join(("Plan:", *changes)))
         if self.args.dry_run:
-            self.report(self.result.diff + (f"This {consequence}." if consequence else ""))
+            self.report(
+                ("" if self.args.is_brief else self.result.diff)
+                + (f"This {consequence}." if consequence else "")
+            )
         elif consequence and not self.confirm(f"This {consequence}. Continue?"):
             raise StandfastError(
                 f"nothing was changed, because this {consequence}; confirm with --yes", code="not-confirmed"

@@ -12,6 +12,7 @@ from msgspec import Struct, json
 from standfast.cli.config.plan import StopError
 from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option
 from standfast.conf.checks.findings import render_finding
+from standfast.conf.edit.change_text import describe_changes
 from standfast.conf.edit.diff import diff_configurations
 from standfast.conf.example import EXAMPLE
 from standfast.conf.nodes import read_config_version
@@ -107,7 +108,8 @@ def _print_history(args: Invocation, archive: ConfigArchive, _: DaemonRequestSen
                 StoredVersionInfo(version=version, since_s=since_s, changes=(f"damaged: {damaged}",))
             )
             continue
-        differing = () if before is None else diff_configurations(before, document)
+        describe = describe_changes if args.is_brief else diff_configurations
+        differing = () if before is None else tuple(describe(before, document))
         lines.append(StoredVersionInfo(version=version, since_s=since_s, changes=differing))
         before = document
         readable.add(version)

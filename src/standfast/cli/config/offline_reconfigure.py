@@ -54,7 +54,7 @@ def main(args: Invocation, ask: DaemonRequestSender | None = None) -> int:
     ask = ask or make_daemon_client(args.environ)
     try:
         change = _build_plan(args.command_name, args.file, ask, args.err)
-        args.out.writelines(f"{line}\n" for line in render_plan(change))
+        args.out.writelines(f"{args.format_message(line)}\n" for line in render_plan(change))
         args.out.flush()
         if not args.confirm("Stop the whole cluster now?", accepted=["yes"]):
             raise StopError(f"{args.command_name}: nothing was done")

@@ -1,15 +1,23 @@
 """Requests, prints and activates the plan for a new cluster.conf."""
 
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import TextIO
 
 from msgspec import json
 
-from standfast.command_line.declaration import Argument, Invocation
+from standfast.cli.config.plan_summary import summarize_plan
+from standfast.command_line.declaration import Argument, Invocation, Option
 from standfast.conf.checks.machine import FactCollector
+from standfast.conf.edit.change_text import describe_changes
+from standfast.conf.edit.diff import diff_configurations
 from standfast.conf.instances import is_primary
 from standfast.conf.model import Cluster
+from standfast.conf.syntax.parse import BYTES_MAX, parse
+from standfast.errors import StandfastError
+from standfast.operations.config.active import read_running_conf
+from standfast.operations.config.documents import CONF_NAME
 from standfast.operations.config.submission import (
     Rejected,
     Undetermined,
@@ -21,6 +29,7 @@ from standfast.text import replace_unprintable
 from standfast.this_machine.conf_file import read_file
 from standfast.wire.control.config import GetPlan
 from standfast.wire.control.config_plan import Plan, ServicePlan
+from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 
 
 class StopError(Exception):
@@ -28,13 +37,36 @@ class StopError(Exception):
 
 
 NEW_FILE = Argument("<file>", "The new cluster.conf")
+VERBOSE = Option("--verbose", "On a terminal, show the full plan and the codes of warnings, as in a pipe")
 
 
 def print_plan(args: Invocation, title: str, document: str, ask: DaemonRequestSender) -> Plan:
     """Request the plan for a document, print it and return it. Raises StopError."""
     found = _fetch_config_plan(title, document, ask)
-    args.print_line(json.encode(found).decode() if args.json else "\n".join(render_plan(title, found)))
+    args.print_line(
+        json.encode(found).decode() if args.json else format_plan(args, title, document, found, ask)
+    )
     return found
+
+
+def format_plan(args: Invocation, title: str, document: str, plan: Plan, ask: DaemonRequestSender) -> str:
+    """Return the plan for a document: its summary on a terminal, if this user can read the version that it replaces."""
+    if args.is_brief:
+        paths = paths_under(args.environ.get(PREFIX_VARIABLE, ""))
+        with suppress(StandfastError, OSError):
+            old = parse(CONF_NAME, read_running_conf(partial(ask, timeout_s=ANSWER_S_MAX), paths))
+            new = parse(title, document.encode())
+            if diff_configurations(old, new) == plan.changes:
+                heading = f"{title}: version {plan.old} becomes version {plan.new}"
+                return "\n".join((heading, *summarize_plan(plan, describe_changes(old, new))))
+    return "\n".join(render_plan(title, plan))
+
+
+def describe_activation(args: Invocation, old: int, new: int) -> str:
+    """Return the line that reports a new version."""
+    return f"Version {new} is active" + (
+        "" if args.is_brief else f" on every member (previously version {old})"
+    )
 
 
 def activate_config(
@@ -69,7 +101,7 @@ def activate_config(
         raise answer.make_error()
     if isinstance(answer, Rejected):
         raise StopError(*describe_refusal(program, answer.answer))
-    done = f"Version {answer.new} is active on every member (previously version {answer.old})"
+    done = describe_activation(args, answer.old, answer.new)
     if answer.warning:
         done += f"\nWarning: {answer.warning}"
     args.out.write(f"{json.encode(answer).decode() if args.json else done}\n")
@@ -158,7 +190,6 @@ def _describe_downtime(each: ServicePlan) -> str:
 def read_valid_conf(file: str, see: FactCollector, err: TextIO) -> tuple[str, Cluster]:
     """Return the text and model of a valid file, and print any validation warnings."""
     from standfast.conf.load import load
-    from standfast.conf.syntax.parse import BYTES_MAX
 
     try:
         data = read_file(file, BYTES_MAX)

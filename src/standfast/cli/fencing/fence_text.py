@@ -4,7 +4,16 @@ from collections.abc import Sequence
 from time import localtime, strftime
 
 from standfast.text import format_table, join_printable_lines, replace_unprintable
-from standfast.wire.control.fencing import AgentRun, FenceRecord, FenceReport, PathReport, Proof, VictimReport
+from standfast.wire.control.fencing import (
+    AgentRun,
+    Fenced,
+    FenceRecord,
+    FenceReport,
+    PathReport,
+    Proof,
+    Result,
+    VictimReport,
+)
 from standfast.wire.reason_encoding import parse_legacy_text
 from standfast.wire.reasons import ReasonCode
 
@@ -16,17 +25,19 @@ HOW = {
     "member": "not fenced: it rejoined",
     "left": "not fenced: it had left",
 }
+_BRIEF_WAYS = {"agent": "automatically", "external": "on request", "override": "confirmed off"}
 _NOT_FENCED = {"member": "not fenced, it joined", "left": "not fenced, it left"}
 
 
-def render_history(records: Sequence[FenceRecord]) -> str:
+def render_history(records: Sequence[FenceRecord], *, is_brief: bool = False) -> str:
     """Return one line for each fencing, oldest first."""
+    ways = _NOT_FENCED | (_BRIEF_WAYS if is_brief else {})
     rows = [("Ended", "Node", "How", "By", "Attempts", "Took", "Reason")]
     rows += [
         (
             _format_time(r.ended_s),
             r.victim,
-            _NOT_FENCED.get(r.how, r.how),
+            ways.get(r.how, r.how),
             r.by or "-",
             str(r.attempts),
             format_seconds(r.took_ms),
@@ -164,3 +175,19 @@ def _format_time(at_s: int) -> str:
         return strftime("%Y-%m-%d %H:%M:%S", localtime(at_s))
     except (OverflowError, ValueError, OSError):
         return str(at_s)
+
+
+def summarize_agent_runs(answer: Fenced) -> list[str]:
+    """Return a sentence for each device that has acted, and the cause if the node could not be fenced."""
+    lines = [
+        f"{run.device or run.agent}: {run.action or 'fencing'} "
+        + (
+            f"succeeded in {format_seconds(run.ms)}"
+            if run.result is Result.SUCCESS
+            else f"failed: {run.said or run.result}"
+        )
+        for run in answer.runs
+    ]
+    return list(
+        map(replace_unprintable, lines + ([answer.text] if answer.result == "failed" and answer.text else []))
+    )

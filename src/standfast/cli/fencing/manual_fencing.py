@@ -2,6 +2,7 @@
 
 from msgspec import json
 
+from standfast.cli.fencing.fence_text import summarize_agent_runs
 from standfast.cli.fencing.standfast_fence import PROGRAM, FenceRefusedError, fetch_node_fencing
 from standfast.cli.rhcs import fence_ack_manual, fence_node
 from standfast.cli.services.operation_runner import CHANGE_NOTHING
@@ -27,6 +28,8 @@ def _fence_node(args: Invocation, ask: DaemonRequestSender) -> int:
         return 1
     if not args.json:
         args.print_error(f"fencing {name}, and waiting for it to go down")
+    if args.is_brief:
+        return _run_devices(args, ask, FenceNode(nodename=name, verify=True))
     return fence_node.main([*options, "-v", "--", name], ask, args.out, args.err, verify=True)
 
 
@@ -54,6 +57,8 @@ def _unfence_node(args: Invocation, ask: DaemonRequestSender) -> int:
         text = f"{name or 'this node'} would be unfenced"
         args.print_line(json.encode({"changed": True, "nodename": name}).decode() if args.json else text)
         return 0
+    if args.is_brief:
+        return _run_devices(args, ask, FenceNode(nodename=name, unfence=True))
     options = ["--json"] if args.json else []
     return fence_node.main([*options, "-U", "-v", "--", *filter(None, [name])], ask, args.out, args.err)
 
@@ -65,7 +70,26 @@ def _unfence_node(args: Invocation, ask: DaemonRequestSender) -> int:
 )
 def _confirm_fencing(args: Invocation, ask: DaemonRequestSender) -> int:
     options = _build_output_options(args) + (["-O"] if args.yes else [])
-    return fence_ack_manual.main([*options, "--", args.node], ask, args.out, args.err, args.stdin)
+    program = args.command_name if args.is_brief else fence_ack_manual.PROGRAM
+    return fence_ack_manual.main(
+        [*options, "--", args.node], ask, args.out, args.err, args.stdin, program=program
+    )
+
+
+def _run_devices(args: Invocation, ask: DaemonRequestSender, call: FenceNode) -> int:
+    """Fence or unfence a node, describe the result for a person, and return the exit status of fence_node."""
+    answer, verb = ask(call), "unfence" if call.unfence else "fence"
+    if not isinstance(answer, Fenced):
+        raise FenceRefusedError(describe_unexpected_response(answer))
+    outcomes = {
+        "success": f"was {verb}d",
+        "failed": f"could not be {verb}d; test its devices with: {PROGRAM} check {answer.nodename}",
+        "undefined": f"has no {verb} device; add one with: {PROGRAM} device add",
+    }
+    args.print_line(
+        "\n  ".join((f"{answer.nodename} {outcomes[answer.result]}", *summarize_agent_runs(answer)))
+    )
+    return fence_node.STATUSES[answer.result]
 
 
 def _build_output_options(args: Invocation) -> list[str]:

@@ -16,7 +16,7 @@ from standfast.operations.daemon_client import (
     describe_unexpected_response,
     make_daemon_client,
 )
-from standfast.text import describe_unknown_node, list_matching_nodes, match_node_name
+from standfast.text import describe_unknown_node, join_printable_lines, list_matching_nodes, match_node_name
 from standfast.wire.control import fencing
 from standfast.wire.control.protocol import Acknowledged, Call
 
@@ -53,7 +53,7 @@ def main(args: Invocation, ask: DaemonRequestSender | None = None, **dependencie
     try:
         return args.run_subcommand(ask or make_daemon_client(args.environ), **dependencies)
     except (UnreachableError, FenceRefusedError) as error:
-        args.err.write(f"{PROGRAM}: {error}\n")
+        args.err.write(f"{PROGRAM}: {args.format_message(error)}\n")
         return 1
 
 
@@ -66,7 +66,9 @@ def _print_history(args: Invocation, ask: DaemonRequestSender) -> int:
         args.out.write(json.encode(records).decode() + "\n")
     else:
         args.out.write(
-            fence_text.render_history(records) if records else "No fencing is recorded on this node.\n"
+            fence_text.render_history(records, is_brief=args.is_brief)
+            if records
+            else "No fencing is recorded on this node.\n"
         )
     return 0
 
@@ -138,7 +140,11 @@ def _run_drill(args: Invocation, ask: DaemonRequestSender, sleep: Sleep = pause)
     answer = ask(fencing.FenceNode(nodename=node, drill=True))
     if not isinstance(answer, fencing.Fenced):
         raise FenceRefusedError(describe_unexpected_response(answer))
-    args.err.write(render_result(answer, "fence", 2))
+    args.err.write(
+        join_printable_lines(fence_text.summarize_agent_runs(answer))
+        if args.is_brief
+        else render_result(answer, "fence", 2)
+    )
     off_ms = sum(run.ms for run in answer.runs if run.action not in {"on", "enable"})
     if answer.result != "success":
         out.write(f"{answer.nodename} could not be fenced; fix its fence devices before it fails\n")

@@ -13,8 +13,8 @@ from standfast.ids import ServiceName
 from standfast.ledger import incident_text
 from standfast.ledger.absences import Absence
 from standfast.ledger.fencing_timeline import find_last_fencing
-from standfast.ledger.incident_text import label_instance, shorten_names
 from standfast.ledger.incidents import Incident, is_named_in
+from standfast.ledger.instance_names import label_instance, shorten_names
 from standfast.ledger.report import (
     OperatorAction,
     Outage,

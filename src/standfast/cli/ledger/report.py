@@ -36,8 +36,9 @@ from standfast.ids import ServiceName
 from standfast.ledger.absences import exclude_removed_nodes
 from standfast.ledger.clone_outages import get_outage_subject
 from standfast.ledger.crash_loops import merge_repeated_outages
-from standfast.ledger.incident_text import build_timeline, shorten_names
+from standfast.ledger.incident_text import build_timeline
 from standfast.ledger.incidents import Incident, build_incidents
+from standfast.ledger.instance_names import shorten_names
 from standfast.ledger.isolation import NO_DAEMON, cut_rows, mark_unknown, mark_unknown_without_quorum
 from standfast.ledger.report import Report, build_report, is_selected
 from standfast.ledger.service_location import list_known_nodes

@@ -17,9 +17,9 @@ from standfast.ledger.incident_text import (
     format_count,
     is_warning,
     join_names,
-    label_instance,
 )
 from standfast.ledger.incidents import Incident
+from standfast.ledger.instance_names import label_instance, shorten_names
 from standfast.ledger.isolation import cut_rows, get_known_end_ms
 from standfast.ledger.report import OperatorAction, Report, Step, is_selected
 from standfast.ledger.timeline_rows import build_rows
@@ -119,7 +119,7 @@ def list_requests(report: Report, incidents: Sequence[Incident], chosen: ReportF
         if change := changes.get(one.request):
             text += f" (version {change.version}{describe_differences(change)})"
         elif one.previous and not one.refusal:
-            text += f" (was {one.previous})"
+            text += f" (was {shorten_names(one.previous)})"
         # One command can make several requests.
         if (
             before is None

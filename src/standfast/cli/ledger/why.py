@@ -32,8 +32,7 @@ from standfast.command_line.declaration import JSON, Argument, Command, Invocati
 from standfast.conf.instances import get_configured_name, is_copy, make_copy_name
 from standfast.errors import UnreachableError
 from standfast.ids import ServiceName
-from standfast.ledger.incident_text import shorten_names
-from standfast.ledger.instance_names import replace_instance_names
+from standfast.ledger.instance_names import replace_instance_names, shorten_names
 from standfast.ledger.line_fields import describe_operation, find_start_node, get_requester_fields
 from standfast.ledger.sentences import (
     describe_event,

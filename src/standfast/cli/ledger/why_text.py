@@ -14,8 +14,9 @@ from standfast.conf.instances import get_configured_name, is_copy, is_primary
 from standfast.ids import ServiceName
 from standfast.ledger import incident_text
 from standfast.ledger.causes import trace_causes
-from standfast.ledger.incident_text import describe_incident_cause, label_instance, shorten_names
+from standfast.ledger.incident_text import describe_incident_cause
 from standfast.ledger.incidents import GAP_MS, Incident
+from standfast.ledger.instance_names import label_instance, shorten_names
 from standfast.ledger.report import Outage, Report
 from standfast.ledger.sentences import describe_root_cause
 from standfast.ledger.service_location import (

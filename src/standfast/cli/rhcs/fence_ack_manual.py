@@ -33,7 +33,13 @@ If {nodename} is not powered off, both may write to the same file systems and de
 
 
 def main(
-    argv: Sequence[str], ask: DaemonRequestSender, out: TextIO, err: TextIO, answers: TextIO | None
+    argv: Sequence[str],
+    ask: DaemonRequestSender,
+    out: TextIO,
+    err: TextIO,
+    answers: TextIO | None,
+    *,
+    program: str = PROGRAM,
 ) -> int:
     """Run the command and return its exit status. The user's confirmation is read from `answers`."""
     try:
@@ -52,14 +58,14 @@ def main(
         return 1
     if len(nodenames) > 1:
         err.write(
-            f"{PROGRAM}: {len(nodenames)} nodes named ({', '.join(nodenames)}); acknowledge one at a time\n"
+            f"{program}: {len(nodenames)} nodes named ({', '.join(nodenames)}); acknowledge one at a time\n"
         )
         return 1
     if "--json" in names and "-O" not in names:
-        err.write(f"{PROGRAM}: --json cannot prompt for confirmation; add -O if the node is powered off\n")
+        err.write(f"{program}: --json cannot prompt for confirmation; add -O if the node is powered off\n")
         return 1
     if "-O" not in names and (objection := _find_refusal_reason(nodenames[0], ask)):
-        err.write(f"{PROGRAM}: {objection}\n")
+        err.write(f"{program}: {objection}\n")
         return 1
     if "-O" not in names and not prompt_for_confirmation(WARNING.format(nodename=nodenames[0]), out, answers):
         out.write("Aborted.\n")
@@ -67,7 +73,7 @@ def main(
     try:
         answer = ask(AcknowledgeFencing(nodenames[0]))
     except UnreachableError as error:
-        err.write(f"{PROGRAM}: {error}\n")
+        err.write(f"{program}: {error}\n")
         return 1
     if "--json" in names:
         out.write(json.encode(answer).decode() + "\n")
@@ -75,7 +81,7 @@ def main(
         if "--json" not in names:
             out.write(f"{answer.text}\nDone\n" if answer.text else "Done\n")
         return 0
-    err.write(f"{PROGRAM}: {describe_unexpected_response(answer)}\n")
+    err.write(f"{program}: {describe_unexpected_response(answer)}\n")
     return 1
 
 

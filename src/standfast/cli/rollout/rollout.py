@@ -6,6 +6,7 @@ The cluster performs the rollout. This command only starts it and shows its prog
 import os
 from collections import Counter
 from collections.abc import Mapping, Sequence
+from textwrap import indent
 from typing import TextIO
 
 from msgspec import json
@@ -107,7 +108,7 @@ def main(args: Invocation) -> int:
             case _:
                 return _show_or_control_rollout(cluster, verb, given, out)
     except StandfastError as error:
-        err.write(f"{args.command_name}: {replace_unprintable(str(error))}\n")
+        args.print_error(replace_unprintable(str(error)))
         return 1
     except KeyboardInterrupt:
         err.write(
@@ -226,7 +227,9 @@ def _start_rollout(cluster: ClusterClient, order: RolloutOrder, args: Invocation
     if given.keys() & {"-n", "--plan"}:
         for name in order.nodes:
             plan = cluster.drain(name, drained=True, plan=True)
-            out.write(render_plan("drain", name, plan) if plan.moves else f"{name}: no services\n")
+            text = render_plan("drain", name, plan, is_brief=args.is_brief)
+            text = f"{name}:\n{indent(text, '  ')}" if args.is_brief else text
+            out.write(text if plan.moves else f"{name}: no services\n")
             out.write(render_warnings(cluster.fetch_shutdown_blockers(name, order), name))
         return 0
     losses = list(predict_switchover_losses(clones, order.nodes))

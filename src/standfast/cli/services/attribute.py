@@ -107,9 +107,9 @@ def _change_attribute(args: Invocation) -> int:
 
 def _show_plan(args: Invocation, plan: AttributePlan) -> int:
     if args.dry_run:
-        args.print_line(f"{render_moves(plan.moves)}Dry run: nothing was changed")
+        args.print_line(f"{render_moves(plan.moves, is_brief=args.is_brief)}Dry run: nothing was changed")
     else:
-        args.out.write(render_moves(plan.moves))
+        args.out.write(render_moves(plan.moves, is_brief=args.is_brief))
     return 0
 
 

@@ -60,9 +60,9 @@ def _change_bans(args: Invocation, request: BanService | ClearBans) -> int:
 
 
 def _show_plan(args: Invocation, plan: BanPlan) -> int:
-    (args.err if args.json else args.out).write(render_moves(plan.moves))
+    (args.err if args.json else args.out).write(render_moves(plan.moves, is_brief=args.is_brief))
     if args.dry_run:
-        args.print_line(_encode_plan(plan) if args.json else "Dry run: nothing was changed")
+        args.print_message(_encode_plan(plan) if args.json else "Dry run: nothing was changed")
     return 0
 
 
@@ -78,7 +78,7 @@ def _show_result(args: Invocation, plan: BanPlan, _result: None) -> int:
         cleared = "; ".join(f"{one.service}: no longer banned from {one.node}" for one in plan.bans)
         text = cleared or f"{plan.subject}: no ban to clear"
     text = replace_unprintable(text if plan.writes else f"{text} (unchanged)")
-    args.print_line(_encode_plan(plan) if args.json else text)
+    args.print_message(_encode_plan(plan) if args.json else text)
     return 0
 
 

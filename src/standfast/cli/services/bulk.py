@@ -74,7 +74,7 @@ def run_bulk_operation(
     """Run an operation on several services, and return the exit status. Interrupting the `named` ones needs no question."""
     return run_operation(
         args,
-        replace(request, is_bulk=True, is_brief=args.is_for_terminal),
+        replace(request, is_bulk=True),
         show_plan=_show_plan,
         confirm=partial(_confirm_moves, request.operation, named),
         list_moves=lambda plan: plan.moves,
@@ -91,7 +91,7 @@ def list_affected_services(plan: ControlPlan) -> set[str]:
 
 def _show_plan(args: Invocation, plan: ControlPlan) -> int:
     if not args.json:
-        args.out.write(render_moves(plan.moves))
+        args.out.write(render_moves(plan.moves, is_brief=args.is_brief))
         args.out.flush()
     elif args.dry_run:
         steps = [StepOutcome(step.request.service, StepState.PENDING) for step in plan.steps]

@@ -40,7 +40,7 @@ def _show_stops(args: Invocation, stops: tuple[FailedStop, ...]) -> int:
     verb = "would count" if args.dry_run else "counts"
     lines = [f"{stop.service} {verb} as stopped on {stop.node}" for stop in stops]
     for line in lines or [f"{qualify_service_name(args.service)} has no failed stop to confirm"]:
-        args.print_line(replace_unprintable(line))
+        args.print_message(replace_unprintable(line))
     return 0
 
 

@@ -5,7 +5,7 @@ The commands print the plan and then the progress. A node stays in standby until
 
 from msgspec import json
 
-from standfast.cli.operation_plan import describe_move
+from standfast.cli.operation_plan import describe_move, render_moves
 from standfast.cli.services.bulk import selects_all
 from standfast.cli.services.objections import render_warnings
 from standfast.cli.services.operation_runner import (
@@ -17,6 +17,7 @@ from standfast.cli.services.operation_runner import (
 )
 from standfast.cli.services.readiness import refresh_readiness
 from standfast.command_line.declaration import YES, Argument, Command, Invocation, Option
+from standfast.ledger.instance_names import shorten_names
 from standfast.operations.daemon_client import DaemonRequestSender, make_daemon_client
 from standfast.operations.services.standby import SetStandby, StandbyPlan, StandbyResult, list_standby_nodes
 from standfast.text import replace_unprintable
@@ -110,7 +111,10 @@ def set_standby(args: Invocation, ask: DaemonRequestSender | None = None) -> int
 
 def _show_standby_plan(args: Invocation, plan: StandbyPlan) -> int:
     text = render_plan(
-        "drain" if args.subcommand == "standby" else "undrain", ", ".join(args.node), plan.forecast
+        "drain" if args.subcommand == "standby" else "undrain",
+        ", ".join(args.node),
+        plan.forecast,
+        is_brief=args.is_brief,
     )
     (args.err if args.json else args.out).write(
         text if plan.changed or plan.forecast.moves else "unchanged\n"
@@ -152,8 +156,13 @@ def _print_json(args: Invocation, plan: StandbyPlan) -> None:
         )
 
 
-def render_plan(word: str, node: str, plan: Moves) -> str:
+def render_plan(word: str, node: str, plan: Moves, *, is_brief: bool = False) -> str:
     """Format the planned service moves. `node` may list several nodes, separated by ", "."""
+    if is_brief and plan.refusal:
+        action = f"put {node} in" if word == "drain" else f"take {node} out of"
+        return replace_unprintable(f"cannot {action} standby: {shorten_names(plan.refusal)}") + "\n"
+    if is_brief and plan.moves:
+        return render_moves(plan.moves, is_brief=True)
     if plan.refusal:
         return replace_unprintable(f"cannot {word} {node}: {plan.refusal}") + "\n"
     if not plan.moves:

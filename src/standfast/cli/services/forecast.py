@@ -3,8 +3,11 @@
 from collections.abc import Iterator, Sequence
 
 from msgspec import json
+from msgspec.structs import replace
 
 from standfast.command_line.declaration import JSON, Argument, Command, Invocation
+from standfast.ids import ServiceName
+from standfast.ledger.instance_names import label_instance
 from standfast.operations.daemon_client import DaemonRequestSender, make_daemon_client
 from standfast.text import join_printable_lines
 from standfast.wire.control.forecast import (
@@ -37,11 +40,24 @@ def main(args: Invocation, ask: DaemonRequestSender | None = None) -> int:
         return 1
     if args.json:
         args.out.write(json.encode(answer).decode() + "\n")
-    elif args.node is None:
-        args.out.write(render_table(answer))
     else:
-        args.out.write(render_service_outcomes(answer))
+        render = render_table if args.node is None else render_service_outcomes
+        args.out.write(args.format_message(render(_label_services(answer) if args.is_brief else answer)))
     return 0
+
+
+def _label_services(forecasts: Forecasts) -> Forecasts:
+    """Return the forecasts with the names for a terminal, whose lengths determine the columns."""
+    failures = (
+        replace(
+            one,
+            fates=tuple(
+                replace(each, service=ServiceName(label_instance(each.service))) for each in one.fates
+            ),
+        )
+        for one in forecasts.failures
+    )
+    return replace(forecasts, failures=tuple(failures))
 
 
 def render_table(forecasts: Forecasts) -> str:

@@ -96,7 +96,10 @@ def main(args: Invocation, ask: DaemonRequestSender | None = None) -> int:
     return run_operation(
         args,
         ControlServices(
-            operation=Operation.RELOCATE, services=given.names, node=node, needs_forecast=needs_forecast
+            operation=Operation.RELOCATE,
+            services=given.names,
+            node=node,
+            needs_forecast=needs_forecast,
         ),
         show_plan=partial(_show_plan, ask),
         show_result=partial(_show_result, ask),
@@ -133,15 +136,17 @@ def _is_target(word: str, ask: DaemonRequestSender) -> bool:
 def _show_plan(ask: DaemonRequestSender, args: Invocation, plan: ControlPlan) -> int:
     (step,) = plan.steps
     if step.answer is not None:
-        args.print_line(json.encode(step.answer).decode() if args.json else step.answer.text)
+        args.print_message(json.encode(step.answer).decode() if args.json else step.answer.text)
     elif args.dry_run:
         if args.is_for_terminal and not plan.moves and (advice := _find_advice(args, ask, step)):
             args.print_error(advice)
             return 1
-        refused = f"{args.command_name}: {step.service} would not move"
-        return show_forecast(refused, plan.forecast, (args.out, args.err), is_json=args.json)
+        refused = f"{args.command_name}: {args.format_message(step.service)} would not move"
+        return show_forecast(
+            refused, plan.forecast, (args.out, args.err), is_json=args.json, is_brief=args.is_brief
+        )
     elif not args.json:  # if planning has failed, the operation itself reports why
-        args.out.write(render_moves(plan.moves))
+        args.out.write(render_moves(plan.moves, is_brief=args.is_brief))
         confirm_obstacles(args, plan.moves)
         confirm_side_effects(args, plan.moves, [step.service])
         args.out.write("" if args.is_for_terminal else format_progress(step.request))
@@ -170,7 +175,7 @@ def _show_result(ask: DaemonRequestSender, args: Invocation, plan: ControlPlan, 
         advice = "" if plan.moves or answer.code is Code.FROZEN else _find_advice(args, ask, step)
         args.print_error(advice or replace_unprintable(step.summarize(answer)))
     elif args.is_for_terminal and is_success(answer) and (status or not plan.moves):
-        args.print_line(replace_unprintable(step.describe(answer)))
+        args.print_message(replace_unprintable(step.describe(answer)))
     is_elsewhere = isinstance(answer, ServiceOperationResult) and step.request.target not in (
         None,
         answer.owner,
@@ -179,7 +184,7 @@ def _show_result(ask: DaemonRequestSender, args: Invocation, plan: ControlPlan, 
         args.print_error(replace_unprintable(answer.text))
     if is_released_name:
         return status
-    if answer.code is Code.FROZEN:
+    if answer.code is Code.FROZEN and not args.is_brief:
         current = extract_status(ask(GetStatus(local=True), timeout_s=STATUS_S_MAX))
         args.print_error(f"unfreeze it first with: {find_unfreeze_command(current, step.service)}")
     elif answer.code is Code.NO_SERVICE:

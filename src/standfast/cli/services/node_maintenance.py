@@ -56,7 +56,9 @@ def _show_plan(args: Invocation, plan: NodeMaintenancePlan) -> int:
     changes = _list_changes(args, plan)
     for line in ("Plan:", *(f"  {one}" for one in changes)) if changes else ():
         reporter.report(line)
-    (args.err if args.json else args.out).write(render_moves(plan.moves) if plan.moves else "")
+    (args.err if args.json else args.out).write(
+        render_moves(plan.moves, is_brief=args.is_brief) if plan.moves else ""
+    )
     if args.dry_run:
         reporter.report("Dry run: nothing was changed")
         _print_json(args, plan)

@@ -42,11 +42,19 @@ class CommandReporter:
     def report(self, text: str) -> None:
         """Print a line of progress."""
         args = self._args
-        print(replace_unprintable(text), file=args.err if args.values.get("json") else args.out, flush=True)
+        print(
+            replace_unprintable(args.format_message(text)),
+            file=args.err if args.values.get("json") else args.out,
+            flush=True,
+        )
 
     def warn(self, text: str) -> None:
         """Print a warning."""
-        print(self._prefix + replace_unprintable(text), file=self._args.err, flush=True)
+        print(
+            self._prefix + replace_unprintable(self._args.format_message(text)),
+            file=self._args.err,
+            flush=True,
+        )
 
 
 class _ReporterAboveLine(Struct, frozen=True):
@@ -84,6 +92,7 @@ def run_operation(
         ask=ask or make_daemon_client(args.environ),
         environ=args.environ,
         reporter=reporter or CommandReporter(args),
+        is_brief=args.is_brief,
     )
     plan = operation.plan(context)
     status = show_plan(args, plan)

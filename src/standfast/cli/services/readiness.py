@@ -68,7 +68,7 @@ def _show_result(args: Invocation, _plan: CheckReadiness, result: ReadinessResul
         args.print_line(json.encode(result).decode())
     else:
         lines = [replace_unprintable(line) for row in result.services for line in _render_row(row)]
-        args.print_line("\n".join(lines) or "No service was checked")
+        args.print_message("\n".join(lines) or "No service was checked")
     for node in result.silent_nodes:
         args.print_error(f"{node} did not answer, so its results are older; see: standfast status")
     return int(bool(result.silent_nodes) or any(row.not_ready for row in result.services))

@@ -55,7 +55,7 @@ def _show_reloads(args: Invocation, plan: Sequence[InstanceReload], results: Seq
             for node, one in resources
         ]
         for line in (*lines, *(f"{name} was not reloaded" for name in skipped)):
-            args.print_line(replace_unprintable(line))
+            args.print_message(replace_unprintable(line))
     if error:
         args.out.flush()
         args.print_error(replace_unprintable(error))

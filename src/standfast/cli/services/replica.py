@@ -48,7 +48,7 @@ def _show_status(args: Invocation) -> int:
         texts = (
             format_replica_status(one) + _describe_journal(one, journals.get(one.service)) for one in clones
         )
-        args.print_line("\n\n".join(texts) or "No clone has replication.")
+        args.print_message("\n\n".join(texts) or "No clone has replication.")
     return 0
 
 
@@ -58,7 +58,7 @@ def _show_history(args: Invocation) -> int:
     if args.json:
         args.print_line(json.encode({clone.service: clone.promotions for clone in clones}).decode())
     else:
-        args.print_line("\n\n".join(map(format_promotions, clones)) or "No clone has replication.")
+        args.print_message("\n\n".join(map(format_promotions, clones)) or "No clone has replication.")
     return 0
 
 
@@ -172,12 +172,12 @@ def _change_copy(args: Invocation, action: ReplicaAction, risk: str, result: str
     """State the risk, ask for confirmation, send the request and print `result`."""
 
     def show_plan(args: Invocation, plan: CopyPlan) -> int:
-        args.print_line(f"{format_replica_status(plan.clone)}\n\n{risk}")
+        args.print_message(f"{format_replica_status(plan.clone)}\n\n{risk}")
         return 0
 
     def show_result(args: Invocation, _plan: CopyPlan, has_begun: bool) -> int:
         pending = f"The reseed of {args.node} is requested, but has not begun yet; see: {PROGRAM} status"
-        args.print_line(result if has_begun else pending)
+        args.print_message(result if has_begun else pending)
         return 0
 
     request = ChangeCopy(

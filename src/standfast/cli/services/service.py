@@ -101,23 +101,28 @@ def _run_operation(args: Invocation) -> int:
             list_affected=lambda plan: [plan.steps[0].service],
         )
     except StandfastError as error:
-        return _show_answer(args, Failure(code=error.code, text=str(error)), changed=False)
+        return _show_answer(args, Failure(code=error.code, text=args.format_message(error)), changed=False)
 
 
 def _show_plan(args: Invocation, plan: ControlPlan) -> int:
     if not args.dry_run:
         own = get_configured_name(plan.steps[0].service)
-        args.out.write(render_moves([one for one in plan.moves if get_configured_name(one.service) != own]))
+        args.out.write(
+            render_moves(
+                [one for one in plan.moves if get_configured_name(one.service) != own], is_brief=args.is_brief
+            )
+        )
         return 0
     step, is_refused = plan.steps[0], isinstance(plan.forecast, str) or bool(plan.forecast.refusal)
     if step.request.operation is Operation.CONVALESCE and not (args.json or is_refused):
         effect = "its stopped resources would start" if step.changed else "no resource is stopped"
-        args.print_line(f"{step.service}: {effect}")
+        args.print_message(f"{step.service}: {effect}")
     return show_forecast(
         f"{args.command_name}: nothing would be done",
         plan.forecast,
         (args.out, args.err),
         is_json=args.json,
+        is_brief=args.is_brief,
         extra_fields={"changed": plan.steps[0].changed, "diff": ""},
     )
 
@@ -128,7 +133,7 @@ def _show_result(args: Invocation, plan: ControlPlan, result: ControlResult) -> 
     (step,), (answer,) = plan.steps, result.answers
     if is_success(answer) and not args.json:
         line = step.summarize(answer) if args.is_for_terminal else step.describe(answer)
-        args.print_line(replace_unprintable(line))
+        args.print_message(replace_unprintable(line))
         if step.answer is None and answer.text in line:
             return 0  # the line includes the warning, if there is one
     return _show_answer(

@@ -119,7 +119,7 @@ def _show_summary(
             status = get_reader()(status)
         out.write(render_summary(status, style))
     except StandfastError as error:
-        err.write(join_printable_lines(f"{PROGRAM}: {error}".split("\n")))
+        err.write(join_printable_lines(f"{PROGRAM}: {args.format_message(error)}".split("\n")))
         if error.code == "daemon-timeout" and (saved := screen.remembered()):
             with suppress(StandfastError):  # a file of another release
                 text, age_s = (

@@ -21,6 +21,7 @@ from standfast.alerting.service_summary import (
 from standfast.alerting.status_problems import assess_status
 from standfast.cli.times import format_local_time
 from standfast.errors import StandfastError
+from standfast.ledger.instance_names import shorten_names
 from standfast.operations.services.selection import require_services, select_services
 from standfast.text import format_bytes, format_duration, replace_unprintable
 from standfast.wire.bans import Ban
@@ -28,7 +29,15 @@ from standfast.wire.control.capacity import describe_capacity
 from standfast.wire.control.protocol import NodeStatus, Status
 from standfast.wire.control.status_rows import collect_node_attributes, list_resource_parts
 from standfast.wire.endpoints import EndpointCondition
-from standfast.wire.health import CauseKind, NodeCondition, Problem, Remedy, ServiceCondition, Severity
+from standfast.wire.health import (
+    CauseKind,
+    NodeCondition,
+    Problem,
+    ProblemKind,
+    Remedy,
+    ServiceCondition,
+    Severity,
+)
 from standfast.wire.replica_agent import ReplicaState
 from standfast.wire.storage_overview import list_storage_states
 
@@ -76,7 +85,7 @@ def render_summary(status: Status, style: SummaryStyle) -> str:
     omitted = len(problems) - len(shown)
     sections = [
         _render_health(status, services, style),
-        *(_render_problem(one, status.time_s, style) for one in shown),
+        *(_render_problem(one, status, style) for one in shown),
         _wrap(f"Problems not listed: {omitted}; list them with --all" if omitted else "", style.columns),
         _render_nodes(status, services, style),
         _render_services(services, status, style),
@@ -104,7 +113,7 @@ def _render_selected_services(status: Status, style: SummaryStyle) -> str:
     )
     sections = [
         _render_services([one for one in summarize_services(status) if one.name in names], status, style),
-        *(_render_problem(one, status.time_s, style) for one in problems),
+        *(_render_problem(one, status, style) for one in problems),
         _render_table(
             ("RESOURCE", "STATE"), list_resource_parts(replace(status, services=tuple(rows))), style
         ),
@@ -138,32 +147,47 @@ def _render_health(status: Status, services: Sequence[ServiceSummary], style: Su
     online = sum(node.online and not node.victim for node in nodes)
     counts = f"{online} of {len(nodes)} nodes online"
     if status.services is not None:
-        counts += f", {running} of {enabled} services running" if services else ", no services"
+        none = "all services disabled" if services else "no services"
+        counts += f", {running} of {enabled} services running" if enabled else f", {none}"
     lines = _wrap(f"Cluster {status.cluster}: {word} ({counts})", style.columns)
     return [line.replace(f": {word} (", f": {style.paint(word, colour)} (", 1) for line in lines]
 
 
-def _render_problem(problem: Problem, time_s: int, style: SummaryStyle) -> list[str]:
+def _render_problem(problem: Problem, status: Status, style: SummaryStyle) -> list[str]:
     label, colour = ("PLANNED", "") if problem.planned else _SEVERITIES[problem.severity]
     width, indent = style.columns - _LABEL_WIDTH, " " * _LABEL_WIDTH
-    age = f" (since {_format_time(problem.since_s, time_s)})" if problem.since_s else ""
-    first, *rest = (style.paint(line, _BOLD) for line in _wrap(f"{problem.headline}{age}", width) or [""])
+    age = f" (since {_format_time(problem.since_s, status.time_s)})" if problem.since_s else ""
+    first, *rest = (
+        style.paint(line, _BOLD) for line in _wrap(shorten_names(problem.headline) + age, width) or [""]
+    )
     lines = [f"{style.paint(label, colour)}{indent[len(label) :]}{first}", *(indent + line for line in rest)]
     is_merged = len(problem.subjects) > 1 and problem.place.page == "services"
     fields = {
         "Services": _format_list(problem.subjects, style) if is_merged else "",
-        "Cause": problem.cause,
+        "Last error" if problem.kind == ProblemKind.SERVICE_UNSTABLE else "Cause": problem.cause,
+        "Now": _describe_recovery(problem, status),
         "Affects": _format_list(problem.affected, style),
         "Risk": problem.risk,
         "Remedy": problem.advice,
     }
     for title, text in fields.items():
-        lines += (indent + line for line in _wrap(text and f"{title}: {text}", width, indent="  "))
+        lines += (
+            indent + line for line in _wrap(text and f"{title}: {shorten_names(text)}", width, indent="  ")
+        )
     if remedy := problem.remedy:
         # A command stays on one line, so that it can be copied.
         where = f" on {remedy.node}" if remedy.node else ""
         lines.append(replace_unprintable(f"{indent}Run{where}: {_format_command(remedy, style)}"))
     return lines
+
+
+def _describe_recovery(problem: Problem, status: Status) -> str:
+    """Return since when a service that has failed repeatedly is running again, or ""."""
+    rows = select_services(status, problem.subjects) if problem.kind == ProblemKind.SERVICE_UNSTABLE else []
+    if len(rows) != 1 or rows[0].condition != ServiceCondition.RUNNING:
+        return ""
+    since = f" since {_format_time(rows[0].transition_s, status.time_s)}" if rows[0].transition_s else ""
+    return f"running on {rows[0].owner}{since}"
 
 
 def _format_command(remedy: Remedy, style: SummaryStyle) -> str:

@@ -7,12 +7,13 @@ from time import monotonic
 from msgspec import Struct, json
 
 from standfast.alerting.conditions import is_caused_by
-from standfast.alerting.problem_builder import format_names, shorten_service_name
+from standfast.alerting.problem_builder import format_names
 from standfast.alerting.status_problems import assess_status
 from standfast.cli.progress_line import ProgressLine
 from standfast.cli.service_state import qualify_service_name
 from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option
 from standfast.errors import UnreachableError
+from standfast.ledger.instance_names import label_instance_on_node
 from standfast.linux.waiting import pause
 from standfast.operations.daemon_client import DaemonRequestSender, extract_status, make_daemon_client
 from standfast.operations.services.selection import SETTLED, require_services, select_services
@@ -119,7 +120,7 @@ def track_services(
     """Wait up to --timeout for `services` (such as "service:web"; None means all). Progress goes to standard error."""
     ask = ask or make_daemon_client(args.environ)
     deadline = monotonic() + args.values.get("timeout", DEFAULT_TIMEOUT_S)
-    tracker = SettleTracker(services, needs_all_nodes=needs_all_nodes)
+    tracker = SettleTracker(services, needs_all_nodes=needs_all_nodes, is_brief=args.is_brief)
     shown: set[str] = set()
     with ProgressLine(args) as progress:
         while True:
@@ -162,11 +163,13 @@ def describe_awaited_action(status: Status, services: Collection[str] | None) ->
 class SettleTracker:
     """Decides from successive statuses when services have settled. `is_final` is set when `outcome` is the result."""
 
-    def __init__(self, services: Collection[str] | None, *, needs_all_nodes: bool = False) -> None:
+    def __init__(
+        self, services: Collection[str] | None, *, needs_all_nodes: bool = False, is_brief: bool = False
+    ) -> None:
         """Track `services`, or all if that is None."""
         self.outcome = WaitOutcome(settled=False, healthy=False)
         self.is_final = False
-        self._services = services
+        self._services, self._is_brief = services, is_brief
         self._needs_all_nodes = needs_all_nodes
         self._status: Status | None = None
         self._states: object = None
@@ -181,7 +184,8 @@ class SettleTracker:
         """Assess the current status."""
         self._status, selected = status, select_services(status, self._services)
         self.outcome = assess_progress(status, self._services, needs_all_nodes=self._needs_all_nodes)
-        if loops := tuple(_detect_crash_loops(selected, self._lowest_restarts)):
+        crashing = _detect_crash_loops(selected, self._lowest_restarts)
+        if loops := tuple(_describe_crash_loop(one, status, is_brief=self._is_brief) for one in crashing):
             self.outcome = WaitOutcome(settled=False, healthy=False, problems=self.outcome.problems + loops)
         states = [(one.state, one.owner, one.transition_s) for one in selected]
         if states != self._states or not self.outcome.settled:
@@ -196,19 +200,28 @@ class SettleTracker:
         return any(loops) or bool(assess_progress(self._status, services, needs_all_nodes=False).problems)
 
 
-def _detect_crash_loops(services: list[ServiceStatus], lowest_restarts: dict[str, int]) -> Iterator[str]:
-    """Describe the services that keep restarting. `lowest_restarts` holds the counts from earlier calls."""
+def _detect_crash_loops(
+    services: list[ServiceStatus], lowest_restarts: dict[str, int]
+) -> Iterator[ServiceStatus]:
+    """Yield the services that keep restarting. `lowest_restarts` holds the counts from earlier calls."""
     for one in services:
         lowest_restarts[one.name] = min(one.restarts, lowest_restarts.get(one.name, one.restarts))
         if one.restarts - lowest_restarts[one.name] >= RESTARTS_MAX:
-            yield f"{one.name} keeps failing ({one.restarts} restarts): {one.because}"
+            yield one
+
+
+def _describe_crash_loop(row: ServiceStatus, status: Status, *, is_brief: bool) -> str:
+    """Describe a service that keeps restarting; with `is_brief`, by its agent's message if the status has it."""
+    causes = (one.cause for one in status.problems or () if one.key == (row.service or row.name))
+    cause = next(causes, "") if is_brief else ""
+    return f"{row.name} keeps failing ({row.restarts} restarts): {cause or row.because}"
 
 
 def print_wait_outcome(args: Invocation, outcome: WaitOutcome) -> None:
     """Print where the services run (except with --json), and any failures on standard error."""
     if not args.values.get("json"):
         for name, node in outcome.running.items():
-            label = shorten_service_name(name) if args.is_for_terminal else name
+            label = label_instance_on_node(name) if args.is_for_terminal else name
             args.print_line(replace_unprintable(f"{label} is running on {node}"))
     for line in (*outcome.problems, *(f"timed out: {one}" for one in outcome.pending)):
         args.print_error(replace_unprintable(line))

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from standfast.cli.config.plan import render_plan
+from standfast.cli.config.plan import format_plan
 from standfast.cli.storage.running_cluster import (
     DRY_RUN,
     FEATURE_ITEMS,
@@ -19,6 +19,7 @@ from standfast.conf.storage.features import SECTIONS, list_enabled_features
 from standfast.conf.syntax.document import Document, Element, list_rm_elements
 from standfast.linux.block_device import Signature
 from standfast.linux.cluster_disks import raise_node_problems
+from standfast.operations.daemon_client import make_daemon_client
 from standfast.this_machine.lockspaces import list_shared_groups
 from standfast.wire.protocol_versions import STORAGE_SINCE
 from standfast.wire.storage_inspection import InspectStorage, StorageFacts
@@ -131,9 +132,8 @@ def check(args: Invocation) -> int:
 
 
 def _apply_change(args: Invocation, cluster: RunningCluster, document: Document) -> int:
-    args.print_line(
-        "\n".join(render_plan(f"{args.subcommand} {args.feature}", cluster.plan_config(document)))
-    )
+    title, ask = f"{args.subcommand} {args.feature}", make_daemon_client(args.environ)
+    args.print_line(format_plan(args, title, document.text, cluster.plan_config(document), ask))
     if not args.dry_run:
         cluster.confirm_plan()
         cluster.activate_config(document)

@@ -6,6 +6,7 @@ from standfast.conf.checks.findings import Finding, error
 from standfast.conf.resource_identity import is_single_node_resource
 from standfast.conf.resource_manager import find_shared_resource, index_shared_resources
 from standfast.conf.syntax.document import BLANKS, Element
+from standfast.conf.syntax.element_names import describe_element
 from standfast.conf.syntax.service_elements import CLONE, service_name
 
 _MOVE = "move it to a separate service with <colocate>"
@@ -33,6 +34,8 @@ def check_clone_resources(rm: Element) -> Iterator[Finding]:
                     place.spot,
                     "I407",
                     f"clone {service_name(group)}: <{place.name}> can be active on only one node; {remedy}",
+                    brief=f"{describe_element(place)} can be active on only one node, so {service_name(group)} "
+                    "cannot be a clone; move it to a service of its own",
                 )
 
 

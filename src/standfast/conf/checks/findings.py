@@ -27,23 +27,24 @@ NOWHERE = SourcePosition()
 """The position of a finding that concerns the whole file."""
 
 
-class Finding(Struct, frozen=True):
+class Finding(Struct, frozen=True, omit_defaults=True):
     """One validation error or warning."""
 
     level: Level
     spot: SourcePosition
     code: str
     text: str
+    brief: str = ""  # replaces a text that refers to the XML, for the user of a command or form
 
 
-def error(spot: SourcePosition, code: str, text: str) -> Finding:
+def error(spot: SourcePosition, code: str, text: str, *, brief: str = "") -> Finding:
     """Return a finding that refuses the file."""
-    return Finding(Level.ERROR, spot, code, text)
+    return Finding(Level.ERROR, spot, code, text, brief)
 
 
-def warning(spot: SourcePosition, code: str, text: str) -> Finding:
+def warning(spot: SourcePosition, code: str, text: str, *, brief: str = "") -> Finding:
     """Return a finding that only warns."""
-    return Finding(Level.WARNING, spot, code, text)
+    return Finding(Level.WARNING, spot, code, text, brief)
 
 
 def fatal(spot: SourcePosition, code: str, text: str) -> Finding:

@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterable, Iterator
 
 from msgspec import structs
 
-from standfast.conf.checks.findings import Finding, Level, SourcePosition, error, fatal, warning
+from standfast.conf.checks.findings import Finding, Level, SourcePosition, fatal, warning
 from standfast.conf.checks.settings_without_effect import (
     DLM_ONLY,
     OBSOLETE,
@@ -15,6 +15,7 @@ from standfast.conf.checks.settings_without_effect import (
 from standfast.conf.spelling import did_you_mean
 from standfast.conf.storage.features import SECTIONS, is_section_enabled
 from standfast.conf.syntax.document import BLANKS, Element, Text
+from standfast.conf.syntax.element_names import describe_element, describe_setting
 from standfast.conf.syntax.grammar import (
     SHAPES,
     AttributeSchema,
@@ -79,25 +80,32 @@ def report_ignored_setting(spot: SourcePosition, what: str, path: str) -> Findin
     )
 
 
-def report_unknown_attribute(element: Element, name: str, known: Collection[str]) -> Finding:
-    """Return the finding for an attribute that is none of the known ones, with the one that may be meant."""
+def report_setting(level: Level, element: Element, name: str, code: str, predicate: str) -> Finding:
+    """Return a finding about an attribute. `predicate` follows its name, and begins with a blank or a colon."""
+    text, brief = f"{element.name}/@{name}{predicate}", f"{describe_setting(element, name)}{predicate}"
+    return Finding(level, element.locate_attribute(name), code, text, brief)
+
+
+def report_unknown_attribute(element: Element, name: str, known: Collection[str], agent: str = "") -> Finding:
+    """Return the finding for an unknown attribute, with the one that may be meant, or else the `agent` to look up."""
+    meant = did_you_mean(name, known)
+    hint = meant or (agent and f"; see: standfast agent describe {agent}")
     return warning(
-        element.locate_attribute(name), "I60", f"unknown attribute {name} ignored{did_you_mean(name, known)}"
+        element.locate_attribute(name),
+        "I60",
+        f"unknown attribute {name} ignored{meant}",
+        brief=f'{describe_element(element)} has no setting "{name}"{hint}',
     )
 
 
 def report_empty_attribute(element: Element, name: str) -> Finding:
     """Return the finding for an attribute with nothing in it."""
-    return warning(
-        element.locate_attribute(name), "I82", f"{element.name}/@{name} is empty; treated as absent"
-    )
+    return report_setting(Level.WARNING, element, name, "I82", " is empty; treated as absent")
 
 
 def report_invalid_integer(element: Element, name: str, value: str) -> Finding:
     """Return the finding for a value that is not a valid integer."""
-    return error(
-        element.locate_attribute(name), "I53", f'{element.name}/@{name}: "{value}" is not an integer'
-    )
+    return report_setting(Level.ERROR, element, name, "I53", f': "{value}" is not an integer')
 
 
 def downgrade_to_warning(finding: Finding) -> Finding:
@@ -163,12 +171,10 @@ def check_flag(element: Element, name: str, value: str) -> Iterator[Finding]:
     """Yield what is wrong with a 0/1 flag."""
     flag = read_flag(value)
     if flag is None:
-        yield error(element.locate_attribute(name), "I53", f'{element.name}/@{name}: "{value}" is not 0 or 1')
+        yield report_setting(Level.ERROR, element, name, "I53", f': "{value}" is not 0 or 1')
     elif is_word_flag(value):
-        yield warning(
-            element.locate_attribute(name),
-            "I81",
-            f'{element.name}/@{name}: "{value}" is read as {int(flag)}; write {int(flag)}',
+        yield report_setting(
+            Level.WARNING, element, name, "I81", f': "{value}" is read as {int(flag)}; write {int(flag)}'
         )
 
 
@@ -176,9 +182,9 @@ def check_keyword(element: Element, name: str, value: str, words: tuple[str, ...
     """Yield what is wrong with a word of a closed list."""
     if value.strip(BLANKS).lower() not in words:
         text = f'{element.name}/@{name}: unknown value "{value}" ignored'
-        yield warning(
-            element.locate_attribute(name), "I52", f"{text}; use {', '.join(words[:-1])} or {words[-1]}"
-        )
+        others, last = ", ".join(words[:-1]), words[-1]
+        brief = f'{describe_setting(element, name)}: "{value}" is not valid; use {others} or {last}'
+        yield warning(element.locate_attribute(name), "I52", f"{text}; use {others} or {last}", brief=brief)
 
 
 def _check_integer(element: Element, name: str, value: str, rule: AttributeSchema) -> Iterator[Finding]:
@@ -187,9 +193,7 @@ def _check_integer(element: Element, name: str, value: str, rule: AttributeSchem
         yield report_invalid_integer(element, name, value)
     elif (rule.least is not None and number < rule.least) or (rule.most is not None and number > rule.most):
         bounds = f"{rule.least} or more" if rule.most is None else f"{rule.least}..{rule.most}"
-        yield error(
-            element.locate_attribute(name), "I53", f'{element.name}/@{name}: "{value}" must be {bounds}'
-        )
+        yield report_setting(Level.ERROR, element, name, "I53", f': "{value}" must be {bounds}')
 
 
 def _check_stray_text(root: Element, parents: Iterable[Element]) -> Iterator[Finding]:

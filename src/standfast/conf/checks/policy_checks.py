@@ -6,8 +6,8 @@ Unknown attributes and values are errors here, because an ignored typo would cha
 import re
 from collections.abc import Iterable, Iterator, Mapping
 
-from standfast.conf.checks.findings import Finding, cite_line, error, warning
-from standfast.conf.checks.grammar_checks import check_flag
+from standfast.conf.checks.findings import Finding, Level, cite_line, error, warning
+from standfast.conf.checks.grammar_checks import check_flag, report_setting
 from standfast.conf.messaging_build import list_node_elements
 from standfast.conf.policy_build import (
     ALL,
@@ -23,6 +23,7 @@ from standfast.conf.service_attributes import parse_dependency
 from standfast.conf.spelling import did_you_mean
 from standfast.conf.syntax.attribute_syntax import describe_invalid_attribute, parse_number
 from standfast.conf.syntax.document import BLANKS, Element
+from standfast.conf.syntax.element_names import describe_element
 from standfast.conf.syntax.grammar import SHAPES, AttributeType
 from standfast.conf.syntax.service_elements import (
     CLONE,
@@ -77,7 +78,12 @@ def _check_element(element: Element, parent: str, *needed: str, child: str = "")
     shape = SHAPES[f"{parent}/{element.name}"]
     for name in needed:
         if element.get(name) is None:
-            yield error(element.spot, "I401", f"<{element.name}> needs the attribute {name}")
+            yield error(
+                element.spot,
+                "I401",
+                f"<{element.name}> needs the attribute {name}",
+                brief=f"{describe_element(element)} needs {name}=VALUE",
+            )
     for name, value in () if shape.is_open else element.attributes:
         schema = shape.attributes.get(name)
         if schema is None:
@@ -85,7 +91,10 @@ def _check_element(element: Element, parent: str, *needed: str, child: str = "")
                 did_you_mean(name, shape.attributes) or f"; it takes {', '.join(shape.attributes) or 'none'}"
             )
             yield error(
-                element.locate_attribute(name), "I401", f"<{element.name}> has no attribute {name}{hint}"
+                element.locate_attribute(name),
+                "I401",
+                f"<{element.name}> has no attribute {name}{hint}",
+                brief=f'{describe_element(element)} has no setting "{name}"{hint}',
             )
         elif schema.kind is AttributeType.FLAG:
             yield from check_flag(element, name, value)
@@ -98,10 +107,8 @@ def _check_element(element: Element, parent: str, *needed: str, child: str = "")
 
 
 def _report_value(element: Element, name: str, expected: str) -> Finding:
-    return error(
-        element.locate_attribute(name),
-        "I401",
-        f'{element.name}/@{name}: "{element.get(name) or ""}" is not valid; use {expected}',
+    return report_setting(
+        Level.ERROR, element, name, "I401", f': "{element.get(name) or ""}" is not valid; use {expected}'
     )
 
 
@@ -146,7 +153,12 @@ def _check_health_checks(section: Element) -> Iterator[Finding]:
         yield from _check_attribute_name(check, "attribute")
         kinds = [kind for kind in CHECK_KINDS if check.get(kind) is not None]
         if len(kinds) != 1 or not read_keyword(check, kinds[0]):
-            yield error(check.spot, "I401", "<healthcheck> needs exactly one of ping, link and script")
+            yield error(
+                check.spot,
+                "I401",
+                "<healthcheck> needs exactly one of ping, link and script",
+                brief="a health check needs exactly one of ping=, link= and script=",
+            )
         elif (syntax := _TARGETS.get(kinds[0])) and not syntax[0].fullmatch(read_keyword(check, kinds[0])):
             yield _report_value(check, kinds[0], syntax[1])
         for name, text in check.attributes:
@@ -214,7 +226,12 @@ def _check_attribute_rule(rule: Element) -> Iterator[Finding]:
     yield from _check_attribute_name(rule, "attribute")
     tests = (*VALUE_TESTS, "defined", *(["rank"] if rule.name == "prefer" else []))
     if all(name in {"attribute", "for"} for name, _ in rule.attributes):
-        yield error(rule.spot, "I401", f"<{rule.name}> needs a test; add one of {', '.join(tests)}")
+        yield error(
+            rule.spot,
+            "I401",
+            f"<{rule.name}> needs a test; add one of {', '.join(tests)}",
+            brief=f"the constraint needs a test; add one of {', '.join(tests)}",
+        )
     for name, text in rule.attributes:
         if name in {"min", "max"} and parse_number(text) is None:
             yield _report_value(rule, name, "a number")
@@ -228,7 +245,10 @@ def _check_constraint(rule: Element, own: str, clones: Mapping[str, Clone | None
     target = parse_dependency(text) or ""
     if target == own:
         yield error(
-            rule.locate_attribute("service"), "I405", f"{own}: <{rule.name}> refers to its own service"
+            rule.locate_attribute("service"),
+            "I405",
+            f"{own}: <{rule.name}> refers to its own service",
+            brief="a constraint must name another service",
         )
     elif target not in clones:
         yield error(

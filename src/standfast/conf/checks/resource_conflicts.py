@@ -67,6 +67,8 @@ def _report_conflict(first: ResourceHolder, other: ResourceHolder) -> Finding:
         "I143",
         f"{other.service}: {describe_exclusive_identifier(other.identifier)} also belongs to {first.service} "
         f"({cite_line(first.line)}), and must not be active twice; remove it from one of them",
+        brief=f"{describe_exclusive_identifier(other.identifier)} would belong to both {first.service} and "
+        f"{other.service}; remove it from one of them",
     )
 
 

@@ -67,6 +67,7 @@ def check_rule_conflicts(root: Element, cluster: Cluster) -> Iterator[Finding]:
                 cited[-1].element.spot,
                 "I409",
                 f"requirements contradict each other: {cite_statements(cited)}",
+                brief=f"constraints contradict each other: {cite_statements(cited, with_lines=False)}",
             )
         else:
             domains = [(limit.allowed, witness) for limit, witness in limits if limit.topic == _NODE]
@@ -212,7 +213,10 @@ def _check_demand(
     unknown = next((name for name in +total if name not in known), "")
     hint = f"; no <capacity> sets {unknown}{did_you_mean(unknown, known)}" if unknown else ""
     yield error(
-        witnesses[-1][1].element.spot, "I410", f"no node has enough capacity: {cite_statements(cited)}{hint}"
+        witnesses[-1][1].element.spot,
+        "I410",
+        f"no node has enough capacity: {cite_statements(cited)}{hint}",
+        brief=f"no node has enough capacity: {cite_statements(cited, with_lines=False)}; see: standfast node set --help",
     )
 
 

@@ -80,9 +80,12 @@ def describe_rule(rule: Constraint | AttributeRule) -> str:
     return f"{'' if rule.required else 'preferably '}{_VERBS[rule.relation]} {role}{Subject(rule.service)}"
 
 
-def cite_statements(statements: Sequence[Statement]) -> str:
-    """Quote the first few statements with their lines."""
-    cited = [f"{one.subject} {one.text} ({cite_line(one.element.line)})" for one in statements[:CITED_MAX]]
+def cite_statements(statements: Sequence[Statement], *, with_lines: bool = True) -> str:
+    """Quote the first few statements."""
+    cited = [
+        f"{one.subject} {one.text}" + (f" ({cite_line(one.element.line)})" if with_lines else "")
+        for one in statements[:CITED_MAX]
+    ]
     more = len(statements) - CITED_MAX
     return ", ".join(cited) + (f", and {more} more" if more > 0 else "")
 
@@ -132,6 +135,7 @@ def check_rule_cycles(services: Mapping[str, DeclaredService]) -> Iterator[Findi
                 first.element.spot,
                 "I408",
                 f"services wait for each other in a cycle: {cite_statements(cycle)}",
+                brief=f"services would wait for each other: {cite_statements(cycle, with_lines=False)}",
             )
 
 

@@ -5,8 +5,8 @@ from collections.abc import Collection, Iterator, Sequence
 
 from msgspec import Struct
 
-from standfast.conf.checks.findings import Finding, error, warning
-from standfast.conf.checks.grammar_checks import report_unknown_attribute
+from standfast.conf.checks.findings import Finding, Level, error, warning
+from standfast.conf.checks.grammar_checks import report_setting, report_unknown_attribute
 from standfast.conf.checks.machine import MachineFacts
 from standfast.conf.checks.service_checks import check_unloadable_resources
 from standfast.conf.corosync.node_addresses import read_link_names
@@ -25,6 +25,7 @@ from standfast.conf.resource_identity import find_virtual_ip
 from standfast.conf.resource_manager import SERVICE
 from standfast.conf.spelling import did_you_mean, find_closest_name
 from standfast.conf.syntax.document import Element, walk
+from standfast.conf.syntax.element_names import describe_setting
 from standfast.conf.syntax.service_elements import list_service_elements, service_name
 from standfast.conf.syntax.values import parse_duration_s, read_flag, read_integer
 
@@ -34,6 +35,11 @@ PACEMAKER = "fence_pcmk"
 """The agent that hands a fencing to Pacemaker: the cluster.conf of RHEL 6 had it where Pacemaker ran the services."""
 
 ADDRESS_NAMES = ("ip", "ipaddr", "server", "host", "hostname", "address")
+_EXPOSED_PASSWORD = " that other users may see; move it to a file that only root can read"
+_PASSWORD_ADVICE = {
+    ("process", "environment"): "; use environment_file=FILE",
+    ("netfs", "options"): f"{_EXPOSED_PASSWORD}, such as credentials=FILE for CIFS",
+}
 POLL_S_DEFAULT = 10  # rm/@status_poll_interval
 _PLACE_PREFIX = "__"  # per-occurrence attributes, which no agent declares
 
@@ -137,10 +143,8 @@ def check_secrets(elements: Sequence[Element]) -> Iterator[Finding]:
                 kind = known[name] = _classify_attribute(name, element.name)
             embedded = () if kind.is_secret else find_embedded_secrets(value, name)
             if HIDDEN in embedded:
-                yield error(
-                    element.locate_attribute(name),
-                    "I78",
-                    f"{element.name}/@{name} contains a masked password ({HIDDEN}); {_UNMASK}",
+                yield report_setting(
+                    Level.ERROR, element, name, "I78", f" contains a masked password ({HIDDEN}); {_UNMASK}"
                 )
             elif any(embedded) and (element.name, name) != ("endpoint", "url"):  # used only by the daemon
                 yield warning(
@@ -149,12 +153,16 @@ def check_secrets(elements: Sequence[Element]) -> Iterator[Finding]:
                     f"{element.name}/@{name} contains a password, which any user can see in the process "
                     "list or mount table; move it to a file that only root can read, such as "
                     "credentials=FILE",
+                    brief=f"{describe_setting(element, name)} contains a password"
+                    + _PASSWORD_ADVICE.get((element.name, name), _EXPOSED_PASSWORD),
                 )
             if kind.is_secret and is_mask(value):
-                yield error(
-                    element.locate_attribute(name),
+                yield report_setting(
+                    Level.ERROR,
+                    element,
+                    name,
                     "I78",
-                    f"{element.name}/@{name} is {value.strip()}, the password mask used in command output "
+                    f" is {value.strip()}, the password mask used in command output "
                     f"and support bundles; {_UNMASK}",
                 )
             if kind.source_of:
@@ -198,7 +206,7 @@ def check_against_local_machine(
             known |= SERVICE.attributes.keys()
         for name, _ in element.attributes:
             if name not in known and name != "ref" and not name.startswith(_PLACE_PREFIX):
-                yield report_unknown_attribute(element, name, known)
+                yield report_unknown_attribute(element, name, known, element.name)
 
 
 def _check_host_config_conflicts(of_rm: Sequence[Element], machine: MachineFacts) -> Iterator[Finding]:
@@ -226,10 +234,8 @@ def _check_password_source(
             f"{element.name} has both {plain} and {name}; remove {plain}",
         )
     if name.endswith("_file") and not value.strip().startswith("/"):
-        yield error(
-            element.locate_attribute(name),
-            "I78",
-            f'{element.name}/@{name} "{value}" is not an absolute path; begin it with /',
+        yield report_setting(
+            Level.ERROR, element, name, "I78", f' "{value}" is not an absolute path; begin it with /'
         )
 
 

@@ -11,9 +11,9 @@ XML_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_.-]*")
 _FORBIDDEN = re.compile("[^\t\n\r\u0020-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]")  # no character of XML 1.0
 
 
-def make_edit_error(text: str) -> ConfError:
+def make_edit_error(text: str, *, brief: str = "") -> ConfError:
     """Return the error for an edit that may not be made."""
-    return ConfError(text, code="edit-refused")
+    return ConfError(text, code="edit-refused", brief=brief)
 
 
 def check_name(name: str, what: str) -> None:

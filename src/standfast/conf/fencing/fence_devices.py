@@ -50,7 +50,10 @@ def check_fence_daemon(root: Element) -> Iterator[Finding]:
         delay = read_integer(daemon.get(name) or "")
         if delay is not None and delay < -1:
             yield error(
-                daemon.locate_attribute(name), "I63", f"fence_daemon/@{name}: {delay} must be -1 or more"
+                daemon.locate_attribute(name),
+                "I63",
+                f"fence_daemon/@{name}: {delay} must be -1 or more",
+                brief=f"{name} must be -1 or more",
             )
     yield from _check_two_node_join_delay(root)
 
@@ -69,6 +72,7 @@ def _check_two_node_join_delay(root: Element) -> Iterator[Finding]:
         f"fence_daemon/@post_join_delay: a node that is not up {delay} s after the first is fenced while it "
         f"boots; remove the attribute (the default is {PAIR_JOIN_S}), or allow for your slowest machine's "
         "boot time",
+        brief=f"a node that is not up {delay} s after the first is fenced while it boots; raise post_join_delay",
     )
 
 
@@ -101,7 +105,12 @@ def _check_node_fence_methods(
     name = node.get("name") or ""
     methods = node.find_all("fence", "method")
     if not methods and not is_alone:
-        yield warning(node.spot, "I41", f"node {name} cannot be fenced: no method")
+        yield warning(
+            node.spot,
+            "I41",
+            f"node {name} cannot be fenced: no method",
+            brief=f"{name} would have no fence device",
+        )
     labels: set[str] = set()
     for method in methods:
         label = method.get("name") or ""

@@ -13,6 +13,7 @@ from standfast.cluster.participant_events import EntryDelivered, Event
 from standfast.cluster.replication.replica import Identity, Session
 from standfast.cluster.state import ClusterState
 from standfast.conf.corosync.timers import DetectionDelay, compute_view_delay
+from standfast.conf.edit.change_text import describe_differences
 from standfast.conf.edit.diff import diff_outlines
 from standfast.conf.syntax.parse import read_outline
 from standfast.decoding import collapse_to_line
@@ -150,20 +151,23 @@ def _add_config_changes(
     """Add a redacted change summary to config.activated lines, because an absent node receives only the latest version."""
     if old is None or old.document == new.document:
         return lines
-    text = summarize_config_changes(old.document, new.document)
+    text, detail = summarize_config_changes(old.document, new.document)
     return [
-        replace(line, words=text) if text and line.event == "config.activated" else line for line in lines
+        replace(line, words=text, detail=detail) if text and line.event == "config.activated" else line
+        for line in lines
     ]
 
 
 @lru_cache(maxsize=1)  # filled in advance by a thread, because large files are slow to compare
-def summarize_config_changes(old: str, new: str) -> str:
-    """Summarize the differences between two cluster.conf texts in one line; "" if either cannot be parsed."""
+def summarize_config_changes(old: str, new: str) -> tuple[str, str]:
+    """Summarize the differences between two cluster.conf texts by path and in plain words; "" if one cannot be parsed."""
     before, after = read_outline(old), read_outline(new)
     if before is None or after is None:
-        return ""
-    first = islice(diff_outlines(before, after), TEXT_CHARS_MAX)  # more changes than can fit in the text
-    return collapse_to_line("; ".join(first) or "only the version changed", TEXT_CHARS_MAX)
+        return "", ""
+    first = list(islice(diff_outlines(before, after), TEXT_CHARS_MAX))  # more than can fit in the text
+    text = "; ".join(one.line for one in first) or "only the version changed"
+    detail = "; ".join(describe_differences(first))
+    return collapse_to_line(text, TEXT_CHARS_MAX), collapse_to_line(detail, TEXT_CHARS_MAX)
 
 
 def describe_lost_members(before: Session, after: Session) -> str:

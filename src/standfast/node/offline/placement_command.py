@@ -85,7 +85,7 @@ def main(args: Invocation) -> int:
         who = ", ".join(names[nodeid] for nodeid in sorted(online))
         why = f"{who} alone has no quorum" if who else "no node is online"
         args.out.write(f"nothing runs: {why}\n\n")
-    args.out.write(render_text(places.placements, names, by_hand, obstacles))
+    args.out.write(args.format_message(render_text(places.placements, names, by_hand, obstacles)))
     return 0
 
 

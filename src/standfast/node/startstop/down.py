@@ -95,7 +95,8 @@ def main(args: Invocation) -> int:
             stop.deactivate_units(daemon_call.MANAGER_UNIT, daemon_call.MEMBERSHIP_UNIT)
         return result
 
-    return run_steps(work, INTERRUPTED, as_json=args.json, out=args.out, err=args.err)
+    is_brief = args.is_brief and args.command_name != PROGRAM  # the RHCS commands run it by this name
+    return run_steps(work, INTERRUPTED, as_json=args.json, out=args.out, err=args.err, is_brief=is_brief)
 
 
 def _confirm_quorum_loss(args: Invocation, paths: NodePaths) -> None:

@@ -14,6 +14,7 @@ from typing import Protocol, TextIO
 from msgspec import json
 
 from standfast.errors import RefusedError, StandfastError
+from standfast.ledger.instance_names import shorten_names
 from standfast.linux.file_replacement import remove_file
 from standfast.linux.waiting import retry
 from standfast.node.files.node_paths import NodePaths
@@ -86,16 +87,17 @@ class StepRunner:
 
 
 class TextReporter:
-    """Prints progress as text, in the format of the RHCS init scripts."""
+    """Prints progress as text, in the format of the RHCS init scripts; with `is_brief`, without their title and markers."""
 
-    def __init__(self, out: TextIO, err: TextIO) -> None:
+    def __init__(self, out: TextIO, err: TextIO, *, is_brief: bool = False) -> None:
+        self._is_brief = is_brief
         self._out = out
         self._err = err
         self._is_open = False  # the current step's line has no newline yet
 
     def report_title(self, text: str) -> None:
         """Print the operation's title."""
-        self._write(f"{text}: \n")
+        self._write("" if self._is_brief else f"{text}: \n")
 
     def begin_step(self, step: str, text: str) -> None:  # noqa: ARG002 - a person reads the text
         """Print the step's description without a newline."""
@@ -118,13 +120,13 @@ class TextReporter:
 
     def report_success(self, text: str) -> None:
         """Print the summary and the OK marker."""
-        self._write(f"{text}\n[  OK  ]\n")
+        self._write(f"{text}\n" if self._is_brief else f"{text}\n[  OK  ]\n")
 
     def report_failure(self, code: str, text: str) -> None:  # noqa: ARG002 - a person reads the text
         """Print the error to standard error, then the FAILED marker."""
-        self._err.write(f"{text}\n")
+        self._err.write(f"{shorten_names(text) if self._is_brief else text}\n")
         self._err.flush()
-        self._write("[FAILED]\n")
+        self._write("" if self._is_brief else "[FAILED]\n")
 
     def _finish_line(self, word: str, seconds: float, rest: str) -> None:
         start = "" if self._is_open else "   ... "
@@ -133,7 +135,7 @@ class TextReporter:
         self._write(f"{start}{word}{took}{rest}\n")
 
     def _write(self, text: str) -> None:
-        self._out.write(text)
+        self._out.write(shorten_names(text) if self._is_brief else text)
         self._out.flush()
 
 
@@ -179,10 +181,16 @@ class JsonReporter:
 
 
 def run_steps(
-    work: Callable[[StepRunner], str], interrupted: str, *, as_json: bool, out: TextIO, err: TextIO
+    work: Callable[[StepRunner], str],
+    interrupted: str,
+    *,
+    as_json: bool,
+    out: TextIO,
+    err: TextIO,
+    is_brief: bool = False,
 ) -> int:
     """Run `work`, report its result, and return the exit status. `interrupted` is the message for Ctrl-C."""
-    reporter: ProgressReporter = JsonReporter(out) if as_json else TextReporter(out, err)
+    reporter: ProgressReporter = JsonReporter(out) if as_json else TextReporter(out, err, is_brief=is_brief)
     try:
         reporter.report_success(work(StepRunner(reporter, time.monotonic)))
         return 0

@@ -67,7 +67,10 @@ def main(args: Invocation) -> int:
         return result
 
     work = prepare if args.prepare else start
-    exit_status = run_steps(work, INTERRUPTED, as_json=args.json, out=args.out, err=args.err)
+    is_brief = args.is_brief and args.command_name != PROGRAM  # the RHCS commands run it by this name
+    exit_status = run_steps(
+        work, INTERRUPTED, as_json=args.json, out=args.out, err=args.err, is_brief=is_brief
+    )
     if not args.json:
         args.out.writelines(f"Next: {text}\n" for text in advice if text)
     return exit_status

@@ -244,7 +244,7 @@ def _plan_update(context: ClusterContext, request: AdoptPostgresql, nodes: tuple
         return clone_service(_apply_options(request, document), request.name, {"replication": "strict"})
 
     change = _validate_edit(context, edit_with_policy if request.replication == "strict" else edit)
-    changes, protocol = change.changes, fetch_service_status(context).protocol
+    changes, protocol = change.list_changes(is_brief=context.is_brief), fetch_service_status(context).protocol
     if (
         request.health_port
         and protocol < IN_PLACE_SINCE
@@ -263,7 +263,7 @@ def _validate_edit(context: ClusterContext, edit: Edit) -> ConfigChange:
     plan = context.ask(GetPlan(change.text), timeout_s=ANSWER_S_MAX) if change.changed else None
     if isinstance(plan, Plan) and plan.refusals:
         raise StandfastError("\n".join((*plan.refusals, "nothing was changed")), code="request-failed")
-    for warning in change.warnings:
+    for warning in change.list_warnings(is_brief=context.is_brief):
         context.reporter.warn(warning)
     return change
 

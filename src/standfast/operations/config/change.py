@@ -16,11 +16,13 @@ from msgspec.structs import replace
 from standfast.conf.checks.findings import Finding, Level, render_finding, split_new_findings
 from standfast.conf.checks.machine import MachineFacts
 from standfast.conf.checks.update import REFUSED_IN_EDITS
+from standfast.conf.edit.change_text import describe_changes
 from standfast.conf.edit.diff import diff_configurations
 from standfast.conf.edit.refusals import make_edit_error
 from standfast.conf.edit.versions import check_editable, set_config_version
 from standfast.conf.load import load_document
 from standfast.conf.syntax.document import Document
+from standfast.conf.syntax.parse import parse
 from standfast.linux.waiting import pause
 from standfast.operations.config.active import read_config
 from standfast.operations.config.documents import (
@@ -38,6 +40,7 @@ from standfast.operations.config.submission import (
 )
 from standfast.operations.daemon_client import ANSWER_S_MAX
 from standfast.operations.operation import Context
+from standfast.text import replace_unprintable
 from standfast.this_machine.conf_file import lock_for_edit, replace_file
 from standfast.this_machine.facts import collect_machine_facts
 from standfast.this_machine.required_programs import check_configured_programs
@@ -71,12 +74,25 @@ class ConfigChange(Struct, frozen=True, kw_only=True):
     diff: str = ""  # in unified format
     changes: tuple[str, ...] = ()
     warnings: tuple[str, ...] = ()
+    brief_warnings: dict[str, str] = {}  # the text for a terminal, by warning
     plan: Plan | None = None  # None for a file
 
     @property
     def changed(self) -> bool:
         """Whether the edit makes a new version."""
         return self.new != self.old
+
+    def list_changes(self, *, is_brief: bool) -> tuple[str, ...]:
+        """Return `changes`, or with `is_brief` the same differences in the words of the commands."""
+        if not is_brief:
+            return self.changes
+        return tuple(
+            describe_changes(parse(CONF_NAME, self.base.encode()), parse(CONF_NAME, self.text.encode()))
+        )
+
+    def list_warnings(self, *, is_brief: bool) -> list[str]:
+        """Return `warnings`; with `is_brief`, without codes and references to the XML."""
+        return [self.brief_warnings.get(one, one) if is_brief else one for one in self.warnings]
 
     def list_interruptions(self) -> list[tuple[str, str]]:
         """Return the services that the plan interrupts wholly or partly, each with its action."""
@@ -135,12 +151,12 @@ class ChangeConfig(Struct, frozen=True, kw_only=True):
             for line, one in findings.items()
             if one.level is not Level.WARNING or one.code in REFUSED_IN_EDITS
         ]
-        if errors:
-            raise make_edit_error("\n".join((*dict.fromkeys(errors + mistakes), "nothing was changed")))
-        if mistakes and not self.force:
-            raise make_edit_error(
-                "\n".join((*mistakes, "nothing was changed; if this is intended, add --force"))
-            )
+        briefs = {line: line if self.source else one.brief or one.text for line, one in findings.items()}
+        if errors or (mistakes and not self.force):
+            lines = dict.fromkeys(errors + mistakes)
+            ending = "nothing was changed" + ("" if errors else "; if this is intended, add --force")
+            brief = "\n".join((*(replace_unprintable(briefs[line]) for line in lines), ending))
+            raise make_edit_error("\n".join((*lines, ending)), brief=brief)
         return ConfigChange(
             base=old.text,
             text=new.text,
@@ -149,6 +165,7 @@ class ChangeConfig(Struct, frozen=True, kw_only=True):
             diff=render_redacted_diff(old, new),
             changes=diff_configurations(old, new),
             warnings=tuple(findings),
+            brief_warnings=briefs,
         )
 
     def plan(self, context: Context) -> ConfigChange:

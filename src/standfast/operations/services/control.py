@@ -1,6 +1,7 @@
 """Enables, disables, restarts, repairs, cleans up, freezes, unfreezes or moves any number of services, one at a time."""
 
 from collections.abc import Sequence
+from time import time
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -16,6 +17,7 @@ from standfast.operations.daemon_client import (
     fetch_service_status,
 )
 from standfast.operations.operation import Context
+from standfast.operations.services.refusal_text import explain_detour, explain_refusal
 from standfast.operations.services.selection import require_services, resolve_node_name, select_services
 from standfast.operations.services.service_operation import (
     PLAN_S_MAX,
@@ -39,6 +41,7 @@ from standfast.wire.control.protocol import (
     Status,
 )
 from standfast.wire.operations import Code, Operation
+from standfast.wire.paths import PREFIX_VARIABLE
 from standfast.wire.protocol_versions import PERMANENT_SINCE
 
 STEP_PLAN_S_MAX = 1.0  # added to the timeout of a plan for each service
@@ -95,7 +98,7 @@ class Step(Struct, frozen=True, kw_only=True):
         """Like `describe`, but for a person, who is told separately where the services run in the end."""
         name, operation = shorten_service_name(self.service), self.request.operation
         if not is_success(answer):
-            return f"{name}: {answer.text or describe_failure(answer)}"
+            return f"{name}: {answer.text}" if isinstance(answer, Failure) else answer.text
         if self.answer is not None or self.is_deleted or operation is Operation.UNFREEZE:
             return self.describe(answer)
         return f"{name} is {_BRIEF_STATES.get(operation) or _PARTICIPLES[operation]}"
@@ -134,7 +137,6 @@ class ControlServices(Struct, frozen=True, kw_only=True):
     targets: dict[ServiceName, str] = {}  # for moves to different nodes
     is_bulk: bool = False
     needs_forecast: bool = True
-    is_brief: bool = False  # steps are reported with `Step.summarize`
 
     def plan(self, context: Context) -> ControlPlan:
         """Check the names, and predict the effects. Raises StandfastError."""
@@ -167,9 +169,14 @@ class ControlServices(Struct, frozen=True, kw_only=True):
         answers: list[ServiceAnswer] = []
         try:
             for step in plan.steps:
+                began_ms = int(time() * 1000)
                 answers.append(step.answer or step.request.execute(context))
+                if context.is_brief:
+                    answers[-1] = _explain_answer(context, step.request, answers[-1], began_ms)
                 if self.is_bulk:
-                    context.reporter.report((step.summarize if self.is_brief else step.describe)(answers[-1]))
+                    context.reporter.report(
+                        (step.summarize if context.is_brief else step.describe)(answers[-1])
+                    )
         except UnreachableError as error:
             if not self.is_bulk:
                 raise
@@ -199,6 +206,28 @@ def find_preferred_targets(
         for one in select_services(status, services or None)
         if one.preferred_node
     }
+
+
+def _explain_answer(
+    context: Context, request: ServiceOperation, answer: ServiceAnswer, began_ms: int
+) -> ServiceAnswer:
+    """Return a refusal or a missed target with a text that stands alone, and any other answer unchanged."""
+    if isinstance(answer, Failure) or (answer.not_durable and is_success(answer)):
+        return answer
+    is_elsewhere = answer.code is Code.SUCCESS and request.target not in (None, answer.owner)
+    if answer.owner and (is_elsewhere or answer.code is Code.RELOCATE_FAILED):
+        from standfast.operations.ledger_files import read_ledger
+
+        events, _ = read_ledger(context.environ.get(PREFIX_VARIABLE, ""), began_ms, int(time() * 1000))
+        if text := explain_detour(request.service, answer.owner, events):
+            return replace(answer, text=text)
+    if is_success(answer):
+        return answer
+    try:
+        status = extract_status(context.ask(GetStatus(), timeout_s=STATUS_S_MAX))
+    except StandfastError:
+        return replace(answer, text=f"{request.service}: {describe_failure(answer)}")
+    return replace(answer, text=explain_refusal(request, answer, status))
 
 
 def _plan_change(

@@ -106,7 +106,7 @@ class BeginNodeMaintenance(Struct, frozen=True):
         """Freeze first, because the standby moves whatever is not frozen. Raises StandfastError."""
         if plan.is_atomic:
             _send_change(context, ChangeNodeMaintenance(nodename=plan.node, is_on=True))
-            for name in plan.services:
+            for name in () if context.is_brief else plan.services:
                 context.reporter.report(f"{name} is frozen permanently")
             return
         if plan.mark is not None:

@@ -205,7 +205,7 @@ def test_daemon_that_is_not_there_and_an_impatient_person(tmp_path: Path) -> Non
 def test_wrong_use_is_told_with_the_usage(argv: list[str]) -> None:
     out, err = io.StringIO(), io.StringIO()
     assert dispatch_command("standfast plan", argv, out, err, ask=Daemon(), see=unseen) == 1
-    assert "usage: standfast plan [--json] <file>" in err.getvalue()
+    assert "usage: standfast plan [--json] [--verbose] <file>" in err.getvalue()
     assert dispatch_command("standfast apply", ["--help"], out, err, ask=Daemon(), see=unseen) == 0
     assert out.getvalue().startswith("usage: standfast apply [<options>] <file>")
 

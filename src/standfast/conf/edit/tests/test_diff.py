@@ -43,7 +43,10 @@ def test_differences_are_told_by_place_and_without_secrets(
     assert (
         diff_configurations(parse("old", OLD.encode()), parse("new", OLD.replace(old, new).encode())) == lines
     )
-    assert tuple(diff_outlines(read_outline(OLD), read_outline(OLD.replace(old, new)))) == lines
+    assert (
+        tuple(one.line for one in diff_outlines(read_outline(OLD), read_outline(OLD.replace(old, new))))
+        == lines
+    )
 
 
 def test_of_a_long_file_only_what_differs_is_looked_into() -> None:

@@ -128,6 +128,7 @@ def test_new_configuration_is_told_with_what_it_has_changed_and_without_password
             )
     (activated,) = (line for line in book.lines() if line.event == "config.activated")
     assert 'post_join_delay "3" becomes "4"' in activated.words
+    assert "set post_join_delay to 4 (was 3)" in activated.detail
     assert "passwd" in activated.words
     assert "heim" not in activated.words
 
