@@ -133,7 +133,7 @@ def test_two_who_edit_by_forms_at_once_lose_nothing(admin: Browser, cluster: Rig
     late = kim.get("/clusters/rig/configuration/plan")
     assert (late.status, late.headers["location"]) == (303, f"{here}/merge")
     page = kim.get(f"{here}/merge").text
-    assert "<li>service web: priority (not set) becomes &#34;7&#34;" in page
+    assert "<li>set priority of service web to 7" in page
     version = re.search(r'name="version" value="(\d+)"', page)
     assert version
     assert kim.send(f"{here}/merge", version=version[1], way="together").status == 303
@@ -180,11 +180,11 @@ def test_failed_start_is_reported_and_rolled_back_and_a_stale_editor_merges(
 
     edit_text(kim, stale_editor, "</rm>", "<!-- kim --></rm>")
     assert kim.get(f"{CONFIGURATION}/plan").headers["location"].endswith("/merge")
-    assert "service typo is added" in kim.get("/clusters/rig/compose/merge").text
+    assert "add service typo" in kim.get("/clusters/rig/compose/merge").text
     kim.send(f"{CONFIGURATION}/discard")
 
     assert admin.send(f"{CONFIGURATION}/{version}/rollback").status == 303
-    assert "service typo is removed" in admin.get(f"{CONFIGURATION}/plan").text
+    assert "remove service typo" in admin.get(f"{CONFIGURATION}/plan").text
     assert "is active on every member" in apply_draft(admin)
     renumbered = before.replace(f'config_version="{version}"', f'config_version="{version + 2}"')
     assert cluster.nodes[0].conf.read_text() == renumbered

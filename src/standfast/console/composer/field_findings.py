@@ -44,7 +44,9 @@ class FindingLocator:
                     name for name in self._elements.get(finding.spot, ()) if self._is_quoted(name, finding)
                 ]
                 field = max(quoted, key=lambda name: len(self._values[name]), default="")
-            yield FieldMessage(field, finding.text, is_warning=finding.level is Level.WARNING)
+            yield FieldMessage(
+                field, finding.brief or finding.text, is_warning=finding.level is Level.WARNING
+            )
 
     def _is_quoted(self, field: str, finding: Finding) -> bool:
         value = self._values[field]

@@ -12,6 +12,8 @@ from itertools import islice
 from msgspec import Struct
 
 from standfast.conf.checks.findings import NOWHERE, Finding, SourcePosition
+from standfast.conf.edit.change_text import describe_differences
+from standfast.conf.edit.diff import list_differences
 from standfast.conf.syntax.document import Document, Element, walk
 from standfast.conf.syntax.service_elements import iter_services_with_clones, service_name
 
@@ -78,6 +80,13 @@ def _index_services(document: Document) -> dict[str, list[Element]]:
         used = [shared[key] for one in own if (key := (one.name, one.get("ref") or "")) in shared]
         services[f"{service.name}:{service_name(service)}"] = own + used
     return services
+
+
+def describe_planned_changes(lines: Sequence[str], old: Document, new: Document) -> list[str]:
+    """Return the changes of a node's plan; in plain words, if they are the differences between these documents."""
+    differences = list_differences(old, new)
+    is_same = [one.line for one in differences] == list(lines)
+    return describe_differences(differences) if is_same else list(map(shorten_change, lines))
 
 
 def shorten_change(text: str) -> str:

@@ -250,7 +250,15 @@ def _iter_lock_and_config_events(report: TimelineReport) -> Iterator[Event]:
             subject="cluster.conf",
             text=config.text,
             badge=Badge("hint", "Configuration"),
-            why="; ".join(filter(None, (*map(shorten_change, config.changes.split("; ")), config.operator))),
+            why="; ".join(
+                filter(
+                    None,
+                    (
+                        config.summary or "; ".join(map(shorten_change, config.changes.split("; "))),
+                        config.operator,
+                    ),
+                )
+            ),
         )
 
 

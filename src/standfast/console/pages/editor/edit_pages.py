@@ -5,11 +5,10 @@ from asyncio import to_thread
 from msgspec.structs import replace
 from starlette.responses import Response
 
-from standfast.conf.edit.diff import diff_configurations
+from standfast.conf.edit.change_text import describe_changes
 from standfast.conf.edit.merge import merge
 from standfast.console.config.configurations import renumber_text
 from standfast.console.config.drafts import OFFLINE, Draft, hash_text, parse_draft_text, restore_draft_secrets
-from standfast.console.config.review import shorten_change
 from standfast.console.http_errors import ConflictError, RequestError
 from standfast.console.pages.editor.editing import (
     REVIEW,
@@ -92,8 +91,8 @@ async def show_concurrent_changes(visit: RequestContext) -> Response:
         REVIEW,
         draft,
         current=current.version,
-        mine=[*map(shorten_change, diff_configurations(base, mine))],
-        theirs=[*map(shorten_change, diff_configurations(base, theirs))],
+        mine=describe_changes(base, mine),
+        theirs=describe_changes(base, theirs),
         conflicts=(await to_thread(merge, base, mine, theirs)).conflicts,
     )
 

@@ -18,8 +18,8 @@ from standfast.console.config.review import (
     PREVENT_START,
     assign_findings,
     compare_texts,
+    describe_planned_changes,
     list_edited_services,
-    shorten_change,
 )
 from standfast.console.http_errors import NotFoundError, RequestError
 from standfast.console.pages.actions.consequences import ServiceEffect, build_plan_effects
@@ -169,7 +169,11 @@ async def _render_review(
             for step, effect in zip(plan.services if plan else (), effects, strict=True)
             if step.what != "start"
         ],
-        changes=[*map(shorten_change, plan.changes)] if plan else (),
+        changes=await to_thread(
+            describe_planned_changes, plan.changes, parse_draft_text(draft.base), document
+        )
+        if plan
+        else (),
         diff=await to_thread(
             compare_texts, mask_secrets(parse_draft_text(draft.base)), mask_secrets(document)
         ),

@@ -26,7 +26,7 @@ def test_changes_are_collected_planned_and_thrown_away(tmp_path: Path) -> None:
     text = html.fromstring(visitor.get(f"{HERE}/text")[1]).findtext(".//textarea")
     assert '<service name="shop" domain="first"/>' in text
     assert visitor.send(f"{HERE}/text", text=text.replace('"shop"', '"store"')) == (303, f"{HERE}/plan")
-    assert "<li>service store is added" in visitor.get(f"{HERE}/plan")[1]
+    assert "<li>add service store" in visitor.get(f"{HERE}/plan")[1]
     assert visitor.send(f"{HERE}/discard") == (303, HERE)
     assert "store" not in visitor.get(f"{FORMS}/services")[1]
 
@@ -107,7 +107,7 @@ def test_outdated_review_activates_nothing_and_keeps_draft_and_comment(visitor: 
     review = read_form(visitor, f"{HERE}/plan", f"{HERE}/apply")
     add_text(visitor, open_editor(visitor), '<service name="two"/>')
     status, page = visitor.send(f"{HERE}/apply", **{**review, "plan": "earlier", "comment": "why"})
-    assert (status, "Nothing was activated" in page, "service two is added" in page) == (200, True, True)
+    assert (status, "Nothing was activated" in page, "add service two" in page) == (200, True, True)
     assert read_form(visitor, f"{HERE}/plan", f"{HERE}/apply")["comment"] == "why"
     assert visitor.console.tasks.all() == ()
 

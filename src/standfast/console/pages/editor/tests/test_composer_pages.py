@@ -61,8 +61,8 @@ def test_everything_is_collected_and_planned_together(visitor: Visitor) -> None:
     assert "Cluster communication (totem): changed" in shown.find_class("pending-draft")[0].text_content()
     assert "Token 5000" in words(shown)
     plan = visitor.get("/clusters/votus/configuration/plan")[1]
-    assert "totem is added" in plan
-    assert "failoverdomain all is added" in plan
+    assert "set token to" in plan
+    assert "add failover domain all" in plan
 
 
 def test_page_of_a_service_leads_to_its_form(visitor: Visitor) -> None:
