@@ -18,7 +18,11 @@ from standfast.cluster.state import DrainRequest
 from standfast.command_line.dispatch import dispatch_command
 from standfast.command_line.table import SECTIONS, list_subcommands
 from standfast.conf.example import EXAMPLE
+from standfast.conf.load import load
+from standfast.ledger.incident_text import describe_action
 from standfast.ledger.instance_names import shorten_names
+from standfast.ledger.line_fields import format_operation
+from standfast.ledger.report import OperatorAction
 from standfast.operations.services.refusal_text import explain_refusal
 from standfast.operations.services.service_operation import ServiceOperation
 from standfast.wire.control.config_plan import Dependent, Plan, ServicePlan, StartObstacle
@@ -31,10 +35,12 @@ class Terminal(io.StringIO):
         return True
 
 
-def edit_example(directory, command, stream):
+def edit_example(directory, command, stream, err=None):
     (file := directory / "cluster.conf").write_text(EXAMPLE)
     environ = {**os.environ, "STANDFAST_PREFIX": str(directory)}
-    status = dispatch_command("standfast", [*command.split(), "--file", str(file)], stream, stream, environ)
+    status = dispatch_command(
+        "standfast", [*command.split(), "--file", str(file)], stream, err or stream, environ
+    )
     return status, re.sub(r"\r.*\r", "", stream.getvalue())  # without the progress line
 
 
@@ -76,6 +82,38 @@ def test_edit_is_described_in_the_words_of_the_commands(command, tmp_path):
 def test_pipe_and_verbose_keep_the_released_text(option, command, status, line, tmp_path):
     found, text = edit_example(tmp_path, f"{command} {option}", Terminal() if option else io.StringIO())
     assert (found, text.splitlines()[0]) == (status, line)
+
+
+def test_redirected_errors_keep_the_released_text(tmp_path):
+    out = Terminal()
+    edit_example(tmp_path, "constraint add reports colocate database", out, io.StringIO())
+    assert "rm/service reports/colocate database is added" in out.getvalue()
+
+
+def test_finding_quotes_no_secret():
+    text = EXAMPLE.replace('recovery="relocate"', 'recovery="swordfish" password="swordfish"')
+    briefs = " ".join(one.brief for one in load("cluster.conf", text.encode()).findings)
+    assert ('"****" is not valid' in briefs, "swordfish" in briefs) == (True, False)
+
+
+def test_value_with_a_line_break_adds_no_line_to_a_plan():
+    assert len(list(summarize_plan(Plan(id="x", old=1, new=2), ["set description to a\nb"]))) == 2
+
+
+def test_enabling_a_running_service_is_no_failure():
+    action = OperatorAction(
+        at_ms=0,
+        operator="root",
+        command="standfast service enable web",
+        subject="service:web",
+        text="",
+        refusal="running",
+    )
+    assert describe_action(action) == "root ran: standfast service enable web (it was already running)"
+
+
+def test_pronoun_precedes_the_particle():
+    assert [format_operation("cleanup", one) for one in ("it", "web")] == ["clean it up", "clean up web"]
 
 
 def test_plan_names_effects_and_risks_but_not_the_unaffected_services():

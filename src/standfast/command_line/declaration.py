@@ -176,9 +176,9 @@ class Invocation:
 
     @property
     def is_brief(self) -> bool:
-        """Whether to use plain words and omit details: on a terminal, except with --verbose and in RHCS commands."""
+        """Whether to use plain words: if no output is redirected, except with --verbose and in RHCS commands."""
         is_own = self.command.name.startswith(f"{MAIN_PROGRAM} ")
-        return is_own and self.is_for_terminal and not self.values.get("verbose")
+        return is_own and self.is_for_terminal and self.err.isatty() and not self.values.get("verbose")
 
     def format_message(self, message: object) -> str:
         """Return the text of a message or error; if `is_brief`, with the names that the user chose."""
@@ -204,8 +204,7 @@ class Invocation:
 
     def print_error(self, text: object) -> None:
         """Write a line to standard error, prefixed with the name by which the command was called."""
-        shown = self.format_message(text) if self.err.isatty() else text
-        print(f"{self.command_name}: {shown}", file=self.err, flush=True)
+        print(f"{self.command_name}: {self.format_message(text)}", file=self.err, flush=True)
 
     def confirm(self, question: str, accepted: Sequence[str] = ("y", "yes")) -> bool:
         """Return True if --yes was given, or if the user agrees to `question`."""

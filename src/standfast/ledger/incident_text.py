@@ -107,6 +107,8 @@ def describe_request(action: OperatorAction) -> str:
 def describe_action(action: OperatorAction, *, has_reason: bool = True) -> str:
     """Return who made a request, the command, and whether it failed."""
     what = f"ran: {action.command}" if action.command else shorten_names(f"asked to {action.operation}")
+    if action.was_running:
+        return f"{action.requester} {what} (it was already running)"
     failure = f"; failed: {shorten_names(action.failure)}" if has_reason else " (failed)"
     return f"{action.requester} {what}{failure if action.refusal else ''}"
 

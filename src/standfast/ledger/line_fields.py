@@ -112,6 +112,8 @@ def describe_operation(line: LedgerLine) -> str:
 
 def format_operation(operation: str, subject: str) -> str:
     """Return a verb phrase for an operation that today's commands name differently, or "" for any other."""
+    if (operation, subject) == ("cleanup", "it"):
+        return "clean it up"
     return _OPERATION_TEMPLATES.get(operation, "").format(subject)
 
 

@@ -145,6 +145,11 @@ class OperatorAction(Struct, frozen=True, kw_only=True):
     failure: str = ""  # `refusal` without remedies
 
     @property
+    def was_running(self) -> bool:
+        """Whether `refusal` is only the result code for a service that runs already, which is no failure."""
+        return self.refusal == "running"
+
+    @property
     def requester(self) -> str:
         """The user and the node."""
         return _join_requester(self.operator, self.node)

@@ -31,9 +31,7 @@ class Context(Struct, frozen=True, kw_only=True):
     ask: DaemonRequestSender
     environ: Mapping[str, str]
     reporter: Reporter
-    is_brief: bool = (
-        False  # a person reads the plan and the progress, which need not keep their released texts
-    )
+    is_brief: bool = False  # a person reads the output, which need not keep its released texts
 
 
 class Operation(Protocol[Plan, Result_co]):

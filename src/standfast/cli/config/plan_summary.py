@@ -22,7 +22,7 @@ def summarize_plan(plan: Plan, changes: Sequence[str]) -> Iterator[str]:
     decisions = (one.describe() for one in plan.decisions)
     sections = {
         "Refused:": list(map(shorten_names, plan.refusals)),
-        "Change:": changes or ["only comments, layout or the version number"],
+        "Change:": list(map(replace_unprintable, changes)) or ["only comments, layout or the version number"],
         "Effect:": [] if plan.refusals else list(_list_effects(plan)),
         "Warning:": list(_list_warnings(plan)),
         "Note:": list(map(shorten_names, (*plan.messaging, *decisions, *plan.needs))),

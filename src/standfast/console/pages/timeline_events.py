@@ -231,7 +231,11 @@ def _build_operator_event(action: OperatorAction, outages: Sequence[Outage], rep
         subject=action.user or "unknown user",
         text=f"asked to {action.operation}",
         badge=Badge("bad" if is_harmful else "off" if action.refusal else "hint", "Operator"),
-        why="the request failed" if is_folded else action.refusal,
+        why="it was already running"
+        if action.was_running
+        else "the request failed"
+        if is_folded
+        else action.refusal,
         command=action.command,
         keywords=f"{action.operator} {action.previous}",
         steps=tuple(Step(action.at_ms, text) for text in details if text),

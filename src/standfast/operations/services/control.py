@@ -40,10 +40,12 @@ from standfast.wire.control.protocol import (
     SkippedService,
     Status,
 )
+from standfast.wire.ledger import LedgerLine
 from standfast.wire.operations import Code, Operation
 from standfast.wire.paths import PREFIX_VARIABLE
 from standfast.wire.protocol_versions import PERMANENT_SINCE
 
+EVENTS_S_MAX = 2.0  # the event log may be large, or on a disk that hangs
 STEP_PLAN_S_MAX = 1.0  # added to the timeout of a plan for each service
 _PERMANENT_OPERATIONS = {  # with the option of clusvcadm that makes the temporary decision
     Operation.ENABLE: "-e",
@@ -98,7 +100,8 @@ class Step(Struct, frozen=True, kw_only=True):
         """Like `describe`, but for a person, who is told separately where the services run in the end."""
         name, operation = shorten_service_name(self.service), self.request.operation
         if not is_success(answer):
-            return f"{name}: {answer.text}" if isinstance(answer, Failure) else answer.text
+            is_explained = answer.text and not isinstance(answer, Failure)
+            return answer.text if is_explained else f"{name}: {describe_failure(answer)}"
         if self.answer is not None or self.is_deleted or operation is Operation.UNFREEZE:
             return self.describe(answer)
         return f"{name} is {_BRIEF_STATES.get(operation) or _PARTICIPLES[operation]}"
@@ -216,9 +219,7 @@ def _explain_answer(
         return answer
     is_elsewhere = answer.code is Code.SUCCESS and request.target not in (None, answer.owner)
     if answer.owner and (is_elsewhere or answer.code is Code.RELOCATE_FAILED):
-        from standfast.operations.ledger_files import read_ledger
-
-        events, _ = read_ledger(context.environ.get(PREFIX_VARIABLE, ""), began_ms, int(time() * 1000))
+        events = _read_events_since(context, began_ms)
         if text := explain_detour(request.service, answer.owner, events):
             return replace(answer, text=text)
     if is_success(answer):
@@ -228,6 +229,18 @@ def _explain_answer(
     except StandfastError:
         return replace(answer, text=f"{request.service}: {describe_failure(answer)}")
     return replace(answer, text=explain_refusal(request, answer, status))
+
+
+def _read_events_since(context: Context, since_ms: int) -> list[LedgerLine]:
+    """Return this node's latest events, or none if its log cannot be read within EVENTS_S_MAX."""
+    from standfast.operations.ledger_summary_cache import LedgerSummaryCache
+
+    def select_events(lines: Sequence[LedgerLine], _start_ms: int) -> list[LedgerLine]:
+        return [line for line in lines if line.at_ms >= since_ms]
+
+    prefix, now_ms = context.environ.get(PREFIX_VARIABLE, ""), int(time() * 1000)
+    reader = LedgerSummaryCache(prefix, now_ms - since_ms, select_events, EVENTS_S_MAX)
+    return reader.get_summary(now_ms) or []
 
 
 def _plan_change(
