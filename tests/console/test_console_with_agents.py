@@ -1,6 +1,9 @@
 """The console with real nodes: a daemon and its agent on each, and what is done in one shows in the other."""
 
+import gzip
+import io
 import re
+import tarfile
 from collections.abc import Iterator
 
 import pytest
@@ -9,6 +12,8 @@ from tests.console.browser import Answer, Browser, running_console, signed_in
 from tests.processes.daemon.rig import Rig, rig
 from tests.processes.ricci.test_ricci_agent import agent, new_code
 from tests.support.fake_power_switch import Plugs
+
+from standfast.operations.cluster.backup_archive import decode_backup
 
 pytestmark = pytest.mark.lab
 
@@ -258,3 +263,26 @@ def test_output_of_a_task_needs_the_permission_of_its_command(admin: Browser, ki
     )
     task = admin.call("/api/clusters/rig/run", arguments=["clustat"]).json["id"]
     assert "service:web" in ended(kim, task)
+
+
+def test_support_bundle_has_all_nodes_and_no_password(admin: Browser) -> None:
+    admin.get("/clusters/rig/downloads")
+    assert admin.send("/clusters/rig/downloads/bundle", since="soon").status == 400
+    answer = admin.send("/clusters/rig/downloads/bundle", since="1h")
+    assert answer.status == 200, answer.text
+    with tarfile.open(fileobj=io.BytesIO(answer.body)) as archive:
+        assert {"README.txt", "vapp1", "vapp2"} <= {name.split("/")[1] for name in archive.getnames()}
+    assert b"hush a b" not in gzip.decompress(answer.body)
+    assert "download a support bundle" in admin.get("/audit").text.lower()
+
+
+def test_only_an_administrator_downloads_the_backup(admin: Browser, cluster: Rig, kim: Browser) -> None:
+    conf, key = cluster.nodes[0].conf, bytes(range(256))
+    conf.with_name("authkey").write_bytes(key)
+    assert "Only an administrator" in kim.get("/clusters/rig/downloads").text
+    assert kim.send("/clusters/rig/downloads/backup").status == 403
+    admin.get("/clusters/rig/downloads")
+    answer = admin.send("/clusters/rig/downloads/backup")
+    assert answer.status == 200, answer.text
+    files = decode_backup("backup", answer.body)
+    assert (files.conf, files.key) == (conf.read_text(), key)

@@ -125,6 +125,7 @@ EXCUSED = {
     "service check": _QUERY,
     "service logs": _QUERY,
     "service create-nfs": _DISKS,
+    "support": _QUERY,
     "service reload": "it needs a server that can reload, and these services are scripts",
     **dict.fromkeys(("replica adopt", "replica mirror", "replica promote", "replica reseed"), _DATA),
     **dict.fromkeys(

@@ -228,6 +228,7 @@ class User:
         """Start the dialog's action, close the dialog when it has succeeded, and return its output."""
         self.press(label, ".dialog-content")
         self.page.until("document.querySelector('.task .verdict:not(.tone-busy)')", within_s)
+        self.page.run("document.querySelector('.task details').open = true")
         output = self.read(".task")
         assert self.read(".task .verdict") == "Done", output
         self.press("Close")

@@ -118,6 +118,8 @@ REMOTE_FORMS: tuple[tuple[str, RemoteForm], ...] = (
     ("standfast fence confirm", RemoteForm(_NODE, f"<node> {_ANY_FENCE}")),
     ("standfast fence why", RemoteForm(_NODE, f"<node> {_ANY_FENCE}")),
 
+    # A bundle has the system journal. With --json, it writes no file.
+    ("standfast support", RemoteForm(_CONFIG, "--since", requires="--json")),
     # A plan tells whether the file has the stored passwords, so it would confirm a guess.
     ("standfast plan", RemoteForm(_CONFIG, "<file> --json")),
     ("standfast apply", RemoteForm(_CONFIG, f"<file> --plan --auto-version --rollback-on-failure {_CHANGE}", dry_run="-n")),

@@ -14,6 +14,13 @@ class ArchiveEntry(Struct, frozen=True):
     data: bytes
 
 
+class BundleOutput(Struct, frozen=True):
+    """The JSON output of `standfast report --bundle`: a file name, and the archive, which JSON has in Base64."""
+
+    name: str
+    archive: bytes
+
+
 def build_archive(directory: str, contents: Sequence[ArchiveEntry], now_s: int) -> bytes:
     """Return a compressed archive with all entries under one top-level directory."""
     made = io.BytesIO()

@@ -6,12 +6,14 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from textwrap import wrap
 
+from msgspec import json
+
 from standfast.cli.ledger.query_context import QueryContext, make_query_context
-from standfast.cli.support.archive import ArchiveEntry, build_archive
+from standfast.cli.support.archive import ArchiveEntry, BundleOutput, build_archive
 from standfast.cli.support.gathering import BundleContents, TimeWindow, collect_bundle, identify_local_node
 from standfast.cli.support.passwords import Passwords, collect_local_passwords
 from standfast.cli.times import TimeError, format_local_time, parse_past_time
-from standfast.command_line.declaration import YES, Argument, Command, Invocation, Option
+from standfast.command_line.declaration import YES, Argument, Command, Invocation, Option, UsageError
 from standfast.command_line.interruption import interrupt_on_termination
 from standfast.errors import StandfastError
 from standfast.operations.daemon_client import make_daemon_client
@@ -33,19 +35,22 @@ COLUMNS = 110
         "--since <time>", 'Start of the period to cover: 22:00, "2026-12-22 22:00", 8h or 3d (default: 24h)'
     ),
     YES,
+    Option("--json", "Write no file, and print the archive in Base64 inside a JSON object"),
     description="The bundle contains a report, and the versions, status, logs and configuration of every reachable node. "
     "Run it as root on any node. It does not change the cluster.",
     getopt=True,
 )
 def main(args: Invocation, here: QueryContext | None = None) -> int:
     """Collect and write the bundle. If the command is interrupted, no files are left behind."""
+    if args.json and args.file:
+        raise UsageError("--json prints the archive, so it takes no file")
     with interrupt_on_termination():
         return _write_bundle(args, here or make_query_context(args.environ))
 
 
 def _write_bundle(args: Invocation, here: QueryContext) -> int:
     def say(text: str) -> None:
-        args.print_line(replace_unprintable(text))
+        (args.print_error if args.json else args.print_line)(replace_unprintable(text))
 
     try:
         now_ms = here.now_ms()
@@ -54,12 +59,16 @@ def _write_bundle(args: Invocation, here: QueryContext) -> int:
         source = identify_local_node(make_daemon_client(args.environ), args.environ)
         directory = f"standfast-{_sanitize_file_name(source.cluster)}-{re.sub('[^0-9]', '', format_local_time(now_ms))[:12]}"
         path = _choose_archive_path(args.file, f"{directory}.tar.gz")
-        check_destination(path)
+        if not args.json:
+            check_destination(path)
         say("Collecting diagnostics from the nodes; this can take a minute")
         if source.daemon_error:
             say(f"Only this node is included: {source.daemon_error}")
         gathering = collect_bundle(args.environ, source, TimeWindow(since_ms, now_ms), passwords, say)
         data = build_archive(directory, gathering.contents, now_ms // 1000)
+        if args.json:
+            args.print_line(json.encode(BundleOutput(path.name, data)).decode())
+            return 0
         args.out.writelines(
             f"{line}\n"
             for line in render_bundle_listing(gathering, path, len(data), format_local_time(since_ms))

@@ -1,4 +1,4 @@
-"""Descriptions of clones, rules, health checks and node attributes, for the forms and for cluster.conf(5)."""
+"""Descriptions of clones, rules, health checks and other elements, for the forms and for cluster.conf(5)."""
 
 from collections.abc import Mapping
 
@@ -93,5 +93,71 @@ POLICY_ELEMENTS = {
     ),
     "service/demand": ElementDescription(
         'The part of a node capacity that this service uses, such as cpu="2" memory="4G".'
+    ),
+}
+
+SETTINGS_ELEMENTS = {
+    "quorumd": ElementDescription(
+        "A quorum disk: a shared disk that gives its votes to one partition.",
+        {
+            "enabled": ("Use the disk; set by: standfast storage enable quorum-disk", "0"),
+            "model": ("disk, or net for a quorum server", "disk"),
+            "label": ("The label of the disk; overrides device", ""),
+            "device": ("The path of the disk", ""),
+            "votes": ("The disk's votes", "the number of nodes minus 1"),
+            "interval": ("Seconds between heartbeats on the disk", "1"),
+            "tko": ("Missed heartbeats after which a node's claim to the votes is void", "10"),
+            "min_score": ("The score that a node needs from its heuristics", "more than half of the total"),
+            "master_wins": ("The master's partition wins, even if another has more nodes or services", "0"),
+            "status_file": ("A file to which qdiskd writes its state; - for standard output", ""),
+            "cman_label": ("The disk's name in the list of members", "its path"),
+        },
+    ),
+    "quorumd/heuristic": ElementDescription(
+        "A check that decides whether a node may cast the quorum disk's votes.",
+        {
+            "program": ("A shell command; exit status 0 means success", ""),
+            "score": ("The points for success", "1"),
+            "interval": ("Seconds between runs", "2"),
+            "tko": ("Consecutive failures after which the points are lost", "1"),
+        },
+    ),
+    "dlm/mount": ElementDescription(
+        "A GFS2 file system that every node mounts.",
+        {
+            "device": ("A path, UUID=... or LABEL=...", ""),
+            "mountpoint": ("The directory, which is created if necessary", ""),
+            "options": ("Mount options", ""),
+        },
+    ),
+    "iscsi/import": ElementDescription(
+        "An imported disk.",
+        {
+            "name": ("The disk's name in /dev/disk/iscsi", ""),
+            "portal": ("The target's IP address, with an optional port", ""),
+            "target": ("The target name", ""),
+            "lun": ("The logical unit number", "0"),
+            "initiator": ("system selects open-iscsi's initiator name", "derived from the node name"),
+            "chap_user": ("The CHAP user name", ""),
+            "chap_password": ("The CHAP password", ""),
+            "timeout": ("The seconds that I/O waits for a lost target", "300"),
+        },
+    ),
+    "events/event": ElementDescription(
+        "An event script. It runs for events that match all of its filters.",
+        {
+            "name": ("The name", ""),
+            "file": ("The Python script, which must be identical on all nodes", ""),
+            "priority": ("Scripts with lower numbers run first", "99"),
+            "class": ("Only events of this class: node or service", "both"),
+            "node": ("Only events of this node", ""),
+            "node_id": ("Only events of the node with this ID", ""),
+            "node_state": ("up or down", ""),
+            "node_clean": ("1: only nodes that left cleanly; 0: only those that were lost", ""),
+            "node_local": ("1: only events of the node that runs the script", ""),
+            "service": ("Only events of this service", ""),
+            "service_state": ("Only this new state, such as started or failed", ""),
+            "service_owner": ("Only services that now run on this node", ""),
+        },
     ),
 }

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from standfast.conf.edit import fence_edits
 from standfast.conf.edit.element_paths import LocatedElement, get_display_name
-from standfast.conf.edit.named_edits import list_nodes
+from standfast.conf.edit.named_edits import list_nodes, update_element
 from standfast.conf.fencing.fence_agent_quirks import BMC_AGENTS, MANUAL, PREFIX, WATCHDOG, agent_name
 from standfast.conf.fencing.fence_option_names import (
     ADDRESS_KEYS,
@@ -25,13 +25,22 @@ from standfast.console.composer.fence_forms import (
     device_names,
     requires_unfencing,
 )
-from standfast.console.composer.fields import Field, FieldMessage, FormSubmission, apply_submission_to_fields
+from standfast.console.composer.fields import (
+    Field,
+    FieldMessage,
+    FormSubmission,
+    apply_submission_to_fields,
+    populate_fields,
+    validate_names,
+)
 from standfast.resources.agent import AgentMetadata, Parameter
 
 NODES = "nodes"  # the checkboxes of the rows
+_CUSTOM = "Custom setting"
 _PASSWORD = frozenset({"passwd", "password"})
 _BMC_COLUMNS = (("BMC address", ADDRESS_KEYS), ("User name", LOGIN_KEYS), ("Password", _PASSWORD))
-_FIRST = ("ipaddr", "ip", "login", "username", "passwd", "password", "passwd_file")
+_IDENTITY = ("name", "agent")
+_FIRST = (*_IDENTITY, "ipaddr", "ip", "login", "username", "passwd", "password", "passwd_file")
 _PLUG_COLUMNS = (("Outlet or machine name", PLUG_KEYS),)
 _OTHER_COLUMNS = {
     **dict.fromkeys(("fence_scsi", "fence_mpath"), (("Reservation key", frozenset({"key"})),)),
@@ -79,11 +88,15 @@ def build_fence_setup(
     name = get_display_name(device) if device else ""
     is_bmc = agent_name(agent) in BMC_AGENTS
     shared = [
-        field for field in build_fence_device_form(known, device) if field.name not in {"name", "agent"}
+        replace(field, label="Device name") if field.name == "name" else field
+        for field in build_fence_device_form(known, device)
+        if device or field.name not in _IDENTITY
     ]
     if is_bmc:  # each node has its own address, and may have its own account
         shared = [
-            replace(one, is_required=False) for one in shared if one.value or one.name not in ADDRESS_KEYS
+            replace(one, is_required=one.name in _IDENTITY)
+            for one in shared
+            if one.value or one.name not in ADDRESS_KEYS
         ]
     shared.sort(key=lambda one: _FIRST.index(one.name) if one.name in _FIRST else len(_FIRST))
     if device is None:
@@ -109,6 +122,14 @@ def select_nodes(setup: FenceSetup, typed: FormSubmission) -> FenceSetup:
     return replace(setup, rows=tuple(replace(row, is_selected=row.name in selected) for row in setup.rows))
 
 
+def add_custom_field(setup: FenceSetup, name: str) -> FenceSetup:
+    """Return the form with a field for a shared setting that the agent's metadata does not list."""
+    if not name or any(field.name == name for field in setup.shared):
+        return setup
+    added = populate_fields([Field(name=name, about=_CUSTOM)], None, "fencedevice")
+    return replace(setup, shared=(*setup.shared, *added))
+
+
 def refill_fence_setup(setup: FenceSetup, typed: FormSubmission) -> FenceSetup:
     """Return the form with the submitted values. Secrets must be entered again."""
     rows = tuple(replace(row, fields=apply_submission_to_fields(row.fields, typed)) for row in setup.rows)
@@ -119,14 +140,23 @@ def validate_fence_setup(
     document: Document, setup: FenceSetup, typed: FormSubmission
 ) -> Iterator[FieldMessage]:
     """Yield the errors that the checks of the individual fields do not find."""
-    if not setup.device and typed.get("name") in device_names(document):
+    if typed.get("name") != setup.device and typed.get("name") in device_names(document):
         yield FieldMessage("name", f'"{typed.get("name")}" already exists; choose another name')
-    if not any(row.is_selected for row in setup.rows):
+    yield from validate_names(field.name for field in setup.shared if field.about == _CUSTOM)
+    is_unused = bool(setup.device) and not any(row.is_attached for row in setup.rows)
+    if not is_unused and not any(row.is_selected for row in setup.rows):
         yield FieldMessage(NODES, "Select at least one node")
     owners: dict[str, str] = {}
-    for row in setup.rows:
-        target = row.fields[0].name if row.is_selected and row.fields else ""
-        if (value := typed.get(target)) and owners.setdefault(value, row.name) != row.name:
+    stored = {field.name for field in setup.fields if field.value == typed.get(field.name)}
+    rows = (row for row in setup.rows if row.is_selected and row.fields)
+    for row in sorted(rows, key=lambda row: row.fields[0].name not in stored):
+        target = row.fields[0].name
+        # Stored values may be equal, because the nodes can differ in a setting that has no column, such as a port.
+        if (
+            (value := typed.get(target))
+            and owners.setdefault(value, row.name) != row.name
+            and target not in stored
+        ):
             yield FieldMessage(
                 target, f'"{value}" is also entered for {owners[value]}; each node needs its own'
             )
@@ -155,7 +185,7 @@ def _find_overridden_values(setup: FenceSetup, typed: FormSubmission) -> Iterato
 def apply_fence_setup(document: Document, setup: FenceSetup, typed: FormSubmission) -> Document:
     """Add or change the device, attach it to the selected nodes, and detach it from the others."""
     settings = _collect_changes(setup.shared, typed)
-    settings.pop("name", None)
+    new_name = settings.pop("name", "")
     spec = fence_edits.FenceDeviceSpec(
         name=setup.device or typed.get("name"),
         settings=settings if setup.device else {"agent": setup.agent, **settings},
@@ -166,7 +196,10 @@ def apply_fence_setup(document: Document, setup: FenceSetup, typed: FormSubmissi
         return fence_edits.add_fence_device(document, spec)
     document = fence_edits.set_fence_device(document, spec)
     detached = [row.name for row in setup.rows if row.is_attached and not row.is_selected]
-    return fence_edits.remove_fence_device(document, spec.name, detached) if detached else document
+    if detached:
+        document = fence_edits.remove_fence_device(document, spec.name, detached)
+    place = fence_edits.require_fence_device(document, spec.name).place
+    return update_element(document, place, {"name": new_name}) if new_name else document
 
 
 def _collect_changes(fields: Sequence[Field], typed: FormSubmission) -> dict[str, str]:
@@ -196,7 +229,9 @@ def _build_row(
         candidates = [field for field in available if field.name in keys]
         if candidates:
             field = max(candidates, key=lambda one: bool(one.value or one.is_kept))
-            is_required = field.is_required or (needs_address and keys is ADDRESS_KEYS)
+            is_required = field.is_required or (
+                needs_address and keys is ADDRESS_KEYS and (own is None or bool(field.value))
+            )
             default = "Shared" if is_bmc and not is_required else ""
             fields.append(
                 replace(

@@ -3,6 +3,7 @@
 Pure.
 """
 
+import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from enum import StrEnum
 
@@ -24,7 +25,19 @@ Choice = tuple[str, str]
 FLAG: tuple[Choice, ...] = (("1", "yes"), ("0", "no"))
 
 
-_WIDE = frozenset({"command", "environment", "run_opts", "script", "status_program", "migrate_options"})
+_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_.-]*")
+_WIDE = frozenset(
+    {
+        "command",
+        "description",
+        "program",
+        "environment",
+        "run_opts",
+        "script",
+        "status_program",
+        "migrate_options",
+    }
+)
 _DROPDOWN_CHOICES_MAX = 15  # a longer list of names gets a search
 
 
@@ -128,11 +141,17 @@ def build_field_from_rule(name: str, rule: AttributeSchema | None) -> Field:
 
 
 def populate_fields(fields: Iterable[Field], element: Element | None, kind: str) -> tuple[Field, ...]:
-    """Populate the fields from an element (None for a new one), adding fields for unknown attributes."""
+    """Populate the fields from an element (None for a new one), adding fields for unknown attributes.
+
+    An attribute that an existing element lacks is not required: it may be inherited, or set for each node.
+    """
     given = dict(element.attributes) if element else {}
-    known = {field.name: field for field in fields}
+    known = {
+        field.name: replace(field, is_required=False) if element and not given.get(field.name) else field
+        for field in fields
+    }
     for name in given:
-        known.setdefault(name, Field(name=name, about="Unknown attribute; preserved as written"))
+        known.setdefault(name, Field(name=name, about="Another setting; kept as written"))
     return tuple(_populate_field(field, given.get(name, ""), kind) for name, field in known.items())
 
 
@@ -146,6 +165,21 @@ def apply_submission_to_fields(fields: Iterable[Field], typed: FormSubmission) -
         )
         for field in fields
     )
+
+
+def select_changed_values(fields: Iterable[Field], values: Mapping[str, str]) -> dict[str, str]:
+    """Omit the values that the form already showed. It shows "true" as 1, and writing that would restart a resource."""
+    shown = {field.name: field.value for field in fields}
+    return {name: value for name, value in values.items() if value != shown.get(name)}
+
+
+def validate_names(names: Iterable[str]) -> Iterator[FieldMessage]:
+    """Yield a message for each name that an element or attribute cannot have."""
+    for name in names:
+        if not _NAME.fullmatch(name):
+            yield FieldMessage(
+                "", f'"{name}" is not a valid name in cluster.conf; use letters, digits, _ and -'
+            )
 
 
 def trim_submission(fields: Iterable[Field], typed: FormSubmission) -> FormSubmission:

@@ -3,7 +3,6 @@
 Pure.
 """
 
-import re
 from collections.abc import Iterator, Mapping
 
 from msgspec import Struct
@@ -13,7 +12,6 @@ from standfast.conf.edit.element_edits import add_element, set_attributes
 from standfast.conf.edit.element_paths import get_display_name, iter_located_children, locate_element
 from standfast.conf.edit.fence_edits import add_unfencing
 from standfast.conf.edit.named_edits import list_located
-from standfast.conf.edit.references import describe_element
 from standfast.conf.edit.resource_edits import set_resource
 from standfast.conf.syntax.document import Document, Element
 from standfast.conf.syntax.service_elements import CLONE, GROUPS, RULE_ELEMENTS
@@ -35,7 +33,6 @@ from standfast.console.composer.domains import (
     validate_members,
 )
 from standfast.console.composer.fence_forms import (
-    build_fence_device_form,
     build_fence_instance_form,
     find_fence_device,
     requires_unfencing,
@@ -45,8 +42,11 @@ from standfast.console.composer.fields import (
     FieldMessage,
     FormSubmission,
     apply_submission_to_fields,
+    select_changed_values,
     validate_fields,
+    validate_names,
 )
+from standfast.console.composer.object_lists import OBJECT_LISTS, describe_object, refuse_used_health_check
 from standfast.console.composer.other_parts import build_element_form, explain_element
 from standfast.console.composer.resource_forms import (
     CHECK_INTERVAL,
@@ -58,7 +58,6 @@ from standfast.resources.agent import AgentMetadata
 from standfast.resources.builtin import BUILTIN_AGENTS, NON_OVERRIDABLE_AGENTS
 
 SETTINGS = "settings"
-_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_.-]*")  # of an element or attribute that is new
 _IN_TREE = ("rm:/service:", "rm:/vm:", "rm:/clone:", "rm:/resources:")
 _SECTIONS = {
     **dict.fromkeys((*GROUPS, CLONE), ("rm",)),
@@ -107,7 +106,7 @@ def resolve_form_target(document: Document, subject: FormTarget) -> FormTarget:
         found = locate_element(document, subject.place)
         section = found.parent.name if found.parent.name in {"resources", "unfence"} else ""
         element = found.element
-        subject = replace(subject, kind=element.name, section=section, agent=element.get("agent") or "")
+        subject = replace(subject, kind=element.name, section=section)
         ref = element.get("name" if element.name == "device" else "ref") or ""
         subject = replace(subject, ref=ref)
     if subject.kind == "device":
@@ -118,7 +117,7 @@ def resolve_form_target(document: Document, subject: FormTarget) -> FormTarget:
 
 def build_metadata_query(subject: FormTarget) -> AgentMetadataQuery | None:
     """Return the agent metadata query that a form requires, or None."""
-    if subject.kind in {"fencedevice", "device"}:
+    if subject.kind == "device":
         return AgentMetadataQuery(subject.agent, True) if subject.agent else None
     if (
         subject.kind in {DOMAIN, "method", "action", CLONE, *RULE_ELEMENTS}
@@ -142,13 +141,12 @@ def build_form(document: Document, subject: FormTarget, said: AgentMetadata | No
         if element
         else locate_element(document, subject.into).element
     ).name
-    title = (
-        f"Edit {describe_element(element)}"
-        if element
-        else f"Add {describe_element(Element(name=subject.kind))}"
-    )
+    if not (element or subject.into or subject.section) and subject.kind in OBJECT_LISTS:
+        around = OBJECT_LISTS[subject.kind].path[-1]
+    described = describe_object(element or Element(name=subject.kind), subject.place or subject.into)
+    title = f"{'Edit' if element else 'Add'} {described}"
     about = said.shortdesc if said else ""
-    if (settings := _find_settings_section(subject)) is not None:
+    if (settings := _find_settings_section(document, subject)) is not None:
         fields = build_settings_form(document, settings)
         return Form(
             subject=subject,
@@ -166,8 +164,6 @@ def build_form(document: Document, subject: FormTarget, said: AgentMetadata | No
                 fields=(*build_domain_form(element), build_services_field(document, element)),
                 members=list_member_choices(document, element),
             )
-        case "fencedevice":
-            fields = _preselect_value(build_fence_device_form(said, element), "agent", subject.agent)
         case "device":
             fields = build_fence_instance_form(
                 document, said, subject.ref, element, is_unfencing=subject.section == "unfence"
@@ -206,11 +202,7 @@ def validate_submission(form: Form, typed: FormSubmission) -> Iterator[FieldMess
     """Yield the validation errors of a submitted form."""
     known = {field.name for field in form.fields}
     new = [name for name in typed.values if name not in known]
-    for name in new if form.subject.place else [form.subject.kind, *new]:
-        if not _NAME.fullmatch(name):
-            yield FieldMessage(
-                "", f'"{name}" is not a valid name in cluster.conf; use letters, digits, _ and -'
-            )
+    yield from validate_names(new if form.subject.place else [form.subject.kind, *new])
     yield from validate_fields(form.fields, typed)
     if (interval := typed.get(CHECK_INTERVAL).strip()) and parse_duration_s(interval) is None:
         yield FieldMessage(
@@ -236,11 +228,14 @@ def apply_submission(
 ) -> str:
     """Apply a submitted form and return the new cluster.conf text. `said` is the agent's metadata."""
     subject, values = form.subject, _add_implied_values(form, typed)
-    if (settings := _find_settings_section(subject)) is not None:
-        return set_settings(document, settings, values)
+    if (settings := _find_settings_section(document, subject)) is not None:
+        return set_settings(document, settings, select_changed_values(form.fields, values))
     attributes = {name: value for name, value in values.items() if name != CHECK_INTERVAL}
     if subject.place:
-        edited = set_attributes(document, subject.place, attributes, typed.forgotten)
+        changed = select_changed_values(form.fields, attributes)
+        if "attribute" in changed:
+            refuse_used_health_check(document, locate_element(document, subject.place).element)
+        edited = set_attributes(document, subject.place, changed, typed.forgotten)
     else:
         edited = add_element(document, subject.into, _get_section_path(subject), subject.kind, attributes)
     if any(
@@ -275,6 +270,8 @@ def _get_section_path(subject: FormTarget) -> tuple[str, ...]:
     """Return the path of the section that holds a new element, relative to its parent."""
     if subject.section == "resources":
         return ("rm", "resources")
+    if not subject.into and subject.kind in OBJECT_LISTS:
+        return OBJECT_LISTS[subject.kind].path
     return (subject.section,) if subject.section else _SECTIONS.get(subject.kind, ())
 
 
@@ -287,8 +284,8 @@ def _is_non_resource(subject: FormTarget, around: str) -> bool:
     )
 
 
-def _find_settings_section(subject: FormTarget) -> Section | None:
-    return find_section(subject.kind) if subject.section == SETTINGS else None
+def _find_settings_section(document: Document, subject: FormTarget) -> Section | None:
+    return find_section(document, subject.kind) if subject.section == SETTINGS else None
 
 
 def _find_path_after_rename(document: Document, now: Document, place: str) -> str:

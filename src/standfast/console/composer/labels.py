@@ -45,6 +45,7 @@ _LABELS = {
     "ssl": "Use TLS",
     "ssl_insecure": "Use TLS without verification",
     "statdport": "Port of rpc.statd",
+    "tko": "Tolerated failures",
     "vg_name": "Volume group",
     "xmlfile": "Domain XML file",
     **dict.fromkeys(("ip", "ipaddr"), "IP address or host name"),
@@ -57,7 +58,7 @@ _WORDS = {
     "passwd": "password",
     **{
         word: word.upper()
-        for word in ("api", "chap", "id", "ip", "lun", "nfs", "snmp", "ssh", "ssl", "uri", "url")
+        for word in ("api", "chap", "cpu", "id", "ip", "lun", "nfs", "snmp", "ssh", "ssl", "uri", "url")
     },
 }
 

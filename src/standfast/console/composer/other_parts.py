@@ -14,9 +14,9 @@ from standfast.conf.redact import redact_arguments
 from standfast.conf.syntax.document import Document, Element
 from standfast.conf.syntax.grammar import SHAPES, get_grammar_key
 from standfast.conf.syntax.service_elements import CLONE, GROUPS, RULE_ELEMENTS
-from standfast.console.composer.element_help import POLICY_ELEMENTS
+from standfast.console.composer.element_help import POLICY_ELEMENTS, SETTINGS_ELEMENTS
 from standfast.console.composer.fields import Field, build_field_from_rule, populate_fields
-from standfast.console.composer.settings import find_section
+from standfast.console.composer.settings import SECTIONS
 from standfast.resources.builtin import BUILTIN_AGENTS
 
 DEFAULTS = "resource-defaults"
@@ -33,9 +33,9 @@ _ABOUT = {
     "interface/linknumber": "0 for the network of the node names, 1 for that of the first altname",
     "interface/knet_link_priority": "The link with the highest priority is preferred",
     "logging_daemon/name": "corosync, or the name of an RHCS daemon",
-    "event/name": "Name of the script contained in this element",
+    "clusternode/weight": "The node's share of the locks that DLM manages",
 }
-_REQUIRED = frozenset({"name", "nodeid", "linknumber"})
+_REQUIRED = frozenset({"name", "nodeid", "linknumber", "program", "mountpoint", "portal", "target"})
 
 
 class ElementRow(Struct, frozen=True, kw_only=True):
@@ -70,11 +70,13 @@ def build_element_form(kind: str, parent: str, element: Element | None) -> tuple
     if key in POLICY_ELEMENTS:
         return populate_fields(_build_policy_fields(key, element), element, kind)
     shape = SHAPES.get(key)
+    described = SETTINGS_ELEMENTS[key].attributes if key in SETTINGS_ELEMENTS else {}
     fields = tuple(
         replace(
             build_field_from_rule(name, rule),
-            about=_ABOUT.get(f"{kind}/{name}", ""),
-            is_required=name in _REQUIRED and f"{kind}/{name}" in _ABOUT,
+            about=described[name][0] if name in described else _ABOUT.get(f"{kind}/{name}", ""),
+            default=described[name][1] if name in described else "",
+            is_required=name in _REQUIRED and (name in described or f"{kind}/{name}" in _ABOUT),
         )
         for name, rule in (shape.attributes.items() if shape else ())
         if not _get_ignored_reason(f"{kind}/@{name}") or (element and element.get(name))
@@ -98,8 +100,8 @@ def _build_policy_fields(key: str, element: Element | None) -> Iterator[Field]:
 def explain_element(kind: str, parent: str) -> str:
     """Return what an element does or why it has no effect, or "" if there is no such text."""
     key = _get_element_grammar_key(kind, parent)
-    if key in POLICY_ELEMENTS:
-        return POLICY_ELEMENTS[key].about
+    if described := POLICY_ELEMENTS.get(key) or SETTINGS_ELEMENTS.get(key):
+        return described.about
     why = _get_ignored_reason(key)
     return f"Ignored: {why}" if why else ""
 
@@ -123,7 +125,7 @@ def _build_row(found: LocatedElement) -> ElementRow:
         kinds=tuple(_list_allowed_children(element.name)),
         parts=tuple(_build_child_rows(element, found.place)),
         is_fixed=(shape is not None and not shape.attributes and not shape.is_open)
-        or (parent == "cluster" and find_section(element.name) is not None),
+        or (parent == "cluster" and any(one.name == element.name for one in SECTIONS)),
     )
 
 

@@ -13,6 +13,7 @@ from standfast.conf.checks.settings_without_effect import OBSOLETE, UNIMPLEMENTE
 from standfast.conf.edit.element_edits import add_element, remove_element, set_attributes
 from standfast.conf.syntax.document import Document
 from standfast.conf.syntax.grammar import SHAPES, AttributeSchema, AttributeType, get_grammar_key
+from standfast.console.composer.element_help import SETTINGS_ELEMENTS
 from standfast.console.composer.fields import Field, build_field_from_rule, populate_fields
 
 
@@ -21,6 +22,7 @@ class ActivationTime(StrEnum):
 
     NOW = "takes effect immediately"
     STOP = "requires a restart of the whole cluster"
+    REVIEWED = "takes effect as its review shows"
 
 
 class Section(Struct, frozen=True, kw_only=True):
@@ -37,13 +39,39 @@ class Section(Struct, frozen=True, kw_only=True):
     model: str = ""  # selects among elements with the same name
 
 
+_LABELS = {
+    "auto_tie_breaker": "Automatic tiebreaker",
+    "cman_label": "Displayed name",
+    "consensus": "Consensus timeout (ms)",
+    "crypto_cipher": "Encryption",
+    "crypto_hash": "Authentication",
+    "join": "Join timeout (ms)",
+    "keyfile": "Key file",
+    "knet_mtu": "Link MTU",
+    "logfile": "Log file",
+    "logfile_priority": "Log file priority",
+    "netmtu": "Message MTU",
+    "post_fail_delay": "Delay after a node is lost (s)",
+    "post_join_delay": "Delay at cluster startup (s)",
+    "quorum_dev_poll": "Quorum device timeout (ms)",
+    "rrp_mode": "Link mode",
+    "skip_undefined": "Skip nodes without fencing",
+    "status_child_max": "Concurrent checks",
+    "status_poll_interval": "Check interval (s)",
+    "tls": "TLS",
+    "to_logfile": "Log to a file",
+    "to_syslog": "Log to syslog",
+    "token": "Token timeout (ms)",
+    "two_node": "Two-node mode",
+    "wait_for_all": "Wait for all nodes",
+}
 _KEYFILE = ("File that holds the cluster's shared key", "/etc/cluster/authkey")
 _LEVEL = ("Lowest priority to log", "info")
 
 SECTIONS = (
     Section(
         name="cman",
-        title="Votes and quorum (cman)",
+        title="Votes and quorum",
         about="The votes required to run services",
         effect=ActivationTime.STOP,
         settings={
@@ -65,7 +93,7 @@ SECTIONS = (
     Section(
         name="quorumd",
         model="net",
-        title="Quorum device (quorumd)",
+        title="Quorum device",
         about="An external tiebreaker that decides which partition keeps quorum",
         effect=ActivationTime.STOP,
         settings={
@@ -81,7 +109,7 @@ SECTIONS = (
     ),
     Section(
         name="totem",
-        title="Cluster communication (totem)",
+        title="Cluster communication",
         about="Failure detection timeouts and network settings",
         effect=ActivationTime.NOW,
         settings={
@@ -110,7 +138,7 @@ SECTIONS = (
     ),
     Section(
         name="fence_daemon",
-        title="Fencing (fence_daemon)",
+        title="Fencing",
         about="Delays before a node is fenced",
         effect=ActivationTime.NOW,
         settings={
@@ -131,7 +159,7 @@ SECTIONS = (
     ),
     Section(
         name="rm",
-        title="Services (rm)",
+        title="Service monitoring",
         about="Health checks of services",
         effect=ActivationTime.NOW,
         settings={
@@ -142,7 +170,7 @@ SECTIONS = (
     ),
     Section(
         name="logging",
-        title="Corosync logging (logging)",
+        title="Corosync logging",
         about="Log destinations and levels of corosync",
         effect=ActivationTime.NOW,
         settings={
@@ -159,9 +187,30 @@ SECTIONS = (
 )
 
 
-def find_section(name: str) -> Section | None:
+_QUORUM_DISK = Section(
+    name="quorumd",
+    title="Quorum disk",
+    about="A shared disk that gives its votes to one partition",
+    effect=ActivationTime.REVIEWED,
+    settings=SETTINGS_ELEMENTS["quorumd"].attributes,
+    usual=frozenset({"label", "interval", "tko"}),
+)
+
+
+def has_quorum_disk(document: Document) -> bool:
+    """Whether the file configures a quorum disk."""
+    element = document.root.find_child("quorumd")
+    return element is not None and element.get("model") != "net"
+
+
+def list_sections(document: Document) -> list[Section]:
+    """Return the sections of a file. A quorum disk takes the place of the quorum device."""
+    return [_QUORUM_DISK if one.name == "quorumd" and has_quorum_disk(document) else one for one in SECTIONS]
+
+
+def find_section(document: Document, name: str) -> Section | None:
     """Return the section of this name."""
-    return next((section for section in SECTIONS if section.name == name), None)
+    return next((section for section in list_sections(document) if section.name == name), None)
 
 
 def build_settings_form(document: Document, section: Section) -> tuple[Field, ...]:
@@ -175,6 +224,7 @@ def build_settings_form(document: Document, section: Section) -> tuple[Field, ..
                 if name in section.words
                 else rules.get(name),
             ),
+            label=_LABELS.get(name, ""),
             about=about,
             default=default,
             is_rare=name not in section.usual,

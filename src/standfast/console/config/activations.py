@@ -25,6 +25,10 @@ from standfast.wire.management.ricci import Right
 COMMENT_CHARS_MAX = 200
 KEPT_MAX = 200  # per cluster; nodes archive fewer versions
 _RECHECK_S = 0.5  # a quiet cluster sends no notification
+ATTEMPTS_MAX = 8
+
+Planner = Callable[[], Awaitable[str | None]]
+"""Returns the id of a new plan, or None if the user's review does not cover it."""
 
 
 class Activation(Struct, frozen=True, kw_only=True):
@@ -94,11 +98,12 @@ class ActivationRunner:
         comment: str = "",
         services: Collection[str] = (),
         draft_text: str = "",
+        plan_again: Planner | None = None,
     ) -> Task:
         """Activate a change according to a plan; raises RequestError.
 
         The task fails if one of `services` does not run afterwards. The user's draft is deleted once the change is
-        active, provided that its text is still `draft_text`.
+        active, provided that its text is still `draft_text`. `plan_again` replaces a plan that has become outdated.
         """
         if len(comment) > COMMENT_CHARS_MAX:
             raise TooLargeError(
@@ -109,12 +114,11 @@ class ActivationRunner:
                 change, f"cluster.conf is unchanged (version {change.old})", asker, _do_nothing
             )
         cluster, comment = change.cluster, collapse_to_line(comment, COMMENT_CHARS_MAX).strip()
-        call = build_command_call(("standfast", "apply", "--plan", plan, "-"), asker, change.text)
         rows = self._clusters.get_status(cluster).services if services else ()
         fail_counts: dict[str, int] = {row.name: row.fail_count for row in rows if row.fail_count}
 
         async def work(progress: RunningTask) -> TaskOutcome:
-            outcome = await self._commands.run_streaming(cluster, call, progress)
+            outcome = await self._apply_change(change, plan, asker, progress, plan_again)
             if outcome.state is not TaskState.DONE:
                 text = f"the node reported an error for version {change.new}; see the task's output"
                 return replace(outcome, text=outcome.text or text)
@@ -144,6 +148,29 @@ class ActivationRunner:
         for old in self.list_activations(cluster)[:-KEPT_MAX]:
             self._records.remove(old.task)
         return task
+
+    async def _apply_change(
+        self,
+        change: PreparedChange,
+        plan: str,
+        asker: Requester,
+        progress: RunningTask,
+        plan_again: Planner | None,
+    ) -> TaskOutcome:
+        """Run the activation. Any start or stop in the cluster outdates a plan, so it may need several attempts."""
+        attempts = 0
+        while True:
+            call = build_command_call(("standfast", "apply", "--plan", plan, "-"), asker, change.text)
+            outcome = await self._commands.run_streaming(change.cluster, call, progress)
+            attempts += 1
+            later = None
+            if outcome.state is TaskState.FAILED and plan_again and attempts < ATTEMPTS_MAX:
+                with suppress(RequestError):
+                    later = await plan_again()
+            if later is None or later == plan:
+                return outcome
+            plan = later
+            await progress.print("Trying again with a new plan, which the review covers\n")
 
     def _start_task(
         self,

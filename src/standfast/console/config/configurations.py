@@ -140,7 +140,7 @@ class ConfigurationManager:
         # Many warnings depend on the node, so only the node can tell which ones the active file has too.
         earlier = await checker.validate(current.text, ANSWER_S) if warnings else ()
         new, known = split_new_findings(warnings, earlier)
-        plan, output = (None, "") if errors else await self._request_plan(cluster, change.text, asker)
+        plan, output = (None, "") if errors else await self.request_plan(cluster, change.text, asker)
         if plan and not plan.refusals and (reason := self._find_unsupported_feature(current, change)):
             return Review(change=change, plan=replace(plan, refusals=(reason,)))
         rest = "\n".join(
@@ -208,7 +208,7 @@ class ConfigurationManager:
             return ""
         return f"{new.reason}, which a node's release does not support; upgrade all nodes first"
 
-    async def _request_plan(self, cluster: str, text: str, asker: Requester) -> tuple[Plan | None, str]:
+    async def request_plan(self, cluster: str, text: str, asker: Requester) -> tuple[Plan | None, str]:
         """Return a node's plan, or None if it rejects the file, and its error output, which includes the warnings."""
         out, err, _ = await self._run_plan_command(cluster, text, asker)
         try:

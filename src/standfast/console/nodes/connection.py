@@ -6,6 +6,7 @@ import shlex
 import ssl
 from collections.abc import AsyncIterator
 from contextlib import suppress
+from io import StringIO
 from pathlib import Path
 from typing import TypeVar
 
@@ -152,15 +153,15 @@ async def collect_command_output(
     connection: NodeConnection, call: ricci.RunCommand, within_s: float, chars_max: int = OUTPUT_CHARS_MAX
 ) -> tuple[str, str, int]:
     """Run a command, close the connection and return stdout, stderr and the exit status. Raises NodeError."""
-    texts = {False: "", True: ""}
+    texts = {False: StringIO(), True: StringIO()}
     try:
         async for answer in connection.stream_responses(call, within_s):
             if isinstance(answer, ricci.Output):
-                texts[answer.is_error] += answer.text
-                if len(texts[answer.is_error]) > chars_max:
+                texts[answer.is_error].write(answer.text)
+                if texts[answer.is_error].tell() > chars_max:
                     break
             elif isinstance(answer, ricci.CommandExited):
-                return texts[False], texts[True], answer.status
+                return texts[False].getvalue(), texts[True].getvalue(), answer.status
     finally:
         await connection.close()
     raise NodeError(

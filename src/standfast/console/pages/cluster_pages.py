@@ -8,12 +8,15 @@ from starlette.responses import Response
 from standfast.alerting.service_summary import summarize_services
 from standfast.conf.instances import get_configured_name
 from standfast.console.cluster_picture import ClusterPicture, NodePicture
+from standfast.console.composer.object_lists import find_node_config, list_objects
 from standfast.console.http_errors import NodeError, NotFoundError
 from standfast.console.pages.actions.consequences import build_plan_effects
 from standfast.console.pages.badges import READINESS_BADGES, SILENT_MS, get_service_badge
 from standfast.console.pages.cached_queries import get_config_outline, get_node_forecast
 from standfast.console.pages.config_outline import ConfigOutline
 from standfast.console.pages.diagram import build_diagram
+from standfast.console.pages.editor.config_view import get_config_view
+from standfast.console.pages.editor.editing import NODES
 from standfast.console.pages.page_rendering import get_requested_cluster, list_visible_clusters, render_page
 from standfast.console.pages.paging import select_page
 from standfast.console.pages.problem_cards import SHOWN_MAX, select_problems, sort_all_problems
@@ -145,9 +148,21 @@ def _list_services(visit: RequestContext, cluster: ClusterPicture) -> list[Servi
 
 
 def show_nodes(visit: RequestContext, layout: str) -> Response:
-    """Show the table of nodes."""
-    problems = select_problems(get_requested_cluster(visit), pages=["nodes", "fencing"])
-    return _render_cluster_page(visit, "nodes.html", layout, "Nodes", problems=problems)
+    """Show the table of nodes, and the health checks with their results."""
+    cluster = get_requested_cluster(visit)
+    status = cluster.status
+    return _render_cluster_page(
+        visit,
+        "nodes.html",
+        layout,
+        "Nodes",
+        problems=select_problems(cluster, pages=["nodes", "fencing"]),
+        section=NODES,
+        checks=list_objects(get_config_view(visit).document, "healthcheck"),
+        results={one.name: collect_node_attributes(status, one.name) for one in cluster.nodes}
+        if status
+        else {},
+    )
 
 
 def show_storage(visit: RequestContext, layout: str) -> Response:
@@ -213,11 +228,13 @@ def _show_unreported_service(visit: RequestContext, layout: str) -> Response:
 
 
 def show_node(visit: RequestContext, layout: str) -> Response:
-    """Show one node, its most urgent services and its bans."""
+    """Show one node, its most urgent services, its attributes, health checks and bans."""
     node, cluster = get_requested_node(visit), get_requested_cluster(visit)
     status, entries = cluster.status, _list_services(visit, cluster)
     owned = {row.service or row.name for row in cluster.services if row.owner == node.name}
     local = [entry for entry in entries if node.name in entry.nodes or entry.service.name in owned]
+    document = get_config_view(visit).document
+    configured = find_node_config(document, node.name)
     return _render_cluster_page(
         visit,
         "node.html",
@@ -225,6 +242,9 @@ def show_node(visit: RequestContext, layout: str) -> Response:
         "Nodes",
         problems=select_problems(cluster, node=node.name),
         node=node,
+        configured=configured,
+        shown=configured.place if configured else "",  # Undo returns to this page
+        checks=list_objects(document, "healthcheck"),
         attributes={} if status is None else collect_node_attributes(status, node.name),
         capacity="" if status is None else describe_capacity(status.capacity, node.name),
         services=select_page(sort_services(local), "", NODE_SERVICES),

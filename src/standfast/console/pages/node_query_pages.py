@@ -24,7 +24,6 @@ from standfast.ledger.legacy.text import strip_placement_choice
 from standfast.text import format_duration
 from standfast.wire.control.protocol import History
 
-LOG_LINES = 200
 DOCTOR_S = 60.0  # some checks wait for timeouts
 REPORT_S = 30.0  # a month of a busy cluster is long
 
@@ -66,16 +65,6 @@ async def show_forecast(visit: RequestContext) -> Response:
     node = get_requested_node(visit)
     found = await predict_consequences(visit, ("standfast", "forecast", node.name, "--json"))
     return render_cluster_tab(visit, "forecast.html", "Nodes", node=node, found=found)
-
-
-async def show_node_history(visit: RequestContext) -> Response:
-    """Show a node's recent events and decisions."""
-    node = get_requested_node(visit)
-    words = ("standfast", "history", "-n", str(LOG_LINES), "--json")
-    found, error = await run_json_query(visit, words, History, node=node.name)
-    return render_cluster_tab(
-        visit, "log.html", "Nodes", node=node, lines=found.lines if found else (), error=error
-    )
 
 
 async def explain_fencing(visit: RequestContext) -> Response:

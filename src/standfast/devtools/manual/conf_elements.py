@@ -6,7 +6,7 @@ Pure.
 from collections.abc import Mapping
 
 from standfast.conf.syntax.grammar import INTERFACE_GENERATED, LOGGING, TOTEM_GONE, TOTEM_SETTINGS
-from standfast.console.composer.element_help import POLICY_ELEMENTS, ElementDescription
+from standfast.console.composer.element_help import POLICY_ELEMENTS, SETTINGS_ELEMENTS, ElementDescription
 from standfast.console.composer.settings import SECTIONS
 
 _POSIX_LOCKS = {
@@ -39,14 +39,7 @@ _OTHERS: Mapping[str, ElementDescription] = {
             **_POSIX_LOCKS,
         },
     ),
-    "dlm/mount": ElementDescription(
-        "A GFS2 file system that every node mounts.",
-        {
-            "device": ("A path, UUID=... or LABEL=...", ""),
-            "mountpoint": ("The directory, which is created if necessary", ""),
-            "options": ("Mount options", ""),
-        },
-    ),
+    "dlm/mount": SETTINGS_ELEMENTS["dlm/mount"],
     "dlm/lockspace": ElementDescription(
         "The distribution of one lockspace over the nodes.",
         {
@@ -62,31 +55,8 @@ _OTHERS: Mapping[str, ElementDescription] = {
     "clvmd": ElementDescription(
         "Shared LVM volume groups.", {"enabled": ("Run lvmlockd on all nodes; requires dlm", "0")}
     ),
-    "quorumd": ElementDescription(
-        "A quorum disk: a shared disk that gives its votes to one partition.",
-        {
-            "enabled": ("Use the disk; set by: standfast storage enable quorum-disk", "0"),
-            "model": ("disk, or net for a quorum server", "disk"),
-            "label": ("The label of the disk; overrides device", ""),
-            "device": ("The path of the disk", ""),
-            "votes": ("The disk's votes", "the number of nodes minus 1"),
-            "interval": ("Seconds between heartbeats on the disk", "1"),
-            "tko": ("Missed heartbeats after which a node's claim to the votes is void", "10"),
-            "min_score": ("The score that a node needs from its heuristics", "more than half of the total"),
-            "master_wins": ("The master's partition wins, even if another has more nodes or services", "0"),
-            "status_file": ("A file to which qdiskd writes its state; - for standard output", ""),
-            "cman_label": ("The disk's name in the list of members", "its path"),
-        },
-    ),
-    "quorumd/heuristic": ElementDescription(
-        "A check that decides whether a node may cast the quorum disk's votes.",
-        {
-            "program": ("A shell command; exit status 0 means success", ""),
-            "score": ("The points for success", "1"),
-            "interval": ("Seconds between runs", "2"),
-            "tko": ("Consecutive failures after which the points are lost", "1"),
-        },
-    ),
+    "quorumd": SETTINGS_ELEMENTS["quorumd"],
+    "quorumd/heuristic": SETTINGS_ELEMENTS["quorumd/heuristic"],
     "totem/interface": ElementDescription(
         "Settings of one cluster link.",
         {
@@ -144,19 +114,7 @@ _OTHERS: Mapping[str, ElementDescription] = {
         {"name": ("The name of the <fencedevice>", "")},
     ),
     "iscsi": ElementDescription("The iSCSI disks that every node imports when its daemon starts."),
-    "iscsi/import": ElementDescription(
-        "An imported disk.",
-        {
-            "name": ("The disk's name in /dev/disk/iscsi", ""),
-            "portal": ("The target's IP address, with an optional port", ""),
-            "target": ("The target name", ""),
-            "lun": ("The logical unit number", "0"),
-            "initiator": ("system selects open-iscsi's initiator name", "derived from the node name"),
-            "chap_user": ("The CHAP user name", ""),
-            "chap_password": ("The CHAP password", ""),
-            "timeout": ("The seconds that I/O waits for a lost target", "300"),
-        },
-    ),
+    "iscsi/import": SETTINGS_ELEMENTS["iscsi/import"],
     "fencedevices": ElementDescription("The devices that power nodes off or revoke their storage access."),
     "fencedevices/fencedevice": ElementDescription(
         "A fence device. Other attributes are passed to its agent; see the agent's man page.",
@@ -181,23 +139,7 @@ _OTHERS: Mapping[str, ElementDescription] = {
     ),
     **POLICY_ELEMENTS,
     "rm/events": ElementDescription("Custom scripts that run when a node or service changes state."),
-    "events/event": ElementDescription(
-        "An event script. It runs for events that match all of its filters.",
-        {
-            "name": ("The name", ""),
-            "file": ("The Python script, which must be identical on all nodes", ""),
-            "priority": ("Scripts with lower numbers run first", "99"),
-            "class": ("Only events of this class: node or service", "both"),
-            "node": ("Only events of this node", ""),
-            "node_id": ("Only events of the node with this ID", ""),
-            "node_state": ("up or down", ""),
-            "node_clean": ("1: only nodes that left cleanly; 0: only those that were lost", ""),
-            "node_local": ("1: only events of the node that runs the script", ""),
-            "service": ("Only events of this service", ""),
-            "service_state": ("Only this new state, such as started or failed", ""),
-            "service_owner": ("Only services that now run on this node", ""),
-        },
-    ),
+    "events/event": SETTINGS_ELEMENTS["events/event"],
     "rm/resources": ElementDescription("Global resources, to which services refer with ref."),
     "rm/resource-defaults": ElementDescription(
         'Default attributes for all resources of a type, such as <fs force_unmount="1"/>.'

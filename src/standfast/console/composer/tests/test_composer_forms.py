@@ -12,6 +12,7 @@ from standfast.conf.edit.element_paths import iter_descendants, locate_element
 from standfast.conf.syntax.document import Document
 from standfast.conf.syntax.parse import parse
 from standfast.console import pages
+from standfast.console.composer.fence_forms import build_fence_device_form, find_fence_device
 from standfast.console.composer.fields import FormSubmission
 from standfast.console.composer.forms import (
     SETTINGS,
@@ -158,20 +159,20 @@ def test_unfit_value_that_is_in_the_file_may_stay_there() -> None:
 
 
 def test_secret_of_a_device_is_in_no_form() -> None:
-    asked = form(FormTarget(place="fencedevices:/fencedevice:bmc"), IPMILAN)
-    fields = {field.name: field for field in asked.fields}
+    asked = build_fence_device_form(IPMILAN, find_fence_device(read(), "bmc"))
+    fields = {field.name: field for field in asked}
     assert "hush" not in repr(asked)
     assert (fields["passwd"].is_secret, fields["passwd"].is_kept, fields["passwd"].value) == (True, True, "")
     assert (fields["lanplus"].value, fields["lanplus"].usual) == ("1", "no")
 
 
 def test_device_has_each_option_under_one_name() -> None:
-    names = [field.name for field in form(FormTarget(place="fencedevices:/fencedevice:bmc"), IPMILAN).fields]
+    names = [field.name for field in build_fence_device_form(IPMILAN, find_fence_device(read(), "bmc"))]
     assert {"ip", "login"} <= set(names), "as they are in the file"
     assert {"ipaddr", "username", "port", "plug", "action", "verbose"}.isdisjoint(names)
-    new = form(FormTarget(kind="fencedevice", agent="fence_ipmilan"), IPMILAN)
-    assert "ipaddr" in [field.name for field in new.fields if field.is_required]
-    assert "ip" not in [field.name for field in new.fields]
+    new = build_fence_device_form(IPMILAN, None)
+    assert "ipaddr" in [field.name for field in new if field.is_required]
+    assert "ip" not in [field.name for field in new]
 
 
 def test_agent_that_is_not_in_the_list_says_itself_what_it_needs() -> None:
@@ -183,8 +184,8 @@ def test_agent_that_is_not_in_the_list_says_itself_what_it_needs() -> None:
             Parameter(name="wait", required=True, default="3"),
         ),
     )
-    new = form(FormTarget(kind="fencedevice", agent="fence_own"), own)
-    assert [field.name for field in new.fields if field.is_required] == ["name", "agent", "socket"]
+    new = build_fence_device_form(own, None)
+    assert [field.name for field in new if field.is_required] == ["name", "agent", "socket"]
 
 
 def test_only_agents_of_others_are_asked_on_a_node() -> None:
@@ -194,9 +195,6 @@ def test_only_agents_of_others_are_asked_on_a_node() -> None:
     assert asked(FormTarget(place=f"{WEB}/script:x")) is None
     assert asked(FormTarget(kind="ocf.heartbeat.Dummy", into=WEB)) == AgentMetadataQuery(
         "ocf.heartbeat.Dummy", False
-    )
-    assert asked(FormTarget(place="fencedevices:/fencedevice:bmc")) == AgentMetadataQuery(
-        "fence_ipmilan", True
     )
     assert asked(FormTarget(kind="device", ref="san", into=f"{VAPP1}/fence:/method:1")) == AgentMetadataQuery(
         "fence_brocade", True
@@ -337,3 +335,10 @@ def test_form_says_truly_when_a_setting_is_in_force(section: object, name: str) 
     assert get_activation_time(chosen, name) is (
         ActivationTime.NOW if hardest is Reach.LIVE else ActivationTime.STOP
     )
+
+
+def test_unchanged_flag_keeps_its_spelling() -> None:
+    text = CONF.replace('domain="big"', 'domain="big" autostart="yes"')
+    asked = form(FormTarget(place=WEB), text=text)
+    typed = FormSubmission(values={field.name: field.value for field in asked.fields})
+    assert (typed.get("autostart"), apply_submission(read(text), asked, typed, None)) == ("1", text)

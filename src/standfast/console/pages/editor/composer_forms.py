@@ -8,23 +8,23 @@ from starlette.responses import Response
 from standfast.conf.edit.constraint_edits import KINDS as CONSTRAINT_KINDS
 from standfast.conf.edit.element_edits import inline_shared_resource, may_be_shared, share_resource
 from standfast.conf.edit.element_paths import get_display_name, locate_element
-from standfast.conf.edit.references import describe_element
 from standfast.conf.syntax.document import Document, Element
 from standfast.conf.syntax.service_elements import CLONE, GROUPS
 from standfast.console.composer import forms
 from standfast.console.composer.domains import KIND as DOMAIN
-from standfast.console.composer.fence_agent_descriptions import describe_fence_agents
 from standfast.console.composer.fields import FieldMessage, FormSubmission
+from standfast.console.composer.object_lists import describe_object
 from standfast.console.composer.tree import list_resource_groups
 from standfast.console.config.drafts import Draft, parse_draft_text
 from standfast.console.pages.editor.composer_pages import build_element_url
 from standfast.console.pages.editor.editing import (
     CONSTRAINTS,
     FENCING,
+    NODES,
+    SERVICES,
     build_editor_url,
     editor_url,
     fetch_agent_metadata,
-    list_fence_agents,
     load_draft,
     render_editor_page,
     save_edit,
@@ -46,18 +46,10 @@ async def show_element_form(visit: RequestContext) -> Response:
         return visit.redirect(
             f"{editor_url(visit, 'compose/new')}?{urlencode({'form': 'constraint', **query})}"
         )
-    if subject.kind == "fencedevice" and not subject.agent:
-        agents, error = await list_fence_agents(visit)
-        back = build_editor_url(visit, FENCING)
-        return render_editor_page(
-            visit,
-            "composer/agents.html",
-            FENCING,
-            draft,
-            agents=describe_fence_agents(agents),
-            error=error,
-            back=back,
-        )
+    if subject.kind == "fencedevice":
+        device = get_display_name(locate_element(draft.document, subject.place).element)
+        query = {"device": device} if subject.place else {"agent": subject.agent}
+        return visit.redirect(f"{editor_url(visit, 'compose/fence-setup')}?{urlencode(query)}")
     said, error = await _fetch_agent_metadata(visit, subject)
     return _render_form(visit, draft, forms.build_form(draft.document, subject, said), error)
 
@@ -117,7 +109,8 @@ def _describe_edit(form: forms.Form, typed: Mapping[str, str]) -> str:
     done = "changed" if form.subject.place else "added"
     if form.subject.kind == CLONE:  # it is named after its service
         return f"clone {typed.get('name') or unquote(form.subject.place.rpartition(':')[2])} {done}"
-    return f"{describe_element(Element(name=form.subject.kind, attributes=tuple(typed.items())))} {done}"
+    element = Element(name=form.subject.kind, attributes=tuple(typed.items()))
+    return f"{describe_object(element, form.subject.place or form.subject.into)} {done}"
 
 
 def _build_return_url(
@@ -128,6 +121,10 @@ def _build_return_url(
         return build_editor_url(visit, forms.SETTINGS)
     if subject.kind in {"fencedevice", "device", "method"}:
         return build_editor_url(visit, FENCING)
+    if subject.kind == "healthcheck":
+        return build_editor_url(visit, NODES)
+    if subject.section == "resources":
+        return build_editor_url(visit, SERVICES)
     if subject.kind == DOMAIN:
         return build_editor_url(visit, CONSTRAINTS)
     if subject.kind in GROUPS or (subject.kind == CLONE and not subject.place):

@@ -20,15 +20,23 @@ from standfast.conf.syntax.document import Document
 from standfast.conf.syntax.service_elements import CLONE, GROUPS
 from standfast.console.composer import tree
 from standfast.console.composer.constraint_list import delete_constraint, find_constraint, list_constraints
+from standfast.console.composer.object_lists import (
+    OBJECT_LISTS,
+    describe_object,
+    get_node_name,
+    list_objects,
+    refuse_used_health_check,
+)
 from standfast.console.composer.other_parts import list_other_elements
 from standfast.console.composer.resource_forms import list_resource_types, list_shared_resource_names
-from standfast.console.composer.settings import SECTIONS, build_settings_form
+from standfast.console.composer.settings import build_settings_form, has_quorum_disk, list_sections
 from standfast.console.composer.validation import find_new_errors
 from standfast.console.config.drafts import parse_draft_text
 from standfast.console.http_errors import ConflictError, RequestError
 from standfast.console.pages.editor.editing import (
     CONSTRAINTS,
     FENCING,
+    NODES,
     SERVICES,
     SETTINGS,
     build_editor_url,
@@ -41,6 +49,8 @@ from standfast.console.pages.editor.editing import (
     set_audit_action,
 )
 from standfast.console.pages.editor.form_submission import redirect_after_edit
+from standfast.console.pages.page_rendering import get_requested_cluster
+from standfast.console.pages.template_functions import node_url
 from standfast.console.web.request_context import RequestContext
 
 
@@ -105,10 +115,17 @@ async def show_settings(visit: RequestContext) -> Response:
     document = draft.document
     shown = [
         (section, [one for one in build_settings_form(document, section) if one.value])
-        for section in SECTIONS
+        for section in list_sections(document)
     ]
     return render_editor_page(
-        visit, "composer/settings.html", SETTINGS, draft, sections=shown, parts=list_other_elements(document)
+        visit,
+        "composer/settings.html",
+        SETTINGS,
+        draft,
+        sections=shown,
+        parts=list_other_elements(document),
+        has_quorum_disk=has_quorum_disk(document),
+        objects={kind: list_objects(document, kind) for kind in OBJECT_LISTS},
     )
 
 
@@ -155,6 +172,7 @@ async def remove_part(visit: RequestContext) -> Response:
 
     def remove(document: Document) -> str:
         element, edited = locate_element(document, place).element, remove_element(document, place)
+        refuse_used_health_check(document, element)
         return (remove_unused_private_domain(edited, element) if element.name in GROUPS else edited).text
 
     return await _apply_edit(visit, place, "removed", remove)
@@ -177,14 +195,14 @@ async def _apply_edit(
     draft = await load_draft(visit)
     document = draft.document
     element = locate_element(document, place).element
-    said = f"{describe_element(element)} {action}"
+    said = f"{describe_object(element, place)} {action}"
     set_audit_action(visit, said)
     text = change(document)
     edited = parse_draft_text(text)
     faults = await to_thread(find_new_errors, document, edited)
     if faults:
         raise ConflictError(
-            f"{describe_element(element)} cannot be {action}: {'; '.join(faults)}", code="part-faults"
+            f"{describe_object(element, place)} cannot be {action}: {'; '.join(faults)}", code="part-faults"
         )
     save_edit(visit, draft, text, said)
     same = [
@@ -203,6 +221,11 @@ def build_element_url(visit: RequestContext, document: Document, place: str, *, 
     match steps:
         case ["fencedevices", *_] | ["clusternodes", "clusternode", "fence" | "unfence", *_]:
             return f"{build_editor_url(visit, FENCING)}?{urlencode(more)}".removesuffix("?")
+        case ["clusternodes", "clusternode", *_] if visit.cluster:
+            if any(one.name == get_node_name(place) for one in get_requested_cluster(visit).nodes):
+                return node_url(visit.cluster, get_node_name(place))
+        case ["rm", "healthchecks", *_]:
+            return build_editor_url(visit, NODES)
         case ["rm", "failoverdomains", *_]:
             return build_editor_url(visit, CONSTRAINTS)
         case ["rm", kind, *_] if kind in {*GROUPS, CLONE}:
@@ -210,4 +233,4 @@ def build_element_url(visit: RequestContext, document: Document, place: str, *, 
             if any(one.place == top for one in list_services(document).values()):
                 return f"{editor_url(visit, 'compose/service')}?{urlencode({'at': top, **more})}"
             return build_editor_url(visit, SERVICES)
-    return build_editor_url(visit, SERVICES if steps[:2] in (["rm"], ["rm", "resources"]) else SETTINGS)
+    return build_editor_url(visit, SERVICES if steps[:2] == ["rm", "resources"] else SETTINGS)

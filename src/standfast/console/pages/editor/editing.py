@@ -33,7 +33,7 @@ from standfast.wire.management.ricci import Right
 
 OFFLINE_URL = "/offline"
 SERVICES, CONSTRAINTS, FENCING, SETTINGS, TEXT = "services", "constraints", "fencing", "settings", "text"
-REVIEW = "review"
+NODES, REVIEW = "nodes", "review"
 _TAB_SECTIONS = (SERVICES, CONSTRAINTS, FENCING)  # in a cluster, these are edited on its own tabs
 _AGENT_NAME = re.compile(r"\w[\w.:-]*")  # never a path, because reading the metadata runs the agent
 
@@ -65,7 +65,9 @@ def editor_url(visit: RequestContext, page: str = "") -> str:
 
 def build_editor_url(visit: RequestContext, section: str) -> str:
     """Return the URL of the page on which a section is edited. An unknown section leads to the services."""
-    if section in (SETTINGS, TEXT):
+    if section == NODES and not is_offline(visit):
+        return editor_url(visit, NODES)
+    if section in (NODES, SETTINGS, TEXT):
         return editor_url(visit, "configuration/text" if section == TEXT else "compose/settings")
     page = section if section in _TAB_SECTIONS else SERVICES
     return editor_url(visit, f"compose/{page}" if is_offline(visit) else page)

@@ -2,9 +2,7 @@
 
 from asyncio import to_thread
 from collections.abc import Sequence
-from hashlib import sha256
 
-from msgspec import json
 from msgspec.structs import replace
 from starlette.responses import Response
 
@@ -12,6 +10,7 @@ from standfast.conf.checks.findings import Finding
 from standfast.conf.edit.masks import mask_secrets
 from standfast.conf.instances import get_configured_name
 from standfast.console.config.activations import COMMENT_CHARS_MAX
+from standfast.console.config.approval import ReviewedDraft
 from standfast.console.config.configurations import ConcurrentUpdateError, EditedConfiguration, Review
 from standfast.console.config.drafts import Draft, parse_draft_text
 from standfast.console.config.review import (
@@ -37,7 +36,7 @@ from standfast.console.pages.page_rendering import get_requested_cluster, render
 from standfast.console.web.request_context import RequestContext
 from standfast.ids import ServiceName
 from standfast.operations.services.selection import select_services
-from standfast.wire.control.config_plan import Plan, ServicePlan
+from standfast.wire.control.config_plan import ServicePlan
 from standfast.wire.storage_overview import build_storage_overview
 
 _URGENCY = {"bad": 0, "warn": 1, "unknown": 2, "busy": 3}  # failures are listed first
@@ -59,7 +58,7 @@ async def show_review(visit: RequestContext) -> Response:
 
 
 async def activate_draft(visit: RequestContext) -> Response:
-    """Activate the draft if its warnings and effects are still those that the user reviewed."""
+    """Activate the draft if it has the reviewed warnings, and interrupts no more than the review showed."""
     visit.audit_action = "activate the draft of cluster.conf"
     draft, fields = await load_draft(visit), await visit.read_form()
     if not draft.steps or draft.text == draft.base:  # for example after an activation in another tab
@@ -81,7 +80,10 @@ async def activate_draft(visit: RequestContext) -> Response:
         visit.audit_outcome = "config-refused"
         return await _render_review(visit, draft, review)
     retried = _list_retried_services(visit, draft)
-    if fields.get("plan") != plan.id and fields.get("reviewed") != _hash_review(draft, review, plan, retried):
+    reviewed, approval = _build_reviewed_draft(visit, draft, review), fields.get("reviewed")
+    if approval is None and fields.get("plan") == plan.id:
+        approval = reviewed.encode_approval(plan)
+    if not reviewed.is_approved(approval or "", plan):
         visit.audit_outcome = "config-changed"
         return await _render_review(visit, draft, review, is_outdated=True)
     visit.audit_action = (
@@ -95,8 +97,21 @@ async def activate_draft(visit: RequestContext) -> Response:
         ),
         *list_edited_services(parse_draft_text(draft.base), draft.document),
     }
+
+    async def plan_again() -> str | None:
+        later, _ = await visit.console.configurations.request_plan(
+            visit.cluster, change.text, visit.requester
+        )
+        return later.id if later and reviewed.is_approved(approval or "", later) else None
+
     task = visit.console.activations.start(
-        change, plan.id, visit.requester, comment=comment, services=sorted(services), draft_text=draft.text
+        change,
+        plan.id,
+        visit.requester,
+        comment=comment,
+        services=sorted(services),
+        draft_text=draft.text,
+        plan_again=plan_again,
     )
     return visit.redirect(editor_url(visit, f"configuration/result/{task.id}"))
 
@@ -125,17 +140,12 @@ def _list_retried_services(visit: RequestContext, draft: Draft) -> set[str]:
     return {name for name in failing if get_configured_name(ServiceName(name)) not in edited}
 
 
-def _hash_review(draft: Draft, review: Review, plan: Plan, retried: set[str]) -> str:
-    """Return a digest of what the user approves. Unlike the plan's id, it ignores unrelated activity in the cluster."""
-    steps = [
-        (one.service, one.what, one.before, one.after, one.stops)
-        for one in plan.services
-        if one.service not in retried
-    ]
-    warnings = [one.text for one in review.warnings]
-    return sha256(
-        json.encode([draft.shown, plan.changes, plan.needs, plan.decisions, steps, warnings])
-    ).hexdigest()[:16]
+def _build_reviewed_draft(visit: RequestContext, draft: Draft, review: Review) -> ReviewedDraft:
+    rows = get_requested_cluster(visit).services
+    repaired: set[str] = {get_configured_name(ServiceName(row.name)) for row in rows if row.fail_count}
+    if repaired:
+        repaired &= set(list_edited_services(draft.document, parse_draft_text(draft.base)))
+    return ReviewedDraft(draft.shown, tuple(one.text for one in review.warnings), repaired)
 
 
 async def _render_review(
@@ -177,7 +187,7 @@ async def _render_review(
         diff=await to_thread(
             compare_texts, mask_secrets(parse_draft_text(draft.base)), mask_secrets(document)
         ),
-        reviewed=_hash_review(draft, review, plan, retried) if plan else "",
+        reviewed=_build_reviewed_draft(visit, draft, review).encode_approval(plan) if plan else "",
         is_outdated=is_outdated,
         is_unchanged=draft.text == draft.base,
         comment_max=COMMENT_CHARS_MAX,

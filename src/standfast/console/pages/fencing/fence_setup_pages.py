@@ -60,6 +60,7 @@ async def submit_fence_setup(visit: RequestContext) -> Response:
     document, entered = draft.document, parse_submission(submitted)
     setup, error = await _build_setup(visit, draft, submitted)
     setup = fence_setup.select_nodes(setup, entered)
+    setup = fence_setup.add_custom_field(setup, submitted.get("more-name", "").strip())
     typed = trim_submission(setup.fields, entered)
     errors = (
         *validate_fields(setup.fields, typed),
@@ -73,7 +74,7 @@ async def submit_fence_setup(visit: RequestContext) -> Response:
         errors=errors,
         edit=lambda typed: fence_setup.apply_fence_setup(document, setup, typed).text,
     )
-    name, tests = setup.device or typed.get("name"), {}
+    name, tests = typed.get("name"), {}
     if result.may_save and "test" not in submitted:
         save_edit(visit, draft, result.text, f"fence device {name} {'changed' if setup.device else 'added'}")
         return await redirect_after_edit(visit, build_editor_url(visit, FENCING))

@@ -1,12 +1,13 @@
 // Loads slow sections in the background, immediately or on a click. Without scripts the links lead to pages.
 export function loadParts(main) {
-  const load = async (place, address) => {
+  const load = async (place, address, isClicked = false) => {
     place.setAttribute("aria-busy", "true");
     try {
       const answer = await fetch(address, { headers: { accept: "text/html" } });
       const page = new DOMParser().parseFromString(await answer.text(), "text/html");
       const found = page.querySelector(".loaded");
       if (found) place.replaceChildren(document.importNode(found, true));
+      else if (isClicked) location.assign(address); // its own page shows the error
     } catch {
       shown.delete(place.closest("section")); // the console is unreachable; retry at the next change
     } finally {
@@ -26,7 +27,7 @@ export function loadParts(main) {
     const link = event.target.closest("a[data-inline]");
     if (!link || event.ctrlKey || event.metaKey || event.shiftKey || event.button) return;
     event.preventDefault();
-    load(link.closest("[data-kept]"), link.href);
+    load(link.closest("[data-kept]"), link.href, true);
   });
   main.addEventListener("standfast:changed", loadAll);
   loadAll();

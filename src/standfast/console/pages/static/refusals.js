@@ -53,6 +53,6 @@ export function submitFormsInPlace(main) {
 // Return the error message of a response page, or "".
 export function reason(page) {
   const refusal = page.querySelector("[data-refused] [data-why]");
-  if (refusal?.nextElementSibling?.textContent === "signed-out") return "Your session has expired. Sign in again in another tab, then submit this form again.";
+  if (refusal?.parentElement.dataset.code === "signed-out") return "Your session has expired. Sign in again in another tab, then submit this form again.";
   return refusal ? `Request failed: ${refusal.textContent}` : "";
 }

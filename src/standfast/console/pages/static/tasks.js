@@ -13,7 +13,7 @@ export function followTask(task) {
     next = piece.place + 1;
     const isAtEnd = output.scrollHeight - output.scrollTop - output.clientHeight < 40;
     const span = document.createElement("span");
-    span.textContent = piece.text;
+    span.textContent = piece.text.replace(/\[(  OK  |FAILED)\]\n/g, ""); // the verdict replaces these init script markers
     if (piece.is_error) span.className = "error";
     output.append(span);
     if (isAtEnd) output.scrollTop = output.scrollHeight;
@@ -29,6 +29,8 @@ export function followTask(task) {
     verdict.querySelector("span").textContent = word + why;
     task.querySelector("[data-resume]")?.toggleAttribute("hidden", ["running", "done"].includes(now.state));
     if (now.state !== "running" || now.cancelled_by) task.querySelector("[data-cancel]")?.remove();
+    // After a success without warnings, the page behind the dialog shows the result.
+    if (now.state === "done" && task.closest("dialog") && !output.querySelector(".error")) output.closest("details").open = false;
     if (now.state !== "running") source.close();
   });
 }

@@ -18,7 +18,7 @@ from standfast.console.pages.tests.test_editing import HERE, open_editor, read_f
 from standfast.console.pages.tests.visitor import RecordedCommands, RecordedConfigurations, Visitor
 from standfast.console.work.task import TaskState
 from standfast.console.work.tasks import TaskOutcome
-from standfast.wire.control.config_plan import Plan
+from standfast.wire.control.config_plan import Plan, ServicePlan
 from standfast.wire.storage import NodeStorage, StorageItem
 
 RECORDED_PLAN = json.decode((Path(__file__).parent / "recorded/rollback.json").read_bytes(), type=Plan)
@@ -35,6 +35,7 @@ class Nodes(RecordedCommands):
     def __init__(self, visitor):
         super().__init__(visitor.console.clusters, visitor.console.tasks)
         self.plan, self.failures, self.asked = RECORDED_PLAN, {}, []
+        self.later_plans = iter(())  # each takes effect just before an attempt to activate
 
     async def run(self, cluster, arguments, asker, *, node="", **options):
         if arguments[1] != "plan":
@@ -46,7 +47,9 @@ class Nodes(RecordedCommands):
         return answer
 
     async def run_streaming(self, cluster, call, progress):
-        assert call.arguments[:4] == ("standfast", "apply", "--plan", self.plan.id)
+        self.plan = next(self.later_plans, self.plan)
+        if call.arguments[:4] != ("standfast", "apply", "--plan", self.plan.id):
+            return TaskOutcome(TaskState.FAILED, "", 1)
         return TaskOutcome(TaskState.DONE, "", 0)
 
 
@@ -89,9 +92,10 @@ def edit(visitor, old, new):
     visitor.send(f"{HERE}/text", **{**form, "text": form["text"].replace(old, new, 1)})
 
 
-def activate(visitor):
-    """Activate the draft, wait for the task to end, and return the URL of the result."""
+def activate(visitor, later_plan=None):
+    """Activate the draft, wait for the task to end, and return the URL of the result, or None if it was refused."""
     form = read_form(visitor, f"{HERE}/plan", f"{HERE}/apply")
+    visitor.commands.plan = later_plan or visitor.commands.plan
 
     async def submit():
         async with asyncio.TaskGroup() as group:
@@ -99,8 +103,7 @@ def activate(visitor):
             return await visitor.request("POST", f"{HERE}/apply", urlencode(form).encode())
 
     status, url = asyncio.run(submit())
-    assert status == 303
-    return url
+    return url if status == 303 else None
 
 
 def read_result(visitor, url):
@@ -166,3 +169,39 @@ def test_review_asks_another_node_if_one_returns_no_plan(visitor, failures, aske
     visitor.commands.failures = failures
     assert shown in visitor.get(f"{HERE}/plan")[1]
     assert visitor.commands.asked == [one.name for one in NODES[:asked]]
+
+
+def build_plan(**actions):
+    steps = tuple(
+        ServicePlan(service=f"service:{name}", what=what, before="vapp2", after="vapp2")
+        for name, what in actions.items()
+    )
+    return replace(RECORDED_PLAN, id="-".join(("plan", *actions.values())), services=steps)
+
+
+@pytest.mark.parametrize("is_during_activation", [False, True])
+@pytest.mark.parametrize(
+    ("failures", "reviewed", "later", "is_active"),
+    [
+        (0, {"db": "restart"}, {"db": "start"}, True),
+        (0, {"db": "start"}, {"db": "restart"}, False),
+        (0, {"db": "restart"}, {"db": "stop"}, False),
+        (2, {}, {"db": "change"}, True),
+        (2, {"db": "start", "web": "start"}, {"db": "restart", "web": "restart"}, True),
+        (2, {"db": "start"}, {"db": "restart", "web": "restart"}, False),
+    ],
+)
+def test_later_plan_is_accepted_unless_it_interrupts_more(
+    visitor, *, failures, reviewed, later, is_active, is_during_activation
+):
+    report(visitor, replace(DB, fail_count=failures))
+    edit(visitor, *EDIT_DB)
+    visitor.commands.plan, visitor.commands.later_plans = build_plan(**reviewed), iter([build_plan(**later)])
+    activate(visitor, None if is_during_activation else build_plan(**later))
+    assert any(one.is_active for one in visitor.console.activations.list_activations("votus")) == is_active
+
+
+def test_activation_gives_up_if_every_plan_is_outdated(visitor):
+    edit(visitor, *EDIT_DB)
+    visitor.commands.later_plans = (replace(RECORDED_PLAN, id=str(number)) for number in range(100))
+    assert "The activation failed. Your draft has been kept." in read_result(visitor, activate(visitor))

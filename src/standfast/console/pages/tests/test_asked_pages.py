@@ -33,7 +33,6 @@ def shown(answer: tuple[int, str]) -> str:
             ("vapp1 is preferred", "it runs on vapp1", "Why not on other nodes", "vapp3"),
         ),
         ("/nodes/vapp2/forecast", ("If vapp2 fails now", "2 services are interrupted")),
-        ("/nodes/vapp2/log", ("vapp1 member.lost its machine does not answer",)),
         ("/nodes/vapp2/doctor", ("cluster.conf version 3 is valid", "apt-get install chrony")),
         (
             "/story",

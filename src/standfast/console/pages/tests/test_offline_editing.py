@@ -124,8 +124,5 @@ def test_agent_that_is_named_by_a_path_is_not_run_on_the_consoles_host(
     agent.write_text(f"#!/bin/sh\ntouch {tmp_path}/ran\n")
     agent.chmod(0o755)
     upload(visitor, EXAMPLE.replace("fence_ipmilan", str(agent)).encode())
-    assert (
-        "is not the name of an agent"
-        in visitor.get("/offline/compose/part?at=fencedevices:/fencedevice:bmc1")[1]
-    )
+    assert "is not the name of an agent" in visitor.get("/offline/compose/fence-setup?device=bmc1")[1]
     assert not (tmp_path / "ran").exists()

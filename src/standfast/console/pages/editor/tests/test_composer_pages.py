@@ -58,7 +58,7 @@ def test_everything_is_collected_and_planned_together(visitor: Visitor) -> None:
     visitor.send(f"{HERE}/part", kind="totem", section="settings", **{"a:token": "5000"})
     visitor.send(f"{HERE}/part", kind="failoverdomain", **{"a:name": "all", "in:vapp1": "yes"})
     shown = page(visitor, "settings")
-    assert "Cluster communication (totem): changed" in shown.find_class("pending-draft")[0].text_content()
+    assert "Cluster communication: changed" in shown.find_class("pending-draft")[0].text_content()
     assert "Token 5000" in words(shown)
     plan = visitor.get("/clusters/votus/configuration/plan")[1]
     assert "set token to" in plan
@@ -110,35 +110,68 @@ def test_edit_that_breaks_something_else_is_refused_with_the_reason(visitor: Vis
     assert "is still used by node" in text
 
 
+def save_device(visitor: Visitor, device: str, changes: dict[str, str]) -> tuple[int, str]:
+    (form,) = page(visitor, "fence-setup", device=device).xpath("//form[@data-validate]")
+    return visitor.send(form.action, **dict(form.form_values()) | changes)
+
+
+def add_bmc(visitor: Visitor) -> str:
+    """Add a device with an address for each node, and return the draft."""
+    addresses = {f"a:vapp{number}/ipaddr": f"127.0.2.{number}" for number in (1, 2, 3)}
+    assert (
+        save_device(visitor, "", {"a:name": "bmc", "a:login": "ops", "a:passwd": "hush", **addresses})[0]
+        == 303
+    )
+    return visitor.console.drafts.get("votus", "jo").text
+
+
 def test_password_is_in_no_page(visitor: Visitor) -> None:
-    device = {"kind": "fencedevice", "agent": "fence_ipmilan", "a:name": "bmc", "a:agent": "fence_ipmilan"}
-    status, text = visitor.send(
-        f"{HERE}/part", **device, **{"a:ipaddr": "10.9.0.2", "a:login": "ops", "a:passwd": "hush"}
-    )
-    assert status == 303, text
-    place = "fencedevices:/fencedevice:bmc"
-    form = page(visitor, "part", at=place)
-    (field,) = form.xpath("//input[@name='a:passwd']")
-    assert (field.get("type"), field.get("value"), field.get("placeholder")) == (
-        "password",
-        "",
-        "Unchanged",
-    )
-    shown = [visitor.get(f"/clusters/votus/{path}")[1] for path in ("fencing", f"compose/part?at={place}")]
-    assert all("10.9.0.2" in text for text in shown)
+    add_bmc(visitor)
+    (field,) = page(visitor, "fence-setup", device="bmc").xpath("//input[@name='a:passwd']")
+    assert (field.get("type"), field.get("value"), field.get("placeholder")) == ("password", "", "Unchanged")
+    shown = [
+        visitor.get(f"/clusters/votus/{path}")[1] for path in ("fencing", "compose/fence-setup?device=bmc")
+    ]
+    shown.append(save_device(visitor, "bmc", {"a:name": "", "a:passwd": "hush too"})[1])
+    assert all("127.0.2.2" in text for text in shown)
     assert not any("hush" in text for text in shown)
-    wrong = visitor.send(f"{HERE}/part", at=place, **{"a:name": "", "a:passwd": "other"})[1]
-    assert "other" not in html.tostring(
-        html.fromstring(wrong).find(".//form[@class='dialog-content']")
-    ).decode().replace("Another", "")
 
 
-def test_fence_agents_are_offered_and_then_asked(visitor: Visitor) -> None:
-    assert "fence_ipmilan" in page(visitor, "part", kind="fencedevice").xpath("//datalist/option/@value")
-    form = page(visitor, "part", kind="fencedevice", agent="fence_ipmilan")
-    assert {"a:ipaddr", "a:login", "a:passwd", "a:lanplus"} <= set(
-        form.xpath("//input/@name | //select/@name")
+@pytest.mark.parametrize(
+    ("changes", "old", "new"),
+    [
+        ({"a:passwd": "new"}, '"hush"', '"new"'),
+        ({"a:name": "ilo"}, 'device name="bmc"', 'device name="ilo"'),
+        ({"a:agent": "fence_ilo4"}, "fence_ipmilan", "fence_ilo4"),
+        ({"more-name": "own", "more-value": "1"}, '"hush"', '"hush" own="1"'),
+    ],
+)
+def test_one_form_edits_a_device_with_an_address_for_each_node(
+    visitor: Visitor, changes: dict[str, str], old: str, new: str
+) -> None:
+    before, url = add_bmc(visitor), f"{HERE}/fence-setup?device=bmc"
+    row = html.fromstring(visitor.get("/clusters/votus/fencing")[1]).find(
+        ".//li[@data-key='fencedevices:/fencedevice:bmc']"
     )
+    assert row.xpath(".//a/@href") == [url]
+    assert visitor.get(f"{HERE}/part?at={row.get('data-key')}") == (303, url)
+    assert save_device(visitor, "bmc", changes)[0] == 303
+    assert visitor.console.drafts.get("votus", "jo").text == before.replace(old, new)
+
+
+@pytest.mark.parametrize(
+    ("changes", "error"),
+    [
+        ({"a:name": "power"}, "already exists"),
+        ({"a:vapp1/ipaddr": "127.0.2.3"}, "is also entered for vapp3"),
+        ({"a:vapp1/ipaddr": ""}, "BMC address is required"),
+        ({"more-name": "a b", "more-value": "1"}, "is not a valid name"),
+    ],
+)
+def test_wrong_edit_of_a_device_saves_nothing(visitor: Visitor, changes: dict[str, str], error: str) -> None:
+    before = add_bmc(visitor)
+    assert error in save_device(visitor, "bmc", changes)[1]
+    assert visitor.console.drafts.get("votus", "jo").text == before
 
 
 def test_devices_of_a_node_are_checked_by_its_button(visitor: Visitor) -> None:
@@ -151,7 +184,7 @@ def test_devices_of_a_node_are_checked_by_its_button(visitor: Visitor) -> None:
 
 def test_silent_node_leaves_the_form_with_what_the_file_has(visitor: Visitor) -> None:
     visitor.commands.silent = True
-    form = page(visitor, "part", at="fencedevices:/fencedevice:power")
+    form = page(visitor, "fence-setup", device="power")
     assert form.xpath("//input[@name='a:ipaddr']/@value") == ["/run/lab/power.sock"]
     assert "timed out" in words(form)
 

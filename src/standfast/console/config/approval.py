@@ -1,0 +1,78 @@
+"""Decides whether the review of one plan also covers a later plan for the same draft.
+
+Pure.
+"""
+
+from collections.abc import Collection, Iterator
+from enum import IntEnum
+from hashlib import sha256
+
+from msgspec import Struct, json
+
+from standfast.conf.instances import get_configured_name
+from standfast.ids import ServiceName
+from standfast.wire.control.config_plan import Plan, ServicePlan
+
+
+class _Impact(IntEnum):
+    """How much an action interrupts a service."""
+
+    NONE = 0
+    PARTIAL = 1
+    RESTART = 2
+    STOP = 3
+
+
+_IMPACTS = {
+    "start": _Impact.NONE,
+    "tell": _Impact.NONE,
+    "change": _Impact.PARTIAL,
+    "migrate": _Impact.PARTIAL,
+    "restart": _Impact.RESTART,
+    "relocate": _Impact.RESTART,
+}
+
+
+class ReviewedDraft(Struct, frozen=True):
+    """A draft's masked text and its warnings. `repaired` has the failing services that it edits or removes.
+
+    A failing service alternates between running and stopped, and takes its dependents along. So no two plans agree
+    about them, and the user who repairs it has accepted its interruption.
+    """
+
+    text: str
+    warnings: tuple[str, ...]
+    repaired: Collection[str]
+
+    def encode_approval(self, plan: Plan) -> str:
+        """Return what a user approves by accepting this plan, for a hidden field of the review."""
+        return " ".join(self._iter_approved_digests(plan))
+
+    def is_approved(self, approval: str, plan: Plan) -> bool:
+        """Whether a plan makes the approved changes, and interrupts no service more than was approved."""
+        needed = {
+            _compute_digest(step.service, impact)
+            for step in plan.services
+            if (impact := _get_impact(step))
+            and get_configured_name(ServiceName(step.service)) not in self.repaired
+        }
+        return not plan.refusals and {self._digest_changes(plan), *needed} <= set(approval.split())
+
+    def _iter_approved_digests(self, plan: Plan) -> Iterator[str]:
+        yield self._digest_changes(plan)
+        for step in plan.services:
+            accepted = _Impact.RESTART if step.what == "start" and self.repaired else _get_impact(step)
+            yield from (
+                _compute_digest(step.service, one) for one in _Impact if _Impact.NONE < one <= accepted
+            )
+
+    def _digest_changes(self, plan: Plan) -> str:
+        return _compute_digest(self.text, self.warnings, plan.old, plan.changes, plan.needs, plan.decisions)
+
+
+def _get_impact(step: ServicePlan) -> _Impact:
+    return _IMPACTS.get(step.what, _Impact.STOP)
+
+
+def _compute_digest(*values: object) -> str:
+    return sha256(json.encode(values)).hexdigest()[:16]
