@@ -43,22 +43,29 @@ SERVICES = "".join(
 )
 PREPARED = EMPTY.replace(
     "<rm>",
-    f"""<rm>{SERVICES}<service name="web"><systemd name="nginx" unit="nginx"/></service>
+    f"""<rm>{SERVICES}<service name="web"><systemd name="nginx" unit="nginx"/>
+    <process name="app" command="/bin/true"/></service>
     <failoverdomains><failoverdomain name="east"><failoverdomainnode name="127.0.0.1"/></failoverdomain></failoverdomains>
     <clone primaries="1" replication="degrade"><service name="postgresql">
     <postgresql-replica name="postgresql" directory="/srv/pg" password="{OLD}"/></service></clone>""",
 )
 """Has what the pages assume to exist."""
-QUORUM_DISK = EMPTY.replace("<rm>", '<quorumd label="shop"/><rm>')
+STARTING_FILES = {
+    "quorum": EMPTY.replace("<rm>", '<quorumd label="shop"/><rm>'),
+    "drbd": EMPTY.replace('<clusternode name="127.0.0.3" nodeid="3"/>', ""),
+}
 
 
 def list_commands(page: Path) -> list[list[str]]:
     """Return a page's editing commands, for a file and for nodes whose names need no lookup."""
     text = re.sub(r"\bvapp(\d)\b", r"127.0.0.\1", read_page(page).replace("\\\n", " "))
-    text = re.sub(r"(?<=\w)@[-/]\S*", f"={OLD}", re.sub(r" --(wait|yes|file \S+)", "", text))
+    text = re.sub(
+        r"(?<=\w)@[-/]\S*", f"={OLD}", re.sub(r" --(wait|yes|rollback-on-failure|file \S+)", "", text)
+    )
     text = text.replace("=PATH", "=/dev/mapper/fence").replace(
         "=UUID", "=0b9f2c1e-5a3d-4c7e-9f10-2a4b6c8d0e1f"
     )
+    text = re.sub(r"\$[a-z]+", "/bin/true", text)  # a shell variable that holds a command
     return [shlex.split(line, comments=True) for line in EDIT.findall(text)]
 
 
@@ -69,7 +76,6 @@ PAGES = [
     if list_commands(page)
 ]
 FILES = DOCS / "reference/cluster-conf.md"
-each_page = pytest.mark.parametrize("page", [*PAGES, FILES], ids=get_page_name)
 
 
 def run_example(file: Path, words: list[str], current: str) -> tuple[str, str]:
@@ -112,7 +118,7 @@ def list_forms(text: str) -> set[tuple[str, str]]:
 def iter_cases(page: Path, file: Path) -> Iterator[tuple[str, str]]:
     """Yield the file after each example, with each form that shows something new."""
     changes = [(EMPTY, EXAMPLE), (EMPTY, read_example("cluster-conf"))] if page == FILES else []
-    current = QUORUM_DISK if page.stem == "quorum" else PREPARED
+    current = STARTING_FILES.get(page.stem, PREPARED)
     for words in () if changes else list_commands(page):
         before, current = run_example(file, words, current)
         changes.append((before, current))
@@ -132,7 +138,9 @@ def visitor(tmp_path_factory: pytest.TempPathFactory) -> Visitor:
     return Visitor(tmp_path_factory.mktemp("visitor"), (), 1)
 
 
-@each_page
+@pytest.mark.parametrize(
+    "page", [one for one in PAGES if one.parent.name == "start" or one.stem == "placement"], ids=get_page_name
+)
 def test_forms_save_the_examples_without_scripts(visitor: Visitor, page: Path, tmp_path: Path) -> None:
     cases = list(iter_cases(page, tmp_path / "cluster.conf"))
     assert cases
@@ -165,7 +173,7 @@ def post(browser: Chromium, path: str, **fields: str) -> str:
 @pytest.mark.lab
 @pytest.mark.long
 @pytest.mark.skipif(not PROGRAM, reason="requires chromium")
-@each_page
+@pytest.mark.parametrize("page", [*PAGES, FILES], ids=get_page_name)
 def test_forms_save_the_examples_in_chromium(browser: Chromium, page: Path, tmp_path: Path) -> None:
     form = "document.querySelector('form[data-validate]')"
     for text, url in iter_cases(page, tmp_path / "cluster.conf"):

@@ -132,3 +132,25 @@ def test_freeze_a_service_then_stop_and_start_its_node(admin: User, work: Worklo
     admin.press("Start", ".dialog-content")
     admin.see(".task .verdict", "Done")
     admin.save_screenshots("task result")
+
+
+def test_read_logs_and_give_a_reason_for_a_standby(site: Site, admin: User, work: Workloads) -> None:
+    process = """<process name="loud" command="/bin/sh -c 'seq 100; echo ready; exec sleep 9999'"/>"""
+    work.add(f'<service name="loud" description="Order intake">{process}</service>')
+    admin.open(f"{ONE}/services")
+    admin.see(".description", "Order intake")
+    admin.save_screenshots("services with a description")
+    admin.choose_action("service:loud", "Logs")
+    admin.see(".output", "100\nready")
+    admin.save_screenshots("service logs")
+    admin.open_tab("Nodes")
+    admin.choose_action("vapp3", "Standby")
+    admin.page.insert_text("dialog [name=reason]", "replace /dev/sdb")
+    admin.save_screenshots("standby with a reason")
+    admin.confirm("Standby")
+    admin.see(".description", "replace /dev/sdb")
+    site.run("vapp1", "standfast", "node", "unstandby", "vapp3")
+    admin.open()
+    admin.choose_from_menu("Cluster", "Support bundle and backup")
+    admin.see("form", "Download the bundle")
+    admin.save_screenshots("downloads")

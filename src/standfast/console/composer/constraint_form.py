@@ -88,7 +88,7 @@ def _build_fields(row: ConstraintRow | None, document: Document) -> tuple[Field,
         Field(
             name="node",
             label="Preferred node",
-            about="Replaces the current preference; a running service does not move",
+            about="Replaces the current preference; the review shows whether the service moves",
             control=Control.RADIO,
             choices=nodes.choices,
             is_required=True,

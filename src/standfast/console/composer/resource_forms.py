@@ -25,6 +25,7 @@ NUMBERS = frozenset({"integer", "second"})
 
 _USUAL = frozenset(
     {
+        "description",
         *("domain", "autostart", "recovery", "exclusive", "depend", "fstype", "options", "force_unmount"),
         *("monitor_link", "config_file", "listen", "user", "unit", "host", "export", "path"),
     }

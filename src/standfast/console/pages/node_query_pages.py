@@ -14,7 +14,12 @@ from standfast.console.http_errors import RequestError
 from standfast.console.pages.badges import get_resource_badge
 from standfast.console.pages.cluster_pages import get_requested_node, get_requested_service
 from standfast.console.pages.fencing.fencing_sequence import FencingExplanation, list_fencing_steps
-from standfast.console.pages.node_queries import predict_consequences, run_json_query, run_read_only_command
+from standfast.console.pages.node_queries import (
+    ANSWER_S,
+    predict_consequences,
+    run_json_query,
+    run_read_only_command,
+)
 from standfast.console.pages.page_rendering import get_requested_cluster, render_cluster_tab
 from standfast.console.pages.paging import select_page
 from standfast.console.pages.timeline import SPANS, TimelineReport, build_chart, prepare_report
@@ -23,7 +28,9 @@ from standfast.console.web.request_context import RequestContext
 from standfast.ledger.legacy.text import strip_placement_choice
 from standfast.text import format_duration
 from standfast.wire.control.protocol import History
+from standfast.wire.control.service_logs import LOGS_CALL_S_MAX, LogsOutput
 
+LOG_LENGTHS = ("50", "200", "1000")
 DOCTOR_S = 60.0  # some checks wait for timeouts
 REPORT_S = 30.0  # a month of a busy cluster is long
 
@@ -99,6 +106,39 @@ async def show_agent_output(visit: RequestContext) -> Response:
         service=service,
         outputs=sorted(outputs, key=lambda pair: -pair[1].at_ms),
         errors={name: error for name, (found, error) in results.items() if found is None},
+    )
+
+
+async def show_service_logs(visit: RequestContext) -> Response:
+    """Show the end of a service's logs, by default from the nodes that run it."""
+    service, query = get_requested_service(visit), visit.request.query_params
+    name, node, lines = (
+        service.service or service.name,
+        query.get("node", ""),
+        query.get("lines", LOG_LENGTHS[0]),
+    )
+    if lines not in LOG_LENGTHS:
+        raise RequestError(f'invalid number of lines "{lines}"; choose one on the page', code="form-field")
+    command = (
+        "standfast",
+        "service",
+        "logs",
+        name,
+        f"--lines={lines}",
+        "--json",
+        *([f"--node={node}"] if node else []),
+    )
+    found, error = await run_json_query(visit, command, LogsOutput, within_s=LOGS_CALL_S_MAX + ANSWER_S)
+    return render_cluster_tab(
+        visit,
+        "service_logs.html",
+        "Services",
+        name=name,
+        chosen_node=node,
+        lines=lines,
+        lengths=LOG_LENGTHS,
+        found=found,
+        error=error,
     )
 
 

@@ -89,6 +89,9 @@ _CLUSTER = (
     Endpoint(
         "GET", f"{ONE}/services/{{service}}/output", Right.SERVICE_CMD, node_query_pages.show_agent_output
     ),
+    Endpoint(
+        "GET", f"{ONE}/services/{{service}}/logs", Right.SERVICE_CMD, node_query_pages.show_service_logs
+    ),
     Endpoint("GET", f"{ONE}/nodes/{{node}}/forecast", Right.VIEW, node_query_pages.show_forecast),
     Endpoint("GET", f"{ONE}/nodes/{{node}}/doctor", Right.VIEW, node_query_pages.show_diagnostics),
     Endpoint("GET", f"{ONE}/nodes/{{node}}/boots", Right.VIEW, node_query_pages.show_boot_status),

@@ -41,7 +41,7 @@ from standfast.console.pages.service_table import find_copy
 from standfast.text import format_bytes
 from standfast.wire.health import Problem, Severity
 from standfast.wire.management.ricci import Daemon, Right
-from standfast.wire.protocol_versions import PRIMARY_NAMES_SINCE
+from standfast.wire.protocol_versions import LOGS_SINCE, PRIMARY_NAMES_SINCE
 from standfast.wire.storage import describe_kind
 from standfast.wire.storage_overview import describe_locks, describe_properties
 
@@ -132,6 +132,16 @@ def summarize_cluster_services(cluster: ClusterPicture) -> list[ServiceSummary]:
     return summarize_services(cluster.status) if cluster.status else []
 
 
+def can_read_logs(cluster: ClusterPicture, rights: frozenset[Right]) -> bool:
+    """Whether the user may read the logs of services, and all members can send them."""
+    return Right.SERVICE_CMD in rights and supports_protocol(cluster, LOGS_SINCE)
+
+
+def get_description(cluster: ClusterPicture, service: str) -> str:
+    """Return the description of a configured service, or ""."""
+    return cluster.status.descriptions.get(service, "") if cluster.status else ""
+
+
 def filter_allowed_actions(offered: Iterable[Action], rights: frozenset[Right]) -> list[Action]:
     """Return the actions to offer to a user with these permissions."""
     return [action for action in offered if action.is_listed and action.allowed(rights)]
@@ -207,6 +217,8 @@ TEMPLATE_GLOBALS: Mapping[str, object] = {
     "collect_explained": collect_explained,
     "pair_problems": pair_problems,
     "list_remedy_keys": list_remedy_keys,
+    "can_read_logs": can_read_logs,
+    "get_description": get_description,
     "find_copy": find_copy,
     "select_problems": select_problems,
     "list_copy_actions": list_copy_actions,

@@ -109,7 +109,7 @@ def _find_action(cluster: ClusterPicture, key: str, name: str, values: Values) -
             found += list_clone_actions(cluster, service, values)
     for node in cluster.nodes:
         if node.name == name:
-            found += actions.list_node_actions(cluster, node)
+            found += actions.list_node_actions(cluster, node, values)
     return next((action for action in found if (action.key, action.name) == (key, name)), None)
 
 

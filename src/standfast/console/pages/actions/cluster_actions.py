@@ -19,12 +19,14 @@ from standfast.console.pages.badges import find_node_status
 from standfast.wire.control.protocol import NodeStatus, Status
 from standfast.wire.management.ricci import Daemon
 from standfast.wire.node_maintenance import list_nodes_in_maintenance
-from standfast.wire.protocol_versions import MAINTENANCE_SINCE
+from standfast.wire.protocol_versions import MAINTENANCE_SINCE, STANDBY_REASON_SINCE
 
 
-def list_node_actions(cluster: ClusterPicture, node: NodePicture) -> tuple[Action, ...]:
+def list_node_actions(
+    cluster: ClusterPicture, node: NodePicture, values: Values = NO_VALUES
+) -> tuple[Action, ...]:
     """Return what can be done with a node now, the most likely first."""
-    return tuple(_iter_node_actions(cluster, node, find_node_status(cluster, node.name)))
+    return tuple(_iter_node_actions(cluster, node, find_node_status(cluster, node.name), values))
 
 
 def list_cluster_actions(cluster: ClusterPicture, values: Values = NO_VALUES) -> tuple[Action, ...]:
@@ -165,8 +167,26 @@ def build_rollback_action(version: int) -> Action:
     )
 
 
+def _build_standby_action(cluster: ClusterPicture, name: str, reason: str) -> Action:
+    action = Action(
+        key="drain",
+        name=name,
+        verb="Standby",
+        title=f"Put {name} in standby",
+        arguments=("standfast", "drain", name),
+        notes=(f"{name} keeps its vote, but runs no services until you end the standby.",),
+        is_grave=True,
+    )
+    if not supports_protocol(cluster, STANDBY_REASON_SINCE):
+        return action
+    if reason:
+        command = ("standfast", "node", "standby", name, f"--reason={reason}", "--yes")
+        action = replace(action, arguments=command, forecast=action.preview)
+    return replace(action, fields=(ActionField(name="reason", label="Reason", hint="Optional"),))
+
+
 def _iter_node_actions(
-    cluster: ClusterPicture, node: NodePicture, says: NodeStatus | None
+    cluster: ClusterPicture, node: NodePicture, says: NodeStatus | None, values: Values
 ) -> Iterator[Action]:
     name = node.name
     others = tuple(other for other in list_eligible_nodes(cluster.status) if other != name)
@@ -206,15 +226,7 @@ def _iter_node_actions(
                 arguments=("standfast", "undrain", name),
             )
         else:
-            yield Action(
-                key="drain",
-                name=name,
-                verb="Standby",
-                title=f"Put {name} in standby",
-                arguments=("standfast", "drain", name),
-                notes=(f"{name} keeps its vote, but runs no services until you end the standby.",),
-                is_grave=True,
-            )
+            yield _build_standby_action(cluster, name, values.get("reason", ""))
         yield Action(
             key="shutdown",
             name=name,

@@ -23,7 +23,7 @@ export function openDialogs(dialog) {
     const task = dialog.querySelector("[data-task]");
     if (task || !dialog.open) isChanged = false;
     if (!dialog.open) dialog.showModal();
-    if (task) followTask(task);
+    if (task) followTask(task, form?.hasAttribute("data-brief"));
     const first = ["[autofocus]", "input:not([type=hidden]), select", "[data-close]"];
     (first.map((one) => dialog.querySelector(one)).find(Boolean) ?? dialog).focus();
     for (const script of content.querySelectorAll("script[type=module][src]")) await import(script.getAttribute("src"));
@@ -51,6 +51,9 @@ export function openDialogs(dialog) {
   const requestClose = () => (isChanged ? askToDiscard(dialog) : dialog.close());
   dialog.addEventListener("input", (event) => {
     if (event.target.closest("form[method=post]") && !event.target.matches("[data-transient]")) isChanged = true;
+    // The user can confirm before the preview has been reloaded with the typed text.
+    const confirmed = event.target.matches("[data-again] input") && dialog.querySelector(`[data-run] [name="${event.target.name}"]`);
+    if (confirmed) confirmed.value = event.target.value;
   });
   dialog.addEventListener("pointerdown", (event) => {
     isPressedOutside = event.target === dialog; // a text selection that ends outside also causes a click there

@@ -1,7 +1,7 @@
 // Appends a task's live output to the page and shows its result.
 import { consoleUrl } from "./urls.js";
 
-export function followTask(task) {
+export function followTask(task, isBrief = false) {
   const output = task.querySelector(".output");
   const looks = JSON.parse(task.dataset.looks);
   const source = new EventSource(consoleUrl(`/api/tasks/${task.dataset.task}/events?since=${task.dataset.since}`));
@@ -29,8 +29,8 @@ export function followTask(task) {
     verdict.querySelector("span").textContent = word + why;
     task.querySelector("[data-resume]")?.toggleAttribute("hidden", ["running", "done"].includes(now.state));
     if (now.state !== "running" || now.cancelled_by) task.querySelector("[data-cancel]")?.remove();
-    // After a success without warnings, the page behind the dialog shows the result.
-    if (now.state === "done" && task.closest("dialog") && !output.querySelector(".error")) output.closest("details").open = false;
+    // After a start, stop or move without warnings, the page behind the dialog shows the result.
+    if (now.state === "done" && isBrief && !output.querySelector(".error")) output.closest("details").open = false;
     if (now.state !== "running") source.close();
   });
 }

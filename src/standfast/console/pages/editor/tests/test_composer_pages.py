@@ -59,7 +59,7 @@ def test_everything_is_collected_and_planned_together(visitor: Visitor) -> None:
     visitor.send(f"{HERE}/part", kind="failoverdomain", **{"a:name": "all", "in:vapp1": "yes"})
     shown = page(visitor, "settings")
     assert "Cluster communication: changed" in shown.find_class("pending-draft")[0].text_content()
-    assert "Token 5000" in words(shown)
+    assert "Token timeout (ms) 5000" in words(shown)
     plan = visitor.get("/clusters/votus/configuration/plan")[1]
     assert "set token to" in plan
     assert "add failover domain all" in plan
