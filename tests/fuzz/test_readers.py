@@ -39,6 +39,7 @@ NOT_LISTED = {
     "conf/redact_output.py": "what others in the list have read",
     "console/config/configurations.py": "a command's output, by from_json alone",
     "console/config/node_checks.py": "a command's output, by from_json alone",
+    "console/pages/download_pages.py": "commands' outputs, by from_json alone",
     "console/pages/editor/editing.py": "agent metadata that the console has just encoded, by from_json alone",
     "console/pages/node_queries.py": "commands' outputs, by from_json alone",
     "console/pages/actions/consequences.py": "commands' outputs, by from_json alone",
