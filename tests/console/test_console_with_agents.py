@@ -284,5 +284,6 @@ def test_only_an_administrator_downloads_the_backup(admin: Browser, cluster: Rig
     admin.get("/clusters/rig/downloads")
     answer = admin.send("/clusters/rig/downloads/backup")
     assert answer.status == 200, answer.text
+    assert "no-store" in answer.headers["cache-control"]
     files = decode_backup("backup", answer.body)
     assert (files.conf, files.key) == (conf.read_text(), key)

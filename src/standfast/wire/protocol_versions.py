@@ -52,6 +52,7 @@ GROUP_RELEASE_SINCE = 5  # a node confirms that it has stopped a volume group wh
 PURGE_SINCE = 5  # the store drops old records of deleted attributes
 IMPAIRMENT_SINCE = 5  # nodes compare their clocks, name a hung daemon, and avoid impaired nodes
 READINESS_SINCE = 5  # nodes report whether services would start on them
+LOGS_SINCE = 5  # a node asks another for the logs of a service
 DESCRIPTION_SINCE = 5  # a changed description does not redefine its service
 STANDBY_REASON_SINCE = 5  # a standby has a reason
 RELOAD_SINCE = 5  # a node asks another to reload the servers of a service

@@ -82,5 +82,8 @@ async def _fetch_output(
 
 def _send_archive(visit: RequestContext, kind: str, data: bytes) -> Response:
     time = strftime("%Y%m%dT%H%MZ", gmtime(visit.console.clock_ms() // 1000))
-    headers = {"content-disposition": f'attachment; filename="{visit.cluster}-{kind}-{time}.tar.gz"'}
+    headers = {
+        "content-disposition": f'attachment; filename="{visit.cluster}-{kind}-{time}.tar.gz"',
+        "cache-control": "no-store",
+    }
     return Response(data, media_type="application/gzip", headers=headers)

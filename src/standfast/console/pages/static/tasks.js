@@ -13,7 +13,7 @@ export function followTask(task, isBrief = false) {
     next = piece.place + 1;
     const isAtEnd = output.scrollHeight - output.scrollTop - output.clientHeight < 40;
     const span = document.createElement("span");
-    span.textContent = piece.text.replace(/\[(  OK  |FAILED)\]\n/g, ""); // the verdict replaces these init script markers
+    span.textContent = piece.text.replace(/^\[(  OK  |FAILED)\]\n/gm, ""); // the verdict replaces these init script markers
     if (piece.is_error) span.className = "error";
     output.append(span);
     if (isAtEnd) output.scrollTop = output.scrollHeight;
