@@ -37,6 +37,7 @@ NOT_LISTED = {
     "cli/subcommand_process.py": "a Standfast program",
     "conf/syntax/parse.py": "against_schema, whose file was read already",
     "conf/redact_output.py": "what others in the list have read",
+    "console/config/activations.py": "a command's output, by from_json alone",
     "console/config/configurations.py": "a command's output, by from_json alone",
     "console/config/node_checks.py": "a command's output, by from_json alone",
     "console/pages/download_pages.py": "commands' outputs, by from_json alone",

@@ -10,12 +10,12 @@ from msgspec import json
 from standfast.cli.admin.change import CHANGE_OPTIONS, FILE_OPTION, FORCE, change_config
 from standfast.cli.admin.change_outcome import ROLLBACK_ON_FAILURE
 from standfast.cli.admin.pacemaker_settings import explain_pacemaker_setting
-from standfast.cli.admin.preferred_move import PreferredMove
 from standfast.command_line.declaration import JSON, Argument, Invocation, UsageError
 from standfast.conf.edit.named_edits import MissingElementError, Settings
 from standfast.conf.edit.refusals import XML_NAME, check_xml_characters, make_edit_error
 from standfast.conf.service_attributes import parse_dependency
 from standfast.conf.syntax.document import Document
+from standfast.operations.config.preferred_move import PreferredMove
 from standfast.text import format_table, replace_unprintable
 from standfast.this_machine.conf_file import read_file
 

@@ -13,7 +13,7 @@ from standfast.cli.admin.arguments import (
     split_names_and_settings,
 )
 from standfast.cli.admin.change import read_config
-from standfast.cli.admin.preferred_move import PreferredMove
+from standfast.cli.service_state import qualify_service_name
 from standfast.cli.times import format_local_time
 from standfast.command_line.declaration import Argument, Command, Invocation, Option
 from standfast.conf.edit import constraint_edits, domain_edits
@@ -22,6 +22,7 @@ from standfast.conf.edit.service_edits import require_service
 from standfast.conf.instances import get_configured_name, is_primary
 from standfast.conf.syntax.values import read_flag
 from standfast.ids import ServiceName
+from standfast.operations.config.preferred_move import PreferredMove
 from standfast.operations.daemon_client import ANSWER_S_MAX, extract_status, make_daemon_client
 from standfast.wire.bans import list_bans
 from standfast.wire.control.protocol import GetStatus
@@ -63,7 +64,8 @@ def _edit_constraint(args: Invocation) -> int:
         return run_removal(args, lambda conf: constraint_edits.remove_constraint(conf, spec))
     edit = constraint_edits.add_constraint if args.subcommand == "add" else constraint_edits.set_constraint
     should_move = spec.kind == "prefer" and not read_flag(spec.settings.get("nofailback", ""))
-    move = PreferredMove(args, spec.service.removeprefix("primary:"), spec.targets) if should_move else None
+    service = ServiceName(qualify_service_name(spec.service.removeprefix("primary:")))
+    move = PreferredMove(make_daemon_client(args.environ), service, spec.targets) if should_move else None
     return run_edit(args, lambda conf: edit(conf, spec), move)
 
 

@@ -14,18 +14,22 @@ from standfast.console.config.drafts import DraftStore, hash_text
 from standfast.console.config.review import shorten_change
 from standfast.console.http_errors import RequestError, TooLargeError
 from standfast.console.nodes.clusters import ClusterRegistry
+from standfast.console.nodes.connection import OUTPUT_CHARS_MAX
 from standfast.console.store.database import Database, StoreError
 from standfast.console.store.records import Records
-from standfast.console.work.commands import CommandRunner, Requester, build_command_call
+from standfast.console.work.commands import SILENCE_S_MAX, CommandRunner, Requester, build_command_call
 from standfast.console.work.task import Task, TaskState
 from standfast.console.work.tasks import RunningTask, TaskManager, TaskOutcome
-from standfast.decoding import collapse_to_line
+from standfast.decoding import UnreadableError, collapse_to_line, from_json
+from standfast.operations.config.preferred_move import describe_missed_move
+from standfast.wire.control.protocol import ServiceOperationResult
 from standfast.wire.management.ricci import Right
 
 COMMENT_CHARS_MAX = 200
 KEPT_MAX = 200  # per cluster; nodes archive fewer versions
 _RECHECK_S = 0.5  # a quiet cluster sends no notification
 ATTEMPTS_MAX = 8
+_ERROR_CHARS_MAX = 500
 
 Planner = Callable[[], Awaitable[str | None]]
 """Returns the id of a new plan, or None if the user's review does not cover it."""
@@ -99,11 +103,13 @@ class ActivationRunner:
         services: Collection[str] = (),
         draft_text: str = "",
         plan_again: Planner | None = None,
+        moves: Collection[tuple[str, str]] = (),
     ) -> Task:
         """Activate a change according to a plan; raises RequestError.
 
         The task fails if one of `services` does not run afterwards. The user's draft is deleted once the change is
         active, provided that its text is still `draft_text`. `plan_again` replaces a plan that has become outdated.
+        `moves` has those of `services` that then move to a newly preferred node, each with that node.
         """
         if len(comment) > COMMENT_CHARS_MAX:
             raise TooLargeError(
@@ -125,7 +131,15 @@ class ActivationRunner:
             self._record_success(activation)
             if not services:
                 return outcome
-            return await _report_services(progress, change.new, await self._wait_for_services(activation))
+            # A service that the change restarts cannot move until it runs again.
+            settled = await self._wait_for_services(activation)
+            warnings = [
+                await self._move_service(cluster, name, node, asker, progress) for name, node in moves
+            ]
+            if moves:
+                settled = await self._wait_for_services(activation)
+            outcome = await _report_services(progress, change.new, settled)
+            return replace(outcome, text="; ".join(filter(None, (outcome.text, *warnings))))
 
         summary = "; ".join(map(shorten_change, change.differences)) or "comments, layout or passwords"
         title = f"Activate cluster.conf version {change.new}{f' ({comment})' if comment else ''}: {summary}"
@@ -171,6 +185,23 @@ class ActivationRunner:
                 return outcome
             plan = later
             await progress.print("Trying again with a new plan, which the review covers\n")
+
+    async def _move_service(
+        self, cluster: str, service: str, node: str, asker: Requester, progress: RunningTask
+    ) -> str:
+        """Move a service to its preferred node. Return a warning if that failed, otherwise ""."""
+        await progress.print(f"Moving {service} to {node}\n")
+        command = ("standfast", "move", service, node, "--json")
+        try:
+            out, err, _ = await self._commands.run(cluster, command, asker, within_s=SILENCE_S_MAX)
+        except RequestError as failure:
+            return f"the preference is saved, but the move of {service} was not confirmed: {failure}"
+        result: ServiceOperationResult | str = (
+            collapse_to_line(err.strip(), _ERROR_CHARS_MAX) or "no valid response"
+        )
+        with suppress(UnreadableError):
+            result = from_json(out, ServiceOperationResult, bytes_max=OUTPUT_CHARS_MAX)
+        return describe_missed_move(service, node, result)
 
     def _start_task(
         self,

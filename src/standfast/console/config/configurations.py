@@ -79,6 +79,7 @@ class Review(Struct, frozen=True, kw_only=True):
 
     `warnings` are caused by the change; the active version has the `known_warnings` too.
     `missing_programs` names the nodes to which each warning about a missing program applies.
+    `moves` has the target of each service that moves to a newly preferred node after the activation.
     """
 
     change: PreparedChange | None = None
@@ -87,6 +88,7 @@ class Review(Struct, frozen=True, kw_only=True):
     warnings: tuple[Finding, ...] = ()
     known_warnings: tuple[Finding, ...] = ()
     missing_programs: dict[Finding, list[str]] = {}
+    moves: dict[str, str] = {}
     error: str = ""
 
 

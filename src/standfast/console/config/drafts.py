@@ -31,7 +31,8 @@ class Draft(Struct, frozen=True, kw_only=True):
     """An edited copy of configuration `version`. `steps` describes the changes.
 
     `past` holds the texts before the most recent steps, and `base` the text of the original version.
-    `comment` is what the user last entered in the review.
+    `comment` is what the user last entered in the review. `preferences` has the services whose preferred node was chosen
+    in the constraint form, each with the index of the first such step; the activation moves them.
     """
 
     version: int
@@ -40,6 +41,7 @@ class Draft(Struct, frozen=True, kw_only=True):
     past: tuple[str, ...] = ()
     base: str = ""
     comment: str = ""
+    preferences: dict[str, int] = {}
 
     def add_edit(self, text: str, step: str) -> "Draft":
         """Return the draft after one more step."""
@@ -52,7 +54,8 @@ class Draft(Struct, frozen=True, kw_only=True):
         """Return the draft without its last step, as far as that is still known."""
         if not self.past:
             return self
-        return replace(self, text=self.past[-1], steps=self.steps[:-1], past=self.past[:-1])
+        kept = {name: index for name, index in self.preferences.items() if index < len(self.steps) - 1}
+        return replace(self, text=self.past[-1], steps=self.steps[:-1], past=self.past[:-1], preferences=kept)
 
     @property
     def document(self) -> Document:

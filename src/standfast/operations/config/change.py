@@ -221,7 +221,7 @@ class ChangeConfig(Struct, frozen=True, kw_only=True):
                 if answer.refusals:
                     raise make_edit_error("\n".join((*answer.refusals, "nothing was changed")))
                 return replace(
-                    change, plan=_add_steps(answer, self.follow_up.plan() if self.follow_up else ())
+                    change, plan=add_plan_steps(answer, self.follow_up.plan() if self.follow_up else ())
                 )
             _pause_before_retry(deadline)
 
@@ -273,7 +273,8 @@ def _list_new_findings(
     return list(split_new_findings(findings, list_findings(old, old_facts))[0])
 
 
-def _add_steps(plan: Plan, steps: tuple[ServicePlan, ...]) -> Plan:
+def add_plan_steps(plan: Plan, steps: tuple[ServicePlan, ...]) -> Plan:
+    """Return the plan with service actions that follow its activation."""
     names = {step.service for step in steps}
     return replace(
         plan,

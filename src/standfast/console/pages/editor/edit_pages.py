@@ -109,5 +109,6 @@ async def rebase_draft(visit: RequestContext) -> Response:
     else:
         text = renumber_text(draft.document, current.version)
         step = f"changes of version {current.version} overwritten"
-    save_draft(visit, replace(current, text=text, steps=(*draft.steps, step), comment=draft.comment), step)
+    current = replace(current, comment=draft.comment, preferences=draft.preferences)
+    save_draft(visit, replace(current, text=text, steps=(*draft.steps, step)), step)
     return visit.redirect(review_url(visit))

@@ -86,6 +86,8 @@ async def submit_guided_form(visit: RequestContext) -> Response:
     )
     if not result.may_save:
         return _render_form(visit, draft, form, apply_submission_to_fields(fields, entered), result.messages)
+    if form.key == CONSTRAINT and typed.get("rule") == "prefer" and result.text != draft.text:
+        draft = replace(draft, preferences={typed.get("service"): len(draft.steps), **draft.preferences})
     save_edit(visit, draft, result.text, form.step.format_map(typed.values))
     return await redirect_after_edit(visit, build_editor_url(visit, _SECTIONS.get(form.key, SERVICES)))
 

@@ -32,6 +32,7 @@ from standfast.console.pages.editor.editing import (
     render_editor_page,
     review_url,
 )
+from standfast.console.pages.editor.preferred_moves import add_preferred_moves
 from standfast.console.pages.page_rendering import get_requested_cluster, render_page
 from standfast.console.web.request_context import RequestContext
 from standfast.ids import ServiceName
@@ -112,6 +113,7 @@ async def activate_draft(visit: RequestContext) -> Response:
         services=sorted(services),
         draft_text=draft.text,
         plan_again=plan_again,
+        moves=review.moves.items(),
     )
     return visit.redirect(editor_url(visit, f"configuration/result/{task.id}"))
 
@@ -122,7 +124,8 @@ async def _request_review(visit: RequestContext, draft: Draft) -> Review:
         return Review()
     edited = EditedConfiguration(version=draft.version, text=draft.text)
     try:
-        return await visit.console.configurations.review(visit.cluster, edited, visit.requester)
+        review = await visit.console.configurations.review(visit.cluster, edited, visit.requester)
+        return await add_preferred_moves(visit, draft, review)
     except ConcurrentUpdateError:
         raise
     except RequestError as failure:

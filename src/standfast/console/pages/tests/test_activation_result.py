@@ -14,11 +14,13 @@ from standfast.console.config import activations
 from standfast.console.config.configurations import ConfigurationManager
 from standfast.console.http_errors import NodeError
 from standfast.console.pages.tests.example_clusters import NOW_MS, cluster, node, service
-from standfast.console.pages.tests.test_editing import HERE, open_editor, read_form
+from standfast.console.pages.tests.test_editing import FORMS, HERE, open_editor, read_form
 from standfast.console.pages.tests.visitor import RecordedCommands, RecordedConfigurations, Visitor
 from standfast.console.work.task import TaskState
 from standfast.console.work.tasks import TaskOutcome
 from standfast.wire.control.config_plan import Plan, ServicePlan
+from standfast.wire.control.protocol import ServiceOperationResult
+from standfast.wire.operations import Code
 from standfast.wire.storage import NodeStorage, StorageItem
 
 RECORDED_PLAN = json.decode((Path(__file__).parent / "recorded/rollback.json").read_bytes(), type=Plan)
@@ -35,9 +37,13 @@ class Nodes(RecordedCommands):
     def __init__(self, visitor):
         super().__init__(visitor.console.clusters, visitor.console.tasks)
         self.plan, self.failures, self.asked = RECORDED_PLAN, {}, []
+        self.moves, self.move_result = [], ServiceOperationResult(code=Code.SUCCESS, owner="vapp3")
         self.later_plans = iter(())  # each takes effect just before an attempt to activate
 
     async def run(self, cluster, arguments, asker, *, node="", **options):
+        if arguments[1] == "move" and "-n" not in arguments:
+            self.moves.append(arguments[2:4])
+            return json.encode(self.move_result).decode(), "", 0
         if arguments[1] != "plan":
             return await super().run(cluster, arguments, asker, node=node, **options)
         self.asked.append(node or "vapp1")
@@ -205,3 +211,47 @@ def test_activation_gives_up_if_every_plan_is_outdated(visitor):
     edit(visitor, *EDIT_DB)
     visitor.commands.later_plans = (replace(RECORDED_PLAN, id=str(number)) for number in range(100))
     assert "The activation failed. Your draft has been kept." in read_result(visitor, activate(visitor))
+
+
+def prefer(visitor, name):
+    """Let db prefer a node. The recorded forecast of every move takes it to vapp3."""
+    visitor.commands.plan = build_plan()
+    fields = {"a:service": "db", "a:rule": "prefer", "a:node": name}
+    assert visitor.send(f"{FORMS}/new", form="constraint", **fields)[0] == 303
+
+
+@pytest.mark.parametrize(
+    ("name", "moves"),
+    [("vapp3", [("service:db", "vapp3")]), ("vapp2", []), ("vapp1", [])],
+    ids=["better node", "own node", "node that it cannot reach"],
+)
+def test_new_preference_moves_the_service_as_reviewed(visitor, name, moves):
+    prefer(visitor, name)
+    assert ("No service is interrupted" in visitor.get(f"{HERE}/plan")[1]) == (not moves)
+    assert visitor.commands.moves == []
+    assert "Version 3 is active Current state" in read_result(visitor, activate(visitor))
+    assert visitor.commands.moves == moves
+
+
+def test_failed_move_keeps_the_preference_and_warns(visitor):
+    prefer(visitor, "vapp3")
+    visitor.commands.move_result = ServiceOperationResult(code=Code.RELOCATE_FAILED, text="no disk")
+    assert "did not move to vapp3: no disk" in read_result(visitor, activate(visitor))
+    assert visitor.console.tasks.all()[0].state is TaskState.DONE
+
+
+def test_neither_an_undone_preference_nor_edited_text_moves_a_service(visitor):
+    prefer(visitor, "vapp3")
+    text = open_editor(visitor)["text"]
+    visitor.send(f"{FORMS}/undo")
+    visitor.send(f"{HERE}/text", **{**open_editor(visitor), "text": text})
+    assert "Version 3 is active" in read_result(visitor, activate(visitor))
+    assert visitor.commands.moves == []
+
+
+def test_move_that_the_review_did_not_show_is_not_made(visitor):
+    report(visitor, replace(DB, owner="vapp3"))
+    prefer(visitor, "vapp3")
+    form = read_form(visitor, f"{HERE}/plan", f"{HERE}/apply")
+    report(visitor, DB)
+    assert "Nothing was activated" in visitor.send(f"{HERE}/apply", **form)[1]
