@@ -69,11 +69,25 @@ def list_commands(page: Path) -> list[list[str]]:
     return [shlex.split(line, comments=True) for line in EDIT.findall(text)]
 
 
+def list_xml_examples(page: Path) -> list[str]:
+    """Return a whole file for each of a page's XML examples that defines services or their constraints."""
+    files = []
+    for block in re.findall(r"(?ms)^```xml\n(<(?:rm|clone|service|colocate)\b.*?)^```", read_page(page)):
+        text = re.sub(r"CHOOSE-[A-Z-]+", OLD, re.sub(r"</?rm>", "", block))
+        if text.startswith("<colocate"):
+            text = f'<service name="front">{text}</service>'
+        if 'name="db"' not in text and 'service="db"' in text:
+            text += f"""<clone primaries="1" replication="degrade"><service name="db">
+            <postgresql-replica name="db" directory="/srv/pg" password="{OLD}"/></service></clone>"""
+        files.append(EMPTY.replace("<rm>", f"<rm>{text}"))
+    return files
+
+
 PAGES = [
     page
     for part in ("start", "operate", "workloads")
     for page in sorted((DOCS / part).glob("*.md"))
-    if list_commands(page)
+    if list_commands(page) or list_xml_examples(page)
 ]
 FILES = DOCS / "reference/cluster-conf.md"
 
@@ -122,6 +136,7 @@ def iter_cases(page: Path, file: Path) -> Iterator[tuple[str, str]]:
     for words in () if changes else list_commands(page):
         before, current = run_example(file, words, current)
         changes.append((before, current))
+    changes += ((EMPTY, text) for text in list_xml_examples(page))
     for before, after in changes:
         for url in sorted({url for url, _ in list_forms(after) - list_forms(before)}):
             yield after, f"/offline/compose/{url}"
@@ -139,7 +154,12 @@ def visitor(tmp_path_factory: pytest.TempPathFactory) -> Visitor:
 
 
 @pytest.mark.parametrize(
-    "page", [one for one in PAGES if one.parent.name == "start" or one.stem == "placement"], ids=get_page_name
+    "page",
+    [
+        pytest.param(one, marks=[] if one.stem in ("first-cluster", "placement") else [pytest.mark.long])
+        for one in (*PAGES, FILES)
+    ],
+    ids=get_page_name,
 )
 def test_forms_save_the_examples_without_scripts(visitor: Visitor, page: Path, tmp_path: Path) -> None:
     cases = list(iter_cases(page, tmp_path / "cluster.conf"))

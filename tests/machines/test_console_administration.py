@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 import pytest
-from tests.machines.console_site import MARKS, ONE, WAIT_S, Site, User, open_site
+from tests.machines.console_site import MARKS, ONE, WAIT_S, WIDTHS, Site, User, open_site
 from tests.machines.console_workloads import Workloads
 from tests.machines.test_console_scenarios import edit_service, pick_other_node
 from tests.support.waiting import eventually
@@ -154,3 +154,52 @@ def test_read_logs_and_give_a_reason_for_a_standby(site: Site, admin: User, work
     admin.choose_from_menu("Cluster", "Support bundle and backup")
     admin.see("form", "Download the bundle")
     admin.save_screenshots("downloads")
+
+
+def test_move_after_two_restarts_is_in_the_history(admin: User, work: Workloads) -> None:
+    edit_service(admin, "web")
+    admin.press("Edit service settings")
+    admin.fill({"a:max_restarts": "2", "a:restart_expire_time": "10m"})
+    admin.press("Save and review")
+    admin.activate()
+    first, nodes = work.find_node("web"), []
+    admin.open(f"{ONE}/services/service:web")
+    for failures in (1, 2, 3):
+        work.crash("web")
+        nodes.append(work.find_node("web"))
+        admin.see(".subject .facts-list", f"Failures\n{failures}")
+        admin.see(".subject .state", "running")
+    assert [node == first for node in nodes] == [True, True, False]
+    admin.open_tab("History")
+    admin.save_screenshots("history of crashes")
+    assert "3 failures" in admin.read(".events")
+    assert "down" in admin.read(".lane-word.hurt")
+
+
+def test_prefer_a_node_and_move_there(admin: User, work: Workloads) -> None:
+    target = pick_other_node(work.find_node("web"))
+    admin.open(f"{ONE}/constraints")
+    admin.follow("Add a constraint")
+    admin.click("[name='a:rule'][value=prefer]")
+    admin.fill({"a:service": "web"})
+    admin.click(f"[name='a:node'][value={target}]")
+    admin.press("Add and review")
+    admin.see(".effects", target)
+    admin.activate()
+    assert work.find_node("web") == target
+
+
+def test_repair_a_failed_stop_on_a_phone(site: Site, admin: User, work: Workloads) -> None:
+    work.add(work.build_script_service("mail"))
+    (fault := work.directory / "mail.bad-stop").write_text("umount: /srv/mail: target is busy\n")
+    site.lab.node("vapp1").run(("standfast", "service", "restart", "mail"), timeout_s=WAIT_S)
+    admin.page.show(WIDTHS["narrow"], 800, is_dark=True, is_touched=True)
+    try:
+        admin.open()
+        admin.see(".problems", "target is busy")
+        fault.unlink()
+        admin.press("Retry")
+        admin.confirm("Retry")
+    finally:
+        admin.page.show(WIDTHS["wide"], 900)
+    eventually(lambda: "mail" in site.list_owners(), within_s=WAIT_S)

@@ -1,7 +1,7 @@
 """Runs the scripts of this directory on a terminal in a lab: python -m tests.wording.transcript [SCRIPT...]
 
 Each line of a script is a `standfast` command. "! " marks one that must fail, "? " one whose result depends on
-the machine, and "$ " a shell command that is not shown.
+the machine, and "$ " a shell command that is not shown. A regular expression after " => " must match in the output.
 """
 
 import re
@@ -26,6 +26,7 @@ class Exchange(NamedTuple):
     line: str
     status: int
     output: str
+    expected: str
 
     @property
     def command(self) -> str:
@@ -33,8 +34,10 @@ class Exchange(NamedTuple):
         return self.line.lstrip("!? ")
 
     def list_faults(self) -> list[str]:
-        """Return the internal names in the output, and an unexpected exit status."""
+        """Return the internal names in the output, a missing text, and an unexpected exit status."""
         faults = [] if self.command.startswith(VERBATIM) else find_internal_names(self.output)
+        if not re.search(self.expected, self.output, re.DOTALL):
+            faults.append(f"no match for {self.expected}: {self.output!r}")
         is_expected = self.line[0] == "?" or bool(self.status) == (self.line[0] == "!")
         return faults if is_expected else [*faults, f"exit status {self.status}: {self.output[-200:]!r}"]
 
@@ -55,14 +58,14 @@ def run_script(name: str, directory: Path) -> Iterator[Exchange]:
     needs_agents = any("$PAIRINGS" in line for line in lines)
     with Lab.up(LabOptions(directory=paths.directory, config=config, agents=needs_agents)) as lab:
         assert wait_until_ready(lab) == ""
-        for line in lines:
+        for line, _, expected in (one.partition(" => ") for one in lines):
             command = line[2:] if line[0] == "$" else f"EDITOR=true standfast {line.lstrip('!? ')}"
             if "$PAIRINGS" in line:
                 options = (f"--pair {one.name}={fetch_pairing_code(lab.node(one.name))}" for one in nodes[1:])
                 command = command.replace("$PAIRINGS", " ".join(options))
             status, output = run_on_terminal(lab.node("vapp1"), command, work)
             if line[0] != "$" or status:
-                yield Exchange(line, status, _fold_progress(output))
+                yield Exchange(line, status, _fold_progress(output), expected)
 
 
 def _fold_progress(output: str) -> str:
