@@ -92,12 +92,12 @@ PAGES = [
 FILES = DOCS / "reference/cluster-conf.md"
 
 
-def run_example(file: Path, words: list[str], current: str) -> tuple[str, str]:
-    """Return the file before and after a command. One that does not continue the previous example starts afresh."""
+def run_example(file: Path, words: list[str], current: str, previous: str) -> tuple[str, str]:
+    """Return the file before and after a command. It continues the last example, replaces it, or starts afresh."""
     out = io.StringIO()
     options = ("--file", str(file), *(() if words[1] == "clone" else ("--force",)))
     without = re.sub(rf'(?s)<service name="{re.escape(words[2])}".*?</service>', "", current)
-    for before in (current, without, PREPARED, EMPTY):
+    for before in (current, without, previous, PREPARED, EMPTY):
         file.write_text(before)
         if dispatch_command("standfast", [*words, *options], out, out, stdin=io.StringIO()) == 0:
             return before, file.read_text()
@@ -132,9 +132,9 @@ def list_forms(text: str) -> set[tuple[str, str]]:
 def iter_cases(page: Path, file: Path) -> Iterator[tuple[str, str]]:
     """Yield the file after each example, with each form that shows something new."""
     changes = [(EMPTY, EXAMPLE), (EMPTY, read_example("cluster-conf"))] if page == FILES else []
-    current = STARTING_FILES.get(page.stem, PREPARED)
+    before = current = STARTING_FILES.get(page.stem, PREPARED)
     for words in () if changes else list_commands(page):
-        before, current = run_example(file, words, current)
+        before, current = run_example(file, words, current, before)
         changes.append((before, current))
     changes += ((EMPTY, text) for text in list_xml_examples(page))
     for before, after in changes:
