@@ -15,7 +15,7 @@ from tests.torture.postgresql.operations import (
     replace_primary_repeatedly,
     watch_takeover,
 )
-from tests.torture.postgresql.trial import DatabaseTrial, await_recovery, verify_archive
+from tests.torture.postgresql.trial import DatabaseTrial, await_recovery, is_fencing_withheld, verify_archive
 from tests.torture.postgresql.workload import STALL_TIMEOUT_S
 
 from standfast.lab.disk_server import HANG_S_MAX
@@ -76,6 +76,18 @@ def hang_disk_of_primary(trial: DatabaseTrial, rng: Random) -> None:
     fail_primary(trial, rng, {hang_disk: 1}, HANG_S_MAX)
 
 
+def hang_disks_of_two_primaries(trial: DatabaseTrial, rng: Random) -> None:
+    """The second node is not fenced. The status must say so, and its remedy must restore the service."""
+    hang_disk_of_primary(trial, rng)
+    await_recovery(trial)
+    old = trial.judge.writable
+    apply_operation({hang_disk: 1}, trial, rng, old)
+    trial.await_condition(
+        lambda: trial.judge.writable != old or is_fencing_withheld(trial.nodes.read_status(old)),
+        "no failover, and no report of the fencing limit",
+    )
+
+
 def suspend_primary(trial: DatabaseTrial, rng: Random) -> None:
     fail_primary(trial, rng, {suspend_server: 1})
 
@@ -128,4 +140,5 @@ SCENARIOS = (
     suspend_primary,
     hang_disk_during_switchover,
     resume_primary_as_it_fails,
+    hang_disks_of_two_primaries,
 )

@@ -257,7 +257,17 @@ def _attend_cluster(trial: DatabaseTrial) -> list[str]:
     if trial.may_diverge and "have diverged" in replicas.text and "db" not in trial.pending:
         trial.counts["forced promotion"] += 1
         trial.start_command("db", node, f"standfast replica promote db {trial.judge.primary} --force --yes")
+    if trial.workload.variant.hangs and is_fencing_withheld(status) and "db" not in trial.pending:
+        trial.start_command("db", node, "standfast service cleanup db")
     return _list_activities(trial, status, replicas)
+
+
+def is_fencing_withheld(status: Status | None) -> bool:
+    """Return whether a copy's failed stop waits for the operator, because a service causes at most one fencing."""
+    return any(
+        one.name.startswith("copy:") and one.state == "failed" and "it causes no fencing" in one.because
+        for one in (status and status.services) or ()
+    )
 
 
 def _list_activities(trial: DatabaseTrial, status: Status, replicas: ReplicaStatus) -> list[str]:
