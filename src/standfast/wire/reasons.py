@@ -73,7 +73,9 @@ class ReasonCode(Enum):
         "the data on {nodes} have diverged; choose a copy with: standfast replica promote --force"
     )
     REPLICA_NO_DATA = "no copy has any data; create or restore the database on one node"
-    REPLICA_NOT_IN_SYNC = "the copy is not streaming or has not caught up; see: standfast replica status"
+    REPLICA_NOT_IN_SYNC = (
+        "the copy is not streaming, has not caught up, or is listed in nosync; see: standfast replica status"
+    )
     REPLICA_UNUSABLE = (
         "the copy on {node} is not running, not ready, or has changed; see: standfast replica status"
     )
