@@ -26,6 +26,8 @@ INVALID = (
     ("max_connections", "1", "must be less than"),
     ("shared_preload_libraries", "absent", 'could not access file "absent"'),
     ("session_preload_libraries", "absent", 'could not access file "absent"'),
+    ("local_preload_libraries", "absent", "plugins/absent"),
+    ("ssl_ciphers", "bogus", "selects no cipher"),
     ("shared_buffers", "7TB", "MiB of shared memory"),
     ("ssl_cert_file", "absent.crt", "cannot read absent.crt"),
     ("fsync", "off", "the cluster manages fsync"),
