@@ -52,6 +52,10 @@ PREPARED = EMPTY.replace(
 """Has what the pages assume to exist."""
 STARTING_FILES = {
     "quorum": EMPTY.replace("<rm>", '<quorumd label="shop"/><rm>'),
+    "security": PREPARED.replace(
+        "<rm>",
+        f'<fencedevices><fencedevice name="bmc" agent="fence_ipmilan" password="{OLD}"/></fencedevices><rm>',
+    ),
     "drbd": EMPTY.replace('<clusternode name="127.0.0.3" nodeid="3"/>', ""),
 }
 

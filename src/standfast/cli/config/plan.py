@@ -87,6 +87,8 @@ def activate_config(
     found = None
     if not planned:
         found = print_plan(args, title, document, ask)
+        if is_dry_run and args.is_brief:
+            args.print_line("Dry run: nothing was changed")
         if found.refusals or is_dry_run:
             return 1 if found.refusals else 0
         if not args.confirm("\nApply this plan?"):
