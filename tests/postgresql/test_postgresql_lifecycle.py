@@ -243,7 +243,7 @@ class Shop(Site):
             self.ask("alter subscription feed refresh publication")
 
 
-def adopt_and_fail_over(shop: Shop) -> None:
+def adopt(shop: Shop) -> None:
     cluster, before = shop.cluster, shop.dump("node1")
     assert UNLOGGED_LOSS in shop.refuse(ADOPT)
     shop.run(f"{ADOPT} --yes")
@@ -254,6 +254,10 @@ def adopt_and_fail_over(shop: Shop) -> None:
         question = shop.refuse(f"echo no | script -qec 'standfast {command}' /dev/null")
         assert "(postgres.public.cache)" in question
         assert "Continue, although" in question
+
+
+def change_primaries(shop: Shop) -> None:
+    cluster = shop.cluster
     with shop.expect_no_loss():
         shop.run("standfast replica set max_connections=110", "standfast service restart db")
     assert shop.ask("show max_connections") == "110"
@@ -293,14 +297,17 @@ def restore_and_declare(shop: Shop) -> None:
     shop.run(f"{shop.build_restore(shop.discarded_times[0])} --dry-run")
 
 
-def upgrade_twice(shop: Shop) -> None:
-    """Revert the first upgrade before the archive has accepted its WAL, and keep the second."""
+def revert_upgrade(shop: Shop) -> None:
+    """Revert an upgrade before the archive has accepted its WAL."""
     before = shop.dump(ADDRESS)
     shop.upgrade()
     shop.write_discarded()
     shop.run("standfast replica revert db --yes", "standfast replica confirm db --yes")
     shop.verify(before)
     assert "a reverted upgrade" in shop.refuse(shop.build_restore(shop.discarded_times[-1]))
+
+
+def keep_upgrade(shop: Shop) -> None:
     shop.upgrade()
     shop.run("standfast replica confirm db --yes")
     if is_supported_by_pgbackrest(str(shop.new_bindir)):
@@ -324,7 +331,10 @@ def open_shop(new_bindir: Path) -> Iterator[Shop]:
 
 def test_database_keeps_its_rows_and_its_backup_through_every_operation(new_bindir: Path) -> None:
     with open_shop(new_bindir) as shop:
-        adopt_and_fail_over(shop)
+        adopt(shop)
         restore_and_declare(shop)
         if shop.can_upgrade:
-            upgrade_twice(shop)
+            revert_upgrade(shop)
+        change_primaries(shop)
+        if shop.can_upgrade:
+            keep_upgrade(shop)
