@@ -56,10 +56,10 @@ class Site:
         self.wait_until_safe()
         self.query("create table t (n int)", "insert into t values (1)")
 
-    def pair(self) -> None:
-        code = fetch_pairing_code(self.cluster.lab.node("node2"))
-        relay = (sys.executable, "-m", "standfast.console.nodes.relay", "pair", "node2")
-        assert self.cluster.lab.node("node1").run(relay, text=code).returncode == 0
+    def pair(self, source: str = "node1", target: str = "node2") -> None:
+        code = fetch_pairing_code(self.cluster.lab.node(target))
+        relay = (sys.executable, "-m", "standfast.console.nodes.relay", "pair", target)
+        assert self.cluster.lab.node(source).run(relay, text=code).returncode == 0
 
     def wait_until_safe(self) -> None:
         def is_safe() -> bool:

@@ -77,6 +77,7 @@ def test_settings_and_their_history_survive_a_switchover() -> None:
         assert "CHANGED" in site.run(
             f"{ansible} -m standfast.ha.postgresql_settings -a '{arguments}' </dev/null 2>&1 | cat"
         )
+        site.pair("node2", "node1")  # the console runs the command on the primary's node
         admin = signed_in(site.cluster.lab.place.directory / "console", [start_console(site.cluster.lab)])
         page = "/clusters/ocf/do/database-set?name=service:db&setting=lock_timeout&value=9s&preview=yes"
         assert eventually(lambda: "set lock_timeout to" in admin.get(page).text, within_s=WAIT_S_MAX)
