@@ -95,6 +95,6 @@ def test_switchovers_cause_no_client_error_and_a_long_transaction_does_not_hold_
             stored = lab.core.run((*psql, "-c", f"table {TABLE}"), check=True).stdout.split()
             assert {str(row.number) for row in writer.rows} <= set(stored)
             assert (
-                'before_stop of hook "pgbouncer" was killed at its deadline of 5 s'
+                r"before_stop of hook \"pgbouncer\" was killed at its deadline of 5 s"
                 in lab.place.log("all").read_text()
             )
