@@ -174,6 +174,7 @@ class ActivationRunner:
         """Run the activation. Any start or stop in the cluster outdates a plan, so it may need several attempts."""
         attempts = 0
         while True:
+            transitions = self._list_transitions(change.cluster)
             call = build_command_call(("standfast", "apply", "--plan", plan, "-"), asker, change.text)
             outcome = await self._commands.run_streaming(change.cluster, call, progress)
             attempts += 1
@@ -181,10 +182,15 @@ class ActivationRunner:
             if outcome.state is TaskState.FAILED and plan_again and attempts < ATTEMPTS_MAX:
                 with suppress(RequestError):
                     later = await plan_again()
-            if later is None or later == plan:
+            # A service that restarts in place outdates a plan only until it runs again.
+            if later is None or (later == plan and transitions == self._list_transitions(change.cluster)):
                 return outcome
             plan = later
             await progress.print("Trying again with a new plan, which the review covers\n")
+
+    def _list_transitions(self, cluster: str) -> list[tuple[str, int]]:
+        """Return the state of each service, and when it began."""
+        return [(row.state, row.transition_s) for row in self._clusters.get_status(cluster).services]
 
     async def _move_service(
         self, cluster: str, service: str, node: str, asker: Requester, progress: RunningTask

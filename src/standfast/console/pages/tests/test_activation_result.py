@@ -39,6 +39,7 @@ class Nodes(RecordedCommands):
         self.plan, self.failures, self.asked = RECORDED_PLAN, {}, []
         self.moves, self.move_result = [], ServiceOperationResult(code=Code.SUCCESS, owner="vapp3")
         self.later_plans = iter(())  # each takes effect just before an attempt to activate
+        self.after_refusal = lambda: None
 
     async def run(self, cluster, arguments, asker, *, node="", **options):
         if arguments[1] == "move" and "-n" not in arguments:
@@ -55,6 +56,7 @@ class Nodes(RecordedCommands):
     async def run_streaming(self, cluster, call, progress):
         self.plan = next(self.later_plans, self.plan)
         if call.arguments[:4] != ("standfast", "apply", "--plan", self.plan.id):
+            self.after_refusal()
             return TaskOutcome(TaskState.FAILED, "", 1)
         return TaskOutcome(TaskState.DONE, "", 0)
 
@@ -205,6 +207,18 @@ def test_later_plan_is_accepted_unless_it_interrupts_more(
     visitor.commands.plan, visitor.commands.later_plans = build_plan(**reviewed), iter([build_plan(**later)])
     activate(visitor, None if is_during_activation else build_plan(**later))
     assert any(one.is_active for one in visitor.console.activations.list_activations("votus")) == is_active
+
+
+@pytest.mark.parametrize("has_restarted", [True, False])
+def test_same_plan_is_tried_again_only_after_a_restart(visitor, has_restarted):
+    def restore_plan():
+        visitor.commands.plan = RECORDED_PLAN
+        report(visitor, replace(DB, transition_s=DB.transition_s + has_restarted))
+
+    edit(visitor, *EDIT_DB)
+    visitor.commands.later_plans, visitor.commands.after_refusal = iter([build_plan()]), restore_plan
+    activate(visitor)
+    assert visitor.console.activations.list_activations("votus")[0].is_active == has_restarted
 
 
 def test_activation_gives_up_if_every_plan_is_outdated(visitor):
