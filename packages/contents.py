@@ -18,6 +18,9 @@ from packages.targets import Form, Target
 
 HOME = "usr/lib/standfast"
 AGENT = f"{HOME}/agent"  # what the links in /usr/share/cluster lead to
+# systemd chooses a service's SELinux domain by the label of its program. Red Hat's policy labels all of HOME as
+# libraries, and gives names such as fence_node and qdiskd in the system's directories the confined domains of RHCS.
+PROGRAMS = "usr/libexec/standfast"
 FILES = Path(__file__).with_name("files")
 CONFIGURATION = {  # theirs that people edit, and where they are
     "default": "etc/default/standfast",
@@ -57,12 +60,10 @@ def lay_out(root: Path, target: Target, share: Path, wheel: Path, folder: Path) 
         (home / "bin" / link).symlink_to(f"../../../bin/{python}")
     for name, place in commands.items():
         module, _, function = place.partition(":")
-        _put(home / "bin" / name, _COMMAND.format(home=HOME, module=module, function=function), mode=0o755)
-        if name == PACEMAKER_COMMAND:
-            continue
-        users = folder / ("usr/sbin" if name.startswith("fence_") else "usr/bin") / name
-        users.parent.mkdir(parents=True, exist_ok=True)
-        users.symlink_to(f"../lib/standfast/bin/{name}")
+        links = [f"{HOME}/bin/{name}"]
+        if name != PACEMAKER_COMMAND:
+            links.append(f"usr/sbin/{name}" if name.startswith("fence_") else f"usr/bin/{name}")
+        _install_program(folder, name, _COMMAND.format(home=HOME, module=module, function=function), links)
     _move_to_system(home, folder)
     _publish_client(packages / "standfast/client", folder, target)
     for name, place in (*CONFIGURATION.items(), *OTHERS.items()):
@@ -71,10 +72,19 @@ def lay_out(root: Path, target: Target, share: Path, wheel: Path, folder: Path) 
         if path.is_file():
             _share(path, path.relative_to(share), folder, target)
     if share.exists():  # a package of an earlier commit has programs and units only
-        _put(folder / AGENT, (FILES / "agent").read_text())
+        _install_program(folder, "agent", (FILES / "agent").read_text(), [AGENT])
     for place in SHARED_FOLDERS:
         (folder / place).mkdir(parents=True)
     _make_ordinary(folder)
+
+
+def _install_program(folder: Path, name: str, text: str, links: list[str]) -> None:
+    """Write a program to PROGRAMS, and create relative links to it."""
+    program = folder / PROGRAMS / name
+    _put(program, text)
+    for link in (folder / place for place in links):
+        link.parent.mkdir(parents=True, exist_ok=True)
+        link.symlink_to(os.path.relpath(program, link.parent))
 
 
 def _unpack(wheel: Path, packages: Path, home: Path) -> Iterator[tuple[str, str]]:
@@ -136,10 +146,9 @@ def _share(path: Path, place: Path, folder: Path, target: Target) -> None:
     shutil.copyfile(path, goal)
 
 
-def _put(path: Path, text: str, mode: int = 0o644) -> None:
+def _put(path: Path, text: str) -> None:
     path.parent.mkdir(parents=True, exist_ok=True)
     path.write_text(text)
-    path.chmod(mode)
 
 
 def _make_ordinary(folder: Path) -> None:
@@ -147,7 +156,7 @@ def _make_ordinary(folder: Path) -> None:
     for path in (folder, *folder.rglob("*")):
         if path.is_symlink():
             continue
-        is_program = path.is_dir() or path.parent.name == "bin" or path == folder / AGENT
+        is_program = path.is_dir() or path.parent == folder / PROGRAMS
         path.chmod(0o755 if is_program else 0o644)
 
 

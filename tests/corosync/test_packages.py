@@ -1,6 +1,7 @@
 """Debian's package on machines that systemd boots, by the commands of the pages: installed, used, upgraded and removed."""
 
 import re
+import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -83,6 +84,16 @@ def check_coexistence(node: BootedMachine) -> None:
     assert node.must("perl", "-e", script, *exempt, "standfast-metrics.service").split() == exempt
 
 
+def test_programs_are_where_selinux_labels_them_as_programs(package: Path, tmp_path: Path) -> None:
+    subprocess.run(("dpkg-deb", "--extract", package, tmp_path), check=True)
+    usr = tmp_path.resolve() / "usr"
+    released = [path for path in usr.glob("lib/standfast/bin/*") if not path.name.startswith("python")]
+    assert {"standfast", "standfastd", "fence_watchdog"} <= {path.name for path in released}
+    for path in (*released, usr / "lib/standfast/agent", *usr.glob("*bin/*")):
+        assert path.resolve() == usr / "libexec/standfast" / path.name
+        assert path.stat().st_mode & 0o777 == 0o755
+
+
 def test_getting_started_leads_to_a_fenced_cluster(package: Path, tmp_path: Path) -> None:
     install = read_example("install-package")
     setup, fencing, service = map(read_step, ("setup", "fencing", "service"))
@@ -142,6 +153,7 @@ def traces(machine: BootedMachine) -> set[str]:
         "/usr/bin",
         "/usr/sbin",
         "/usr/lib/standfast",
+        "/usr/libexec",
         "/usr/share/cluster",
         "/var/lib/standfast",
         "/var/lib/private",

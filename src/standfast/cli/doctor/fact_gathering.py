@@ -19,6 +19,7 @@ from standfast.cli.doctor.findings import Finding, Grade
 from standfast.cli.doctor.machine_checks import MachineFacts
 from standfast.cli.doctor.probes import gather_machine_facts
 from standfast.cli.doctor.sbd_checks import SBD_UNIT
+from standfast.cli.doctor.security_checks import check_security_modes
 from standfast.cli.doctor.settings_checks import check_agents_environment
 from standfast.cli.doctor.shutdown_delay import find_delay_config_file
 from standfast.cli.doctor.stalls import read_longest_stall
@@ -109,6 +110,7 @@ def gather_facts(ask: DaemonRequestSender, environ: Mapping[str, str]) -> node_c
         ),
         offline_health=tuple(_run_checks_without_daemon(cluster, environ)) if status is None else (),
         storage_requirements=() if cluster is None else tuple(check_storage_requirements(cluster)),
+        security_modes=() if prefix else tuple(check_security_modes(None if report is None else report.pid)),
         watchdog_setting=watchdog,
         watchdog_module=read_setting(MODULE_VARIABLE, prefix),
         transient_module="" if prefix else find_transient_module(watchdog),

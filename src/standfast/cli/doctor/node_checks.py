@@ -98,6 +98,7 @@ class NodeFacts(Struct, frozen=True, kw_only=True):
     disks: tuple[FilesystemUsage, ...] = ()
     offline_health: tuple[Finding, ...] = ()  # in place of the health warnings, while the daemon is down
     storage_requirements: tuple[Finding, ...] = ()
+    security_modes: tuple[Finding, ...] = ()
     watchdog_setting: str = ""  # STANDFAST_WATCHDOG
     watchdog_module: str = ""  # STANDFAST_WATCHDOG_MODULE
     transient_module: str = ""  # the module that provides the watchdog, if nothing loads it at boot
@@ -574,6 +575,7 @@ CHECKS: tuple[Callable[[NodeFacts], Iterator[Finding]], ...] = (
         facts.sbd_settings, facts.watchdog, is_absent=facts.status is not None and not facts.is_sbd_running
     ),
     check_memory_protection,
+    lambda facts: iter(facts.security_modes),
     check_start_at_boot,
     check_shutdown_delay,
     check_corosync_version_and_key,
