@@ -116,66 +116,63 @@ def _is_any_docker_container_running() -> bool:
     return False
 
 
-def _run_monitor_command(env: Mapping[str, str], program: str, package: str) -> None:
-    if check := shlex.split(parameter(env, "monitor_cmd")):
-        prefix = (program, "exec", parameter(env, "name"))
-        shown = " ".join((*prefix, check[0], "..."))
-        try:
-            run_checked((*prefix, *check), package=package, limit_s=get_probe_timeout_s(env), shown=shown)
-        except OperationError as failure:
-            raise NotReadyError(str(failure)) from failure
+class _Engine(Struct, frozen=True):
+    """The operations of the agent on one container engine."""
 
+    program: str
+    package: str
 
-def build_container_agent(program: str, package: str) -> Main:
-    """Return the agent whose containers `program` runs."""
-
-    def read_state(name: str) -> _State | None:
+    def read_state(self, name: str) -> _State | None:
         """Return the container's state, or None if there is none of this name."""
-        found = inspect(name)
+        found = self.inspect(name)
         return None if found is None else found.state
 
-    def inspect(name: str) -> _InspectOutput | None:
+    def inspect(self, name: str) -> _InspectOutput | None:
         """Inspect a container. Return None if it does not exist."""
-        ended = run_program((program, "container", "inspect", name), package=package)
+        ended = run_program((self.program, "container", "inspect", name), package=self.package)
         if ended.returncode != 0:
             named = ("--filter", f"name=^/?{re.escape(name)}$")  # Docker's names begin with a slash
-            there = run_program((program, "container", "ls", "--all", "--quiet", *named), package=package)
+            there = run_program(
+                (self.program, "container", "ls", "--all", "--quiet", *named), package=self.package
+            )
             if there.returncode == 0 and not there.stdout.strip():
                 return None
-            raise OperationError(Exit.GENERIC, f"cannot query {program}: {summarize_failure(ended)}")
+            raise OperationError(Exit.GENERIC, f"cannot query {self.program}: {summarize_failure(ended)}")
         try:
             return from_json(ended.stdout, tuple[_InspectOutput, ...], bytes_max=REPORT_BYTES_MAX)[0]
         except (UnreadableError, IndexError) as error:
-            raise OperationError(Exit.GENERIC, f"cannot parse the output of {program}: {error}") from None
+            raise OperationError(
+                Exit.GENERIC, f"cannot parse the output of {self.program}: {error}"
+            ) from None
 
-    def create_container(env: Mapping[str, str], name: str) -> None:
+    def create_container(self, env: Mapping[str, str], name: str) -> None:
         image = parameter(env, "image")
         options, command = (shlex.split(parameter(env, key)) for key in ("run_opts", "run_cmd"))
-        made = (program, "run", *options, *_OURS, name, image, *command)
-        shown = f"{program} run ... {image}"  # run_opts may set a password
+        made = (self.program, "run", *options, *_OURS, name, image, *command)
+        shown = f"{self.program} run ... {image}"  # run_opts may set a password
         # The image may have to be fetched.
-        ended = run_program(made, package=package, limit_s=time_left_s(env), shown=shown)
-        if ended.returncode != 0 and program == "podman" and _NAME_IN_USE in ended.stderr:
+        ended = run_program(made, package=self.package, limit_s=time_left_s(env), shown=shown)
+        if ended.returncode != 0 and self.program == "podman" and _NAME_IN_USE in ended.stderr:
             # After a crash, Podman's storage may have a container that its database lacks.
-            run_program((program, "rm", "--force", "--storage", name), package=package, limit_s=60)
-            ended = run_program(made, package=package, limit_s=time_left_s(env), shown=shown)
+            run_program((self.program, "rm", "--force", "--storage", name), package=self.package, limit_s=60)
+            ended = run_program(made, package=self.package, limit_s=time_left_s(env), shown=shown)
         if ended.returncode == 0:
             return
         reason = summarize_failure(ended).rpartition("Error: ")[2]
-        if run_program((program, "image", "inspect", image), package=package).returncode == 0:
+        if run_program((self.program, "image", "inspect", image), package=self.package).returncode == 0:
             raise OperationError(Exit.GENERIC, f'"{shown}" failed: {reason}')
         raise OperationError(
             Exit.GENERIC,
             f'image "{image}" is not on this node and cannot be pulled: {reason}; run on every node: '
-            f"{program} pull {image}",
+            f"{self.program} pull {image}",
         )
 
-    def remove(env: Mapping[str, str], out: TextIO, name: str) -> None:
+    def remove(self, env: Mapping[str, str], out: TextIO, name: str) -> None:
         wait_s = int(text) if (text := parameter(env, "shutdown_wait")) else math.inf
         found = None
         try:
             found = retry(
-                lambda: inspect(name),
+                lambda: self.inspect(name),
                 lambda error: (
                     isinstance(error, OperationError)
                     and error.status is Exit.GENERIC
@@ -190,12 +187,12 @@ def build_container_agent(program: str, package: str) -> Main:
             log_line(out, f"stopping container {name} without its engine: {failure}")
         if found is not None:
             if found.state.status == "paused":  # a paused container cannot handle signals
-                run_program((program, "unpause", name), package=package)
+                run_program((self.program, "unpause", name), package=self.package)
             _stop_init_process(env, out, found, name, wait_s)
             try:
                 if found.state.running:  # Podman 4.3 cannot remove it otherwise; see is_running
-                    run_program((program, "stop", "-t", "0", name), package=package, limit_s=60)
-                run_checked((program, "rm", "--force", name), package=package, limit_s=60)
+                    run_program((self.program, "stop", "-t", "0", name), package=self.package, limit_s=60)
+                run_checked((self.program, "rm", "--force", name), package=self.package, limit_s=60)
             except OperationError as failure:
                 if not has_main_process_ended(env):  # one that was started manually may have a restart policy
                     raise
@@ -203,29 +200,29 @@ def build_container_agent(program: str, package: str) -> Main:
         # The engine can lose track of a running container, for example after a storage change.
         stop_server(env, out, wait_s=wait_s)
 
-    def start(env: Mapping[str, str], out: TextIO) -> None:
+    def start(self, env: Mapping[str, str], out: TextIO) -> None:
         name = parameter(env, "name")
-        state = read_state(name)
+        state = self.read_state(name)
         if state is None or not state.is_running:
-            remove(env, out, name)
-            create_container(env, name)
-            state = read_state(name)
+            self.remove(env, out, name)
+            self.create_container(env, name)
+            state = self.read_state(name)
         if state is None or not state.is_running:
             ending = "" if state is None else state.exit_description
             raise OperationError(
                 Exit.GENERIC,
-                f"container {name} stopped immediately after starting{ending}; see: {program} logs {name}",
+                f"container {name} stopped immediately after starting{ending}; see: {self.program} logs {name}",
             )
         record_main_process(env, state.pid)
         log_line(out, f"container {name} is running")
 
-    def stop(env: Mapping[str, str], out: TextIO) -> None:
-        remove(env, out, parameter(env, "name"))
+    def stop(self, env: Mapping[str, str], out: TextIO) -> None:
+        self.remove(env, out, parameter(env, "name"))
 
-    def status(env: Mapping[str, str], out: TextIO) -> None:
+    def status(self, env: Mapping[str, str], out: TextIO) -> None:
         name = parameter(env, "name")
         try:
-            state = read_state(name)
+            state = self.read_state(name)
         except OperationError as failure:  # such as while Docker is upgraded: its containers may run on
             if _is_known_to_be_gone(env, failure):
                 raise OperationError(
@@ -240,6 +237,21 @@ def build_container_agent(program: str, package: str) -> Main:
             raise OperationError(Exit.NOT_RUNNING, f"container {name} is not running{ending}")
         record_main_process(env, state.pid)
         if get_check_depth(env) >= COMMAND_DEPTH:
-            _run_monitor_command(env, program, package)
+            self.run_monitor_command(env)
 
-    return build_agent_entry_point(program, start, stop, status)
+    def run_monitor_command(self, env: Mapping[str, str]) -> None:
+        if check := shlex.split(parameter(env, "monitor_cmd")):
+            prefix = (self.program, "exec", parameter(env, "name"))
+            shown = " ".join((*prefix, check[0], "..."))
+            try:
+                run_checked(
+                    (*prefix, *check), package=self.package, limit_s=get_probe_timeout_s(env), shown=shown
+                )
+            except OperationError as failure:
+                raise NotReadyError(str(failure)) from failure
+
+
+def build_container_agent(program: str, package: str) -> Main:
+    """Return the agent whose containers `program` runs."""
+    engine = _Engine(program, package)
+    return build_agent_entry_point(program, engine.start, engine.stop, engine.status)
