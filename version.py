@@ -1,4 +1,4 @@
-"""The version of the package that is being built: when its last commit was made, so that a later one is always newer.
+"""Computes the version of the package that is being built, so that a later build always sorts after an earlier one.
 
 hatchling runs this (pyproject.toml), and git fills in ARCHIVED as it makes an archive (.gitattributes).
 The reasons: docs/dev/decisions/version-numbers.md.
@@ -10,19 +10,22 @@ from collections.abc import Iterator
 from datetime import UTC, datetime
 from pathlib import Path
 
-SERIES = "0.1"
+RELEASE = "0.2.0"
+RELEASED = datetime(2027, 1, 1, 4, 0, 0, tzinfo=UTC)  # the time of its commit
 ARCHIVED = "$Format:%ct$"  # seconds since 1970
 ROOT = Path(__file__).parent
 PACKAGED = ("src", "systemd", "pyproject.toml", "version.py")
 
 
 def version(root: Path = ROOT, archived: str = ARCHIVED) -> str:
-    """Return the series, the day and the time of the last change (UTC), and how many commits there are, 0 without git."""
+    """Return the release. After it, add the UTC date and time of the last change and the commit count (0 without git)."""
     commits, changed_s = _history(root)
     if not commits:
         changed_s = int(archived) if archived.isdigit() else _last_change_s(root)
+    if changed_s <= RELEASED.timestamp():
+        return RELEASE
     day, time = datetime.fromtimestamp(changed_s, UTC).strftime("%Y%m%d %H%M%S").split()
-    return f"{SERIES}.{day}.{int(time)}.{commits}"
+    return f"{RELEASE}.{day}.{int(time)}.{commits}"
 
 
 def _history(root: Path) -> tuple[int, int]:

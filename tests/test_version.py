@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 from packaging.version import Version
+from version import RELEASE, RELEASED
 
 from standfast.cli.version import render_version
 from standfast.release import release
@@ -52,13 +53,22 @@ def test_later_commit_is_newer_even_within_a_second(checkout: Path) -> None:
     assert version_of(checkout) > first > Version("0.1.0")  # which all packages were at first
 
 
+def test_release_has_a_plain_version_and_the_next_commit_sorts_after_it(checkout, monkeypatch):
+    monkeypatch.setenv("GIT_COMMITTER_DATE", RELEASED.isoformat())
+    git(checkout, "commit", "--quiet", "--allow-empty", "--message", "release")
+    assert str(version_of(checkout)) == RELEASE
+    monkeypatch.setenv("GIT_COMMITTER_DATE", f"@{RELEASED.timestamp() + 1:.0f} +0000")
+    git(checkout, "commit", "--quiet", "--allow-empty", "--message", "next")
+    assert version_of(checkout) > Version(RELEASE) > Version("0.1.20261231.51437.2230")
+
+
 def test_archive_has_the_time_of_its_commit(checkout: Path, tmp_path: Path) -> None:
     unpacked = tmp_path / "unpacked"
     unpacked.mkdir()
     subprocess.run(
         ("tar", "--extract", "--directory", str(unpacked)), input=git(checkout, "archive", "HEAD"), check=True
     )
-    assert version_of(unpacked).release[:4] == version_of(checkout).release[:4]
+    assert version_of(unpacked).release[:5] == version_of(checkout).release[:5]
 
 
 def test_copy_without_history_has_the_time_of_its_last_change(checkout: Path) -> None:

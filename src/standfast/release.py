@@ -1,4 +1,4 @@
-"""The installed release of Standfast, such as 0.1.20261223.41500.2100."""
+"""The installed release of Standfast, such as 0.2.0."""
 
 import sys
 from os import scandir

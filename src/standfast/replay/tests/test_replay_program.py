@@ -236,7 +236,7 @@ def test_what_a_later_release_recorded_is_named_and_the_rest_played(tmp_path: Pa
 
     assert status == 1
     assert "start it on vapp1" in out
-    assert "(recorded by release 0.1." in err
+    assert "(recorded by release 0." in err
     assert "skipping the rest of the file" in err
 
 
