@@ -177,7 +177,11 @@ def apply_observation(state: ClusterState, observation: entries.Observation, sen
     if isinstance(fact, StorePersisted):
         return state if state.protocol < STORE_SINCE else apply_store_persisted(state, fact, sender)
     state = membership.record_last_report(state, member, describe_last_report(fact))
-    member = state.member(sender) or member
+    return _apply_work_report(state, fact, state.member(sender) or member)
+
+
+def _apply_work_report(state: ClusterState, fact: entries.WorkFact, member: Member) -> ClusterState:
+    sender = member.nodeid
     match fact:
         case entries.EpochPersisted():
             return _apply_epoch_persisted(state, fact, sender)
@@ -212,7 +216,7 @@ def apply_observation(state: ClusterState, observation: entries.Observation, sen
                 else replace(state, rollout=apply_rollout_report(state.rollout, fact))
             )
         case entries.NodeVacated():
-            return leaving.apply_node_vacated(state, sender, observation.incarnation)
+            return leaving.apply_node_vacated(state, sender, member.incarnation)
         case _:
             return _apply_service_report(state, fact, sender)
 
@@ -295,6 +299,14 @@ def _apply_proposal(
             return leaving.set_leaving(state, proposal.nodeid, leaving=False)
         case cluster_proposal.RemoveVotes():
             return leaving.remove_votes(state, proposal.nodeid)
+        case _ if isinstance(proposal, cluster_proposal.RequestProposal):
+            return _apply_request_proposal(state, proposal)
+        case _:
+            return _apply_service_proposal(state, proposal)
+
+
+def _apply_request_proposal(state: ClusterState, proposal: cluster_proposal.RequestProposal) -> ClusterState:
+    match proposal:
         case cluster_proposal.SetExpected() | cluster_proposal.SetVotes():
             changed = replace(state, ballot=apply_vote_change(state.ballot, proposal))
             return finish_request(changed, proposal.request, Code.SUCCESS)
@@ -319,8 +331,6 @@ def _apply_proposal(
             state = leaving.set_drained(state, proposal.nodeid, drained=proposal.drained)
             state = leaving.set_standby_reason(state, proposal.nodeid, proposal.reason)
             return finish_request(state, proposal.request, Code.SUCCESS)
-        case _:
-            return _apply_service_proposal(state, proposal)
 
 
 def _apply_service_steps(state: ClusterState, steps: list[ServiceProposal]) -> ClusterState:

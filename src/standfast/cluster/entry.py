@@ -194,18 +194,18 @@ NodeFact = (
     | ConfigOfferEnded
     | NodeVacated
     | EpochPersisted
-    | StorePersisted
     | HealthReported
     | LinksAndMountsReported
     | ManagerReported
     | DlmUseReported
     | RolloutReported
 )
+WorkFact = (
+    ServiceFact | FenceResult | FenceChecked | NodeFact
+)  # can be a node's last report before it is lost
 Fact = (
-    ServiceFact
-    | FenceResult
-    | FenceChecked
-    | NodeFact
+    WorkFact
+    | StorePersisted
     | EndpointsReported
     | LockFact
     | BarrierFact

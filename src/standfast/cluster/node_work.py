@@ -36,6 +36,8 @@ from standfast.wire.readiness import ServiceResult
 from standfast.wire.resource_state import ResourceState
 from standfast.wire.storage import StorageItem
 
+_ServiceWorkTask = tasks.ServiceTask | tasks.InitializeService | tasks.NotifyCopy
+
 WRITE_RETRY_MS = 5_000  # delay before a failed write is retried
 # Limits a service's failure reason, so that the state fits into a log entry even if all services have failed.
 REASON_CHARS_MAX = 300
@@ -325,73 +327,8 @@ def expire_retry_delays(own_work: NodeWork, local_ms: int) -> NodeWork:
 def mark_task_started(own_work: NodeWork, task: Task) -> NodeWork:
     """Mark a task as in progress, so that it is not started twice."""
     match task:
-        case tasks.StartService():
-            work = replace(
-                own_work.get_service(task.service),
-                phase=Phase.STARTING,
-                generation=task.generation,
-                definition=task.definition,
-                failure=None,
-                stopped_failure="",
-                reduced="",
-                whole_again=False,
-                unchanged=False,
-            )
-            return put_service_work(own_work, work)
-        case tasks.ChangeService() if task.stop_only:
-            work = replace(
-                own_work.get_service(task.service),
-                phase=Phase.CHANGING,
-                definition=0,
-                trimmed_for=task.definition,
-            )
-            return put_service_work(own_work, work)
-        case tasks.ChangeService():
-            work = replace(
-                own_work.get_service(task.service), phase=Phase.CHANGING, definition=task.definition
-            )
-            return put_service_work(own_work, work)
-        case tasks.StopService():
-            work = own_work.get_service(task.service)
-            work = replace(
-                work,
-                phase=Phase.STOPPING,
-                generation=task.generation,
-                failure=None,
-                stopped_failure=work.failure or "",
-            )
-            return put_service_work(own_work, replace(work, retried_for=task.retry_for or work.retried_for))
-        case tasks.InitializeService():
-            return put_service_work(
-                own_work, replace(own_work.get_service(task.service), phase=Phase.STOPPING)
-            )
-        case tasks.RepairService():
-            work = replace(
-                own_work.get_service(task.service), phase=Phase.REPAIRING, generation=task.generation
-            )
-            return put_service_work(own_work, work)
-        case tasks.MigrateService():
-            work = replace(
-                own_work.get_service(task.service), phase=Phase.MIGRATING, generation=task.generation
-            )
-            return put_service_work(own_work, work)
-        case tasks.ProbeService():
-            work = replace(
-                own_work.get_service(task.service), phase=Phase.SEEKING, generation=task.generation
-            )
-            return put_service_work(own_work, work)
-        case tasks.TrackDebugStart():
-            work = ServiceWork(name=task.service, phase=Phase.UNCLEAN, generation=task.generation)
-            return put_service_work(own_work, work)
-        case tasks.ReleaseService():
-            work = replace(own_work.get_service(task.service), phase=Phase.STOPPING)
-            return put_service_work(own_work, work)
-        case tasks.NotifyCopy():
-            work = replace(own_work.get_service(task.service), notified=task.key, notifying=True)
-            return put_service_work(own_work, work)
-        case tasks.AbortWork():
-            work = replace(own_work.get_service(task.service), given_up=True)
-            return put_service_work(own_work, work)
+        case _ if isinstance(task, _ServiceWorkTask):
+            return put_service_work(own_work, _begin_service_work(own_work.get_service(task.service), task))
         case StartAttempt():
             attempt = FenceAttemptWork(id=(task.nodeid, task.generation, task.number))
             return put_fence_attempt(own_work, attempt)
@@ -415,5 +352,55 @@ def mark_task_started(own_work: NodeWork, task: Task) -> NodeWork:
             return replace(own_work, writing=task.version)
         case effects.PersistEpoch():
             return replace(own_work, keeping=task.epoch)
+        case _:
+            assert_never(task)
+
+
+def _begin_service_work(work: ServiceWork, task: _ServiceWorkTask) -> ServiceWork:
+    match task:
+        case tasks.StartService():
+            return replace(
+                work,
+                phase=Phase.STARTING,
+                generation=task.generation,
+                definition=task.definition,
+                failure=None,
+                stopped_failure="",
+                reduced="",
+                whole_again=False,
+                unchanged=False,
+            )
+        case tasks.ChangeService() if task.stop_only:
+            return replace(
+                work,
+                phase=Phase.CHANGING,
+                definition=0,
+                trimmed_for=task.definition,
+            )
+        case tasks.ChangeService():
+            return replace(work, phase=Phase.CHANGING, definition=task.definition)
+        case tasks.StopService():
+            return replace(
+                work,
+                phase=Phase.STOPPING,
+                generation=task.generation,
+                failure=None,
+                stopped_failure=work.failure or "",
+                retried_for=task.retry_for or work.retried_for,
+            )
+        case tasks.InitializeService() | tasks.ReleaseService():
+            return replace(work, phase=Phase.STOPPING)
+        case tasks.RepairService():
+            return replace(work, phase=Phase.REPAIRING, generation=task.generation)
+        case tasks.MigrateService():
+            return replace(work, phase=Phase.MIGRATING, generation=task.generation)
+        case tasks.ProbeService():
+            return replace(work, phase=Phase.SEEKING, generation=task.generation)
+        case tasks.TrackDebugStart():
+            return ServiceWork(name=task.service, phase=Phase.UNCLEAN, generation=task.generation)
+        case tasks.NotifyCopy():
+            return replace(work, notified=task.key, notifying=True)
+        case tasks.AbortWork():
+            return replace(work, given_up=True)
         case _:
             assert_never(task)

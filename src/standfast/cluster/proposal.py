@@ -193,6 +193,17 @@ class Tick(Struct, frozen=True, tag=True, kw_only=True):
     protocol: int = 0
 
 
+RequestProposal = (  # carries out an operator's request
+    SetExpected
+    | SetVotes
+    | Kill
+    | Override
+    | AcceptFencing
+    | BeginCheck
+    | SetLock
+    | AdvanceMaintenance
+    | SetDrained
+)
 Proposal = (
     BeginEpoch
     | DeclareVictim
@@ -207,15 +218,7 @@ Proposal = (
     | BeginLeave
     | CancelLeave
     | RemoveVotes
-    | SetExpected
-    | SetVotes
-    | Kill
-    | Override
-    | AcceptFencing
-    | BeginCheck
-    | SetLock
-    | AdvanceMaintenance
-    | SetDrained
+    | RequestProposal
     | Tick
     | BeginFencing
     | ServiceProposal

@@ -112,14 +112,18 @@ def _run_step(step: NodeStep, paths: NodePaths, name_override: str) -> StepResul
         case node_steps.AskDaemon():
             return StepResult(answer=_ask_daemon(step, paths))
         case node_steps.StopAllMembers():
-            answer = call_daemon(paths.control_socket, StopCluster())
-            if isinstance(answer, Failure) and answer.code == "stop-incomplete":
-                raise RefusedError(answer.text, code="stop-incomplete")
-            if not isinstance(answer, Acknowledged):
-                raise RefusedError(describe_call_failure(answer), code="request-failed")
+            _stop_all_members(paths)
             return StepResult(changed=True)
         case _:
             assert_never(step)
+
+
+def _stop_all_members(paths: NodePaths) -> None:
+    answer = call_daemon(paths.control_socket, StopCluster())
+    if isinstance(answer, Failure) and answer.code == "stop-incomplete":
+        raise RefusedError(answer.text, code="stop-incomplete")
+    if not isinstance(answer, Acknowledged):
+        raise RefusedError(describe_call_failure(answer), code="request-failed")
 
 
 def _ask_daemon(step: node_steps.AskDaemon, paths: NodePaths) -> node_steps.RelayedAnswer:

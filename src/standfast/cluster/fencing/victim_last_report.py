@@ -11,9 +11,7 @@ from standfast.services.state.proposal import ServiceFact
 from standfast.wire.reasons import Reason, ReasonCode
 
 
-def describe_last_report(
-    fact: ServiceFact | entries.FenceResult | entries.FenceChecked | entries.NodeFact,
-) -> Reason:
+def describe_last_report(fact: entries.WorkFact) -> Reason:
     """Return the summary of a reported fact that is kept in the replicated state."""
     match fact:
         case entries.EpochPersisted():

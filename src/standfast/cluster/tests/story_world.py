@@ -254,24 +254,8 @@ class StoryWorld:
                 )
                 self.open_requests[request.id] = nodeid
                 machine.waiting.append(RequestSubmitted(request))
-            case StageConfig():
-                if nodeid in self.stages_by_hand:
-                    self.lines.append(f"node {nodeid} checks version {effect.version}")
-                else:
-                    self.staged(machine, ok=True)
-            case DropStagedConfig():
-                self.lines.append(f"node {nodeid} removes what was proposed")
-            case WriteConfig():
-                self.lines.append(f"node {nodeid} writes version {effect.version}")
-                if nodeid not in self.disks_by_hand:
-                    self.stored(machine, "config", ok=True)
-            case PersistEpoch():
-                if nodeid in self.disks_by_hand:
-                    self.lines.append(f"node {nodeid} writes epoch {effect.epoch.number}")
-                else:
-                    self.stored(machine, "epoch", ok=True)
-            case WriteStore():
-                machine.write_store(effect)
+            case StageConfig() | DropStagedConfig() | WriteConfig() | PersistEpoch() | WriteStore():
+                self._write_file(machine, effect)
             case UseConfig():
                 pass
             case UseVotes(table=table):
@@ -303,6 +287,28 @@ class StoryWorld:
                 self.agents.manage(machine, effect)
             case _:
                 self.agents.begin(machine, effect)
+
+    def _write_file(self, machine: Machine, effect: Effect) -> None:
+        nodeid = machine.nodeid
+        match effect:
+            case StageConfig():
+                if nodeid in self.stages_by_hand:
+                    self.lines.append(f"node {nodeid} checks version {effect.version}")
+                else:
+                    self.staged(machine, ok=True)
+            case DropStagedConfig():
+                self.lines.append(f"node {nodeid} removes what was proposed")
+            case WriteConfig():
+                self.lines.append(f"node {nodeid} writes version {effect.version}")
+                if nodeid not in self.disks_by_hand:
+                    self.stored(machine, "config", ok=True)
+            case PersistEpoch():
+                if nodeid in self.disks_by_hand:
+                    self.lines.append(f"node {nodeid} writes epoch {effect.epoch.number}")
+                else:
+                    self.stored(machine, "epoch", ok=True)
+            case WriteStore():
+                machine.write_store(effect)
 
     def count_votes(self, machine: Machine) -> None:
         """The engine judges quorum by what it was told last, and says so."""

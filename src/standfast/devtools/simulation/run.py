@@ -114,50 +114,38 @@ def generate_scenario(seed: int, kind: ScenarioFamily = ScenarioFamily.ANY) -> S
     return add_operations(draw_family_scenario(seed, kind))
 
 
+def _draw_readiness_scenario(seed: int) -> Scenario:
+    draw = (draw_operations_scenario, draw_scenario, draw_clone_scenario)[seed % 3]
+    return replace(draw(seed), readiness=True)
+
+
+_SCENARIO_GENERATORS: dict[ScenarioFamily, Callable[[int], Scenario]] = {
+    ScenarioFamily.ANY: draw_scenario,
+    ScenarioFamily.DEVICES: draw_with_faulty_fence_devices,
+    ScenarioFamily.PROBE: draw_with_power_probe,
+    ScenarioFamily.WATCHDOG: draw_self_fencing_scenario,
+    ScenarioFamily.GUESTS: variants.draw_with_migrating_guests,
+    ScenarioFamily.ARBITER: variants.draw_with_dead_quorum_device,
+    ScenarioFamily.QDISK: draw_quorum_disk_scenario,
+    ScenarioFamily.NOTES: variants.draw_with_lost_service_list,
+    ScenarioFamily.LOCKS: variants.draw_with_locks,
+    ScenarioFamily.DISKLESS: variants.draw_diskless,
+    ScenarioFamily.APART: draw_two_node_partition,
+    ScenarioFamily.STRUCTURE: draw_config_edit_scenario,
+    ScenarioFamily.FAILOVERS: draw_failovers,
+    ScenarioFamily.REPLICATION: draw_replication_scenario,
+    ScenarioFamily.CLONES: draw_clone_scenario,
+    ScenarioFamily.OPERATIONS: draw_operations_scenario,
+    ScenarioFamily.MAINTENANCE: draw_maintenance_scenario,
+    ScenarioFamily.READINESS: _draw_readiness_scenario,
+    ScenarioFamily.STOP: draw_full_stop_scenario,
+    ScenarioFamily.PARTS: variants.draw_with_missing_agents,
+}
+
+
 def draw_family_scenario(seed: int, kind: ScenarioFamily) -> Scenario:
     """Return a seed's scenario without the faults and operations that all families share."""
-    match kind:
-        case ScenarioFamily.ANY:
-            return draw_scenario(seed)
-        case ScenarioFamily.DEVICES:
-            return draw_with_faulty_fence_devices(seed)
-        case ScenarioFamily.PROBE:
-            return draw_with_power_probe(seed)
-        case ScenarioFamily.WATCHDOG:
-            return draw_self_fencing_scenario(seed)
-        case ScenarioFamily.GUESTS:
-            return variants.draw_with_migrating_guests(seed)
-        case ScenarioFamily.ARBITER:
-            return variants.draw_with_dead_quorum_device(seed)
-        case ScenarioFamily.QDISK:
-            return draw_quorum_disk_scenario(seed)
-        case ScenarioFamily.NOTES:
-            return variants.draw_with_lost_service_list(seed)
-        case ScenarioFamily.LOCKS:
-            return variants.draw_with_locks(seed)
-        case ScenarioFamily.DISKLESS:
-            return variants.draw_diskless(seed)
-        case ScenarioFamily.APART:
-            return draw_two_node_partition(seed)
-        case ScenarioFamily.STRUCTURE:
-            return draw_config_edit_scenario(seed)
-        case ScenarioFamily.FAILOVERS:
-            return draw_failovers(seed)
-        case ScenarioFamily.REPLICATION:
-            return draw_replication_scenario(seed)
-        case ScenarioFamily.CLONES:
-            return draw_clone_scenario(seed)
-        case ScenarioFamily.OPERATIONS:
-            return draw_operations_scenario(seed)
-        case ScenarioFamily.MAINTENANCE:
-            return draw_maintenance_scenario(seed)
-        case ScenarioFamily.READINESS:
-            draw = (draw_operations_scenario, draw_scenario, draw_clone_scenario)[seed % 3]
-            return replace(draw(seed), readiness=True)
-        case ScenarioFamily.STOP:
-            return draw_full_stop_scenario(seed)
-        case ScenarioFamily.PARTS:
-            return variants.draw_with_missing_agents(seed)
+    return _SCENARIO_GENERATORS[kind](seed)
 
 
 def run_seed(seed: int, kind: ScenarioFamily = ScenarioFamily.ANY, *, keep_log: bool = False) -> Result:

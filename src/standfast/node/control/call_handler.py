@@ -72,6 +72,25 @@ from standfast.wire.control.why_not_elsewhere import GetAlternativeNodes
 from standfast.wire.reasons import Reason
 from standfast.wire.storage_inspection import GrowStorage, InspectStorage, StorageQuestion
 
+_ServiceCall = (
+    GetAlternativeNodes
+    | control.OperateService
+    | control.PlanOperation
+    | control.PlanOperations
+    | ChangeReplica
+    | ChangeNodeMaintenance
+    | ChangeMaintenance
+    | control.DrainNode
+)
+_MembershipCall = (
+    control.AcknowledgeFencing
+    | control.LeaveCluster
+    | RestartDaemon
+    | control.SetExpectedVotes
+    | control.SetNodeVotes
+    | control.KillNode
+)
+
 
 class CallHandler:
     """Dispatches authorized control socket calls."""
@@ -148,40 +167,18 @@ class CallHandler:
                 self._monitoring.handle_call(self._daemon.build_doctor_report().engine, reply)
             case control.GetHistory(last=last):
                 reply(control.History(self._history.list_last(last)))
-            case GetAlternativeNodes(service=service):
-                reply(self._services.list_alternative_nodes(service))
-            case control.OperateService() | control.PlanOperation():
-                self._services.operate_service(call, reply)
+            case _ if isinstance(call, _ServiceCall):
+                self._route_service_call(call, reply)
             case GetConfig():
                 self._config.handle_read(call, reply, with_secrets=access_level is AccessLevel.ALL)
-            case control.PlanOperations():
-                self._services.plan_operations(call, reply)
             case UpdateConfig() | CheckConfig() | GetPlan() | GetChanges() | Reconfigure() | StopCluster():
                 self._config.handle_call(call, reply, self._build_and_submit, self.membership.await_full_stop)
-            case control.AcknowledgeFencing(nodename=nodename):
-                self.membership.acknowledge_fencing(nodename, reply)
-            case control.LeaveCluster() | RestartDaemon() if self.requests.is_closed:
-                reply(build_exiting_failure())
-            case control.LeaveCluster() if get_maintenance(self._get_participant().session):
-                self.membership.detach(call, reply)
-            case ChangeReplica():
-                self._services.change_replica(call, reply)
-            case ChangeNodeMaintenance():
-                self._services.change_node_maintenance(call, reply)
-            case ChangeMaintenance():
-                self._services.change_maintenance(call, reply)
-            case control.LeaveCluster():
-                self.membership.leave(call, reply)
+            case _ if isinstance(call, _MembershipCall):
+                self._route_membership_call(call, reply)
             case control.PlanAttributes():
                 self._forecaster.predict_service_moves(call, reply, reply)
-            case control.DrainNode():
-                self._services.drain(call, reply)
             case control.SwitchManager():
                 reply(self._daemon.start_or_stop_rgmanager(call))
-            case RestartDaemon():
-                self.membership.restart_daemon(reply)
-            case control.SetExpectedVotes() | control.SetNodeVotes() | control.KillNode():
-                self.membership.change_membership(call, reply)
             case GetFencing() | FenceNode() | CheckFencing() | ConfirmFenced():
                 self._fencing.handle_call(call, reply, self._build_and_submit)
             case (
@@ -200,6 +197,42 @@ class CallHandler:
             case SetDebug(mask=mask):
                 self._daemon.set_debug_mask(mask)
                 reply(control.Acknowledged())
+            case _:
+                assert_never(call)
+
+    def _route_service_call(self, call: _ServiceCall, reply: ReplyCallback) -> None:
+        match call:
+            case GetAlternativeNodes(service=service):
+                reply(self._services.list_alternative_nodes(service))
+            case control.OperateService() | control.PlanOperation():
+                self._services.operate_service(call, reply)
+            case control.PlanOperations():
+                self._services.plan_operations(call, reply)
+            case ChangeReplica():
+                self._services.change_replica(call, reply)
+            case ChangeNodeMaintenance():
+                self._services.change_node_maintenance(call, reply)
+            case ChangeMaintenance():
+                self._services.change_maintenance(call, reply)
+            case control.DrainNode():
+                self._services.drain(call, reply)
+            case _:
+                assert_never(call)
+
+    def _route_membership_call(self, call: _MembershipCall, reply: ReplyCallback) -> None:
+        match call:
+            case control.AcknowledgeFencing(nodename=nodename):
+                self.membership.acknowledge_fencing(nodename, reply)
+            case control.LeaveCluster() | RestartDaemon() if self.requests.is_closed:
+                reply(build_exiting_failure())
+            case control.LeaveCluster() if get_maintenance(self._get_participant().session):
+                self.membership.detach(call, reply)
+            case control.LeaveCluster():
+                self.membership.leave(call, reply)
+            case RestartDaemon():
+                self.membership.restart_daemon(reply)
+            case control.SetExpectedVotes() | control.SetNodeVotes() | control.KillNode():
+                self.membership.change_membership(call, reply)
             case _:
                 assert_never(call)
 

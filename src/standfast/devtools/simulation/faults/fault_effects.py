@@ -107,10 +107,7 @@ def _inject_machine_fault(world: World, fault: faults.MachineFault) -> None:
             _apply_fault_effect(world, machines[fault.nodeid], Blow.CRASH, fault.off_ms)
             world.agents.database.erase(machines[fault.nodeid], data=fault.data, records=fault.records)
         case faults.PowerCut():
-            for machine in machines.values():
-                world.power_off(machine)
-            for off_ms, machine in zip(fault.off_ms, machines.values(), strict=True):
-                world.time.call_in(off_ms, partial(world.power_on, machine))
+            _cut_power(world, fault)
         case faults.KillDaemon():
             world.kill_daemon(machines[fault.nodeid])
             if fault.away_ms:
@@ -143,6 +140,13 @@ def _inject_machine_fault(world: World, fault: faults.MachineFault) -> None:
             _corrupt_replicated_state(world, machines[fault.nodeid])
         case _:
             assert_never(fault)
+
+
+def _cut_power(world: World, fault: faults.PowerCut) -> None:
+    for machine in world.machines.values():
+        world.power_off(machine)
+    for off_ms, machine in zip(fault.off_ms, world.machines.values(), strict=True):
+        world.time.call_in(off_ms, partial(world.power_on, machine))
 
 
 def _inject_network_fault(world: World, fault: faults.NetworkFault) -> None:

@@ -197,17 +197,20 @@ class Instances:
                 if one := self.present.get(key) or self.assigned.get(key):
                     one.stop_goal = step.goal
             case steps.PolicyActivated():
-                names = {service.name for service in step.config.rm.services}
-                if self.frozen & (self._names - names):  # a freeze follows a rename
-                    self.frozen |= names - self._names
-                self._names = names
-                for one in (*self.present.values(), *self.assigned.values()):
-                    if step.config not in one.configs:
-                        one.configs.append(step.config)
+                self._activate_policy(step)
             case steps.OperatorRequestSent(operation="freeze"):
                 self.frozen.add(get_configured_name(ServiceName(step.service)))
             case _:
                 self._process_node_step(step)
+
+    def _activate_policy(self, step: steps.PolicyActivated) -> None:
+        names = {service.name for service in step.config.rm.services}
+        if self.frozen & (self._names - names):  # a freeze follows a rename
+            self.frozen |= names - self._names
+        self._names = names
+        for one in (*self.present.values(), *self.assigned.values()):
+            if step.config not in one.configs:
+                one.configs.append(step.config)
 
     def _process_node_step(self, step: Step) -> None:
         match step:
