@@ -208,7 +208,7 @@ link set plug{number} up
         self.shell(
             on,
             f"cp -a {folder} /run/kept",
-            f"mount -t tmpfs -o size=64k none {folder}",
+            f"mount -t tmpfs -o size=$(($(du -sk /run/kept | cut -f1) + 64))k none {folder}",
             f"cp -a /run/kept/. {folder}",
             "rm -r /run/kept",
             f"! dd if=/dev/zero of={folder}/ballast bs=4k 2>/dev/null",

@@ -311,7 +311,7 @@ def test_node_comes_back_with_its_service_though_its_disks_are_full(one: Machine
     for folder in ("/var/lib/standfast", "/var/lib/corosync", "/var/log/cluster"):
         steps = (
             f"cp -a {folder} /run/kept",
-            f"mount -t tmpfs -o size=64k none {folder}",
+            f"mount -t tmpfs -o size=$(($(du -sk /run/kept | cut -f1) + 64))k none {folder}",
             f"cp -a /run/kept/. {folder}",
             "rm -r /run/kept",
             f"! dd if=/dev/zero of={folder}/ballast bs=4k 2>/dev/null",
