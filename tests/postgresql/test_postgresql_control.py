@@ -11,9 +11,9 @@ from pathlib import Path
 import pytest
 from msgspec import json
 from tests.contract.agents.postgresql_copies import (
-    BINDIR,
     MARKS,
     Copy,
+    create_recent_template,  # noqa: F401 - a fixture
     create_template,  # noqa: F401 - a fixture
     open_copies,
     run_as_postgres,
@@ -272,10 +272,8 @@ def test_full_primary_keeps_no_secondary_out(template: Path) -> None:
         assert ReplicaState.SEEDING in a.states
 
 
-def test_rewind_uses_a_reserved_connection(template: Path) -> None:
-    if (template / "PG_VERSION").read_text().strip() == "15":
-        pytest.skip(f"the server in {BINDIR} has no reserved_connections")
-    with open_copies(template) as (a, b):
+def test_rewind_uses_a_reserved_connection(recent_template: Path) -> None:
+    with open_copies(recent_template) as (a, b):
         hba = a.config / "pg_hba.conf"
         hba.write_text(f"local all app trust\n{hba.read_text()}")
         a.query("create role app login", "alter system set max_connections = 20")

@@ -12,14 +12,14 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-from tests.contract.agents.postgresql_archive import is_supported_by_pgbackrest, read_major_version
+from tests.contract.agents.postgresql_archive import is_supported_by_pgbackrest
 from tests.contract.agents.postgresql_copies import BINDIR
 from tests.postgresql.test_postgresql_cluster import ADDRESS, CONNINFO, Database
 from tests.postgresql.test_postgresql_restore import AS_POSTGRES, Site
 from tests.processes.agents.ocf_cluster import MARKS, OcfCluster, open_ocf_cluster
 from tests.support.daemon_calls import status_at
 from tests.support.lab_logs import report_log_files
-from tests.support.postgresql_versions import provide_new_bindir  # noqa: F401 - a fixture
+from tests.support.postgresql_versions import provide_new_bindir, read_major_version  # noqa: F401 - a fixture
 
 from standfast.wire.control.replicas import ReplicaStatus
 

@@ -12,6 +12,7 @@ from tests.contract.agents.postgresql_copies import (
     MARKS,
     WAIT_S_MAX,
     Copy,
+    create_recent_template,  # noqa: F401 - a fixture
     create_template,  # noqa: F401 - a fixture
     open_copies,
     run_as_postgres,
@@ -121,10 +122,8 @@ def test_successor_archives_the_last_segment_of_a_switchover(template: Path) -> 
         assert archive.recover_rows() == "1 2"
 
 
-def test_promotion_wakes_the_summarizer(template: Path) -> None:
-    if int((template / "PG_VERSION").read_text()) < 17:
-        pytest.skip(f"the server in {BINDIR} has no summarize_wal")
-    with open_copies(template) as (a, b):
+def test_promotion_wakes_the_summarizer(recent_template: Path) -> None:
+    with open_copies(recent_template) as (a, b):
         a.write_include("a.conf", "summarize_wal = on\narchive_mode = on\narchive_command = 'true'\n")
         a.call("demote")
         a.promote()

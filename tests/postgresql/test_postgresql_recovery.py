@@ -20,6 +20,7 @@ from tests.contract.agents.postgresql_copies import (
     BINDIR,
     MARKS,
     Copy,
+    create_recent_template,  # noqa: F401 - a fixture
     create_template,  # noqa: F401 - a fixture
     open_copies,
     run_as_postgres,
@@ -375,10 +376,10 @@ def test_primary_reports_only_unlogged_tables_with_rows(template: Path) -> None:
         a.wait_for(lambda report: report.unlogged_tables == "postgres.public.cache")
 
 
-def test_summarizer_crosses_earlier_timelines_after_a_restart_and_a_restore(template: Path) -> None:
-    if int((template / "PG_VERSION").read_text()) < 17:
-        pytest.skip(f"the server in {BINDIR} has no summarize_wal")
-    with open_primary(template, lambda copy: copy.write_include("a.conf", "summarize_wal = on\n")) as primary:
+def test_summarizer_crosses_earlier_timelines_after_a_restart_and_a_restore(recent_template: Path) -> None:
+    with open_primary(
+        recent_template, lambda copy: copy.write_include("a.conf", "summarize_wal = on\n")
+    ) as primary:
         copy = primary.copy
         primary.archive.take_backup(copy)
         for row in (1, 2, 3):

@@ -11,6 +11,7 @@ from tests.contract.agents.postgresql_copies import (  # noqa: F401 - a fixture
     BINDIR,
     MARKS,
     Copy,
+    create_recent_template,
     create_template,
     open_copies,
     run_as_postgres,
@@ -124,9 +125,7 @@ def test_copy_has_the_physical_slots_in_the_first_report_that_can_make_it_a_succ
         assert a.wait_for(has_final_position).slots == ("backup",)
 
 
-def test_failover_slot_survives_and_waits_only_for_the_synchronous_standbys(template: Path) -> None:
-    if int((template / "PG_VERSION").read_text()) < 17:
-        pytest.skip("set POSTGRESQL_BINDIR to PostgreSQL 17 or later")
+def test_failover_slot_survives_and_waits_only_for_the_synchronous_standbys(recent_template: Path) -> None:
 
     def await_copy(primary: Copy, standby: Copy) -> None:
         """The server keeps a copy of the slot only once the consumer has passed the point of its creation."""
@@ -140,7 +139,7 @@ def test_failover_slot_survives_and_waits_only_for_the_synchronous_standbys(temp
         standby.wait_for(is_copied)
         standby.wait_for(lambda _: standby.query(CAPTURED) == primary.query(CAPTURED))
 
-    with open_copies(template) as (a, b):
+    with open_copies(recent_template) as (a, b):
         enable_logical_decoding(a)
         b.follow(a)
         a.synchronize(b)
@@ -178,11 +177,9 @@ def test_failover_slot_survives_and_waits_only_for_the_synchronous_standbys(temp
 
 
 def test_new_failover_slot_is_reported_until_its_consumer_has_advanced_and_then_survives(
-    template: Path,
+    recent_template: Path,
 ) -> None:
-    if int((template / "PG_VERSION").read_text()) < 17:
-        pytest.skip("set POSTGRESQL_BINDIR to PostgreSQL 17 or later")
-    with open_copies(template) as (a, b):
+    with open_copies(recent_template) as (a, b):
         enable_logical_decoding(a)
         b.follow(a)
         a.synchronize(b)

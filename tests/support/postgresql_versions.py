@@ -1,4 +1,4 @@
-"""Finds a PostgreSQL that is newer than the distribution's, for tests of major upgrades."""
+"""Finds a PostgreSQL that is newer than the distribution's, for tests of major upgrades and of recent features."""
 
 import fcntl
 import os
@@ -31,6 +31,10 @@ def find_new_bindir() -> Path:
             )
         _install(prefix)
     return prefix / "bin"
+
+
+def read_major_version(bindir: str) -> int:
+    return int(subprocess.check_output([f"{bindir}/postgres", "-V"], text=True).split()[2].partition(".")[0])
 
 
 def _install(prefix: Path) -> None:

@@ -8,6 +8,7 @@ from pathlib import Path
 
 from tests.contract.agents.postgresql_copies import BINDIR, WAIT_S_MAX, Copy, run_as_postgres
 from tests.support.lab_logs import report_log_files
+from tests.support.postgresql_versions import read_major_version
 from tests.support.waiting import eventually
 
 
@@ -15,10 +16,10 @@ class PlainArchive:
     """A directory, with the commands of PostgreSQL's manual. They fail if the archive already has the file."""
 
     def __init__(self) -> None:
-        self.root = Path()
+        self.root, self.bindir = Path(), BINDIR
 
     def prepare(self, copy: Copy) -> None:
-        self.root = copy.folder.parent / "backups"
+        self.root, self.bindir = copy.folder.parent / "backups", copy.bindir
         if not self.root.exists():
             for directory in (self.root, self.root / "wal"):
                 directory.mkdir()
@@ -44,7 +45,7 @@ class PlainArchive:
 
     def take_backup(self, primary: Copy) -> None:
         options = ("-cfast", "-Xnone", "--no-sync", "-h", primary.folder, "-p15432")
-        run_as_postgres(f"{BINDIR}/pg_basebackup", *options, "-D", self.root / "base")
+        run_as_postgres(f"{self.bindir}/pg_basebackup", *options, "-D", self.root / "base")
 
     def restore_backup(self, data: Path) -> None:
         run_as_postgres("cp", "-a", self.root / "base", data)
@@ -70,15 +71,15 @@ class PlainArchive:
         ):
             (data / name).write_text(text)
             shutil.chown(data / name, "postgres")
-        run_as_postgres(f"{BINDIR}/pg_ctl", "start", "-W", "-D", data, "-l", self.root / "restored.log")
+        run_as_postgres(f"{self.bindir}/pg_ctl", "start", "-W", "-D", data, "-l", self.root / "restored.log")
         try:
             pid_file = data / "postmaster.pid"
             with report_log_files(self.root, "restored.log"):
                 eventually(lambda: pid_file.exists() and "ready" in pid_file.read_text(), within_s=60)
             select = "select string_agg(n::text, ' ' order by n) from t"
-            return run_as_postgres(f"{BINDIR}/psql", "-XAt", "-h", data, "-c", select)
+            return run_as_postgres(f"{self.bindir}/psql", "-XAt", "-h", data, "-c", select)
         finally:
-            run_as_postgres(f"{BINDIR}/pg_ctl", "stop", "-D", data)
+            run_as_postgres(f"{self.bindir}/pg_ctl", "stop", "-D", data)
 
 
 class BackRestArchive(PlainArchive):
@@ -159,10 +160,6 @@ class AlwaysArchive(PlainArchive):
             "archive_mode": "always",
             "archive_command": f"test -f {file} || {{ cp %p {file}.$$ && mv {file}.$$ {file}; }}",
         }
-
-
-def read_major_version(bindir: str) -> int:
-    return int(subprocess.check_output([f"{bindir}/postgres", "-V"], text=True).split()[2].partition(".")[0])
 
 
 def is_supported_by_pgbackrest(bindir: str = BINDIR) -> bool:

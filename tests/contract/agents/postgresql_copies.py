@@ -18,6 +18,7 @@ import pytest
 from msgspec import json, structs
 from tests.contract.agents.fork_server import ForkServer, fork_server
 from tests.contract.agents.standing import Bench
+from tests.support.postgresql_versions import find_new_bindir, read_major_version
 from tests.support.waiting import WaitTimeoutError, eventually
 
 from standfast.agents.contract import build_helper_environment
@@ -46,10 +47,10 @@ def run_as_postgres(*words: object) -> str:
     ).strip()
 
 
-def run_initdb(data: Path) -> None:
+def run_initdb(data: Path, bindir: str = BINDIR) -> None:
     """Create a database with small WAL segments."""
     run_as_postgres(
-        f"{BINDIR}/initdb",
+        f"{bindir}/initdb",
         "--no-sync",
         "--no-locale",
         "--auth-local=peer",
@@ -66,17 +67,20 @@ def run_initdb(data: Path) -> None:
 class Copy(Bench):
     """One node."""
 
-    def __init__(self, directory: Path, server: ForkServer, node: str, nodes: tuple[str, ...]) -> None:
+    def __init__(
+        self, directory: Path, server: ForkServer, node: str, nodes: tuple[str, ...], bindir: str
+    ) -> None:
         directory.mkdir()
         shutil.chown(directory, "postgres")
         super().__init__(directory, server)
         self.node, self.data, self.given_s = node, directory / "data", 120
         self.order = ReplicaOrder(node=node, nodes=nodes)
+        self.bindir = bindir
         self.parameters = {
             "directory": str(self.data),
             "password": PASSWORD,
             "listen_addresses": node,
-            "bindir": BINDIR,
+            "bindir": bindir,
             "port": "15432",
         }
         self.variables: dict[str, str] = {}  # added to the agent's environment
@@ -107,10 +111,10 @@ class Copy(Bench):
         """Replace a program with a shell script, in which `$real` is the real one."""
         bindir = self.folder / "programs"
         bindir.mkdir()
-        for program in Path(BINDIR).iterdir():
+        for program in Path(self.bindir).iterdir():
             if program.name != name:
                 (bindir / program.name).symlink_to(program)
-        (bindir / name).write_text(f"#!/bin/sh\nreal={BINDIR}/{name}\n{script}\n")
+        (bindir / name).write_text(f"#!/bin/sh\nreal={self.bindir}/{name}\n{script}\n")
         (bindir / name).chmod(0o755)
         self.parameters["bindir"] = str(bindir)
 
@@ -172,7 +176,7 @@ class Copy(Bench):
 
     def build_psql(self, *statements: str) -> list[str]:
         return [
-            f"{BINDIR}/psql",
+            f"{self.bindir}/psql",
             "-XAtq",
             "-h",
             str(self.folder),
@@ -211,16 +215,34 @@ class Copy(Bench):
         return client()
 
     def crash(self) -> None:
-        run_as_postgres(f"{BINDIR}/pg_ctl", "stop", "-m", "immediate", "-D", self.data)
+        run_as_postgres(f"{self.bindir}/pg_ctl", "stop", "-m", "immediate", "-D", self.data)
         self.call("stop")
 
 
 @pytest.fixture(name="template", scope="session")
 def create_template() -> Iterator[Path]:
     """A data directory for tests to copy."""
+    with _open_template(BINDIR) as template:
+        yield template
+
+
+@pytest.fixture(name="recent_template", scope="session")
+def create_recent_template() -> Iterator[Path]:
+    """A data directory of PostgreSQL 17 or later, even if the other tests use an earlier version."""
+    bindir = BINDIR if read_major_version(BINDIR) >= 17 else str(find_new_bindir())
+    if read_major_version(bindir) < 17:
+        pytest.skip("set POSTGRESQL_NEW_BINDIR to PostgreSQL 17 or later")
+    with _open_template(bindir) as template:
+        yield template
+
+
+@contextmanager
+def _open_template(bindir: str) -> Iterator[Path]:
+    """Yield a new data directory. The link `bin` beside it leads to the programs that can run it."""
     with tempfile.TemporaryDirectory(prefix="sf-pg-", dir="/tmp") as directory:
         shutil.chown(directory, "postgres")
-        run_initdb(Path(directory, "data"))
+        Path(directory, "bin").symlink_to(bindir)
+        run_initdb(Path(directory, "data"), bindir)
         yield Path(directory, "data")
 
 
@@ -253,8 +275,10 @@ def open_copies(
             servers = [stack.enter_context(fork_server())] * count
         for server in servers:
             server.daemon.settimeout(WAIT_S_MAX)
+        bindir = str(template.with_name("bin").readlink())
         copies = [
-            Copy(directory / node, server, node, nodes) for node, server in zip(nodes, servers, strict=True)
+            Copy(directory / node, server, node, nodes, bindir)
+            for node, server in zip(nodes, servers, strict=True)
         ]
         first = copies[0]
         run_as_postgres("cp", "-a", template, first.data)
