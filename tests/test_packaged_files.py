@@ -3,6 +3,7 @@
 import gzip
 import shutil
 import subprocess
+import tomllib
 from io import StringIO
 from pathlib import Path
 
@@ -65,6 +66,16 @@ def test_documented_apt_command_installs_new_kernels_and_never_prompts() -> None
     lines = read_example("rollout-apt").splitlines()
     command = next(line for line in lines if line.startswith("standfast cluster rollout"))
     assert {"--with-new-pkgs", "Dpkg::Options::=--force-confold"} <= set(command.split())
+
+
+@pytest.mark.parametrize("example", ["install-units", "upgrade-with-pip"])
+def test_installation_with_pip_links_every_command(tmp_path: Path, example: str) -> None:
+    commands = set(tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["scripts"])
+    for name in (*commands, "pip", "python3"):
+        (tmp_path / name).touch()
+    pattern = read_example(example).partition("ln -sf /opt/standfast/bin/")[2].split()[0]
+    linked = subprocess.check_output(("bash", "-c", f"echo {pattern}"), cwd=tmp_path, text=True)
+    assert set(linked.split()) == commands
 
 
 def test_configuration_files_are_as_released(tmp_path: Path) -> None:
