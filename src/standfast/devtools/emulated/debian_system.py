@@ -59,7 +59,7 @@ _REMOVED = (
     f"{_UNITS}/multi-user.target.wants/getty.target",
     f"{_UNITS}/timers.target.wants/*",
 )
-_DRIVERS = (
+DRIVERS = (
     *("virtio_pci", "virtio-rng", "virtio_blk", "virtio_net", "virtio_console", "i6300esb"),
     *("crc32c_generic", "ext4", "squashfs", "overlay"),
 )
@@ -83,7 +83,7 @@ _SERVICES = {
     "lab-power": f"ExecStart=socat -t 60 UNIX-LISTEN:{POWER_SOCKET},fork TCP:core:{POWER_PORT}",
     "lab-disks": "Type=oneshot\nExecStart=modprobe -a sd_mod virtio_scsi",
 }
-_FILES = {
+FILES = {
     "etc/hosts": "127.0.0.1 localhost\n10.1.4.1 core\n"
     + "".join(f"10.1.4.20{n} vapp{n}\n" for n in range(1, 10)),
     **{
@@ -105,7 +105,7 @@ def install_systems(
     cache: Path, directory: Path, count: int, progress: Callable[[str], None]
 ) -> list[InstalledSystem]:
     """Create the disks of `count` machines in `directory`. Raises StandfastError or OSError."""
-    debian, layer = _get_or_build_debian(cache, progress), directory / "standfast.squashfs"
+    debian, layer = get_or_build_debian(cache, progress), directory / "standfast.squashfs"
     progress("installing Standfast on the machines' disks")
     with update_standfast_tree(cache) as tree:
         pack_squashfs(tree, layer, "-all-root", *_UNCOMPRESSED)
@@ -122,10 +122,10 @@ def install_systems(
 @contextmanager
 def update_standfast_tree(cache: Path) -> Iterator[Path]:
     """Update and yield the cached files of the Standfast layer. Only changed files are replaced and compiled."""
-    with _lock_cache_entry(cache, "standfast", sys.prefix) as (tree, new):
+    with lock_cache_entry(cache, "standfast", sys.prefix) as (tree, new):
         installation.copy_files(new)
         shutil.copytree(new / installation.HOME / "lib/systemd", new / "usr/lib/systemd")
-        for name, text in _FILES.items():
+        for name, text in FILES.items():
             (new / name).parent.mkdir(parents=True, exist_ok=True)
             (new / name).write_text(text)
         wanted = list_files(new)
@@ -149,10 +149,10 @@ def list_files(tree: Path) -> set[Path]:
     return {path.relative_to(tree) for path in tree.rglob("*") if path.is_symlink() or path.is_file()}
 
 
-def _get_or_build_debian(cache: Path, progress: Callable[[str], None]) -> Path:
+def get_or_build_debian(cache: Path, progress: Callable[[str], None]) -> Path:
     """Return the cache directory with the kernel, the initramfs and the Debian layer."""
     masked = system_units.list_masked_paths()
-    with _lock_cache_entry(cache, "debian", (PACKAGES, _REMOVED, _DRIVERS, _INIT, masked)) as (
+    with lock_cache_entry(cache, "debian", (PACKAGES, _REMOVED, DRIVERS, _INIT, masked)) as (
         entry,
         scratch,
     ):
@@ -170,7 +170,7 @@ def _get_or_build_debian(cache: Path, progress: Callable[[str], None]) -> Path:
         (root / "etc/cluster").mkdir(exist_ok=True)
         version = layer.get_file_path(base.VERSION).read_text()
         kernel = Kernel(version=version, image=layer.get_file_path(base.KERNEL), tree=root)
-        tiny_system.build_initramfs(kernel, done, _INIT, _DRIVERS)
+        tiny_system.build_initramfs(kernel, done, _INIT, DRIVERS)
         image = kernel.image.read_bytes()
         (done / "vmlinux").write_bytes(lzma.LZMADecompressor().decompress(image[image.index(_XZ_MAGIC) :]))
         pack_squashfs(root, done / base.ROOT, *_UNCOMPRESSED)
@@ -192,7 +192,7 @@ def _install_packages(parts: Path, progress: Callable[[str], None]) -> base.Base
 
 
 @contextmanager
-def _lock_cache_entry(cache: Path, kind: str, key: object) -> Iterator[tuple[Path, Path]]:
+def lock_cache_entry(cache: Path, kind: str, key: object) -> Iterator[tuple[Path, Path]]:
     """Lock the cache entry for `key`, and yield its path and a temporary directory next to it."""
     entry = cache / "storage-lab" / f"{kind}-{sha256(repr(key).encode()).hexdigest()[:16]}"
     entry.parent.mkdir(parents=True, exist_ok=True)

@@ -55,6 +55,7 @@ class InstalledSystem(Struct, frozen=True, kw_only=True):
     initramfs: str
     layers: tuple[str, ...]  # read-only disks
     disk: str  # receives all writes
+    kernel_options: str = "audit=0"  # in addition to those of every system
 
 
 class SharedDisk(Struct, frozen=True, kw_only=True):

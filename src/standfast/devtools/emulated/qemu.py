@@ -79,7 +79,7 @@ def _build_system_options(rack: Rack, machine: Hardware) -> Iterator[str]:
     if (system := machine.system) is None:
         return
     options = (
-        f"console=ttyS0 {KERNEL_OPTIONS} cryptomgr.notests audit=0 nowatchdog net.ifnames=0 "
+        f"console=ttyS0 {KERNEL_OPTIONS} {system.kernel_options} cryptomgr.notests nowatchdog net.ifnames=0 "
         "module_blacklist=ata_piix,ata_generic "  # replaces the list above, because DLM can use sctp
         f"systemd.unit=multi-user.target lab_name={machine.name} lab_address={machine.address}"
     )
