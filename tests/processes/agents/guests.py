@@ -30,8 +30,8 @@ class Hosts(Shelter):
         super().__init__(lab)
         self.disks = disks
 
-    def equip(self, host: str) -> None:
-        """Give a host files of its own for libvirt, and start its libvirtd, which does not answer yet."""
+    def equip(self, host: str, *setup: str) -> None:
+        """Give a host its own files for libvirt, run `setup`, and start its libvirtd, which does not answer yet."""
         self.shell(
             host,
             "rm -f /etc/libvirt /var/lib/libvirt /var/log/libvirt /etc/passwd /etc/group",
@@ -42,6 +42,7 @@ class Hosts(Shelter):
             "echo libvirt-qemu:x:64055: >>/etc/group",
             f"echo '{LIBVIRTD.format(uuid4())}' >/etc/libvirt/libvirtd.conf",
             f"echo '{QEMU}' >/etc/libvirt/qemu.conf",
+            *setup,
             START,
         )
 
