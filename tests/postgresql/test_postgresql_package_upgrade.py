@@ -1,0 +1,134 @@
+"""A cluster with replicated PostgreSQL is upgraded from the previous release's package while a client writes."""
+
+import json
+import os
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from tests.corosync.administered import build_package
+from tests.corosync.booted import CONF, ROOT, BootedMachine
+from tests.corosync.packaged import configure, type_in
+from tests.corosync.test_packages import APT, YES, Machines, fresh_machines
+from tests.manual.pages import read_example
+from tests.postgresql.test_postgresql_units import ADDRESS, ADOPT, DEBIAN, query, shell, wait_for_status
+from tests.processes.agents.ocf_cluster import MARKS, WAIT_S_MAX
+from tests.support.releases import COMMITS, CURRENT, has_history
+from tests.support.waiting import eventually
+
+pytestmark = MARKS
+
+PREVIOUS = max(COMMITS)
+# One session, which ends at its first error and never reconnects.
+WRITER = rf"""printf '%s\n' 'insert into t default values returning n \watch 0.1' |
+    {DEBIAN.bindir}/psql -XAtqw -vON_ERROR_STOP=1 -h {ADDRESS} -U postgres >/run/acknowledged"""
+LONGEST_PAUSE = (
+    "select extract(epoch from max(pause)) from (select at - lag(at) over (order by n) as pause from t) p"
+)
+REPLICATION = "select pid, sync_state in ('sync', 'quorum') from pg_stat_replication"
+
+
+@pytest.fixture(name="packages", scope="module")
+def build_packages(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Path]:
+    """Both packages, by their directories on a node. The previous release packages itself, with its own layout."""
+    if not has_history():
+        pytest.skip("needs the previous release; run: git fetch --unshallow")
+    current = build_package(tmp_path_factory.mktemp("dist"))
+    source, installed = map(tmp_path_factory.mktemp, ("previous", "installed"))
+    environ = os.environ | {"PYTHONPATH": f"{source}/src:{installed}", "DPKG_DEB_COMPRESSOR_TYPE": "none"}
+    for command in (
+        ("git", "clone", "--quiet", "--shared", "--no-checkout", ROOT, "."),
+        ("git", "checkout", "--quiet", COMMITS[PREVIOUS]),
+        # The packaging reads the dependencies from the installed metadata.
+        (
+            sys.executable,
+            "-m",
+            "pip",
+            "install",
+            "--no-deps",
+            "--no-build-isolation",
+            "--no-compile",
+            f"--target={installed}",
+            ".",
+        ),
+        (sys.executable, "-m", "packages", "debian12"),
+    ):
+        subprocess.run(command, cwd=source, env=environ, check=True)
+    (previous,) = source.glob("dist/*.deb")
+    return {"/root/previous": previous, "/root": current}
+
+
+def wait_for_cluster(machine: BootedMachine, protocol: int) -> None:
+    """Wait until both nodes can run services, and use this protocol version."""
+    show = ("sh", "-c", "sleep 1; clustat")
+    eventually(
+        lambda: machine.run(*show).stdout.count(", rgmanager") == 2, what="both nodes", within_s=WAIT_S_MAX
+    )
+    assert json.loads(machine.run("standfast", "status", "--json").stdout)["protocol"] == protocol
+
+
+def create_previous_cluster(machines: Machines) -> None:
+    """Install the previous release, and let it replicate a database whose primary is on the first node."""
+    primary, standby = machines
+    for machine in machines:
+        shell(machine, f"dpkg --install /root/previous/*.deb\npg_dropcluster 15 main\n{DEBIAN.install}")
+        machine.write(APT, YES)  # permits upgrades
+        configure(machine, CONF.format(services="").replace('token="3000"', 'token="20000"'))
+        shell(machine, "standfast up --no-wait; systemctl enable --now standfast-ricci")
+    wait_for_cluster(primary, PREVIOUS)
+    shell(primary, f"sed -i '1i host all postgres samenet trust' {DEBIAN.config}/pg_hba.conf")
+    assert query(primary, DEBIAN, "create table t (n serial, at timestamptz default now())") == ""
+    code = json.loads(standby.must("standfast", "pair", "--json"))["code"]
+    shell(primary, f"{ADOPT} --pair vapp2={code}")
+    wait_for_status(primary, "Failover safe")
+
+
+def read_acknowledged(client: BootedMachine) -> list[str]:
+    return re.findall(r"(?m)^[0-9]+$", client.seen("/run/acknowledged").read_text())
+
+
+def wait_for_writes(client: BootedMachine, count: int) -> None:
+    goal = len(read_acknowledged(client)) + count
+    eventually(lambda: len(read_acknowledged(client)) >= goal, what="further writes", within_s=WAIT_S_MAX)
+
+
+def test_one_session_writes_throughout_the_upgrade(
+    packages: dict[str, Path], capsys: pytest.CaptureFixture[str]
+) -> None:
+    with fresh_machines(packages) as machines:
+        primary, standby = machines
+        create_previous_cluster(machines)
+        sender = query(primary, DEBIAN, REPLICATION)
+        assert sender
+        assert sender.endswith("|t")
+        logged = [len(machine.journal()) for machine in machines]
+        standby.write("/run/acknowledged", "")
+        standby.must("systemd-run", "--unit=writer", "--description=writer", "sh", "-c", WRITER)
+        wait_for_writes(standby, 5)
+
+        for upgraded, protocol in ((standby, PREVIOUS), (primary, CURRENT)):
+            print(type_in(upgraded, read_example("upgrade-package"), "/root"))
+            wait_for_cluster(upgraded, protocol)
+            wait_for_writes(standby, 400)  # longer than a monitor interval and than stall_timeout
+            for machine in machines:
+                wait_for_status(machine, "Failover safe")
+            assert query(primary, DEBIAN, REPLICATION) == sender
+
+        assert "vapp2: same version" in primary.must("standfast", "cluster", "version")
+        assert standby.unit("writer", "ActiveState") == "active"
+        standby.must("systemctl", "stop", "writer")
+        rows, pause_s = read_acknowledged(standby), float(query(primary, DEBIAN, LONGEST_PAUSE) or "inf")
+        with capsys.disabled():
+            print(f"{len(rows)} writes, at most {pause_s} s apart")
+        assert pause_s < 10
+        for machine, offset in zip(machines, logged, strict=True):
+            journal = machine.journal()[offset:]
+            assert not re.findall(r".*(?:operation=(?:start|stop|promote|demote)|Traceback).*", journal)
+
+        shell(primary, "standfast service move postgresql vapp2")
+        wait_for_status(standby, "Failover safe")
+        assert query(standby, DEBIAN, "select pg_is_in_recovery()") == "f"
+        count = f"select count(*) from t where n in ({','.join(rows)})"
+        assert query(primary, DEBIAN, count, "-h", ADDRESS) == str(len(rows))
