@@ -85,10 +85,10 @@ class Nodes(ABC):
             return struct.unpack("3i", connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12))[0]
         return None
 
-    def kill_daemon(self, node: str) -> None:
+    def kill_daemon(self, node: str, number: int = signal.SIGKILL) -> None:
         if pid := self.find_daemon(node):
             with suppress(ProcessLookupError):
-                os.kill(pid, signal.SIGKILL)
+                os.kill(pid, number)
 
 
 class LabNodes(Nodes):

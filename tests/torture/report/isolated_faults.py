@@ -1,6 +1,7 @@
 """Injects single faults into a recovered cluster. Each must be exactly one incident with that cause, on every node."""
 
 import json
+import signal
 import time
 from random import Random
 
@@ -15,10 +16,11 @@ from tests.torture.workload import map_servers
 from standfast.ledger.crash_loops import STABLE_MS
 
 CALM_S = 5.0  # separates a fault from the incidents before it
+NODE_FAULTS = ("power loss", "partition", "dead daemon", "hung daemon")
 
 
 def check_isolated_faults(trial: Trial, rng: Random) -> None:
-    """Crash a server, and then power off its node; raises Violation."""
+    """Crash a server, and then give its node each kind of fault in turn; raises Violation."""
     services = map_servers(trial.expected.services)
     monitored = [
         one
@@ -34,24 +36,46 @@ def check_isolated_faults(trial: Trial, rng: Random) -> None:
     trial.is_idle = False
     inject_fault(trial, server, "crash")
     trial.watch(CHECK_INTERVAL_S, until=lambda: trial.judge.last_writes[server].instance != instance)
-    _check_incident(trial, since_s, f"service:{services[server]}")
-    trial.watch(CALM_S)
+    _check_incident(trial, since_s, [f"service:{services[server]}"])
+    for fault in rng.sample(NODE_FAULTS, len(NODE_FAULTS)):
+        trial.watch(CALM_S)
+        _check_node_fault(trial, server, fault)
 
+
+def _check_node_fault(trial: Trial, server: str, fault: str) -> None:
     since_s, node = time.time(), trial.judge.last_writes[server].node
     trial.is_idle = False
-    trial.switch_power(node, "off")
+    boot_ids = dict(trial.boot_ids)
+    others = [one for one in trial.names if one != node]
+    trial.log(f"isolated fault of {node}: {fault}")
+    if fault == "power loss":
+        trial.switch_power(node, "off")
+    elif fault == "partition":
+        trial.note_injection("cut link", node)
+        for other in others:
+            trial.note_injection("cut link", other)
+            trial.nodes.cut_link(node, other)
+    else:
+        trial.note_injection("kill daemon", node)
+        trial.nodes.kill_daemon(node, signal.SIGKILL if fault == "dead daemon" else signal.SIGSTOP)
     trial.watch(FENCING_WAIT_S, until=lambda: trial.judge.last_writes[server].node != node)
-    _check_incident(trial, since_s, node)
+    # Either of two nodes can lose a fence race, and systemd restarts a dead daemon before anything is interrupted.
+    lost = [one for one, boot_id in boot_ids.items() if trial.boot_ids.get(one) != boot_id]
+    is_harmless = fault == "dead daemon" and trial.workload.variant.systemd and not lost
+    has_won_race = fault == "partition" and len(others) == 1 and lost == others
+    _check_incident(trial, since_s, [] if is_harmless else others if has_won_race else [node])
 
 
-def _check_incident(trial: Trial, since_s: float, origin: str) -> None:
+def _check_incident(trial: Trial, since_s: float, origins: list[str]) -> None:
     await_recovery(trial)
     deadline = time.monotonic() + SYNC_TIMEOUT_S
     for node in trial.names:
-        while (found := _list_origins(trial, node, since_s)) != [origin]:
+        while (found := _list_origins(trial, node, since_s)) != origins:
             if time.monotonic() > deadline:
                 trial.log(trial.nodes.run_command(node, "standfast", "report", "--summary").stdout)
-                raise Violation(f"wrong report on {node}: one fault of {origin} gives the incidents {found}")
+                raise Violation(
+                    f"wrong report on {node}: the incidents are those of {found}, not of {origins}"
+                )
             trial.watch(1)
     trial.counts["isolated fault"] += 1
 
