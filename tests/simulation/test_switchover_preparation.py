@@ -136,3 +136,9 @@ def test_table_shows_the_lag_in_seconds(state):
     (status,) = list_replica_statuses(state)
     late = replace(status.copies[1], lag=2048, lag_s=7)
     assert "2,048 (7 s)" in format_replica_status(replace(status, copies=(late,)))
+
+
+def test_table_says_secondary_on_a_terminal_and_standby_in_a_pipe(state):
+    (status,) = list_replica_statuses(state)
+    assert "sync secondary" in format_replica_status(status, is_brief=True)
+    assert "sync standby" in format_replica_status(status)

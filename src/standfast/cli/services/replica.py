@@ -46,7 +46,9 @@ def _show_status(args: Invocation) -> int:
     else:
         journals = fetch_journals(make_daemon_client(args.environ))
         texts = (
-            format_replica_status(one) + _describe_journal(one, journals.get(one.service)) for one in clones
+            format_replica_status(one, is_brief=args.is_brief)
+            + _describe_journal(one, journals.get(one.service))
+            for one in clones
         )
         args.print_message("\n\n".join(texts) or "No clone has replication.")
     return 0
@@ -94,12 +96,13 @@ def _reseed_copy(args: Invocation) -> int:
     return _change_copy(args, ReplicaAction.RESEED, risk, result)
 
 
-def format_replica_status(clone: ReplicaStatus) -> str:
+def format_replica_status(clone: ReplicaStatus, *, is_brief: bool = False) -> str:
     """Return the table of a clone's copies, and what a failover would mean."""
+    secondary = "secondary" if is_brief else "standby"  # scripts read the released word
     rows = [("Node", "Role", "State", "Timeline", "Position", "Lag (bytes)", "Notes")]
     for copy in clone.copies:
         report = copy.report or ReplicaReport()
-        role = "primary" if copy.is_primary else "sync standby" if copy.is_synchronous else "standby"
+        role = "primary" if copy.is_primary else f"sync {secondary}" if copy.is_synchronous else secondary
         state = report.state if report.progress is None else f"{report.state} {report.progress}%"
         rows.append(
             (
@@ -172,7 +175,7 @@ def _change_copy(args: Invocation, action: ReplicaAction, risk: str, result: str
     """State the risk, ask for confirmation, send the request and print `result`."""
 
     def show_plan(args: Invocation, plan: CopyPlan) -> int:
-        args.print_message(f"{format_replica_status(plan.clone)}\n\n{risk}")
+        args.print_message(f"{format_replica_status(plan.clone, is_brief=args.is_brief)}\n\n{risk}")
         return 0
 
     def show_result(args: Invocation, _plan: CopyPlan, has_begun: bool) -> int:

@@ -376,8 +376,8 @@ _POSTGRESQL = GuidedForm(
             name="replication",
             control=Control.RADIO,
             choices=(
-                ("degrade", "Synchronous; without a standby, writes continue"),
-                ("strict", "Synchronous; without a standby, writes block"),
+                ("degrade", "Synchronous; without a secondary, writes continue"),
+                ("strict", "Synchronous; without a secondary, writes block"),
                 ("async", "Asynchronous; a failover can lose acknowledged writes"),
             ),
             value="degrade",
