@@ -81,7 +81,7 @@ def compose(page: Chromium, machines: list[BootedMachine], power: Path) -> None:
     page.press("Set up fencing", ".composer")
     page.until("document.querySelector('.agent-list')")
     page.click("a[href$='agent=fence_lab']")
-    page.until("document.querySelector('[name=agent]')?.value === 'fence_lab'")
+    page.until("document.querySelector('[method=post] [name=agent]')?.value === 'fence_lab'")
     page.type_in(
         {"a:name": "strip", "a:ipaddr": str(power)} | {f"a:{one.name}/port": one.name for one in machines}
     )
