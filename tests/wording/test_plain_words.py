@@ -1,28 +1,34 @@
 """The texts for terminals, and that pipes keep the released ones."""
 
 import io
+import logging
 import os
 import re
 
 import pytest
+from msgspec.structs import replace
 from tests.test_problems import CASES, ROLES, get_status, play
 from tests.wording.internal_names import find_internal_names
 from tests.wording.transcript import SCRIPTS, read_script
 
+from standfast.alerting.status_problems import assess_status
 from standfast.cli.config.plan import render_plan
 from standfast.cli.config.plan_summary import summarize_plan
-from standfast.cli.operation_plan import render_moves
 from standfast.cli.services.status_summary import SummaryStyle, render_summary
 from standfast.cluster.forecast.move_plan import forecast_moves
 from standfast.cluster.state import DrainRequest
 from standfast.command_line.dispatch import dispatch_command
+from standfast.command_line.operation_plan import render_moves
 from standfast.command_line.table import SECTIONS, list_subcommands
+from standfast.conf.edit.change_text import describe_changes
 from standfast.conf.example import EXAMPLE
 from standfast.conf.load import load
+from standfast.conf.syntax.parse import parse
 from standfast.ledger.incident_text import describe_action
 from standfast.ledger.instance_names import shorten_names
 from standfast.ledger.line_fields import format_operation
 from standfast.ledger.report import OperatorAction
+from standfast.node.debug_start import AgentCallFormatter
 from standfast.operations.services.refusal_text import explain_refusal
 from standfast.operations.services.service_operation import ServiceOperation
 from standfast.wire.control.config_plan import Dependent, Plan, ServicePlan, StartObstacle
@@ -60,6 +66,9 @@ EDITS = {
     "service set web recovery=sometimes": 'recovery of service web: "sometimes" is not valid; use restart',
     "config set token=soon": ': token: "soon" is not an integer',
     "constraint add database after reports": "services would wait for each other",
+    "service create mail --resource ip address=10.1.4.150": "would be in both service web and service mail",
+    "service rename web shop": "rename service web to shop\nVersion",
+    "node healthcheck list": "No health check is configured.",
     "service clone web": "ip 10.1.4.150/24 can be active on only one node",
 }
 
@@ -208,6 +217,75 @@ def test_status_says_when_all_services_are_disabled():
 )
 def test_only_names_are_shortened_and_commands_stay_valid(text, expected):
     assert shorten_names(text) == expected
+
+
+CRASH = "/opt/app is not running; its output is in /var/log/cluster/resources/process:app.log"
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        (CRASH, "/opt/app is not running"),
+        (
+            f'({CRASH} (last line: "no "queue"; sorry")); fix it',
+            '(/opt/app exited after "no "queue"; sorry"); fix it',
+        ),
+        (
+            f'{CRASH} (last line: "FATAL"); its process exited with status 1',
+            '/opt/app exited with status 1 after "FATAL"',
+        ),
+        (
+            f"{CRASH}; it left behind sh; its process was killed by signal 9 (Killed)",
+            "/opt/app was killed by signal 9 (Killed); it left behind sh",
+        ),
+        (
+            'last error: start on ip "::1" returned 5 (not installed): ip:::1: x does not exist on this node',
+            "last error: x does not exist",
+        ),
+        ('stop on fs "a" returned 1 (generic error)', 'stop on fs "a" returned 1 (generic error)'),
+        ("version 9 is not stored on this node", "version 9 is not stored on this node"),
+    ],
+)
+def test_message_of_an_agent_is_reduced_to_its_cause(text, expected):
+    assert shorten_names(text) == expected
+
+
+@pytest.mark.parametrize(
+    ("cause", "line"),
+    [(CRASH, "Logs: standfast service logs db --node node3"), ("x is not on this node", "x is not on node3")],
+)
+def test_status_names_the_node_and_the_logs_of_a_failure(cause, line):
+    status = assess_status(get_status(play(*CASES["crash loop"][0])))
+    status = replace(status, problems=tuple(replace(one, cause=cause) for one in status.problems))
+    assert line in render_summary(status, SummaryStyle())
+
+
+@pytest.mark.parametrize(
+    ("services", "expected"),
+    [
+        ('<service name="b"><ip address="::1"/></service>', ["rename service a to b"]),
+        (
+            '<service name="b" priority="1"><ip address="::1"/></service>',
+            ["rename service a to b", "set priority of service b to 1"],
+        ),
+        (
+            '<service name="b"><ip address="::2"/></service>',
+            ["add service b (ip ::2)", "start c after b", "no longer start c after a", "remove service a"],
+        ),
+    ],
+)
+def test_rename_is_one_change_and_hides_no_other(services, expected):
+    template = '<cluster><rm>{}<service name="c"><after service="{}"/></service></rm></cluster>'
+    texts = (
+        template.format('<service name="a"><ip address="::1"/></service>', "a"),
+        template.format(services, "b"),
+    )
+    assert describe_changes(*(parse("cluster.conf", one.encode()) for one in texts)) == expected
+
+
+def test_debug_start_shows_all_output_of_a_failed_agent():
+    record = logging.makeLogRecord({"msg": "agent.failed", "text": "start failed", "output": "one\ntwo\x1b"})
+    assert AgentCallFormatter().format(record) == "  start failed\n    one\n    two?"
 
 
 def test_scripts_run_every_primary_command():

@@ -206,6 +206,12 @@ class Invocation:
         """Write a line to standard error, prefixed with the name by which the command was called."""
         print(f"{self.command_name}: {self.format_message(text)}", file=self.err, flush=True)
 
+    def print_note(self, text: str, program: str = "") -> None:
+        """Write progress or a hint to standard error. Unless `is_brief`, it follows `program` or the command's name."""
+        text = self.format_message(text)
+        line = text[:1].upper() + text[1:] if self.is_brief else f"{program or self.command_name}: {text}"
+        print(line, file=self.err, flush=True)
+
     def confirm(self, question: str, accepted: Sequence[str] = ("y", "yes")) -> bool:
         """Return True if --yes was given, or if the user agrees to `question`."""
         if self.yes:

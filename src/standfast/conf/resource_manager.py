@@ -328,21 +328,29 @@ def _check_ignored_attributes(element: Element) -> Iterator[Finding]:
 
 def _check_duplicate_resources(tops: tuple[Element, ...]) -> Iterator[Finding]:
     """Two resources of one type with one primary value: the second would silently not be managed."""
-    firsts: dict[tuple[str, str], Element] = {}
-    for element in (one for top in tops for one in walk(top) if one.name not in {"service", "action"}):
+    firsts: dict[tuple[str, str], tuple[Element, Element]] = {}
+    for owner, element in (
+        (top, one) for top in tops for one in walk(top) if one.name not in {"service", "action"}
+    ):
         value = element.get(_get_primary_attribute(element) or "")
         if not value or element.get("ref") is not None:
             continue
         kind = element.name.lower()
-        first = firsts.setdefault((kind, normalize_scoped_address(value) if kind == "ip" else value), element)
+        key = kind, normalize_scoped_address(value) if kind == "ip" else value
+        first_owner, first = firsts.setdefault(key, (owner, element))
         if first is not element:
             is_link_local = kind == "ip" and value.lower().startswith("fe80:") and not parse_zone(value)
             hint = "; for another link, name its interface, as in fe80::1%eth1/64" if is_link_local else ""
+            users = dict.fromkeys(
+                describe_element(top) if top.name in GROUPS else "the shared resources"
+                for top in (first_owner, owner)
+            )
             yield error(
                 element.spot,
                 "I57",
                 f'{element.name} "{value}" defined twice (first at {cite_line(first.line)}){hint}',
-                brief=f"{describe_element(element)} already exists{hint or '; see: standfast service list'}",
+                brief=f"{describe_element(element)} would be "
+                f"{'in both' if len(users) > 1 else 'twice in'} {' and '.join(users)}{hint}",
             )
 
 

@@ -5,6 +5,7 @@ from collections.abc import Callable
 
 from standfast.conf.instances import get_configured_name, get_copy_node, is_primary
 from standfast.ids import ServiceName
+from standfast.ledger.legacy.plain_words import reword_messages
 
 _COMMAND = r"\b(?:standfast|clusvcadm) [^;,)\n]*"
 _COPY_WITH_NODE = r"copy:(?P<clone>[\w.-]+)@(?P<node>[\w.-]+)(?= (?:\w+ ){1,4}on (?P=node)\b)"
@@ -50,12 +51,12 @@ def label_instance_on_node(name: str) -> str:
 
 
 def shorten_names(text: str) -> str:
-    """Return a message with `label_instance` applied to each name, and without "service:" in its commands.
+    """Return a message in plain words, with `label_instance` applied to each name, and without "service:" in its commands.
 
     Reasons contain full names, because every release must compute the same replicated text.
     """
     return re.sub(
         r"(?:(?<= )|(?<=service \"))service:(?=\w[\w.-]*(?![\w.:-]))",
         "",
-        replace_instance_names(text, label_instance),
+        replace_instance_names(reword_messages(text), label_instance),
     )

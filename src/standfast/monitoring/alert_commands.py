@@ -95,7 +95,7 @@ def _sync_receivers(args: Invocation) -> int:
 @Command(f"{PROGRAM} list", JSON)
 def _list_receivers(args: Invocation) -> int:
     receivers = _describe_receivers(args, _read_text(args))
-    return print_listing(args, receivers, receivers.items())
+    return print_listing(args, receivers, receivers.items(), if_empty="No alert receiver is configured.")
 
 
 def _get_path(args: Invocation) -> Path:

@@ -9,14 +9,16 @@ from msgspec import json
 
 from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option
 from standfast.conf.instances import make_copy_name
+from standfast.conf.syntax.element_names import format_resource_type
 from standfast.errors import UnreachableError
 from standfast.ids import ServiceName
 from standfast.linux.control_client import send_daemon_request
 from standfast.node import rg_test
 from standfast.node.files.debug_lock import hold_debug_lock
-from standfast.node.files.log import configure_logging
+from standfast.node.files.log import EventFormatter, configure_logging
 from standfast.node.offline.start_guard import find_active_config
 from standfast.node.startstop.daemon_call import STATUS_S_MAX, describe_call_failure
+from standfast.text import replace_unprintable
 from standfast.wire.control import protocol as control
 from standfast.wire.operations import Code, Operation
 from standfast.wire.paths import PREFIX_VARIABLE, Paths, paths_under
@@ -46,7 +48,7 @@ def _run_agents(args: Invocation) -> int:
     kind, name = args.service.split(":", 1) if ":" in args.service else ("service", args.service)
     operation = args.subcommand.removeprefix("debug-")
     argv = ["noop" if args.dry_run else "test", str(config), operation, kind, name, *["--force"] * args.force]
-    configure_logging(args.err)
+    configure_logging(args.err, AgentCallFormatter() if args.is_brief else None)
     logging.getLogger().setLevel(logging.INFO)
     captured = io.StringIO()
     out = captured if args.json else args.out
@@ -75,8 +77,24 @@ def _run_agents(args: Invocation) -> int:
         advice = (
             "to stop it, run" if tracker.is_announced else "before you enable the service, run on this node"
         )
-        args.print_error(f"{advice}: standfast service debug-stop {args.service}")
+        args.print_note(f"{advice}: standfast service debug-stop {args.service}")
     return int(status != 0)
+
+
+class AgentCallFormatter(EventFormatter):
+    """Formats the result of an agent call as a plain line, followed by the output of one that has failed."""
+
+    def formatMessage(self, record: logging.LogRecord) -> str:  # type: ignore[explicit-override]  # noqa: N802
+        """Return the lines for a record."""
+        fields = vars(record)
+        if record.msg == "agent.done":
+            kind, _, name = fields["agent"].partition(":")
+            lines = [f"  {format_resource_type(kind)} {name}: {fields['operation']} succeeded"]
+        elif record.msg == "agent.failed":
+            lines = [f"  {fields['text']}", *(f"    {line}" for line in fields["output"].splitlines())]
+        else:
+            return super().formatMessage(record)
+        return "\n".join(map(replace_unprintable, lines))
 
 
 class _DebugTracker:
@@ -125,7 +143,7 @@ class _DebugTracker:
             return True
         if is_local != (row.debug_node == _get_local_name(status)):
             return True
-        self._args.print_error(f"ending the debug-start of {row.name} on {row.debug_node}")
+        self._args.print_note(f"ending the debug-start of {row.name} on {row.debug_node}")
         answer = self._ask(
             control.OperateService(operation=Operation.DISABLE, service=ServiceName(row.name)), None
         )

@@ -129,7 +129,7 @@ def main(
         if refusal := announce():
             err.write(f"{refusal}\n")
             return 1
-        return _run_subcommand(arguments, configurations, agents, environ, out)
+        return _run_subcommand(arguments, configurations, agents, environ, out, is_brief=is_brief)
     except _CommandError as failure:
         err.write(shorten_names(str(failure)) if is_brief else str(failure))
         return 1
@@ -183,6 +183,8 @@ def _run_subcommand(
     agents: InstalledAgents,
     environ: Mapping[str, str],
     out: TextIO,
+    *,
+    is_brief: bool,
 ) -> int:
     match arguments:
         case ["delta", _, _]:
@@ -205,6 +207,7 @@ def _run_subcommand(
                 ),
                 out,
                 is_real=mode == "test",
+                is_brief=is_brief,
             )
         case _:
             out.write(render_agent_rules(agents.metadata.values(), _map_agent_files(agents)))
@@ -297,6 +300,7 @@ def _run_operation(
     out: TextIO,
     *,
     is_real: bool,
+    is_brief: bool,
 ) -> int:
     """Run an operation on every occurrence of the named resource. Unless `is_real`, only print the agent calls."""
     kind, name, *target = named
@@ -322,7 +326,8 @@ def _run_operation(
         out.writelines(f"{line}\n" for line in (*lines, after.format(name)))
         return 0
     results = asyncio.run(run_offline_operation(context, found, operation, target[0] if target else None))
-    out.writelines(f"<5> {failure.text}\n" for walked in results for failure in walked.failures)
+    if not is_brief:  # the log has shown them already
+        out.writelines(f"<5> {failure.text}\n" for walked in results for failure in walked.failures)
     if all(walked.ok for walked in results):
         out.write(f"{after.format(name)}\n")
         return 0

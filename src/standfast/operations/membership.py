@@ -14,6 +14,7 @@ from standfast.operations.daemon_client import (
 from standfast.operations.operation import Context
 from standfast.wire.control.daemon import SetDebug
 from standfast.wire.control.protocol import GetStatus, SetExpectedVotes
+from standfast.wire.reasons import ReasonCode
 
 
 def override_expected_votes(ask: DaemonRequestSender, votes: int, warn: Callable[[str], None]) -> None:
@@ -39,6 +40,7 @@ class OverrideExpectedVotes(Struct, frozen=True):
     """Set the expected votes, even without quorum. The cluster refuses a value that leaves the members without it."""
 
     votes: int
+    predicts_refusal: bool = False
 
     def plan(self, context: Context) -> VotesPlan:
         """Return the current votes and the nodes for which the administrator vouches. Raises StandfastError."""
@@ -46,6 +48,10 @@ class OverrideExpectedVotes(Struct, frozen=True):
         if status.election is None:
             text = "this node does not know the votes yet; see why with: standfast status"
             raise StandfastError(text, code="not-synced")
+        quorum, present = self.votes // 2 + 1, status.election.total_votes
+        if self.predicts_refusal and quorum > present and not status.election.two_node:
+            text = f"{ReasonCode.TOO_FEW_VOTES(quorum=quorum, votes=present)}; specify the votes of the remaining nodes"
+            raise StandfastError(text, code="value-refused")
         return VotesPlan(
             old=status.election.expected_votes,
             new=self.votes,

@@ -9,6 +9,10 @@ import pytest
 from tests.processes.daemon.rig import rig
 from tests.processes.daemon.test_service_commands import FAIL_ON_REQUEST, STANDFAST, run
 from tests.support.waiting import eventually
+from tests.wording.test_plain_words import Terminal
+
+from standfast.cli.membership.reboot import confirm_reboot
+from standfast.command_line.declaration import Invocation, load_command
 
 pytestmark = pytest.mark.timeout(600)
 
@@ -49,6 +53,13 @@ def test_terminal_names_the_other_services(stack):
     assert f"standfast service move db {other.name}" in type_command(
         node, f"service move web {other.name}", status=249
     )
+    assert "This moves web, api, db." in type_command(node, "node stop", "no", 1)
+    screen = Terminal()
+    args = Invocation(
+        load_command("standfast node reboot"), screen, screen, Terminal("no\n"), node.environment
+    )
+    args.command_name, args.values = "standfast node reboot", {"yes": False}
+    assert (confirm_reboot(args), "This moves web, api, db.\nReboot" in screen.getvalue()) == (False, True)
     assert ("api" in (shown := run(node, "status api")), "web" in shown) == (True, False)
     assert node.pid_of("web") == pid
 

@@ -162,14 +162,16 @@ class _AcceptanceTest:
         peer = next((one.name for one in nodes if one.manager and not one.local), "")
         if not peer:
             raise StandfastError(f"no other node is online to fence {local}", code="request-failed")
+        run = CommandRun(self._args)
         try:
-            with CommandRun(self._args) as run:
+            with run:
                 run.access.connect([peer])
                 run.access.run(peer, "cluster", "test", "--peer=record", "--help")  # an agent refuses --peer
         except StandfastError as error:
-            error.add_note(
-                f"fencing {local} needs ssh to {peer}; use --ssh-user, or skip it: --without {local}"
-            )
+            text = f"fencing {local} needs ssh to {peer}; use --ssh-user, or skip it: --without {local}"
+            if self._args.is_brief and run.transport.uses_agent(peer):
+                raise StandfastError(text, code=error.code) from error
+            error.add_note(text)
             raise
         return peer
 

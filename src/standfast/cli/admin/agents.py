@@ -32,8 +32,8 @@ def _list_agents(args: Invocation) -> int:
     names = names or [name for name in installed if wanted in name.lower()]
     described: dict[str, AgentMetadata | None] = {}
     if not args.names:
-        if args.err.isatty():
-            args.print_error(f"reading the descriptions of {len(names)} agents")
+        if args.err.isatty() and len(names) > 1:
+            args.print_note(f"reading the descriptions of {len(names)} agents")
         found = map_agents(partial(query_agent_metadata, environ=args.environ), names)
         described = dict(zip(names, found, strict=True))
     rows = [

@@ -115,13 +115,15 @@ def format_settings(settings: Settings) -> str:
     return " ".join(f"{key}={shlex.quote(value)}" for key, value in settings.items())
 
 
-def print_listing(args: Invocation, data: object, rows: Iterable[Sequence[str]]) -> int:
-    """Print `data` with --json, and otherwise `rows` in aligned columns. Return the exit status 0."""
+def print_listing(
+    args: Invocation, data: object, rows: Iterable[Sequence[str]], *, if_empty: str = ""
+) -> int:
+    """Print `data` with --json, and otherwise `rows` in aligned columns, or on a terminal `if_empty`. Return 0."""
     if args.json:
         args.print_line(json.encode(data).decode())
         return 0
     table = [[replace_unprintable(cell) for cell in row] for row in rows]
-    args.out.write(format_table(table))
+    args.out.write(f"{if_empty}\n" if if_empty and not data and args.is_for_terminal else format_table(table))
     return 0
 
 

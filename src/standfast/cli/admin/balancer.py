@@ -77,7 +77,12 @@ def _show_status(args: Invocation) -> int:
     table = [
         (one.service, one.name, one.node or "-", one.server or "-", one.state, one.detail) for one in rows
     ]
-    return print_listing(args, rows, [("SERVICE", "NAME", "NODE", "REAL SERVER", "STATE", "DETAILS"), *table])
+    return print_listing(
+        args,
+        rows,
+        [("SERVICE", "NAME", "NODE", "REAL SERVER", "STATE", "DETAILS"), *table],
+        if_empty="No load balancer is configured.",
+    )
 
 
 @Command(

@@ -14,6 +14,7 @@ from standfast.linux.command_wrapper import INTERRUPTED
 from standfast.operations.config.rollback import list_services_at_risk, roll_back_change
 from standfast.operations.daemon_client import make_daemon_client
 from standfast.operations.operation import Context
+from standfast.text import replace_unprintable
 from standfast.wire.control.config_plan import Plan
 
 ROLLBACK_ON_FAILURE = Option(
@@ -63,6 +64,9 @@ def follow_change(args: Invocation, plan: Plan | None, services: Collection[str]
         args.print_error("interrupted; the configuration remains active, see: standfast status")
         return ChangeOutcome(INTERRUPTED)
     print_wait_outcome(args, outcome := tracker.outcome)
+    if plan is not None and outcome.healthy and args.is_for_terminal:
+        for name in _list_stopped_services(plan, outcome):
+            args.print_message(replace_unprintable(f"{name} is stopped"))
     kept = ChangeOutcome(outcome.exit_status if is_requested else 0, outcome)
     if plan is None or not outcome.problems or not may_roll_back(args):
         return kept
@@ -89,6 +93,16 @@ def _roll_back(args: Invocation, context: Context, plan: Plan) -> int:
     awaited = _list_planned_services(plan) | _list_planned_services(change.plan)
     print_wait_outcome(args, wait_until_settled(args, awaited))
     return change.new
+
+
+def _list_stopped_services(plan: Plan, outcome: WaitOutcome) -> list[str]:
+    """Return the services that a plan has stopped, and of which no instance runs under any name."""
+    stopped = {
+        get_configured_name(ServiceName(one.service))
+        for one in plan.services
+        if one.what == "stop" and not one.renamed_to
+    }
+    return sorted(stopped - {get_configured_name(ServiceName(name)) for name in outcome.running})
 
 
 def _list_planned_services(plan: Plan | None) -> set[str]:

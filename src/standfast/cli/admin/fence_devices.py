@@ -137,7 +137,7 @@ def _list_devices(args: Invocation, *_: object) -> int:
                     (f"  {node_name}", f"method {method}" if method else "unfence", format_settings(own))
                 )
         data.append({"name": name, "agent": agent, "settings": settings, "nodes": steps})
-    return print_listing(args, data, rows)
+    return print_listing(args, data, rows, if_empty="No fence device is configured.")
 
 
 def update_fence_device(args: Invocation, conf: Document, spec: FenceDeviceSpec) -> Document:

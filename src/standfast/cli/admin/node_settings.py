@@ -74,4 +74,4 @@ def _list_checks(args: Invocation) -> int:
         attribute = settings.pop("attribute", "")
         data.append({"attribute": attribute, "settings": settings})
         rows.append((attribute, format_settings(settings)))
-    return print_listing(args, data, rows)
+    return print_listing(args, data, rows, if_empty="No health check is configured.")

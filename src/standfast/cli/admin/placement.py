@@ -88,12 +88,11 @@ def _list_constraints(args: Invocation) -> int:
             if one.service == args.service.removeprefix("service:")
             or (shows_all and one.refers_to(args.service))
         ]
-    if args.is_for_terminal and not found:
-        args.print_line("No constraints")
     return print_listing(
         args,
         found,
         ((one.service, one.kind, " ".join((*one.targets, format_settings(one.settings)))) for one in found),
+        if_empty="No constraints",
     )
 
 
@@ -129,4 +128,4 @@ def _list_domains(args: Invocation) -> int:
         data.append({"name": name, "nodes": nodes, "settings": settings})
         members = " ".join(f"{node}:{priority}" if priority else node for node, priority in nodes.items())
         rows.append((name, members, format_settings(settings)))
-    return print_listing(args, data, rows)
+    return print_listing(args, data, rows, if_empty="No failover domain is configured.")

@@ -36,6 +36,7 @@ from standfast.conf.edit.resource_edits import (
 from standfast.conf.instances import get_configured_name
 from standfast.conf.redact import redact_document
 from standfast.conf.syntax.document import Document
+from standfast.conf.syntax.element_names import format_resource_type
 from standfast.conf.syntax.service_elements import CLONE
 from standfast.ids import InstanceKind, ServiceName, get_instance_kind
 from standfast.operations.daemon_client import ANSWER_S_MAX, extract_status, make_daemon_client
@@ -196,11 +197,16 @@ def _list_services(args: Invocation) -> int:
             one.name,
             one.condition if is_terminal else one.state,
             ",".join(one.nodes) or "-",
-            " ".join(one.resources),
+            " ".join(map(format_resource_type, one.resources) if is_terminal else one.resources),
         )
         for one in summaries
     )
-    return print_listing(args, summaries, [("SERVICE", "STATE", "NODES", "RESOURCES"), *rows])
+    return print_listing(
+        args,
+        summaries,
+        [("SERVICE", "STATE", "NODES", "RESOURCES"), *rows],
+        if_empty="No services are configured.",
+    )
 
 
 @Command(f"{PROGRAM} show", SERVICE, EFFECTIVE, *LIST_OPTIONS)

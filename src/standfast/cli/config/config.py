@@ -66,7 +66,8 @@ def main(args: Invocation, files: ConfigPaths | None = None, ask: DaemonRequestS
         archive = ConfigArchive(partial(ask, timeout_s=ANSWER_S_MAX), files.cluster_conf, files.versions)
         return args.run_subcommand(archive, ask)
     except StopError as stop:
-        args.err.writelines(f"{line}\n" for line in stop.args)
+        name = args.command_name if args.is_brief else PROGRAM
+        args.err.writelines(f"{line}\n".replace(f"{PROGRAM}: ", f"{name}: ", 1) for line in stop.args)
     except OSError as failure:
         remedy = "; run this as root" if isinstance(failure, PermissionError) else ""
         args.print_error(f"{failure.filename}: {failure.strerror}{remedy}")
@@ -129,9 +130,9 @@ def _print_history(args: Invocation, archive: ConfigArchive, _: DaemonRequestSen
         args.out.writelines(f"{'':31}{text}\n" for text in more)
         earlier = line.version if line.version in readable else earlier
     if len(lines) > 1:
-        args.err.write(
-            f"{PROGRAM}: roll back with: {PROGRAM} rollback VERSION; see who made each change with: "
-            "standfast report\n"
+        args.print_note(
+            f"roll back with: {PROGRAM} rollback VERSION; see who made each change with: standfast report",
+            PROGRAM,
         )
     return 0
 

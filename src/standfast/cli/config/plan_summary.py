@@ -4,6 +4,7 @@ from collections.abc import Iterator, Sequence
 
 from standfast.alerting.problem_builder import format_names
 from standfast.conf.instances import get_configured_name, is_copy, is_primary
+from standfast.conf.syntax.element_names import format_resource_type
 from standfast.ids import ServiceName
 from standfast.ledger.instance_names import label_instance, label_instance_on_node, shorten_names
 from standfast.text import format_duration, replace_unprintable
@@ -19,7 +20,12 @@ _EVIDENT_REASONS = frozenset(
 
 def summarize_plan(plan: Plan, changes: Sequence[str]) -> Iterator[str]:
     """Yield the lines of a plan, without stop timeouts, start order and unaffected services."""
-    decisions = (one.describe() for one in plan.decisions)
+    decisions = (
+        one.describe()
+        if one.renamed_to
+        else f"{one.service} is removed, so the cluster forgets that it was {' and '.join(one.decisions)}"
+        for one in plan.decisions
+    )
     sections = {
         "Refused:": list(map(shorten_names, plan.refusals)),
         "Change:": list(map(replace_unprintable, changes)) or ["only comments, layout or the version number"],
@@ -79,7 +85,7 @@ def _list_resource_actions(step: ServicePlan) -> Iterator[str]:
         | dict.fromkeys(step.stops, "stops")
         | {key: "restarts" if key in step.stops else "starts" for key in step.starts}
     )
-    return (f"{key.replace(':', ' ', 1)} {verb}" for key, verb in verbs.items())
+    return (f"{format_resource_type(key.replace(':', ' ', 1))} {verb}" for key, verb in verbs.items())
 
 
 def _describe_downtime(step: ServicePlan) -> str:
@@ -97,6 +103,6 @@ def _list_warnings(plan: Plan) -> Iterator[str]:
     for one in sorted(plan.obstacles, key=lambda one: not one.is_target):
         nodes.setdefault((label_instance(one.service), one.is_target, one.cause), []).append(one.node)
     for (name, is_target, cause), names in nodes.items():
-        yield f"{name} cannot {'start on' if is_target else 'fail over to'} {format_names(names)}: {cause}"
+        yield f"{name} cannot {'start on' if is_target else 'fail over to'} {format_names(names)}: {shorten_names(cause)}"
     for each in () if plan.refusals else plan.dependents:
         yield f"{label_instance(each.service)} keeps running while {label_instance(each.depends_on)} is down"

@@ -80,7 +80,8 @@ def _list_disks(args: Invocation, *_: object) -> int:
         args.print_line(json.encode(listings).decode())
     for listing in listings:
         if listing.error:
-            args.print_error(f"{listing.path}: {listing.error}")
+            is_named = args.is_brief and listing.path in listing.error
+            args.print_error(listing.error if is_named else f"{listing.path}: {listing.error}")
         elif not args.json:
             args.print_line(f"{listing.path}: UUID {listing.uuid}")
             args.print_line(

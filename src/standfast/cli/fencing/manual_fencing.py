@@ -27,7 +27,7 @@ def _fence_node(args: Invocation, ask: DaemonRequestSender) -> int:
         args.print_error("nothing was done; to fence without confirmation, add --yes")
         return 1
     if not args.json:
-        args.print_error(f"fencing {name}, and waiting for it to go down")
+        args.print_note(f"fencing {name}, and waiting for it to go down")
     if args.is_brief:
         return _run_devices(args, ask, FenceNode(nodename=name, verify=True))
     return fence_node.main([*options, "-v", "--", name], ask, args.out, args.err, verify=True)

@@ -53,7 +53,7 @@ def main(args: Invocation, ask: DaemonRequestSender | None = None, **dependencie
     try:
         return args.run_subcommand(ask or make_daemon_client(args.environ), **dependencies)
     except (UnreachableError, FenceRefusedError) as error:
-        args.err.write(f"{PROGRAM}: {args.format_message(error)}\n")
+        args.err.write(f"{args.command_name if args.is_brief else PROGRAM}: {args.format_message(error)}\n")
         return 1
 
 
@@ -87,7 +87,7 @@ def _check_devices(args: Invocation, ask: DaemonRequestSender) -> int:
         report = _fetch_report(
             ask,
             fencing.CheckFencing(),
-            progress=lambda text: print(f"{PROGRAM}: {text}", file=args.err, flush=True),
+            progress=lambda text: args.print_note(text, PROGRAM),
         )
     if args.json:
         args.out.write(json.encode(report).decode() + "\n")
@@ -136,7 +136,7 @@ def _run_drill(args: Invocation, ask: DaemonRequestSender, sleep: Sleep = pause)
         out.write("Aborted.\n")
         return 1
     before = _find_last_fencing(_fetch_report(ask, fencing.GetFencing()), node)
-    print(f"{PROGRAM}: fencing {node}, and waiting for it to go down", file=args.err, flush=True)
+    args.print_note(f"fencing {node}, and waiting for it to go down", PROGRAM)
     answer = ask(fencing.FenceNode(nodename=node, drill=True))
     if not isinstance(answer, fencing.Fenced):
         raise FenceRefusedError(describe_unexpected_response(answer))

@@ -277,7 +277,12 @@ def _iter_cause_fields(facts: InstanceFacts, answer: _Answer, log: IncidentLog) 
                     "Moved",
                     f"from {move.source} to {move.target} at {when}: {describe_incident_cause(earlier)}",
                 )
-    if row and row.cause and row.condition != ServiceCondition.RUNNING and row.cause.text not in answer.cause:
+    if (
+        row
+        and row.cause
+        and row.condition != ServiceCondition.RUNNING
+        and shorten_names(row.cause.text) not in shorten_names(answer.cause)
+    ):
         yield "Now", row.cause.text
     elif facts.location and log.is_past:
         yield "Then", describe_wait(log.earlier_lines, facts.location)
@@ -294,7 +299,9 @@ def _iter_problem_fields(service: str, cause: str, status: Status | None) -> Ite
             if not problem.planned:
                 yield (
                     "Problem",
-                    problem.headline if problem.cause in cause else f"{problem.headline}: {problem.cause}",
+                    problem.headline
+                    if shorten_names(problem.cause) in shorten_names(cause)
+                    else f"{problem.headline}: {problem.cause}",
                 )
             yield "Risk", problem.risk
             yield "Remedy", problem.advice

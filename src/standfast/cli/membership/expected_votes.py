@@ -31,7 +31,9 @@ def _parse_votes(text: str) -> int:
 def _override_votes(args: Invocation) -> int:
     return run_operation(
         args,
-        OverrideExpectedVotes(args.votes),
+        OverrideExpectedVotes(
+            args.votes, predicts_refusal=args.is_for_terminal and not (args.yes or args.dry_run)
+        ),
         show_plan=lambda args, plan: _show_votes(args, plan) if args.dry_run else 0,
         confirm=_require_consent,
         show_result=lambda args, plan, _: _show_votes(args, plan),

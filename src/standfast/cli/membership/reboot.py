@@ -6,26 +6,38 @@ from pathlib import Path
 from typing import TextIO
 
 from standfast.cli.services.objections import render_warnings
-from standfast.command_line.declaration import Command, Invocation
-from standfast.errors import UnreachableError
+from standfast.command_line.declaration import YES, Command, Invocation
+from standfast.command_line.node_departure import FORECAST_S_MAX, describe_departure
+from standfast.errors import StandfastError, UnreachableError
 from standfast.linux.programs import run_attached
 from standfast.linux.systemd import RUNTIME_UNIT_DIR
 from standfast.linux.waiting import pause
-from standfast.operations.daemon_client import make_daemon_client
+from standfast.operations.daemon_client import extract_status, make_daemon_client
 from standfast.operations.services.standby import fetch_shutdown_blockers
+from standfast.wire.control.protocol import GetStatus
+from standfast.wire.control.quorum_loss import describe_quorum_loss
 from standfast.wire.paths import PREFIX_VARIABLE
 
 PROGRAM = "standfast reboot"
 CANCEL_S = 10  # how long an operator at a terminal has to react to a warning
 
 
-@Command(PROGRAM, extra_argument_hint="run this command on the node that is to reboot", getopt=True)
+@Command(
+    PROGRAM,
+    YES,
+    description="On a terminal, it asks first if it interrupts a service, or if the other nodes would lose quorum.",
+    extra_argument_hint="run this command on the node that is to reboot",
+    getopt=True,
+)
 def main(args: Invocation, booted: Path = RUNTIME_UNIT_DIR) -> int:
     """Reboot through systemd. The path `booted` exists if the machine was booted with systemd."""
     if args.environ.get(PREFIX_VARIABLE) or not booted.is_dir():
         args.print_error(
             "this node was not booted with systemd; run standfast node stop, then reboot it manually"
         )
+        return 1
+    if args.is_interactive and args.is_for_terminal and not (args.yes or confirm_reboot(args)):
+        args.print_error("nothing was done; to reboot without confirmation, add --yes")
         return 1
     warn_if_node_required(args.environ, args.err)
     # systemctl goes through logind, where the daemon holds an inhibitor lock until the node has left.
@@ -37,6 +49,16 @@ def main(args: Invocation, booted: Path = RUNTIME_UNIT_DIR) -> int:
     if status == 0:
         args.out.write("This node will reboot once its services have moved or stopped.\n")
     return status
+
+
+def confirm_reboot(args: Invocation) -> bool:
+    """Return False if the reboot interrupts a service or costs quorum, and the user declines."""
+    try:
+        status = extract_status(make_daemon_client(args.environ)(GetStatus(), timeout_s=FORECAST_S_MAX))
+    except StandfastError:
+        return True
+    warning = describe_quorum_loss(status) or describe_departure(args, status)
+    return not warning or args.confirm(f"{warning}\nReboot this node?")
 
 
 def warn_if_node_required(environ: Mapping[str, str], err: TextIO) -> None:

@@ -9,9 +9,9 @@ from typing import TextIO
 from msgspec import json
 from msgspec.structs import replace
 
-from standfast.cli.operation_plan import show_forecast
 from standfast.cli.options import Option, OptionError, read_options, render_usage
 from standfast.cli.service_state import qualify_service_name
+from standfast.command_line.operation_plan import show_forecast
 from standfast.errors import StandfastError, UnreachableError
 from standfast.ids import InstanceKind, ServiceName, get_instance_kind
 from standfast.linux.command_wrapper import INTERRUPTED, run_cli_main

@@ -14,7 +14,6 @@ from typing import assert_never
 from msgspec.structs import replace
 
 from standfast.cli.membership import reboot
-from standfast.cli.operation_plan import describe_move
 from standfast.cli.rollout import machine, obstacles, turn_checkpoint
 from standfast.cli.rollout.cluster_client import ClusterClient
 from standfast.cli.rollout.operator_command import (
@@ -25,6 +24,7 @@ from standfast.cli.rollout.operator_command import (
     open_log,
 )
 from standfast.command_line.dispatch import dispatch_command
+from standfast.command_line.operation_plan import describe_move
 from standfast.conf.instances import is_primary
 from standfast.errors import StandfastError, UnreachableError
 from standfast.linux.waiting import pause

@@ -4,9 +4,9 @@ import shlex
 
 from msgspec import json
 
-from standfast.cli.operation_plan import render_moves
 from standfast.cli.services.operation_runner import confirm_side_effects, run_operation
 from standfast.command_line.declaration import JSON, YES, Argument, Command, Invocation, Option, UsageError
+from standfast.command_line.operation_plan import render_moves
 from standfast.conf.syntax.attribute_syntax import describe_invalid_attribute
 from standfast.errors import StandfastError
 from standfast.operations.daemon_client import (
@@ -101,7 +101,7 @@ def _change_attribute(args: Invocation) -> int:
         request,
         show_plan=_show_plan,
         confirm=lambda args, plan: confirm_side_effects(args, plan.moves, ()),
-        show_result=lambda *_: 0,
+        show_result=_show_result,
     )
 
 
@@ -110,6 +110,16 @@ def _show_plan(args: Invocation, plan: AttributePlan) -> int:
         args.print_line(f"{render_moves(plan.moves, is_brief=args.is_brief)}Dry run: nothing was changed")
     else:
         args.out.write(render_moves(plan.moves, is_brief=args.is_brief))
+    return 0
+
+
+def _show_result(args: Invocation, plan: AttributePlan, _result: None) -> int:
+    if args.is_for_terminal:
+        text = f"{args.name} has no value to delete"
+        for one in plan.writes:
+            state = "deleted" if one.value is None else f"set to {shlex.quote(one.value)}"
+            text = f"{one.name} of {one.node or 'the cluster'} is {state}"
+        args.print_line(replace_unprintable(text))
     return 0
 
 

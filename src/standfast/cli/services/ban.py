@@ -2,7 +2,6 @@
 
 from msgspec import json
 
-from standfast.cli.operation_plan import render_moves
 from standfast.cli.service_state import qualify_service_name
 from standfast.cli.services.operation_runner import DRY_RUN, confirm_moves, run_operation
 from standfast.cli.services.service import PROGRAM
@@ -10,6 +9,7 @@ from standfast.cli.services.status import describe_ban
 from standfast.cli.services.wait import WAIT_OPTIONS
 from standfast.cli.times import parse_duration_s
 from standfast.command_line.declaration import JSON, YES, Argument, Command, Invocation, Option, UsageError
+from standfast.command_line.operation_plan import render_moves
 from standfast.ids import ServiceName
 from standfast.operations.services.bans import BanPlan, BanService, ClearBans, NodeRequiredError
 from standfast.text import replace_unprintable

@@ -6,11 +6,11 @@ from functools import partial
 from msgspec import Struct, json
 from msgspec.structs import replace
 
-from standfast.cli.operation_plan import render_moves
 from standfast.cli.service_state import qualify_service_name
 from standfast.cli.services.operation_runner import CommandReporter, confirm_side_effects, run_operation
 from standfast.cli.services.readiness import confirm_obstacles
 from standfast.command_line.declaration import Invocation, UsageError
+from standfast.command_line.operation_plan import render_moves
 from standfast.ids import ServiceName
 from standfast.linux.command_wrapper import INTERRUPTED
 from standfast.operations.daemon_client import DaemonRequestSender

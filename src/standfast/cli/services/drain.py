@@ -5,7 +5,6 @@ The commands print the plan and then the progress. A node stays in standby until
 
 from msgspec import json
 
-from standfast.cli.operation_plan import describe_move, render_moves
 from standfast.cli.services.bulk import selects_all
 from standfast.cli.services.objections import render_warnings
 from standfast.cli.services.operation_runner import (
@@ -17,6 +16,7 @@ from standfast.cli.services.operation_runner import (
 )
 from standfast.cli.services.readiness import refresh_readiness
 from standfast.command_line.declaration import YES, Argument, Command, Invocation, Option
+from standfast.command_line.operation_plan import describe_move, render_moves
 from standfast.ledger.instance_names import shorten_names
 from standfast.operations.daemon_client import DaemonRequestSender, make_daemon_client
 from standfast.operations.services.standby import SetStandby, StandbyPlan, StandbyResult, list_standby_nodes

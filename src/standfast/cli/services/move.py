@@ -8,7 +8,6 @@ from io import StringIO
 
 from msgspec import json
 
-from standfast.cli.operation_plan import render_moves, show_forecast
 from standfast.cli.rhcs.clusvcadm import ProgressPrinter, format_progress, show_answer
 from standfast.cli.service_state import qualify_service_name
 from standfast.cli.services.bulk import (
@@ -22,6 +21,7 @@ from standfast.cli.services.bulk import (
 from standfast.cli.services.operation_runner import (
     PLAN_ONLY,
     CommandReporter,
+    confirm_interruption,
     confirm_side_effects,
     report_interruption,
     run_operation,
@@ -29,6 +29,7 @@ from standfast.cli.services.operation_runner import (
 from standfast.cli.services.readiness import confirm_obstacles, refresh_readiness
 from standfast.cli.services.wait import WAIT_OPTIONS
 from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option, UsageError
+from standfast.command_line.operation_plan import render_moves, show_forecast
 from standfast.errors import StandfastError
 from standfast.operations.daemon_client import DaemonRequestSender, extract_status, make_daemon_client
 from standfast.operations.operation import Context
@@ -39,7 +40,7 @@ from standfast.operations.services.control import (
     Step,
     find_preferred_targets,
 )
-from standfast.operations.services.move_advice import advise_on_refused_move
+from standfast.operations.services.move_advice import advise_on_refused_move, explain_missed_target
 from standfast.operations.services.selection import find_unfreeze_command, require_services, select_services
 from standfast.operations.services.service_operation import STATUS_S_MAX, is_success
 from standfast.text import match_node_name, replace_unprintable
@@ -63,7 +64,10 @@ PROGRAM = "standfast move"
         "--preferred", "Return the services (default: all) to their preferred nodes", can_abbreviate=False
     ),
     PLAN_ONLY,
-    Option("--yes", "Do not ask on a terminal if the target is not ready, or other services are interrupted"),
+    Option(
+        "--yes",
+        "Do not ask on a terminal if the target is not ready or not allowed, or other services are interrupted",
+    ),
     JSON,
     *WAIT_OPTIONS,
     description="A virtual machine is live-migrated. The move leaves no location constraint behind.\n\n"
@@ -135,6 +139,8 @@ def _is_target(word: str, ask: DaemonRequestSender) -> bool:
 
 def _show_plan(ask: DaemonRequestSender, args: Invocation, plan: ControlPlan) -> int:
     (step,) = plan.steps
+    if detour := explain_missed_target(ask, plan) if args.is_for_terminal else "":
+        args.print_message(replace_unprintable(detour))
     if step.answer is not None:
         args.print_message(json.encode(step.answer).decode() if args.json else step.answer.text)
     elif args.dry_run:
@@ -147,6 +153,8 @@ def _show_plan(ask: DaemonRequestSender, args: Invocation, plan: ControlPlan) ->
         )
     elif not args.json:  # if planning has failed, the operation itself reports why
         args.out.write(render_moves(plan.moves, is_brief=args.is_brief))
+        if detour and args.is_interactive:
+            confirm_interruption(args, "Do that instead?")
         confirm_obstacles(args, plan.moves)
         confirm_side_effects(args, plan.moves, [step.service])
         args.out.write("" if args.is_for_terminal else format_progress(step.request))

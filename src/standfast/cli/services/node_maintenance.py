@@ -2,9 +2,9 @@
 
 from msgspec import json
 
-from standfast.cli.operation_plan import render_moves
 from standfast.cli.services.operation_runner import CommandReporter, confirm_moves, run_operation
 from standfast.command_line.declaration import JSON, YES, Argument, Command, Invocation, Option
+from standfast.command_line.operation_plan import render_moves
 from standfast.operations.services.node_maintenance import (
     BeginNodeMaintenance,
     EndNodeMaintenance,

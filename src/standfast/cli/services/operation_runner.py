@@ -7,11 +7,11 @@ from typing import TypeVar
 from msgspec import Struct
 from msgspec.structs import replace
 
-from standfast.alerting.problem_builder import format_names
 from standfast.cli.progress_line import ProgressLine
 from standfast.cli.services.wait import describe_awaited_action, print_wait_outcome, wait_until_settled
 from standfast.command_line.declaration import Invocation, Option
 from standfast.command_line.interruption import interrupt_on_termination
+from standfast.command_line.operation_plan import describe_effects
 from standfast.conf.instances import get_configured_name
 from standfast.errors import StandfastError
 from standfast.linux.command_wrapper import INTERRUPTED
@@ -134,7 +134,7 @@ def confirm_side_effects(args: Invocation, moves: Sequence[Move], named: Collect
     confirm_losses(args, [one.loss for one in moves])
     meant = {get_configured_name(one.service) for one in moves if one.service in named}.union(named)
     others = [one for one in moves if get_configured_name(one.service) not in meant and not one.keeps_running]
-    if args.is_interactive and args.is_for_terminal and (effects := _describe_effects(others)):
+    if args.is_interactive and args.is_for_terminal and (effects := describe_effects(others)):
         confirm_interruption(args, f"This {'also ' if named else ''}{effects}. Continue?")
 
 
@@ -147,21 +147,8 @@ def confirm_losses(args: Invocation, losses: Sequence[str]) -> None:
 
 def confirm_moves(args: Invocation, moves: Sequence[Move], piped_question: str) -> None:
     """Like `confirm_interruption`; on a terminal, the question says what happens to which service."""
-    effects = _describe_effects(moves) if args.is_for_terminal else ""
+    effects = describe_effects(moves) if args.is_for_terminal else ""
     confirm_interruption(args, f"This {effects}. Continue?" if effects else piped_question)
-
-
-def _describe_effects(moves: Sequence[Move]) -> str:
-    """Return a clause such as "stops api, web and moves db" about the running services, or ""."""
-    running = [one for one in moves if one.source]
-    groups = {
-        "stops": [one.service for one in running if one.target is None],
-        "moves": [one.service for one in running if one.target not in (None, one.source)],
-        "restarts": [one.service for one in running if one.target == one.source and not one.keeps_running],
-    }
-    return replace_unprintable(
-        " and ".join(f"{verb} {format_names(names)}" for verb, names in groups.items() if names)
-    )
 
 
 def confirm_interruption(args: Invocation, question: str) -> None:

@@ -2,7 +2,6 @@
 
 from msgspec import json, to_builtins
 
-from standfast.cli.operation_plan import render_moves, show_forecast
 from standfast.cli.services.bulk import (
     BULK_DESCRIPTION,
     read_service_names,
@@ -18,6 +17,7 @@ from standfast.cli.services.operation_runner import (
 )
 from standfast.cli.services.wait import WAIT_OPTIONS
 from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option
+from standfast.command_line.operation_plan import render_moves, show_forecast
 from standfast.conf.instances import get_configured_name
 from standfast.errors import StandfastError
 from standfast.operations.daemon_client import make_daemon_client
@@ -82,9 +82,11 @@ def _run_operation(args: Invocation) -> int:
                 return report_nothing_to_do(args, "No service has a failure to clean up")
             return run_bulk_operation(args, ControlServices(operation=operation, services=names), names)
         given = read_service_names(args, args.service)
+        # Whoever unfreezes a service does not ask for its interruption.
+        expected = () if operation is Operation.UNFREEZE else given.names
         if given.is_bulk:
             return run_bulk_operation(
-                args, ControlServices(operation=operation, services=given.names, node=node), given.names
+                args, ControlServices(operation=operation, services=given.names, node=node), expected
             )
         return run_operation(
             args,
@@ -95,7 +97,7 @@ def _run_operation(args: Invocation) -> int:
                 needs_forecast=args.dry_run or args.is_for_terminal,
             ),
             show_plan=_show_plan,
-            confirm=lambda args, plan: confirm_side_effects(args, plan.moves, given.names),
+            confirm=lambda args, plan: confirm_side_effects(args, plan.moves, expected),
             show_result=_show_result,
             list_moves=lambda plan: plan.moves,
             list_affected=lambda plan: [plan.steps[0].service],
@@ -106,7 +108,7 @@ def _run_operation(args: Invocation) -> int:
 
 def _show_plan(args: Invocation, plan: ControlPlan) -> int:
     if not args.dry_run:
-        own = get_configured_name(plan.steps[0].service)
+        own = "" if args.subcommand == "unfreeze" else get_configured_name(plan.steps[0].service)
         args.out.write(
             render_moves(
                 [one for one in plan.moves if get_configured_name(one.service) != own], is_brief=args.is_brief

@@ -22,6 +22,7 @@ from standfast.alerting.status_problems import assess_status
 from standfast.cli.times import format_local_time
 from standfast.errors import StandfastError
 from standfast.ledger.instance_names import shorten_names
+from standfast.ledger.legacy.plain_words import has_output_file, name_agent_node
 from standfast.operations.services.selection import require_services, select_services
 from standfast.text import format_bytes, format_duration, replace_unprintable
 from standfast.wire.bans import Ban
@@ -161,13 +162,17 @@ def _render_problem(problem: Problem, status: Status, style: SummaryStyle) -> li
         style.paint(line, _BOLD) for line in _wrap(shorten_names(problem.headline) + age, width) or [""]
     )
     lines = [f"{style.paint(label, colour)}{indent[len(label) :]}{first}", *(indent + line for line in rest)]
-    is_merged = len(problem.subjects) > 1 and problem.place.page == "services"
+    is_service = problem.place.page == "services"
+    is_merged = len(problem.subjects) > 1 and is_service
     fields = {
         "Services": _format_list(problem.subjects, style) if is_merged else "",
-        "Last error" if problem.kind == ProblemKind.SERVICE_UNSTABLE else "Cause": problem.cause,
+        "Last error" if problem.kind == ProblemKind.SERVICE_UNSTABLE else "Cause": name_agent_node(
+            problem.cause, problem.node if is_service else ""
+        ),
         "Now": _describe_recovery(problem, status),
         "Affects": _format_list(problem.affected, style),
         "Risk": problem.risk,
+        "Logs": format_logs_command(problem),
         "Remedy": problem.advice,
     }
     for title, text in fields.items():
@@ -179,6 +184,14 @@ def _render_problem(problem: Problem, status: Status, style: SummaryStyle) -> li
         where = f" on {remedy.node}" if remedy.node else ""
         lines.append(replace_unprintable(f"{indent}Run{where}: {_format_command(remedy, style)}"))
     return lines
+
+
+def format_logs_command(problem: Problem) -> str:
+    """Return the command that shows the output of the program whose exit is the cause of a problem, or ""."""
+    if not (problem.subjects and has_output_file(problem.cause)):
+        return ""
+    node = ("--node", problem.node) if problem.node else ()
+    return shlex.join(("standfast", "service", "logs", problem.subjects[0].removeprefix("service:"), *node))
 
 
 def _describe_recovery(problem: Problem, status: Status) -> str:

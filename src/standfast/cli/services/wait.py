@@ -214,7 +214,8 @@ def _describe_crash_loop(row: ServiceStatus, status: Status, *, is_brief: bool) 
     """Describe a service that keeps restarting; with `is_brief`, by its agent's message if the status has it."""
     causes = (one.cause for one in status.problems or () if one.key == (row.service or row.name))
     cause = next(causes, "") if is_brief else ""
-    return f"{row.name} keeps failing ({row.restarts} restarts): {cause or row.because}"
+    logs = f"; see: standfast service logs {shlex.quote(row.name)}" if is_brief else ""
+    return f"{row.name} keeps failing ({row.restarts} restarts): {cause or row.because}{logs}"
 
 
 def print_wait_outcome(args: Invocation, outcome: WaitOutcome) -> None:

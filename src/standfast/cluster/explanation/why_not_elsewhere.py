@@ -58,7 +58,9 @@ def explain_other_nodes(state: ClusterState, name: ServiceName, now_ms: int) -> 
         ):
             found.append(AlternativeNode(node.name, "it has failed there"))
         elif here is None:
-            found.append(AlternativeNode(node.name, _explain_not_running(record, service, context)))
+            found.append(
+                AlternativeNode(node.name, _explain_not_running(record, service, node.nodeid, context))
+            )
         else:
             found.append(_explain_why_not_moved(service, record, (node.nodeid, here), context))
     return tuple(found)
@@ -77,7 +79,9 @@ def _find_obstacle(
     return ""
 
 
-def _explain_not_running(record: ServiceRecord, service: Service, context: SchedulerContext) -> str:
+def _explain_not_running(
+    record: ServiceRecord, service: Service, nodeid: NodeId, context: SchedulerContext
+) -> str:
     """Return why a service is not running although a node is eligible for it."""
     names = context.placement.names
     if record.state is ServiceState.FAILED:
@@ -95,6 +99,8 @@ def _explain_not_running(record: ServiceRecord, service: Service, context: Sched
     if dependency := find_unmet_dependency(service, context.placement):
         return f"it could run there once its dependency {dependency} is started"
     why = explain_stopped_service(record, context) or record.because
+    if record.state is ServiceState.STOPPED and nodeid in record.failed_on:
+        return f"it has failed there{f'; {why}' if why else ''}"
     return f"it could run there, but is {record.state.value}{f': {why}' if why else ''}"
 
 

@@ -1,11 +1,16 @@
 """Describes the differences between two versions of cluster.conf in the words of the commands, without secrets."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Hashable, Iterator, Sequence
 
 from standfast.conf.edit.diff import LISTS, Difference, DifferenceKind, Part, list_differences, unwrap_clone
 from standfast.conf.redact import is_secret, redact_value
 from standfast.conf.syntax.document import Document
-from standfast.conf.syntax.element_names import SETTING_GROUPS, describe_element, format_setting_key
+from standfast.conf.syntax.element_names import (
+    SETTING_GROUPS,
+    describe_element,
+    find_element_key,
+    format_setting_key,
+)
 from standfast.conf.syntax.service_elements import CLONE, GROUPS, RULE_ELEMENTS
 
 CONTENTS_SHOWN = 4  # of an added service or failover domain
@@ -26,12 +31,69 @@ def describe_differences(differences: Sequence[Difference]) -> list[str]:
         for kind in (DifferenceKind.ADDED, DifferenceKind.REMOVED)
     )
     converted, lines = added & removed, list[str]()
-    for one in differences:
+    renames = _find_renames(differences)
+    for old, new in renames:
+        lines += _describe_rename(old, new)
+    for one in _omit_renames(differences, renames):
         if not _is_service(one.path) or (name := _name_element(one.path[-1])) not in converted:
             lines += _describe_difference(one)
         elif one.kind is DifferenceKind.ADDED:
             lines.append(f"{'clone' if one.path[-1].name == CLONE else 'unclone'} {name}")
     return lines
+
+
+def _find_renames(differences: Sequence[Difference]) -> list[tuple[Difference, Difference]]:
+    """Pair each removed service with the only added one that has the same contents."""
+    removed, added = (
+        [
+            one
+            for one in differences
+            if one.kind is kind and _is_service(one.path) and unwrap_clone(one.path[-1]).name == "service"
+        ]
+        for kind in (DifferenceKind.REMOVED, DifferenceKind.ADDED)
+    )
+    groups: dict[Hashable, list[Difference]] = {}
+    for one in (*removed, *added) if removed and added else ():
+        element = one.path[-1]
+        settings = frozenset(element.attributes) if element.name == CLONE else None
+        groups.setdefault((settings, _fingerprint_contents(unwrap_clone(element))), []).append(one)
+    return [
+        (pair[0], pair[1]) for pair in groups.values() if len(pair) == 2 and pair[0].kind is not pair[1].kind
+    ]
+
+
+def _fingerprint_contents(element: Part) -> Hashable:
+    return tuple(
+        (one.name, frozenset(one.attributes), _fingerprint_contents(one)) for one in element.elements()
+    )
+
+
+def _describe_rename(old: Difference, new: Difference) -> Iterator[str]:
+    before, after = (dict(unwrap_clone(one.path[-1]).attributes) for one in (old, new))
+    yield f"rename {_name_element(old.path[-1])} to {_get_service_name(new)}"
+    for name in before | after:
+        if name != "name" and before.get(name) != after.get(name):
+            yield _describe_value(new.path, name, before.get(name), after.get(name))
+
+
+def _omit_renames(
+    differences: Sequence[Difference], renames: Sequence[tuple[Difference, Difference]]
+) -> list[Difference]:
+    """Return the differences without the renamed services, and without the constraints that only follow them."""
+    omitted = {one.line for pair in renames for one in pair}
+    names = {_get_service_name(one): _get_service_name(pair[1]) for pair in renames for one in pair}
+    constraints: dict[Hashable, dict[DifferenceKind, str]] = {}
+    for one in (one for one in differences if one.path[-1].name in _RELATIONS):
+        settings = dict(one.path[-1].attributes)
+        if target := names.get(settings.pop("service", "").removeprefix("service:")):
+            key = _name_element(one.path[-2]), one.path[-1].name, target, frozenset(settings.items())
+            constraints.setdefault(key, {})[one.kind] = one.line
+    omitted.update(line for lines in constraints.values() if len(lines) == 2 for line in lines.values())
+    return [one for one in differences if one.line not in omitted]
+
+
+def _get_service_name(difference: Difference) -> str:
+    return find_element_key(unwrap_clone(difference.path[-1])) or ""
 
 
 def _is_service(path: Sequence[Part]) -> bool:

@@ -37,11 +37,16 @@ def find_element_key(element: NamedElement) -> str | None:
     return next((value for name in _KEYS if (value := element.get(name)) is not None), None)
 
 
+def format_resource_type(name: str) -> str:
+    """Return an element's name, or TYPE:NAME, with an OCF agent spelled as in commands: ocf:heartbeat:Dummy."""
+    return name.replace(".", ":", 2) if name.startswith("ocf.") else name
+
+
 def describe_element(element: NamedElement) -> str:
     """Return a name such as "fence device pdu" or "ip 10.1.4.150"."""
     if element.name == "quorumd":
         return "the quorum device" if element.get("model") == "net" else "the quorum disk"
-    kind = element.name.replace(".", ":", 2) if element.name.startswith("ocf.") else element.name
+    kind = format_resource_type(element.name)
     return f"{_NOUNS.get(kind, kind)} {find_element_key(element) or ''}".rstrip()
 
 

@@ -58,6 +58,7 @@ def make_key(path: Path) -> None:
             f"{path}: a key already exists, and nodes with different keys cannot communicate; to replace it "
             "on all nodes, remove it first",
             code="key-exists",
+            brief=f"{path} already exists; to replace the key on all nodes, run: standfast cluster rotate-key",
         )
     path.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
     replace_file_durably(path, os.urandom(KEY_BYTES), mode=0o400)

@@ -41,10 +41,10 @@ class QueuedStream:
                 data = data[os.write(self._stream.fileno(), data) :]
 
 
-def configure_logging(stream: TextIO) -> None:
+def configure_logging(stream: TextIO, formatter: logging.Formatter | None = None) -> None:
     """Send all log records of this process to the stream."""
     handler = logging.StreamHandler(QueuedStream(stream))
-    handler.setFormatter(EventFormatter())
+    handler.setFormatter(formatter or EventFormatter())
     logging.basicConfig(level=logging.INFO, handlers=[handler], force=True)
     logging.raiseExceptions = False  # a closed log stream must not stop the daemon
 

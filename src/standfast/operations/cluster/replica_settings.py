@@ -125,7 +125,10 @@ def describe_change(change: SettingChange) -> str:
 
 def _find_database(context: ClusterContext) -> ServiceName:
     names = [one.service for one in fetch_replicated_clones(context.ask, None) if AGENT in one.agents]
-    if len(names) != 1:
+    if not names:
+        text = "the cluster has no replicated PostgreSQL database; create one with: standfast replica adopt"
+        raise StandfastError(text, code="request-failed")
+    if len(names) > 1:
         text = (
             f"there are {len(names)} replicated PostgreSQL databases; name one from: standfast replica status"
         )

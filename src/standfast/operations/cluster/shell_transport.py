@@ -123,6 +123,10 @@ class ShellTransport:
         name, own = node.lower(), self._own_name
         return own in (name, name.partition(".")[0]) or name == own.partition(".")[0]
 
+    def uses_agent(self, node: str) -> bool:
+        """Return True if the connection to a node is through its management agent."""
+        return node in self._routes and self._routes[node].kind == "agent"
+
     def try_connect(self, nodes: Sequence[str]) -> dict[str, str]:
         """Connect to the nodes, prompting on a terminal if necessary. Return the errors by node."""
         errors, names = {}, []

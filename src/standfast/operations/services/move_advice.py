@@ -1,19 +1,21 @@
-"""Finds the command that achieves a move which a constraint has refused."""
+"""Explains a move that a constraint refuses or diverts, and finds the command that achieves it."""
 
 import shlex
 
 from standfast.alerting.problem_builder import format_names, shorten_service_name
 from standfast.conf.edit.constraint_edits import ConstraintSpec, iter_constraints
+from standfast.conf.instances import get_configured_name
 from standfast.conf.service_attributes import parse_dependency
 from standfast.conf.syntax.values import read_flag
 from standfast.errors import StandfastError
 from standfast.ids import ServiceName
 from standfast.operations.config.active import read_config
-from standfast.operations.daemon_client import extract_status
+from standfast.operations.daemon_client import DaemonRequestSender, extract_status
 from standfast.operations.operation import Context
-from standfast.operations.services.control import ControlServices
+from standfast.operations.services.control import ControlPlan, ControlServices
 from standfast.operations.services.service_operation import STATUS_S_MAX
 from standfast.wire.control.protocol import GetStatus
+from standfast.wire.control.why_not_elsewhere import AlternativeNodes, GetAlternativeNodes
 from standfast.wire.operations import Operation
 
 
@@ -30,6 +32,27 @@ def advise_on_refused_move(context: Context, service: ServiceName, target: str |
         )
     except StandfastError:
         return ""
+
+
+def explain_missed_target(ask: DaemonRequestSender, plan: ControlPlan) -> str:
+    """Return why the planned move of one service ends on another node than the requested one; "" if it does not."""
+    (step,) = plan.steps
+    target, name = step.request.target, get_configured_name(step.service)
+    own = [
+        one
+        for one in plan.moves
+        if get_configured_name(one.service) == name and not (one.keeps_running and one.target == one.source)
+    ]
+    if target is None or not own or any(one.target == target for one in own):
+        return ""
+    answer = ask(GetAlternativeNodes(own[0].service), timeout_s=STATUS_S_MAX)
+    places = answer.places if isinstance(answer, AlternativeNodes) else ()
+    cause = next((f": {one.because}" for one in places if one.node == target and not one.could), "")
+    return (
+        f"{own[0].service} is not allowed on {target}{cause}"
+        if cause
+        else f"{own[0].service} would not reach {target}"
+    )
 
 
 def _advise_leader_move(

@@ -4,7 +4,7 @@ import shlex
 from collections.abc import Iterable
 
 from standfast.alerting.status_problems import assess_status
-from standfast.conf.instances import get_configured_name, get_copy_node
+from standfast.conf.instances import get_configured_name, get_copy_node, make_copy_name
 from standfast.ids import ServiceName
 from standfast.ledger.instance_names import label_instance, label_instance_on_node
 from standfast.operations.services.selection import find_unfreeze_command, select_services
@@ -54,12 +54,24 @@ def explain_detour(service: ServiceName, owner: str, events: Iterable[LedgerLine
 def _explain_refused_move(
     request: ServiceOperation, answer: ServiceOperationResult, rows: list[ServiceStatus], status: Status
 ) -> str:
-    """Return the remedy if the target is banned or an instance of a clone must be named; otherwise ""."""
+    """Return the remedy if the target is banned or occupied, or an instance of a clone must be named; otherwise ""."""
     names = {request.service, *(one.name for one in rows)}
     for ban in list_bans(status.attributes) if answer.code is Code.DEPEND else ():
         if ban.node == request.target and ban.service in names:
             command = f"{_format_command('clear', ban.service)} {ban.node}"
             return f"{label_instance(ban.service)} is banned from {ban.node}; first run: {command}"
+    clone = get_configured_name(request.service)
+    if (
+        get_copy_node(request.service)
+        and request.target
+        and any(
+            one.name == make_copy_name(clone, request.target) and one.state == "started"
+            for one in status.services or ()
+        )
+    ):
+        command = _format_command("disable", request.service)
+        cause = f"{request.target} already runs a copy of {label_instance(clone)}"
+        return f"{cause}; choose another node, or stop this copy: {command}"
     choices = [one.name for one in rows if one.name != request.service and one.name in answer.text]
     if answer.code is Code.INVALID and choices[1:]:
         command = f"{_format_command('move', choices[0])} {request.target or ''}".rstrip()

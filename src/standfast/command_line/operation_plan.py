@@ -5,9 +5,10 @@ from typing import TextIO
 
 from msgspec import json, to_builtins
 
+from standfast.alerting.problem_builder import format_names
 from standfast.conf.instances import is_primary
 from standfast.ledger.instance_names import label_instance, label_instance_on_node, shorten_names
-from standfast.text import join_printable_lines
+from standfast.text import join_printable_lines, replace_unprintable
 from standfast.wire.control.protocol import Move, Moves
 from standfast.wire.reasons import ReasonCode
 
@@ -41,6 +42,19 @@ def render_moves(moves: Sequence[Move], *, is_brief: bool) -> str:
     """Return a line for each service; with `is_brief`, a sentence."""
     return join_printable_lines(
         _summarize_move(one) if is_brief else f"{one.service}: {describe_move(one)}" for one in moves
+    )
+
+
+def describe_effects(moves: Sequence[Move]) -> str:
+    """Return a clause such as "stops api, web and moves db" about the running services, or ""."""
+    running = [one for one in moves if one.source]
+    groups = {
+        "stops": [one.service for one in running if one.target is None],
+        "moves": [one.service for one in running if one.target not in (None, one.source)],
+        "restarts": [one.service for one in running if one.target == one.source and not one.keeps_running],
+    }
+    return replace_unprintable(
+        " and ".join(f"{verb} {format_names(names)}" for verb, names in groups.items() if names)
     )
 
 

@@ -1,0 +1,37 @@
+"""Rewords for display the messages of agents and daemons that every release stores and sends only as text."""
+
+import re
+
+_OUTPUT_FILE = r" is not running; its output is in \S+\.log"
+_CRASH = re.compile(
+    rf'{_OUTPUT_FILE}(?: \(last line: (?P<line>".*?")\)(?=[;,)]|$))?'
+    r"(?P<leftovers>; it left behind [^;]*(?:; if it daemonizes[^;]*)?)?"
+    r"(?:; its process (?P<exit>exited with status \d+|was killed by signal \d+ \([^)]*\)))?",
+    re.MULTILINE,
+)
+_AGENT_CALL = re.compile(r'\b\w+ on (\S+) "([^"]*)" returned \d+ \([^)]*\): (?:\1:\2: )?')
+_THIS_NODE = re.compile(
+    r'(does not exist|is masked|is not-found|is not (?:a directory|a file|an executable)|no (?:user|resource) "[^"]*")'
+    r" on this node\b"
+)
+
+
+def reword_messages(text: str) -> str:
+    """Return a text without agent calls, paths of output files, and an agent's "this node", which is not the reader's."""
+    text = _CRASH.sub(_describe_crash, _AGENT_CALL.sub("", text))
+    return _THIS_NODE.sub(r"\1", text).replace("; drain it first with: ", "; first run: ")
+
+
+def name_agent_node(message: str, node: str) -> str:
+    """Return an agent's message with the name of the node on which it ran, if that is known, in place of "this node"."""
+    return message.replace(" on this node", f" on {node}") if node else message
+
+
+def has_output_file(message: str) -> bool:
+    """Return True if an agent's message refers to a file that `standfast service logs` shows."""
+    return re.search(_OUTPUT_FILE, message) is not None
+
+
+def _describe_crash(found: re.Match[str]) -> str:
+    line = f" after {found['line']}" if found["line"] else ""
+    return f" {found['exit'] or ('exited' if line else 'is not running')}{line}{found['leftovers'] or ''}"
