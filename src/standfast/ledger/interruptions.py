@@ -151,7 +151,7 @@ class _OutageTracker:
         if not isinstance(known, ServiceDown):
             return
         if name is None or not known.has_run:
-            if not _is_service_removal(known.begun.first):
+            if not is_service_removal(known.begun.first):
                 self._end_outage(known.begun, line, line.at_ms, "")
             return
         begun, successor = replace(known.begun, service=name), self._now.get(name)
@@ -492,7 +492,7 @@ def _widen_start_uncertainty(state: ServiceDown, alive_ms: int, line: ledger.Led
     return replace(state, begun=replace(begun, unsure_ms=unsure_ms, lines=(*begun.lines, line)))
 
 
-def _is_service_removal(line: ledger.LedgerLine) -> bool:
+def is_service_removal(line: ledger.LedgerLine) -> bool:
     """Return True if a service was stopped because it is no longer configured, which is not an outage."""
     return (
         line.event == "service.stopping"

@@ -10,6 +10,7 @@ from standfast.conf.instances import get_configured_name, is_copy
 from standfast.ids import ServiceName
 from standfast.ledger.absences import Absence, exclude_refuted_losses, find_absences
 from standfast.ledger.causes import trace_causes
+from standfast.ledger.clone_conversions import find_conversion_outages
 from standfast.ledger.clone_outages import get_outage_subject, merge_clone_outages
 from standfast.ledger.clone_shortfalls import Shortfall, clip_interruption, find_shortfalls
 from standfast.ledger.interruptions import find_interruptions
@@ -224,7 +225,8 @@ def build_report(lines: Sequence[LedgerLine], since_ms: int, until_ms: int, serv
     """
     recent = [line for line in lines if since_ms <= line.at_ms <= until_ms]
     told = find_interruptions(lines)
-    outages = merge_clone_outages(told, lines)
+    outages = [*merge_clone_outages(told, lines), *find_conversion_outages(lines)]
+    outages.sort(key=lambda one: one.from_ms)
     renames = _list_renames(recent)
 
     def is_reported(name: str, period: Interruption | Shortfall) -> bool:
