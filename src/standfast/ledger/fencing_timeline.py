@@ -7,7 +7,12 @@ from itertools import takewhile
 from msgspec import Struct
 from msgspec.structs import replace
 
-from standfast.ledger.line_fields import get_fence_failure, get_fencing_node, get_observation
+from standfast.ledger.line_fields import (
+    get_fence_failure,
+    get_fence_outcome,
+    get_fencing_node,
+    get_observation,
+)
 from standfast.ledger.sentences import describe_event
 from standfast.wire.ledger import DAEMON_STARTED, FOUND_OFF, PROBED, WOKE, LedgerLine
 
@@ -94,7 +99,7 @@ def find_last_fencing(
     is_probed = any(_matches_event(line, FOUND_OFF, node) for line in near)
     phases = (
         _build_detection_phase(loss, near, is_probed=is_probed),
-        *_list_phases(loss, attempts, end_ms, now_ms),
+        *_list_phases(loss, attempts, end, now_ms),
     )
     return FencingTimeline(
         node=node,
@@ -216,16 +221,18 @@ def _list_attempts(lines: Sequence[LedgerLine]) -> tuple[Attempt, ...]:
 
 
 def _list_phases(
-    loss: LedgerLine, attempts: Sequence[Attempt], end_ms: int | None, now_ms: int
+    loss: LedgerLine, attempts: Sequence[Attempt], done: LedgerLine | None, now_ms: int
 ) -> list[FencingPhase]:
     """Split the time from the node's loss to the end of the fencing, or to now, into phases."""
-    until_ms = now_ms if end_ms is None else end_ms
+    until_ms = now_ms if done is None else done.at_ms
+    if not attempts and done is not None and get_fence_outcome(done)[0] == "external":
+        return [FencingPhase(until_ms - loss.at_ms, "until the operator's fencing was complete")]
     if not attempts:
         return [FencingPhase(until_ms - loss.at_ms, "without an attempt (post_fail_delay, or no quorum)")]
     ends = [until_ms if one.ended_ms is None else one.ended_ms for one in attempts]
     pauses = sum(later.at_ms - end for later, end in zip(attempts[1:], ends, strict=False))
     count = f"{len(attempts)} attempts" if len(attempts) > 1 else "the attempt"
-    last = "until an operator intervened or the node rejoined" if end_ms else "since the last attempt"
+    last = "until an operator intervened or the node rejoined" if done else "since the last attempt"
     return [
         FencingPhase(
             attempts[0].at_ms - loss.at_ms, "before the first attempt (post_fail_delay, or no quorum)"

@@ -3,6 +3,7 @@
 import re
 from collections import Counter
 from collections.abc import Iterable, Sequence
+from itertools import groupby, pairwise
 
 from standfast.conf.instances import get_configured_name, is_copy
 from standfast.ids import ServiceName
@@ -19,6 +20,7 @@ from standfast.ledger.unknown_time import UNSURE_MS
 from standfast.text import format_duration
 from standfast.wire import ledger
 
+REPLAN_MS_MAX = 3000
 NAMES_MAX = 6  # further services or nodes are only counted
 _SERVICE_EVENTS = (FAILURE_EVENTS - {ledger.FAILED_ALONE}) | {
     *(
@@ -113,6 +115,21 @@ def describe_action(action: OperatorAction, *, has_reason: bool = True) -> str:
     return f"{action.requester} {what}{failure if action.refusal else ''}"
 
 
+def omit_further_requests(actions: Sequence[OperatorAction]) -> list[OperatorAction]:
+    """Return the first request of each command, and its configuration changes. One command can make several requests."""
+    retried = {  # a command plans its change again if the cluster's state has changed meanwhile
+        one.request
+        for one, later in pairwise(actions)
+        if one.refusal
+        and later.is_config_change
+        and later.at_ms - one.at_ms < REPLAN_MS_MAX
+        and (one.requester, one.command) == (later.requester, later.command)
+    }
+    kept = (one for one in actions if one.request not in retried)
+    runs = (list(run) for _, run in groupby(kept, describe_action))
+    return [one for run in runs for one in run if one.text == run[0].text or one.is_config_change]
+
+
 def is_warning(line: ledger.LedgerLine) -> bool:
     """Return True for an event of interest that is no request, and interrupts no service by itself."""
     return line.event in _WARNING_EVENTS and not is_operator_decision(line.text)
@@ -152,8 +169,7 @@ def build_timeline(incident: Incident, lines: Sequence[ledger.LedgerLine], servi
     """
     steps = [
         Step(one.at_ms, describe_action(one, has_reason=False))
-        for one in (incident.request, *incident.actions)
-        if one
+        for one in omit_further_requests([one for one in (incident.request, *incident.actions) if one])
     ]
     steps += (
         Step(one.from_ms - one.isolated_ms, f"{one.node} stopped answering")

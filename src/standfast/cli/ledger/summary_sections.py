@@ -17,17 +17,20 @@ from standfast.ledger.incident_text import (
     format_count,
     is_warning,
     join_names,
+    omit_further_requests,
 )
 from standfast.ledger.incidents import Incident
 from standfast.ledger.instance_names import label_instance, shorten_names
 from standfast.ledger.isolation import cut_rows, get_known_end_ms
-from standfast.ledger.report import OperatorAction, Report, Step, is_selected
+from standfast.ledger.report import Report, Step, is_selected
 from standfast.ledger.timeline_rows import build_rows
 from standfast.ledger.unknown_time import FROZEN, MAINTENANCE
 from standfast.text import format_duration
 from standfast.wire.ledger import LedgerLine
 
+ATTEMPT_MS_MAX = 5000  # planned work that fails within this time counts as part of the failure
 MOVES_MAX = 8  # of each service, unless the report is limited to one
+_VALUE_CHANGES = ("set ", "delete ", "expect ", "give ")  # other requests replace a state that is evident
 _ONE_PRIMARY = (
     "the cluster promoted each primary only after the previous one was demoted, fenced or confirmed off"
 )
@@ -42,7 +45,13 @@ def iter_totals(report: Report, lines: Sequence[LedgerLine], chosen: ReportFilte
             for one in report.unknown
             if not (is_copy(one.service) and _get_service(one.service) in degraded)
         )
-        yield from list_service_totals(replace(report, unknown=tuple(unknown)))
+        outages = (
+            replace(one, planned_ms=one.planned_ms - one.shares[0].ms)
+            if one.setback and not one.is_planned and one.shares[0].ms < ATTEMPT_MS_MAX
+            else one
+            for one in report.outages
+        )
+        yield from list_service_totals(replace(report, outages=tuple(outages), unknown=tuple(unknown)))
         yield from (
             f"{one.service}: a resource was stopped for {_format_span(one.from_ms, one.until_ms, report)}"
             for one in report.partial
@@ -111,24 +120,15 @@ def list_warnings(report: Report, lines: Sequence[LedgerLine], chosen: ReportFil
 
 
 def list_requests(report: Report, incidents: Sequence[Incident], chosen: ReportFilter) -> list[Step]:
-    """Return the selected requests and changes, each with what it replaced."""
+    """Return the selected requests and changes, each with the value that it replaced."""
     changes, steps = {one.request: one for one in report.configs if one.request}, []
-    before: OperatorAction | None = None
-    for one in chosen.select_actions(report, incidents):
+    for one in omit_further_requests(chosen.select_actions(report, incidents)):
         text = describe_action(one)
         if change := changes.get(one.request):
             text += f" (version {change.version}{describe_differences(change)})"
-        elif one.previous and not one.refusal:
+        elif one.previous and not one.refusal and one.operation.startswith(_VALUE_CHANGES):
             text += f" (was {shorten_names(one.previous)})"
-        # One command can make several requests.
-        if (
-            before is None
-            or before.text == one.text
-            or describe_action(before) != describe_action(one)
-            or change
-        ):
-            steps.append(Step(one.at_ms, text))
-        before = one
+        steps.append(Step(one.at_ms, text))
     requests = {one.request for one in report.deeds}
     steps += (
         Step(one.at_ms, f"{describe_change(one)} was activated{describe_differences(one)}")

@@ -175,12 +175,15 @@ def main(args: Invocation, ask: DaemonRequestSender | None = None, here: QueryCo
             )
             found = replace(found, times=index_local_times(texts))
             text = render_explanation(found) if node is None else render_why_not(found, node)
-            if is_brief and node is None and not known.status_error:
+            if is_brief and not known.status_error:
                 others = [
                     replace(one, because=found.current_reasons.get(one.node, one.because))
                     for one in found.not_on
                 ]
-                text = why_incidents.explain_instances(here, known, instances, others)
+                if node is None or not others:
+                    text = why_incidents.explain_instances(here, known, instances, others)
+                else:
+                    text = render_why_not(replace(found, not_on=tuple(others)), node)
     except (TimeError, QueryError, UnreachableError) as error:
         args.print_error(replace_unprintable(replace_instance_names(str(error))))
         if is_brief and isinstance(error, DeletedServiceError):

@@ -10,6 +10,7 @@ from standfast.cli.fencing.standfast_fence import NodeFencingStatus
 from standfast.cli.ledger import incident_report
 from standfast.cli.ledger.incident_report import Field, ReportFilter, render_fields, wrap_entry
 from standfast.cli.ledger.report_text import TimeFormatter
+from standfast.cli.services.status_summary import format_logs_command
 from standfast.conf.instances import get_configured_name, is_copy, is_primary
 from standfast.ids import ServiceName
 from standfast.ledger import incident_text
@@ -17,7 +18,7 @@ from standfast.ledger.causes import trace_causes
 from standfast.ledger.incident_text import describe_incident_cause
 from standfast.ledger.incidents import GAP_MS, Incident
 from standfast.ledger.instance_names import label_instance, shorten_names
-from standfast.ledger.report import Outage, Report
+from standfast.ledger.report import Outage, Report, Step
 from standfast.ledger.sentences import describe_root_cause
 from standfast.ledger.service_location import (
     ServiceLocation,
@@ -33,6 +34,7 @@ from standfast.wire.ledger import DAY_MS, LedgerLine
 
 LISTED_MAX = 3  # requests and other incidents; the report has all of them
 STEPS_MAX = 12
+_STANDBY_EVENTS = ("node.drained", "node.undrained")
 SAME_LOSS_MS = 5000  # the fence history and the event log date one loss by the clocks of different nodes
 
 
@@ -108,13 +110,16 @@ def render_service(
         for one in rest
         if is_primary(one.name) or not _is_running(one, log)
     )
-    fields += _iter_problem_fields(service, answer.cause, status)
-    chosen = ReportFilter(service=service)
-    own = [one for one in log.incidents if not one.is_planned and chosen.selects_incident(one, log.report)]
-    fields += _list_history_fields([one for one in own[-1:] if one is not answer.incident], chosen, log)
-    lines = [*_wrap_sentence(f"{answer.state}.", log), *render_fields(fields, log.width)]
+    fields += _iter_problem_fields(service, "\n".join(text for _, text in fields), status)
+    chosen, steps = ReportFilter(service=service), []
     if answer.incident and not answer.incident.is_planned:
         steps = incident_text.build_timeline(answer.incident, log.lines, service)
+    own = [one for one in log.incidents if not one.is_planned and chosen.selects_incident(one, log.report)]
+    fields += _list_history_fields(
+        [one for one in own[-1:] if one is not answer.incident], chosen, log, steps
+    )
+    lines = [*_wrap_sentence(f"{answer.state}.", log), *render_fields(fields, log.width)]
+    if steps:
         lines += ["", *incident_report.render_steps(steps, log.format_time, log.width, STEPS_MAX)]
     if places := list(_iter_other_nodes(first, others, log)):
         lines += ["", *(line for text in places for line in _wrap_sentence(text, log))]
@@ -131,7 +136,10 @@ def render_node(node: str, known: NodeFencingStatus | None, log: IncidentLog) ->
     shown = (fenced or own)[-1:]
     fields = [("Now", known.now.text)] if known and known.now else []
     fields += _iter_node_fields(node, log)
-    fields += _list_history_fields([one for one in own if one not in shown], ReportFilter(node=node), log)
+    steps = [step for one in shown for step in incident_text.build_timeline(one, log.lines)]
+    fields += _list_history_fields(
+        [one for one in own if one not in shown], ReportFilter(node=node), log, steps
+    )
     fencing = next((f for one in fenced[-1:] for f in reversed(one.fencings) if f.node == node), None)
     headline = f"No fencing of {node} is recorded."
     devices: list[Field] = []
@@ -163,7 +171,11 @@ def render_node(node: str, known: NodeFencingStatus | None, log: IncidentLog) ->
                     )
                 )
     text = join_printable_lines(
-        [*_wrap_sentence(headline, log), *render_fields([*devices, *fields], log.width)]
+        [
+            *_describe_node_state(node, log, is_current=known is not None),
+            *_wrap_sentence(headline, log),
+            *render_fields([*devices, *fields], log.width),
+        ]
     )
     timelines = (incident_report.render_timeline(one, log.report, log.lines, log.width) for one in shown)
     return "\n".join((text, *timelines, join_printable_lines([f"History: standfast report --node {node}"])))
@@ -293,33 +305,46 @@ def _iter_cause_fields(facts: InstanceFacts, answer: _Answer, log: IncidentLog) 
             yield "Unknown", period.why
 
 
-def _iter_problem_fields(service: str, cause: str, status: Status | None) -> Iterator[Field]:
+def _iter_problem_fields(service: str, shown: str, status: Status | None) -> Iterator[Field]:
+    """Yield the problems of a service, without the causes that are in the `shown` text."""
     for problem in (status.problems if status else None) or ():
         if service in (*problem.subjects, *problem.affected):
             if not problem.planned:
                 yield (
                     "Problem",
                     problem.headline
-                    if shorten_names(problem.cause) in shorten_names(cause)
+                    if shorten_names(problem.cause) in shorten_names(shown)
                     else f"{problem.headline}: {problem.cause}",
                 )
             yield "Risk", problem.risk
+            yield "Logs", format_logs_command(problem)
             yield "Remedy", problem.advice
             if remedy := problem.remedy:
                 yield f"Run{remedy.node and f' on {remedy.node}'}", shlex.join(remedy.command)
 
 
-def _iter_node_fields(node: str, log: IncidentLog) -> Iterator[Field]:
-    own = [one for one in reversed(log.earlier_lines) if one.subject == node]
+def _describe_node_state(node: str, log: IncidentLog, *, is_current: bool) -> list[str]:
+    """Return the lines of a sentence that says whether a node is online, or none if the event log does not tell."""
+    own = [one for one in log.earlier_lines if one.subject == node]
+    state, since_ms = "online", next((one.at_ms for one in own if one.event == "member.online"), None)
     for away in [one for one in log.report.absences if one.node == node and one.from_ms <= log.at_ms][-1:]:
         if away.until_ms is None or away.until_ms > log.at_ms:
-            yield "State", f"offline since {log.format_time(away.from_ms)}"
+            state, since_ms = "offline", away.from_ms
         else:
-            yield (
-                "State",
-                f"{'removed' if away.is_removed else 'online'} since {log.format_time(away.until_ms)}",
-            )
-    standby = next((one for one in own if one.event in ("node.drained", "node.undrained")), None)
+            state, since_ms = "removed" if away.is_removed else "online", away.until_ms
+    if since_ms is None:
+        return []
+    standbys = [one.event for one in own if one.event in _STANDBY_EVENTS]
+    rest = f"{state} (since {log.format_time(since_ms)}){' and in standby' if standbys[-1:] == ['node.drained'] else ''}"
+    if log.is_past:
+        return _wrap_sentence(f"At {log.format_time(log.at_ms)}, {node} was {rest}.", log)
+    is_current = is_current and all(one.until_ms for one in log.report.blackouts)
+    return _wrap_sentence(f"{node} {'is' if is_current else 'was last known to be'} {rest}.", log)
+
+
+def _iter_node_fields(node: str, log: IncidentLog) -> Iterator[Field]:
+    own = [one for one in reversed(log.earlier_lines) if one.subject == node]
+    standby = next((one for one in own if one.event in _STANDBY_EVENTS), None)
     if standby and standby.event == "node.drained":
         yield (
             "Standby",
@@ -330,12 +355,13 @@ def _iter_node_fields(node: str, log: IncidentLog) -> Iterator[Field]:
 
 
 def _list_history_fields(
-    incidents: Sequence[Incident], chosen: ReportFilter, log: IncidentLog
+    incidents: Sequence[Incident], chosen: ReportFilter, log: IncidentLog, timeline: Sequence[Step]
 ) -> list[Field]:
-    """Return the latest of these incidents, and of the requests about a service or node."""
+    """Return the latest of these incidents, and of the requests about a service or node that the timeline lacks."""
+    shown = timeline if len(timeline) <= STEPS_MAX else timeline[-STEPS_MAX // 2 :]
     requests = [
         one
-        for one in chosen.select_actions(log.report, ())
+        for one in incident_text.omit_further_requests(chosen.select_actions(log.report, ()))
         if one.at_ms <= log.at_ms and not one.is_config_change
     ]
     return [
@@ -352,6 +378,7 @@ def _list_history_fields(
                 f"{log.format_time(one.at_ms)}  {incident_text.describe_action(one, has_reason=False)}",
             )
             for one in requests[-LISTED_MAX:]
+            if Step(one.at_ms, incident_text.describe_action(one, has_reason=False)) not in shown
         ),
     ]
 
@@ -365,7 +392,7 @@ def _iter_other_nodes(
         return
     reasons: dict[str, list[str]] = {}
     for one in others:
-        if facts.row is None or one.because != facts.row.because:
+        if facts.row is None or one.because not in facts.row.because:
             reasons.setdefault("" if one.could and _is_running(facts, log) else one.because, []).append(
                 one.node
             )

@@ -84,7 +84,10 @@ def test_node_is_explained_with_its_fate_and_who_confirmed_it(
         (41, "member.online", "vapp1", {}),
     )
     answer = ask_why(keep(tmp_path, lines), 50, "vapp1")
-    assert answer.startswith(f"vapp1 had to be fenced at {clock(28)}; it was confirmed off by oncall.")
+    assert answer.startswith(
+        f"At {clock(50)}, vapp1 was online (since {clock(41)}). "
+        f"vapp1 had to be fenced at {clock(28)}; it was confirmed off by oncall."
+    )
     assert f"Cause: vapp1 {cause}" in answer
 
 
@@ -147,6 +150,7 @@ def test_fencing_counts_even_if_the_node_was_never_missed(tmp_path: Path) -> Non
         (24, "member.online", "vapp1", {}),
     )
     assert ask_why(keep(tmp_path, lines), 50, "vapp1").startswith(
+        f"At {clock(50)}, vapp1 was online (since {clock(24)}). "
         f"anna asked to fence vapp1 at {clock(19)}; it was fenced."
     )
 
