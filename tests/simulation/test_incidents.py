@@ -18,8 +18,9 @@ from standfast.devtools.simulation.scenario import Scenario, Scheduled
 from standfast.devtools.simulation.world import World
 from standfast.ledger.incident_text import summarize_incident
 from standfast.ledger.incidents import build_incidents
+from standfast.ledger.report import build_report
 from standfast.ledger.service_location import describe_state_cause, locate_service
-from standfast.ledger.tests.small_ledgers import START_MS, started, told
+from standfast.ledger.tests.small_ledgers import START_MS, UNANSWERED, started, told
 from standfast.operations.status_incidents import IncidentReader, add_incident_details
 from standfast.wire.health import Place, Problem, ProblemKind, Severity
 from standfast.wire.ledger import merge_log_lines
@@ -69,6 +70,34 @@ def test_each_isolated_fault_is_one_incident_on_every_node(seed: int) -> None:
     for own in world.ledgers.lines.values():  # a node keeps its own times, and fetches what it has missed
         assert judge(merge_log_lines({line.id: line for line in (*merged, *own)}.values())) == ""
     assert judge([line for line in merged if line.event != "member.online"])
+
+
+@pytest.mark.parametrize("has_peer_run_on", [True, False])
+def test_node_that_boots_during_a_partition_stays_in_its_incident(has_peer_run_on):
+    views = {
+        "7.3": [
+            (10, "member.lost", "vapp2", {"text": UNANSWERED}),
+            (10, "fence.victim", "vapp2", {"text": UNANSWERED}),
+            (11, "fence.done", "vapp2", {"text": "agent method 1, agent fence_lab", "node": "vapp1"}),
+        ],
+        "8.4": [
+            (21, "daemon.started", "vapp2", {"took_ms": 10_000}),
+            (22, "fence.awaited", "vapp1", {"text": "it was absent when the cluster started"}),
+            (23, "member.online", "vapp2", {}),
+            (28, "fence.began", "vapp1", {"text": "attempt 1 by vapp2"}),
+            (29, "fence.failed", "vapp1", {"text": "attempt 1: its peer is alive"}),
+            *([] if has_peer_run_on else [(40, "daemon.started", "vapp1", {})]),
+            (50, "daemon.ended", "vapp2", {}),
+            (52, "daemon.started", "vapp2", {"took_ms": 2000}),
+        ],
+        "9.5": [(53, "member.joined", "vapp2", {}), (54, "member.online", "vapp2", {})],
+    }
+    lines = [replace(one, id=view + one.id[3:]) for view, own in views.items() for one in told(*own)]
+    incidents = build_incidents(build_report(lines, START_MS, START_MS + 90_000))
+    if has_peer_run_on:
+        assert [(one.origin, one.until_ms) for one in incidents] == [("vapp2", START_MS + 54_000)]
+    else:
+        assert "vapp1" in [one.origin for one in incidents]
 
 
 def read_status(cluster: LoggedCluster):

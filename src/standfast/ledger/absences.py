@@ -118,7 +118,7 @@ def exclude_removed_nodes(
 def exclude_refuted_losses(lines: Sequence[LedgerLine]) -> Sequence[LedgerLine]:
     """Drop what the loser of a fence race recorded about the winner, which was never absent and so never rejoins."""
     claims: dict[str, list[str]] = {}  # by lost node: the IDs of its loss and its pending fencing
-    refuted: set[str] = set()
+    refuted = set(_iter_abandoned_starts(lines))
     for line in lines:
         if line.event == "member.lost":
             claims.setdefault(line.subject, []).append(line.id)
@@ -128,6 +128,27 @@ def exclude_refuted_losses(lines: Sequence[LedgerLine]) -> Sequence[LedgerLine]:
         elif line.event.startswith("fence.") and line.subject in claims:
             claims[line.subject].append(line.id)
     return [line for line in lines if line.id not in refuted] if refuted else lines
+
+
+def _iter_abandoned_starts(lines: Iterable[LedgerLine]) -> Iterator[str]:
+    """Yield the IDs of the membership events of a node that started alone, and then joined a peer that had run on.
+
+    This happens when one of two nodes boots during a partition. Its own cluster awaits the peer, and never fences it.
+    """
+    starts: dict[str, list[LedgerLine]] = {}  # by epoch and view; the first line names the awaited peer
+    for line in lines:
+        view = line.id.rsplit(".", 2)[0]
+        if line.event == "member.joined":
+            for own in starts.values():
+                if {one.subject for one in own if one.event == "member.online"} == {line.subject}:
+                    yield from (one.id for one in own)
+            starts.clear()
+        elif line.event in (DAEMON_STARTED, "fence.done"):
+            starts = {key: own for key, own in starts.items() if own[0].subject != line.subject}
+        elif line.event == "fence.awaited" or (
+            view in starts and line.event.startswith(("fence.", "member."))
+        ):
+            starts.setdefault(view, []).append(line)
 
 
 def _estimate_loss_time(
