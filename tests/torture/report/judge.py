@@ -66,10 +66,14 @@ def find_gaps(events: Iterable[Event]) -> Iterator[Gap]:
 
 def find_mismatch(gap: Gap, service: str, report: Report, injections: Sequence[Injection]) -> str:
     """Return what the report gets wrong about one interruption of a server of `service`, or ""."""
+    names = {service}  # an outage that spans a rename has the new name
+    for rename in report.get("renames", ()):
+        if rename["old"] in names and rename["at_ms"] / 1000 > gap.from_s:
+            names.add(rename["new"])
     outages = [
         one
         for one in report["outages"]
-        if one["service"] == service and _overlaps(gap, *_get_span_s(one, report))
+        if one["service"] in names and _overlaps(gap, *_get_span_s(one, report))
     ]
     unknown = [one for one in report["unknown"] if one["service"] == service]
     spans = [span for one in (*outages, *unknown) if _overlaps(gap, *(span := _get_span_s(one, report)))]
