@@ -127,7 +127,7 @@ def test_freeze_a_service_then_stop_and_start_its_node(admin: User, work: Worklo
     forecast = admin.read("[data-key=forecast] .effects")
     admin.press("Stop", ".subject")
     assert "OK  ]" not in admin.confirm("Stop")
-    assert f"→ {work.find_node('web')}" in forecast
+    assert f"on {work.find_node('web')}" in forecast
     admin.click("a[href*='do/startup']")
     admin.press("Start", ".dialog-content")
     admin.see(".task .verdict", "Done")

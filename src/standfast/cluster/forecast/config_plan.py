@@ -29,7 +29,7 @@ from standfast.services.scheduler.targets import is_stuck
 from standfast.services.state.handover import Handovers
 from standfast.services.state.record import ServiceRecord, ServiceState, is_guest
 from standfast.services.state.sorted_records import find_by_name
-from standfast.wire.control.config_plan import ROLLING_ORDER, Dependent, Plan, ServicePlan
+from standfast.wire.control.config_plan import IN_TRANSITION, ROLLING_ORDER, Dependent, Plan, ServicePlan
 from standfast.wire.protocol_versions import IN_PLACE_SINCE
 from standfast.wire.reasons import ReasonCode
 
@@ -227,7 +227,7 @@ def _estimate_outage_ms(record: ServiceRecord | None) -> int | None:
 def _list_manual_steps(state: ClusterState, forecast: RequestForecast, renames: Renames) -> Iterator[str]:
     """Yield the steps that an operator must take before or after the update."""
     for service in forecast.in_transition:
-        yield f"{service} is already being started, stopped or changed; the plan assumes that this succeeds"
+        yield f"{service} {IN_TRANSITION}"
     new = {node.nodeid: node.name for node in forecast.after.config.nodes}
     old = {node.nodeid for node in state.config.nodes}
     for nodeid, name in sorted(new.items()):

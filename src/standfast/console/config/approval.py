@@ -11,7 +11,7 @@ from msgspec import Struct, json
 
 from standfast.conf.instances import get_configured_name
 from standfast.ids import ServiceName
-from standfast.wire.control.config_plan import Plan, ServicePlan
+from standfast.wire.control.config_plan import IN_TRANSITION, Plan, ServicePlan
 
 
 class _Impact(IntEnum):
@@ -67,7 +67,8 @@ class ReviewedDraft(Struct, frozen=True):
             )
 
     def _digest_changes(self, plan: Plan) -> str:
-        return _compute_digest(self.text, self.warnings, plan.old, plan.changes, plan.needs, plan.decisions)
+        needs = [one for one in plan.needs if not one.endswith(IN_TRANSITION)]  # that note comes and goes
+        return _compute_digest(self.text, self.warnings, plan.old, plan.changes, needs, plan.decisions)
 
 
 def _get_impact(step: ServicePlan) -> _Impact:

@@ -4,6 +4,8 @@ from msgspec import Struct
 
 ROLLING_ORDER = "one copy at a time"  # the `order` of a copy that changes only while the others run
 
+IN_TRANSITION = "is already being started, stopped or changed; the plan assumes that this succeeds"
+
 
 class ServicePlan(Struct, frozen=True, kw_only=True):
     """The predicted effect on one service.
