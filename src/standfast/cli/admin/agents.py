@@ -11,6 +11,7 @@ from standfast.cli.config.installed_agents import (
 )
 from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option
 from standfast.conf.service_attributes import NO_EFFECT
+from standfast.conf.syntax.element_names import format_resource_type
 from standfast.resources.agent import AgentMetadata, Parameter
 from standfast.text import replace_unprintable
 from standfast.this_machine.agent_descriptions import map_agents
@@ -40,7 +41,9 @@ def _list_agents(args: Invocation) -> int:
         (name, installed[name], agent.shortdesc if (agent := described.get(name)) else "") for name in names
     ]
     return print_listing(
-        args, [dict(zip(("name", "kind", "description"), row, strict=True)) for row in rows], rows
+        args,
+        [dict(zip(("name", "kind", "description"), row, strict=True)) for row in rows],
+        [(format_resource_type(name), *rest) for name, *rest in rows] if args.is_for_terminal else rows,
     )
 
 
