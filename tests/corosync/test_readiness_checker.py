@@ -185,6 +185,11 @@ CASES = (
     (":", "bind-mount source=/gone mountpoint=@", "not-ready: /gone is missing"),
     (":", "lvm vg_name=gone", 'not-ready: volume group "gone" is missing'),
     (":", "netfs host=192.0.2.1 export=/x mountpoint=@", "not-ready: there is no route to 192.0.2.1"),
+    (
+        "rm -f /usr/sbin/mount.cifs",
+        "netfs fstype=cifs host=127.0.0.1 export=x mountpoint=@",
+        "not-ready: mount.cifs is not installed",
+    ),
     (":", "ip address=192.0.2.1", "not-ready: no address in the subnet .*"),
     (
         "ip link add x0 type veth; ip address add 10.2.0.1/24 dev x0",

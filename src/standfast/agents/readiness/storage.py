@@ -1,6 +1,7 @@
 """Checks devices, volumes, mount points and file system support, without activating or mounting anything."""
 
 import os
+import re
 import shutil
 from pathlib import Path
 
@@ -54,8 +55,10 @@ def check_network_file_system(check: Inspection) -> None:
     there, kind = _check_mount_point(check), check.get("fstype").lower() or "nfs"
     if there is not None and check.get("host") not in there.source:
         _report_occupied(check, there)
-    if kind != "cifs":  # the kernel mounts CIFS without a helper
+    if kind != "cifs":
         require_installed(check, "nfs-common", f"mount.{kind}")
+    elif not re.search(r"\b(user=|username=|sec=none)", check.get("options")):
+        require_installed(check, "cifs-utils", "mount.cifs")  # the kernel ignores guest and credentials=
     if kind not in check.batch.look_up(_list_file_system_types):
         require_kernel_module(check, f"fs-{kind}", kind)
     require_route(check, check.get("host"))
