@@ -65,21 +65,26 @@ def read_typed_json(path: Path, kind: type[T], bytes_max: int = FILE_BYTES_MAX) 
     return from_json(data, kind, bytes_max=bytes_max)
 
 
-def replace_or_overwrite_file(path: Path, data: bytes) -> None:
+def replace_or_overwrite_file(path: Path, data: bytes, *, durable: bool = False) -> None:
     """Replace a file atomically, or overwrite it in place if the disk has no space for a copy. Raises OSError.
 
     Overwriting reuses the file's space, but a crash or a write error then leaves the file damaged.
+    With `durable`, the new content survives a power failure, and the call blocks on fsync.
     """
     try:
-        replace_file(path, data)
+        replace_file(path, data, sync=durable)
     except OSError as failure:
         if failure.errno not in NO_ROOM or not path.exists():
             raise
         with open_descriptor(path, os.O_WRONLY | os.O_NOFOLLOW) as descriptor:
             written = os.pwrite(descriptor, data, 0)
             os.ftruncate(descriptor, written)
+            if durable:
+                os.fsync(descriptor)
         if written < len(data):
             raise
+    if durable:
+        sync_directory(path.parent)
 
 
 def replace_file_or_symlink(path: Path, line: str) -> None:

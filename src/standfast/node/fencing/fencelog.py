@@ -86,7 +86,7 @@ class FenceLog:
     def _write(self, data: bytes, *, is_compacted: bool) -> None:
         try:
             if is_compacted:
-                replace_file(self._path, data, mode=0o644)
+                replace_file(self._path, data, mode=0o644, sync=True)
             else:
                 with self._path.open("ab") as file:
                     file.write(data)

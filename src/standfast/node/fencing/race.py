@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from ipaddress import ip_interface
 from pathlib import Path
+from threading import Lock
 
 from msgspec import json
 
@@ -77,6 +78,7 @@ class FenceRaceArbiter:
         past = read_race_history(file)
         self._memory = FenceRaceHistories(past, past)
         self._written = past
+        self._write_lock = Lock()
         self._changed = asyncio.Event()
         self._loop = asyncio.get_running_loop()
         self._tried_at: float | None = None
@@ -201,11 +203,14 @@ class FenceRaceArbiter:
             return
         self._written = past
         try:
-            await call_in_thread_with_timeout(
-                lambda: replace_or_overwrite_file(self._file, encode_with_checksum(past)), WRITE_S_MAX
-            )
+            await call_in_thread_with_timeout(self._write_history, WRITE_S_MAX)
         except (OSError, TimeoutError) as failure:
             logger.warning("race.not-kept", extra={"file": str(self._file), "reason": str(failure)})
+
+    def _write_history(self) -> None:
+        """Write and fsync the latest history, since the peer may be about to cut the power. Raises OSError."""
+        with self._write_lock:  # an earlier write may still be waiting for the disk
+            replace_or_overwrite_file(self._file, encode_with_checksum(self._written), durable=True)
 
     def _list_peer_addresses(self, state: ClusterState, victim: NodeId) -> tuple[str, ...]:
         """Return the addresses at which the peer could respond: its own, and the virtual IPs of its services."""

@@ -57,7 +57,7 @@ def archive_version(directory: Path, version: int, document: str) -> None:
         remove_file(checksum_file)
         replace_file_durably(path, data)
     if not checksum_file.exists():
-        replace_file(checksum_file, compute_version_checksum(data).encode())
+        replace_file(checksum_file, compute_version_checksum(data).encode(), sync=True)
     for old in list_config_versions(file.name for file in directory.iterdir())[:-VERSIONS_MAX]:
         if old != version:
             for file in list(directory.glob(f"{old}.*")):

@@ -81,7 +81,9 @@ class EventLogFiles:
                     if texts.issuperset(found):
                         remove_file(path)
                     elif not texts.isdisjoint(found):
-                        replace_file(path, b"".join(text for text in found if text not in texts), mode=0o644)
+                        replace_file(
+                            path, b"".join(text for text in found if text not in texts), mode=0o644, sync=True
+                        )
 
     def read(self, since_ms: int, until_ms: int) -> list[LedgerLine]:
         """Return the lines from `since_ms` to `until_ms`, oldest first."""
@@ -198,7 +200,7 @@ class EventLogFiles:
         with suppress(OSError):  # on a full disk, old files are removed instead
             data = read_file(path)
             if (folded := fold_repeated_failures(data)) != data:
-                replace_file(path, folded, mode=0o644)
+                replace_file(path, folded, mode=0o644, sync=True)
                 return len(data) - len(folded)
         return 0
 
@@ -213,7 +215,7 @@ class EventLogFiles:
             kept = find_last_states(
                 before, read_file(self._directory / make_log_file_name(day, number)), (day + 1) * DAY_MS
             )
-            replace_file(path, b"".join(encode_line(line) for line in kept), mode=0o644)
+            replace_file(path, b"".join(encode_line(line) for line in kept), mode=0o644, sync=True)
 
     def _list_file_names(self) -> Iterable[str]:
         try:
