@@ -64,7 +64,7 @@ def test_operations_end_at_a_stalled_secondary_and_wait_for_a_slow_one() -> None
         assert re.search(f"the copy of service:db on node2 does not catch up: .*{cause}", output)
         assert re.search(f"remaining copies were not restarted: .*{cause}", run_failing("service restart db"))
         output = run_failing(
-            "resource set db postgresql-replica health_port=8009 seed_rate=200k --yes --wait"
+            "resource set db postgresql-replica listen_addresses=0.0.0.0 seed_rate=200k --yes --wait"
         )
         assert re.search(f"the change of service:db is paused, .*{cause}", output)
         assert "timed out" not in output
