@@ -273,6 +273,7 @@ TEMPLATE_GLOBALS: Mapping[str, object] = {
     "silent_ms": badges.SILENT_MS,
     "shell": join,
     "label_service": badges.label_service,
+    "label_services_in": badges.label_services_in,
     "summarize_interruptions": summarize_interruptions,
     "short": shorten_service_name,
     "get_boot_stage_badge": badges.get_boot_stage_badge,

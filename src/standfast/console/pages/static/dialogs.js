@@ -82,7 +82,9 @@ export function openDialogs(dialog) {
   dialog.addEventListener("change", (event) => {
     const form = event.target.closest("form[data-again]");
     const { name } = event.target;
-    if (form) show(`${form.action}?${fields(form)}`).then(() => dialog.querySelector(`[data-again] [name="${name}"]`)?.focus());
+    // A text field also reports its change when the result of the confirmed action replaces it.
+    if (!form || form.parentElement.querySelector("[data-run] button:disabled")) return;
+    show(`${form.action}?${fields(form)}`).then(() => dialog.querySelector(`[data-again] [name="${name}"]`)?.focus());
   });
 
   dialog.addEventListener("submit", (event) => {
