@@ -36,7 +36,7 @@ def check_isolated_faults(trial: Trial, rng: Random) -> None:
     trial.is_idle = False
     inject_fault(trial, server, "crash")
     trial.watch(CHECK_INTERVAL_S, until=lambda: trial.judge.last_writes[server].instance != instance)
-    _check_incident(trial, since_s, [f"service:{services[server]}"])
+    _check_incident(trial, since_s, f"service:{services[server]}")
     for fault in rng.sample(NODE_FAULTS, len(NODE_FAULTS)):
         trial.watch(CALM_S)
         _check_node_fault(trial, server, fault)
@@ -59,22 +59,21 @@ def _check_node_fault(trial: Trial, server: str, fault: str) -> None:
         trial.note_injection("kill daemon", node)
         trial.nodes.kill_daemon(node, signal.SIGKILL if fault == "dead daemon" else signal.SIGSTOP)
     trial.watch(FENCING_WAIT_S, until=lambda: trial.judge.last_writes[server].node != node)
-    # Either of two nodes can lose a fence race, and systemd restarts a dead daemon before anything is interrupted.
+    # Either of two nodes can lose a fence race.
     lost = [one for one, boot_id in boot_ids.items() if trial.boot_ids.get(one) != boot_id]
-    is_harmless = fault == "dead daemon" and trial.workload.variant.systemd and not lost
     has_won_race = fault == "partition" and len(others) == 1 and lost == others
-    _check_incident(trial, since_s, [] if is_harmless else others if has_won_race else [node])
+    _check_incident(trial, since_s, others[0] if has_won_race else node)
 
 
-def _check_incident(trial: Trial, since_s: float, origins: list[str]) -> None:
+def _check_incident(trial: Trial, since_s: float, origin: str) -> None:
     await_recovery(trial)
     deadline = time.monotonic() + SYNC_TIMEOUT_S
     for node in trial.names:
-        while (found := _list_origins(trial, node, since_s)) != origins:
+        while (found := _list_origins(trial, node, since_s)) != [origin]:
             if time.monotonic() > deadline:
                 trial.log(trial.nodes.run_command(node, "standfast", "report", "--summary").stdout)
                 raise Violation(
-                    f"wrong report on {node}: the incidents are those of {found}, not of {origins}"
+                    f"wrong report on {node}: one fault of {origin} gives the incidents {found}"
                 )
             trial.watch(1)
     trial.counts["isolated fault"] += 1
