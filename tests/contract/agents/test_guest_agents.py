@@ -2,6 +2,7 @@
 
 import os
 import signal
+import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -72,6 +73,22 @@ def test_container_is_stopped_without_its_daemon(bench: Bench, number: int, stat
     assert eventually(lambda: bench.agent("docker", "status", name="web")[0] == status)
     assert [bench.agent("docker", "stop", name="web")[0] for _ in range(2)] == [0, 0]
     assert read_start_time(pid) is None
+
+
+def test_container_gets_its_stop_signal_without_its_daemon(bench: Bench) -> None:
+    with subprocess.Popen(("sleep", "51")) as container:
+        bench.set_state({"web": container.pid, "config": {"StopSignal": "SIGUSR1"}})
+        assert bench.agent("docker", "status", name="web")[0] == 0
+        break_docker(bench)
+        assert bench.agent("docker", "stop", name="web")[0] == 0
+        assert container.wait() == -signal.SIGUSR1
+
+
+def test_paused_container_fails_its_monitor(bench: Bench) -> None:
+    bench.agent("docker", "start", name="web", image="nap", run_opts="--publish 80:80")
+    bench.set_state({**bench.state, "status": "paused"})
+    bench.given_s = 3
+    assert bench.agent("docker", "status", name="web") == (1, "docker:web: container web is paused\n")
 
 
 def test_unrecorded_container_has_not_stopped_if_its_daemon_only_fails(bench: Bench) -> None:

@@ -22,13 +22,16 @@ from standfast.agents.contract import (
     get_check_depth,
     get_probe_timeout_s,
     locate_process_record,
+    locate_resource_run_file,
     log_line,
     parameter,
     time_left_s,
     warn,
+    write_file_atomically,
 )
 from standfast.agents.program_stop import ProcessStopper
 from standfast.agents.programs import REPORT_BYTES_MAX, run_checked, run_program, summarize_failure
+from standfast.agents.servers.resource_processes import SUSPENDED_S_MAX
 from standfast.agents.servers.server_process import (
     find_main_pid,
     has_main_process_ended,
@@ -36,13 +39,21 @@ from standfast.agents.servers.server_process import (
     stop_server,
 )
 from standfast.decoding import UnreadableError, from_json
-from standfast.linux.process_table import ProcessToStop, list_other_pids, read_proc_file, read_start_time
-from standfast.linux.waiting import retry
+from standfast.linux.file_replacement import remove_file
+from standfast.linux.process_table import (
+    ProcessToStop,
+    list_other_pids,
+    list_process_tree,
+    read_proc_file,
+    read_start_time,
+)
+from standfast.linux.waiting import retry, wait_until
 from standfast.this_machine.process_settings import parse_signal
 
 ANSWER_S_MAX = 20.0  # how long a stop retries a failing inspect command
 COMMAND_DEPTH = 10  # from this depth on, a status check also runs monitor_cmd inside
 _PAUSE_S = 0.5
+_STOP_SIGNALS = "stop-signals"  # below the run directory
 _NO_DAEMON = re.compile(
     "Cannot connect to the Docker daemon at unix:|dial unix .*(no such file|connection refused)"
 )
@@ -85,6 +96,21 @@ class _InspectOutput(Struct, frozen=True, rename="pascal"):
     config: _InspectedConfig = _InspectedConfig()
 
 
+def _record_container(env: Mapping[str, str], found: _InspectOutput) -> None:
+    """Record the init process and its stop signal, so that the container can be stopped without its engine."""
+    record_main_process(env, found.state.pid)
+    if _read_stop_signal(env) != found.config.signal:
+        with suppress(OSError):
+            write_file_atomically(locate_resource_run_file(env, _STOP_SIGNALS), b"%d" % found.config.signal)
+
+
+def _read_stop_signal(env: Mapping[str, str]) -> int:
+    try:
+        return parse_signal(locate_resource_run_file(env, _STOP_SIGNALS).read_text())
+    except (OSError, ValueError):
+        return signal.SIGTERM
+
+
 def _stop_init_process(
     env: Mapping[str, str], out: TextIO, found: _InspectOutput, name: str, wait_s: float
 ) -> None:
@@ -108,12 +134,16 @@ def _is_known_to_be_gone(env: Mapping[str, str], failure: Exception) -> bool:
 
 
 def _is_any_docker_container_running() -> bool:
-    """Return whether a container has outlived the Docker daemon, as with live-restore. Each has a containerd shim."""
+    """Return whether a container has outlived the Docker daemon, as with live-restore.
+
+    Each is the child of a containerd shim, which remains after the container's exit until the daemon returns.
+    """
+    shims = []
     for pid in list_other_pids():
         with suppress(OSError):
             if b"\0-namespace\0moby" in read_proc_file(pid, "cmdline"):
-                return True
-    return False
+                shims.append(pid)
+    return any(read_start_time(pid) is not None for pid in list_process_tree(*shims) if pid not in shims)
 
 
 class _Engine(Struct, frozen=True):
@@ -121,11 +151,6 @@ class _Engine(Struct, frozen=True):
 
     program: str
     package: str
-
-    def read_state(self, name: str) -> _State | None:
-        """Return the container's state, or None if there is none of this name."""
-        found = self.inspect(name)
-        return None if found is None else found.state
 
     def inspect(self, name: str) -> _InspectOutput | None:
         """Inspect a container. Return None if it does not exist."""
@@ -198,22 +223,23 @@ class _Engine(Struct, frozen=True):
                     raise
                 warn(out, f"container {name} has stopped, but was not removed: {failure}")
         # The engine can lose track of a running container, for example after a storage change.
-        stop_server(env, out, wait_s=wait_s)
+        stop_server(env, out, wait_s=wait_s, number=_read_stop_signal(env))
+        remove_file(locate_resource_run_file(env, _STOP_SIGNALS))
 
     def start(self, env: Mapping[str, str], out: TextIO) -> None:
         name = parameter(env, "name")
-        state = self.read_state(name)
-        if state is None or not state.is_running:
+        found = self.inspect(name)
+        if found is None or not found.state.is_running:
             self.remove(env, out, name)
             self.create_container(env, name)
-            state = self.read_state(name)
-        if state is None or not state.is_running:
-            ending = "" if state is None else state.exit_description
+            found = self.inspect(name)
+        if found is None or not found.state.is_running:
+            ending = "" if found is None else found.state.exit_description
             raise OperationError(
                 Exit.GENERIC,
                 f"container {name} stopped immediately after starting{ending}; see: {self.program} logs {name}",
             )
-        record_main_process(env, state.pid)
+        _record_container(env, found)
         log_line(out, f"container {name} is running")
 
     def stop(self, env: Mapping[str, str], out: TextIO) -> None:
@@ -222,7 +248,7 @@ class _Engine(Struct, frozen=True):
     def status(self, env: Mapping[str, str], out: TextIO) -> None:
         name = parameter(env, "name")
         try:
-            state = self.read_state(name)
+            found = self.inspect(name)
         except OperationError as failure:  # such as while Docker is upgraded: its containers may run on
             if _is_known_to_be_gone(env, failure):
                 raise OperationError(
@@ -232,12 +258,24 @@ class _Engine(Struct, frozen=True):
                 raise
             log_line(out, f"{failure}; the main process of {name} is still running")
             return
-        if state is None or not state.is_running:
-            ending = "" if state is None else state.exit_description
+        if found is None or not found.state.is_running:
+            ending = "" if found is None else found.state.exit_description
             raise OperationError(Exit.NOT_RUNNING, f"container {name} is not running{ending}")
-        record_main_process(env, state.pid)
+        _record_container(env, found)
+        if found.state.status == "paused":  # Docker counts that as running, unlike Podman
+            self.await_unpause(env, name)
         if get_check_depth(env) >= COMMAND_DEPTH:
             self.run_monitor_command(env)
+
+    def await_unpause(self, env: Mapping[str, str], name: str) -> None:
+        """Raise OperationError if a container stays paused. A brief pause may be due to `docker commit`."""
+
+        def is_unpaused() -> bool:
+            found = self.inspect(name)
+            return found is None or found.state.status != "paused"
+
+        if not wait_until(is_unpaused, min(SUSPENDED_S_MAX, time_left_s(env) / 2), _PAUSE_S):
+            raise OperationError(Exit.GENERIC, f"container {name} is paused")
 
     def run_monitor_command(self, env: Mapping[str, str]) -> None:
         if check := shlex.split(parameter(env, "monitor_cmd")):
