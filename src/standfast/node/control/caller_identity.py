@@ -3,6 +3,7 @@
 import os
 import pwd
 import re
+import shlex
 from collections.abc import Callable
 from contextvars import ContextVar
 from itertools import pairwise
@@ -75,8 +76,18 @@ def _read_command_line(process: Path) -> str:
         return "standfast rollout"
     if argv[0] in _SUBCOMMANDS:
         argv = ["standfast", _SUBCOMMANDS[argv[0]], *argv[1:]]
-    hidden = [Path(argv[0]).name, *(_redact_argument(a, b) for a, b in pairwise(argv))]
+    hidden = [Path(argv[0]).name, *(_quote_argument(_redact_argument(a, b)) for a, b in pairwise(argv))]
     return collapse_to_line(_redact(" ".join(hidden)), COMMAND_CHARS_MAX)
+
+
+def _quote_argument(argument: str) -> str:
+    """Quote an argument for a shell. Its key or short option stays outside the quotes, where the redactor looks for it."""
+    key = found[0] if (found := re.match(r"-\w|[\w.-]+=", argument)) else ""
+    value = argument.removeprefix(key)
+    if value in ("***", shlex.quote(value)) or (key and not value):
+        return argument
+    value = _redact(value)  # the quoting could split a secret
+    return key + (f'"{value}"' if "'" in value and not re.search(r'["$`\\!]', value) else shlex.quote(value))
 
 
 def _redact_argument(before: str, argument: str) -> str:

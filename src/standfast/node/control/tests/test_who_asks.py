@@ -19,6 +19,10 @@ WAIT = "import sys; print('ready', flush=True); sys.stdin.read()"
     ("words", "told"),
     [
         (["-r", "web"], "-r web"),
+        (["user=", "--reason", "new fans", "at=* * *"], "user= --reason 'new fans' at='* * *'"),
+        (["command=sh -c 'exit 2'"], "command=\"sh -c 'exit 2'\""),
+        (["community=very geheim", "--secret", "it's geheim", "x"], " x"),
+        (["ipmitool", "-Pgeheim$", "command=$app --secret 'very geheim'", "x"], " x"),
         (["--password", "geheim", "-p", "geheim", "x"], "--password *** -p *** x"),
         (["passwd=geheim", "login=anna"], "passwd=*** login=anna"),
         (["--secret", "geheim", "community=geheim", "name=ipmi"], "--secret **** community=**** name=ipmi"),
