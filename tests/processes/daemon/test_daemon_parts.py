@@ -127,6 +127,7 @@ def test_part_that_is_not_critical_is_stopped_until_an_operator_convalesces_the_
         main = owner.pid_of("main")
         die(owner, "side")
         eventually(lambda: (found := owner.service("web")) is not None and found.partial)
+        assert "side.sh status returned" in str(owner.service("web"))  # the agent's message
         assert not owner.runs("side")
         assert operate(owner, Operation.CONVALESCE, "web").code is Code.SUCCESS
         assert (owner.runs("side"), owner.pid_of("main")) == (True, main)

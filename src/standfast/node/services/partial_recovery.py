@@ -11,7 +11,7 @@ from standfast.resources.failure_scope import (
     find_outermost_roots,
 )
 from standfast.resources.resource import Independence, ResourceKey, ResourceNode, find_resource, iter_subtree
-from standfast.resources.walk import FailureHandling, Walk, WalkTransition, begin_start_walk, begin_stop_walk
+from standfast.resources.walk import FailureHandling, WalkTransition, begin_start_walk, begin_stop_walk
 
 ExecuteWalk = Callable[[ResourceNode, WalkTransition, asyncio.Future[None]], Awaitable[WalkResult]]
 """Executes a walk over part of a resource tree. The first argument is the root of the whole tree."""
@@ -54,17 +54,17 @@ class SubtreeRecovery:
         return frozenset(node.key for top in tops for node in iter_subtree(top))
 
     async def recover_subtrees(
-        self, root: ResourceNode, walk: Walk, cancel: asyncio.Future[None], now_ms: int
+        self, root: ResourceNode, checked: WalkResult, cancel: asyncio.Future[None], now_ms: int
     ) -> str:
         """Restart or stop the subtrees that failed a status check. Return why the whole service has failed, or ""."""
-        started = walk.started
+        walk, started = checked.walk, checked.walk.started
         for key in find_outermost_roots(walk.subtrees, walk.failed_subtrees):
             node = find_resource(root, key)
             assert node is not None, f"{key} is not in the tree"
             before = self._restarted_ms.get(key, ())
             remedy, self._restarted_ms[key] = choose_subtree_recovery(node.place, before, now_ms)
             self._record_event("part.failed", self._service, f"{node.type}:{node.name}: {remedy.value}")
-            why = _describe_failure(walk, key)
+            why = _describe_failure(checked, key)
             if remedy is SubtreeFailureAction.FAIL:
                 return f"{node.type}:{node.name} failed too often: {why}"
             started, text = await self._restart_or_stop(
@@ -144,9 +144,12 @@ class SubtreeRecovery:
         return started, ""
 
 
-def _describe_failure(walk: Walk, root: ResourceKey) -> str:
-    """Return why the subtree at `root` has failed."""
+def _describe_failure(checked: WalkResult, root: ResourceKey) -> str:
+    """Return why the subtree at `root` has failed, with the agents' messages."""
+    walk = checked.walk
     keys = next(subtree.keys for subtree in walk.subtrees if subtree.root == root)
     return "; ".join(
-        f.text for f in walk.failures if f.key in keys and f.handling is not FailureHandling.RETRIED
+        checked.subtree_failures.get(f.key, f.text)
+        for f in walk.failures
+        if f.key in keys and f.handling is not FailureHandling.RETRIED
     )

@@ -599,7 +599,7 @@ class ServiceRunner:
     ) -> str:
         """Restart or stop the subtrees that failed a status check. Return why the whole service has failed, or ""."""
         walk = await self._space_wait.defer_failed_subtrees(root, walked, cancel)
-        text = await self._recovery.recover_subtrees(root, walk, cancel, self._now_ms())
+        text = await self._recovery.recover_subtrees(root, replace(walked, walk=walk), cancel, self._now_ms())
         if not text:
             text = await self._space_wait.restart_if_due(root, self.tree.started, cancel, self._now_ms())
         return text
