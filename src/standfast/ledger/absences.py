@@ -86,7 +86,12 @@ def find_absences(
             if line.at_ms >= since_ms:
                 found.append(replace(_build_absence(first, from_ms, line.at_ms, lines), is_removed=True))
         elif node in away:
-            continue
+            from_ms, first = away[node]
+            # A machine that is back before its loss is recorded was off before its daemon was missed.
+            is_reboot = first.event == "member.away" and line.event == DAEMON_STARTED and line.unsure_ms
+            if is_reboot and (end := _estimate_loss_time(line, lines, signs)).at_ms < from_ms:
+                away[node] = end.at_ms, first
+                uncertainty_ms[node, end.at_ms] = end.unsure_ms
         elif line.event == "member.lost" or (line.event == DAEMON_STARTED and line.unsure_ms):
             # If all nodes were down, only the node's own daemon reports the power loss.
             end = _estimate_loss_time(line, lines, signs)
@@ -157,10 +162,10 @@ def _estimate_loss_time(
     """Estimate when a node went offline, from its loss or from its own report of a power loss."""
     if line.event == "member.lost" and get_reason(line).code in EXPULSIONS:
         return ServiceEndTime(line.at_ms, 0)
-    end = signs.estimate_stop_time(
-        "", line.subject, ServiceEndTime(line.at_ms - line.silent_ms, line.unsure_ms)
-    )
-    alive_ms = line.at_ms - line.took_ms
+    assumed, alive_ms = ServiceEndTime(line.at_ms - line.silent_ms, line.unsure_ms), line.at_ms - line.took_ms
+    end = signs.estimate_stop_time("", line.subject, assumed)
+    if line.took_ms and end.at_ms < alive_ms:  # the uncertainty reaches back to an earlier boot
+        end = signs.estimate_stop_time("", line.subject, assumed, alive_ms)
     first, last = (bisect_left(lines, ms, key=attrgetter("at_ms")) for ms in (alive_ms, line.at_ms))
     for one in lines[first:last]:  # a peer without quorum may have missed it since its last sign of life
         missed_ms = one.at_ms - one.silent_ms

@@ -7,6 +7,7 @@ from itertools import takewhile
 from standfast.conf.instances import get_configured_name
 from standfast.ids import ServiceName
 from standfast.ledger.legacy.causes import infer_service_cause
+from standfast.ledger.legacy.text import is_operator_decision, parse_attribute_name
 from standfast.ledger.line_fields import get_reason, get_request
 from standfast.ledger.service_state import STATES, UP
 from standfast.wire.ledger import (
@@ -186,7 +187,8 @@ def _resolve_cause(line: LedgerLine, lines: Sequence[LedgerLine], at: int) -> in
     if cause is None or cause.kind == CauseKind.PREVIOUS:
         return None
     if cause.kind in (CauseKind.REQUIREMENT, CauseKind.PREFERENCE):
-        return _find_placement_change(cause, line, lines, at)
+        check = _find_failed_health_check(cause.subject, line, lines, at)
+        return _find_placement_change(cause, line, lines, at) if check is None else check
     end = bisect_right(lines, line.at_ms, key=lambda one: one.at_ms)
     if cause.kind == CauseKind.SERVICE and line.event == "service.stopping":
         # Services that stop in one decision are logged in any order.
@@ -196,6 +198,25 @@ def _resolve_cause(line: LedgerLine, lines: Sequence[LedgerLine], at: int) -> in
     # An activation is logged after the service changes that it causes, with the same timestamp.
     before = end if cause.kind == CauseKind.CONFIG else at
     return find_last_index(lines, before, lambda earlier: _matches_cause(cause, earlier, line))
+
+
+def _find_failed_health_check(
+    node: str, line: LedgerLine, lines: Sequence[LedgerLine], at: int
+) -> int | None:
+    """Find the health check result that evicts a service, unless an operator has changed the attribute or its rule since."""
+    eviction = _get_eviction_reason(line)
+    if eviction.code is not ReasonCode.NEEDS_ATTRIBUTE:
+        return None
+    name = parse_attribute_name(str(eviction.arguments["text"]))
+    for n in range(at - 1, -1, -1):
+        one = lines[n]
+        if one.subject == line.subject and one.event in STATES:
+            break
+        if one.event == "config.activated" and (name in one.words or not one.words):
+            break
+        if (one.event, one.subject) == ("attribute.changed", node) and parse_attribute_name(one.text) == name:
+            return None if is_operator_decision(one.text) else n
+    return None
 
 
 def _find_placement_change(

@@ -13,7 +13,7 @@ from standfast.ledger.incidents import GAP_MS, Incident
 from standfast.ledger.instance_names import label_instance, shorten_names
 from standfast.ledger.legacy.text import is_operator_decision
 from standfast.ledger.partial_periods import PartialPeriod
-from standfast.ledger.report import Fencing, NewConfig, OperatorAction, Outage, QuorumLoss, Step
+from standfast.ledger.report import Fencing, NewConfig, OperatorAction, Outage, QuorumLoss, Step, is_selected
 from standfast.ledger.sentences import describe_event, describe_step
 from standfast.ledger.service_state import FAILURE_EVENTS
 from standfast.ledger.unknown_time import UNSURE_MS
@@ -60,9 +60,9 @@ _NODE_EVENTS = frozenset(
 )
 
 
-def summarize_incident(incident: Incident) -> str:
-    """Return the cause and the effects of an incident as one line."""
-    return "; ".join((describe_incident_cause(incident), *_list_effects(incident)))
+def summarize_incident(incident: Incident, service: str = "") -> str:
+    """Return the cause and the effects of an incident as one line. The downtime of `service` comes first."""
+    return "; ".join((describe_incident_cause(incident), *_list_effects(incident, service)))
 
 
 def describe_incident_cause(incident: Incident) -> str:
@@ -147,7 +147,11 @@ def describe_fencing(fencing: Fencing, name: str) -> str:
     if fencing.ended_ms is None:
         return f"{name} is not yet known to be fenced{failures}"
     if fencing.is_cancelled:
-        return fencing.how
+        return (
+            f"the fencing of {fencing.node} failed {format_count(count)}; {fencing.how}"
+            if count
+            else fencing.how
+        )
     by = fencing.by and f" by {fencing.by}"
     return f"{name} was {'confirmed off' if fencing.is_confirmed else 'fenced'}{by}{failures}"
 
@@ -167,10 +171,16 @@ def build_timeline(incident: Incident, lines: Sequence[ledger.LedgerLine], servi
 
     With `service`, the events of the other services are omitted, unless one of them is the origin.
     """
+    late_starts = {line.id for line in lines if line.event == ledger.STARTED_ALONE}
     steps = [
         Step(one.at_ms, describe_action(one, has_reason=False))
         for one in omit_further_requests([one for one in (incident.request, *incident.actions) if one])
     ]
+    steps += (  # the cluster records these starts after the outage has ended
+        Step(one.until_ms, f"{label_instance(one.service)} runs on {one.target}")
+        for one in incident.outages
+        if one.until_ms and one.last_id in late_starts and is_selected(one.service, service)
+    )
     steps += (
         Step(one.from_ms - one.isolated_ms, f"{one.node} stopped answering")
         for one in incident.absences
@@ -250,13 +260,13 @@ def _describe_outage_cause(root: Outage, incident: Incident) -> str:
     return f"{why}, but {name} stayed down {next(one.why for one in root.shares if not one.is_planned)}"
 
 
-def _list_effects(incident: Incident) -> list[str]:
-    effects = [describe_fencing(one, one.node) for one in incident.fencings if not one.is_cancelled]
+def _list_effects(incident: Incident, service: str) -> list[str]:
+    effects = [describe_fencing(one, one.node) for one in incident.fencings if one.was_attempted]
     if isinstance(root := incident.root, Absence):
         others = [one.node for one in incident.absences if one.why != root.why and one.node != root.node]
         effects[:0] = [f"{join_names(others)} went offline too"] if others else []
     if incident.quorum_losses and not isinstance(incident.root, QuorumLoss):
-        effects.append(f"{join_names(one.node for one in incident.quorum_losses)} lost quorum")
+        effects.append(_describe_quorum_losses(incident))
     downtimes = incident.downtimes
     for state, periods in (
         ("down", [one for one in downtimes if not one.wanted]),
@@ -267,12 +277,23 @@ def _list_effects(incident: Incident) -> list[str]:
             totals[one.service] += one.ms
         lengths = (
             f"{label_instance(name)} {_describe_total(ms, [one for one in periods if one.service == name])}"
-            for name, ms in totals.most_common()
+            for name, ms in sorted(totals.most_common(), key=lambda pair: not is_selected(pair[0], service))
         )
         effects += [f"{state}: {join_names(lengths)}"] if periods else []
     endings = (find_ending_request(incident, one) for one in incident.outages)
     effects += dict.fromkeys(f"back after {describe_request(one)}" for one in endings if one)
     return effects
+
+
+def _describe_quorum_losses(incident: Incident) -> str:
+    """Return the nodes that lost quorum, with the longest time for which one that stayed online lacked it."""
+    absent, totals = {one.node for one in incident.absences}, Counter[str]()
+    for one in incident.quorum_losses:
+        if one.until_ms and one.node not in absent:
+            totals[one.node] += one.until_ms - one.from_ms
+    has_ended = all(one.until_ms for one in incident.quorum_losses)
+    length = f" for {format_duration(max(totals.values()))}" if totals and has_ended else ""
+    return f"{join_names(one.node for one in incident.quorum_losses)} lost quorum{length}"
 
 
 def _describe_total(ms: int, periods: Sequence[Outage]) -> str:

@@ -3,7 +3,6 @@
 The commands, the alerts and the console render these records, and group nothing themselves. Pure.
 """
 
-import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import takewhile
@@ -17,6 +16,7 @@ from standfast.conf.instances import get_configured_name
 from standfast.ids import ServiceName
 from standfast.ledger.absences import Absence
 from standfast.ledger.crash_loops import STABLE_MS, merge_repeated_outages
+from standfast.ledger.instance_names import is_named_in
 from standfast.ledger.legacy.report import complete_report
 from standfast.ledger.partial_periods import PartialPeriod
 from standfast.ledger.report import (
@@ -119,11 +119,6 @@ def find_open_outage(incidents: Iterable[Incident], service: str) -> tuple[Incid
         if one.until_ms is None and _get_service(one.service) == service
     )
     return max(found, key=lambda pair: pair[1].from_ms, default=None)
-
-
-def is_named_in(name: str, text: str) -> bool:
-    """Return True if a command or a list of differences has the name of a service or node as a word."""
-    return re.search(rf"(?<![\w./-]){re.escape(name.split(':', 1)[-1])}(?![\w.-])", text) is not None
 
 
 def _group_periods(periods: Sequence[_Period], report: Report) -> Iterable[list[_Period]]:

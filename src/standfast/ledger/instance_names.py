@@ -50,6 +50,11 @@ def label_instance_on_node(name: str) -> str:
     )
 
 
+def is_named_in(name: str, text: str) -> bool:
+    """Return True if a command or a list of differences has the name of a service or node as a word."""
+    return re.search(rf"(?<![\w./-]){re.escape(name.split(':', 1)[-1])}(?![\w.-])", text) is not None
+
+
 def shorten_names(text: str) -> str:
     """Return a message in plain words, with `label_instance` applied to each name, and without "service:" in its commands.
 

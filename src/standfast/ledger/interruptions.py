@@ -6,8 +6,10 @@ from operator import attrgetter
 
 from msgspec.structs import replace
 
+from standfast.conf.instances import get_configured_name, is_primary, make_copy_name
+from standfast.ids import ServiceName
 from standfast.ledger.endpoint_outages import add_endpoint_outages
-from standfast.ledger.freezes import find_maintenance_periods
+from standfast.ledger.freezes import find_freezes, find_maintenance_periods
 from standfast.ledger.last_alive import SOON_MS, LastAliveIndex, ServiceEndTime
 from standfast.ledger.line_fields import get_reason
 from standfast.ledger.log_continuity import LogContinuityTracker, get_founding_view
@@ -58,6 +60,9 @@ class _OutageTracker:
         self._daemon_start_ms: dict[str, int] = {}
         self._killed_ms: dict[str, int] = {}  # by node: when its daemon killed its services
         self._maintenance = find_maintenance_periods(lines)
+        # The start of each period without monitoring, by its end and its service ("" for all).
+        self._unmonitored_ms = {(one.until_ms, ""): one.from_ms for one in self._maintenance}
+        self._unmonitored_ms |= {(one.until_ms, one.line.subject): one.from_ms for one in find_freezes(lines)}
         self._last_ms = 0
         self._log = LogContinuityTracker()
         # the latest stall, which may have delayed the detection of a loss
@@ -205,7 +210,21 @@ class _OutageTracker:
                 line.subject, known, ServiceEndTime(line.at_ms, line.at_ms - since_ms)
             )
             return ServiceDown(begin_interruption(line.subject, line, known.node, end))
-        return mark_interrupted(known, line)
+        down = mark_interrupted(known, line)
+        return self._add_detection_delay(down, known) if isinstance(known, ServiceUp) else down
+
+    def _add_detection_delay(self, down: ServiceDown, known: ServiceUp) -> ServiceDown:
+        """Widen the uncertainty of a failure that was found when monitoring resumed, or in the copy under a primary."""
+        begun, line = down.begun, down.begun.first
+        if line.cause is None or line.cause.kind != ledger.CauseKind.FAILURE:
+            return down
+        seen_ms = min(self._unmonitored_ms.get((line.at_ms, name), line.at_ms) for name in ("", line.subject))
+        if is_primary(line.subject):
+            copy = self._now.get(make_copy_name(get_configured_name(ServiceName(line.subject)), known.node))
+            if isinstance(copy, ServiceDown) and copy.begun.first.at_ms == line.at_ms:
+                seen_ms = min(seen_ms, copy.begun.from_ms - copy.begun.unsure_ms)
+        unsure_ms = max(begun.unsure_ms, begun.from_ms - max(seen_ms, known.since_ms))
+        return replace(down, begun=replace(begun, unsure_ms=unsure_ms))
 
     def _handle_stop_after_stall(
         self, known: ServiceDown, line: ledger.LedgerLine, end: ServiceEndTime

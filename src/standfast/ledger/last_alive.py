@@ -48,7 +48,7 @@ class LastAliveIndex:
                 self._woke[line.subject].append(line)
             elif line.event == DAEMON_STARTED:
                 self._starts[line.subject].append(line)
-            elif line.event == "fence.done" and get_fence_outcome(line)[0] not in _UNFENCED:
+            elif _is_successful_fencing(line):
                 self._fenced[line.subject].append(line.at_ms)
             elif line.event == "service.starting":
                 self._begun[line.subject].append(line.at_ms)
@@ -141,6 +141,13 @@ class LastAliveIndex:
             is_early = lost_ms is None and heard is None and alive_ms < from_ms - SOON_MS
             alive_ms = max(alive_ms, since_ms if is_early else from_ms)
         return ServiceEndTime(last_ms, max(0, last_ms - alive_ms))
+
+
+def _is_successful_fencing(line: LedgerLine) -> bool:
+    """Return True if a node was fenced. The cluster records an operator's fencing only after it has missed the node."""
+    if line.event == "fence.done":
+        return get_fence_outcome(line)[0] not in _UNFENCED
+    return line.event == "fence.by-hand-success"
 
 
 def _index_contact_losses(lines: Sequence[LedgerLine]) -> dict[str, list[_ContactLoss]]:

@@ -116,6 +116,11 @@ class Fencing(Struct, frozen=True, kw_only=True):
     is_confirmed: bool = False  # an operator declared that the node is off
     by: str = ""  # the node that ran the agent, or the user who confirmed it
 
+    @property
+    def was_attempted(self) -> bool:
+        """False if the fencing was cancelled before any attempt had failed."""
+        return bool(self.attempts) or not self.is_cancelled
+
 
 class QuorumLoss(Struct, frozen=True, kw_only=True):
     """A period in which a node had no quorum and ran no services."""

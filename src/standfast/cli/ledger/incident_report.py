@@ -1,5 +1,6 @@
 """Selects incidents, and renders them for `standfast report` as a list, as timelines or as JSON. Pure."""
 
+import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from shlex import quote
 from textwrap import wrap
@@ -13,8 +14,8 @@ from standfast.ids import ServiceName
 from standfast.ledger import incident_text
 from standfast.ledger.absences import Absence
 from standfast.ledger.fencing_timeline import find_last_fencing
-from standfast.ledger.incidents import Incident, is_named_in
-from standfast.ledger.instance_names import label_instance, shorten_names
+from standfast.ledger.incidents import Incident
+from standfast.ledger.instance_names import is_named_in, label_instance, shorten_names
 from standfast.ledger.report import (
     OperatorAction,
     Outage,
@@ -27,6 +28,7 @@ from standfast.text import format_duration, join_printable_lines
 from standfast.wire.ledger import DAY_MS, LedgerLine
 
 STEPS_MAX = 60  # the middle of a longer timeline is omitted
+_SPACE_BEFORE_UNIT = re.compile(r"(?<=\d) (?=(?:s|min|h|d)\b|%)")
 
 Field = tuple[str, str]
 """A label and a text. A field without a text is not shown."""
@@ -107,7 +109,9 @@ def render_incident_list(
         lines += ["", title] if listed else []
         for one, length in zip(listed, lengths, strict=True):
             lines += wrap_entry(
-                f"  {at(one.from_ms)}  {length:>{column}}  ", incident_text.summarize_incident(one), width
+                f"  {at(one.from_ms)}  {length:>{column}}  ",
+                incident_text.summarize_incident(one, service),
+                width,
             )
         outages = [
             outage
@@ -201,16 +205,17 @@ def encode_incident(incident: Incident) -> dict[str, object]:
 
 
 def wrap_entry(label: str, text: str, width: int) -> list[str]:
-    """Return the lines of a text that follows a label, with a hanging indent."""
+    """Return the lines of a text that follows a label, with a hanging indent. A number stays with its unit."""
     width, indent = max(width, len(label) + 20), " " * len(label)
-    return wrap(
-        text,
+    lines = wrap(
+        _SPACE_BEFORE_UNIT.sub("\N{NO-BREAK SPACE}", text),
         width,
         initial_indent=label,
         subsequent_indent=indent,
         break_on_hyphens=False,
         break_long_words=False,
     )
+    return [line.replace("\N{NO-BREAK SPACE}", " ") for line in lines]
 
 
 def _iter_fencing_fields(incident: Incident, events: Sequence[LedgerLine], now_ms: int) -> Iterator[Field]:

@@ -190,7 +190,8 @@ def main(args: Invocation, ask: DaemonRequestSender | None = None, here: QueryCo
             args.out.write(why_incidents.read_last_definition(args.environ, error))
         return 1
     if known.status_error:
-        args.print_error(f"{replace_unprintable(known.status_error)}; showing the last known state")
+        cause = why_incidents.explain_missing_state(known) if is_brief else known.status_error
+        args.print_error(f"{replace_unprintable(cause)}; showing the last known state")
     text = shorten_names(text) if is_brief else replace_instance_names(text)
     args.out.write(json.encode(found).decode() + "\n" if args.json else text)
     if not args.json:

@@ -60,6 +60,15 @@ def explain_instances(
     return render_service(instances, others, status, log)
 
 
+def explain_missing_state(known: FactsAtTime) -> str:
+    """Return why this node does not know the current state of the services."""
+    if known.status is None or known.status.quorate:
+        return known.status_error
+    absent = ", ".join(one.name for one in known.status.nodes if not one.online and not one.local)
+    effect = "" if known.status.maintenance else ", so it runs no services"
+    return f"this node has no quorum{absent and f' without {absent}'}{effect}"
+
+
 def get_logged_state_if_current(
     service: ServiceStatus, then: ServiceLocation | None
 ) -> ServiceLocation | None:

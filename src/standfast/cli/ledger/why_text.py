@@ -129,9 +129,7 @@ def render_service(
 
 def render_node(node: str, known: NodeFencingStatus | None, log: IncidentLog) -> str:
     """Return the state of a node, and the incident of its last fencing or else of its last absence."""
-    fenced = [
-        one for one in log.incidents if any(f.node == node and not f.is_cancelled for f in one.fencings)
-    ]
+    fenced = [one for one in log.incidents if any(f.node == node and f.was_attempted for f in one.fencings)]
     own = [one for one in log.incidents if one in fenced or any(away.node == node for away in one.absences)]
     shown = (fenced or own)[-1:]
     fields = [("Now", known.now.text)] if known and known.now else []
@@ -368,7 +366,7 @@ def _list_history_fields(
         *(
             (
                 "Planned" if one.is_planned else "Incident",
-                f"{log.format_time(one.from_ms)}  {incident_text.summarize_incident(one)}",
+                f"{log.format_time(one.from_ms)}  {incident_text.summarize_incident(one, chosen.service)}",
             )
             for one in incidents[-LISTED_MAX:]
         ),

@@ -2,6 +2,8 @@
 
 import re
 
+from standfast.conf.syntax.element_names import format_resource_type
+
 _OUTPUT_FILE = r" is not running; its output is in \S+\.log"
 _CRASH = re.compile(
     rf'{_OUTPUT_FILE}(?: \(last line: (?P<line>".*?")\)(?=[;,)]|$))?'
@@ -10,6 +12,7 @@ _CRASH = re.compile(
     re.MULTILINE,
 )
 _AGENT_CALL = re.compile(r'\b\w+ on (\S+) "([^"]*)" returned \d+ \([^)]*\): (?:\1:\2: )?')
+_SILENT_MONITOR = re.compile(r'\bstatus on (\S+) "([^"]*)" returned \d+ \(([^)]*)\)')
 _THIS_NODE = re.compile(
     r'(does not exist|is masked|is not-found|is not (?:a directory|a file|an executable)|no (?:user|resource) "[^"]*")'
     r" on this node\b"
@@ -19,6 +22,7 @@ _THIS_NODE = re.compile(
 def reword_messages(text: str) -> str:
     """Return a text without agent calls, paths of output files, and an agent's "this node", which is not the reader's."""
     text = _CRASH.sub(_describe_crash, _AGENT_CALL.sub("", text))
+    text = _SILENT_MONITOR.sub(_describe_monitor_result, text)
     return _THIS_NODE.sub(r"\1", text).replace("; drain it first with: ", "; first run: ")
 
 
@@ -30,6 +34,10 @@ def name_agent_node(message: str, node: str) -> str:
 def has_output_file(message: str) -> bool:
     """Return True if an agent's message refers to a file that `standfast service logs` shows."""
     return re.search(_OUTPUT_FILE, message) is not None
+
+
+def _describe_monitor_result(found: re.Match[str]) -> str:
+    return f'the monitor of {format_resource_type(found[1])} {found[2]} reported "{found[3]}"'
 
 
 def _describe_crash(found: re.Match[str]) -> str:

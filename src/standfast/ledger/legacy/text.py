@@ -90,6 +90,11 @@ def is_operator_decision(text: str) -> bool:
     return text.endswith(" by an operator")
 
 
+def parse_attribute_name(text: str) -> str:
+    """Return the attribute that an `attribute.changed` line or an unmet requirement is about."""
+    return text.removeprefix("health check ").partition(" ")[0]
+
+
 def parse_requester(operator: str) -> Requester:
     """Return the parts of `LedgerLine.operator`."""
     caller, _, command = operator.partition(": ")
