@@ -235,10 +235,14 @@ def _describe_outage_cause(root: Outage, incident: Incident) -> str:
         failures = [one for one in periods if one.is_failure and one.service == root.service]
         counts = Counter(node for one in failures for node in (one.source, *one.failed_starts))
         what = f"failed {counts.total()} times" if counts.total() > 1 else "failed"
-        what += f" ({starts} while starting)" if (starts := counts.total() - len(failures)) else ""
+        starts = counts.total() - sum(not one.start_error for one in failures)
+        if starts == counts.total():
+            what = what.replace("failed", "failed to start")
+        elif starts:
+            what += f" ({starts} while starting)"
         nodes = join_names(f"{node} ({count})" if len(counts) > 1 else node for node, count in counts.items())
         after = f" after {describe_change(incident.change)}" if incident.change else ""
-        return f"{name} {what}{'' if is_copy(root.service) else f' on {nodes}'}{after}: {root.why}"
+        return f"{name} {what}{'' if is_copy(root.service) else f' on {nodes}'}{after}: {root.start_error or root.why}"
     why = root.why
     if incident.change:
         why = f"{describe_change(incident.change)} was activated"

@@ -31,6 +31,7 @@ from standfast.ledger.sentences import (
     describe_failure,
     describe_failure_with_reason,
     get_requester,
+    get_service_reason,
     split_requester,
 )
 from standfast.ledger.service_state import FAILURE_EVENTS, Interruption
@@ -46,7 +47,7 @@ from standfast.wire.ledger import (
     LedgerLine,
     Requester,
 )
-from standfast.wire.reasons import EXPULSIONS
+from standfast.wire.reasons import EXPULSIONS, ReasonCode
 
 
 class Step(Struct, frozen=True):
@@ -94,6 +95,7 @@ class Outage(Struct, frozen=True, kw_only=True):
     root_event: str = ""  # the name of that event
     end_request: str = ""  # the ID of the request that made the service run again
     failed_starts: tuple[str, ...] = ()  # the node of each start that failed during it
+    start_error: str = ""  # of the failed start with which it began
     last_id: str = ""  # the ID of its last event
     kept_running: bool = False  # only an endpoint has shown the outage
 
@@ -409,6 +411,9 @@ def _build_outage(
             for a, b in pairwise(line for line in one.lines if line.event.startswith("service."))
             if a.event == "service.starting" and b.event in _TROUBLES
         ),
+        start_error=get_service_reason(one.first)
+        if get_reason(one.first).code is ReasonCode.START_FAILED
+        else "",
         root_event=causes[0].event,
         end_request=trace_causes(one.lines[-1], lines)[0].request if one.target else "",
         last_id=one.lines[-1].id,

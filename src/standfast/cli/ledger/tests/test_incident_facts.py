@@ -52,6 +52,22 @@ def test_failed_health_check_is_the_cause_unless_its_rule_is_newer(
     assert [one["cause"] for one in list_records(keep(tmp_path, lines))] == [cause]
 
 
+def test_new_service_that_cannot_start_has_its_error_as_the_cause(tmp_path: Path) -> None:
+    failure = {
+        "node": "vapp1",
+        "words": "no disk",
+        "reason": encode_reason(ReasonCode.START_FAILED(text="no disk")),
+    }
+    lines = told(
+        *CHANGE,
+        (10, "service.starting", WEB, {"node": "vapp1", "cause": Cause(CauseKind.CONFIG, "35")}),
+        (11, "service.recoverable", WEB, {**failure, "cause": Cause(CauseKind.PREVIOUS, "")}),
+    )
+    assert [one["cause"] for one in list_records(keep(tmp_path, lines))] == [
+        "web failed to start on vapp1 after version 35 by deploy as root: no disk"
+    ]
+
+
 def test_failed_attempts_are_reported_although_the_node_rejoined(tmp_path: Path) -> None:
     lines = told(
         LOSS,
