@@ -30,6 +30,7 @@ from standfast.wire.reason_encoding import encode_reason
 from standfast.wire.reasons import DAEMON_HUNG, EXPULSIONS, ReasonCode
 
 MISSED_MS = 10_000  # maximum time until a node failure is detected and logged
+FIRST_CHECK_MS = 2000  # within this time, a new daemon notices that an adopted process is gone
 RECOVERY_MS_MIN = 200  # a service that resumed for less than this has not recovered
 STOP_WAIT_MS_MIN = 200  # a shorter delay before a stop is ordinary message latency
 _LOCAL_UP_EVENTS = frozenset({ledger.PARTS_RUN, ledger.STARTED_ALONE})  # reported only by the service's node
@@ -58,6 +59,7 @@ class _OutageTracker:
         self._now: dict[str, State] = {}
         self._successors: dict[str, str] = {}  # the new names of renamed services
         self._daemon_start_ms: dict[str, int] = {}
+        self._adopted_ms: dict[str, tuple[int, int]] = {}  # by service: when last watched, and when adopted
         self._killed_ms: dict[str, int] = {}  # by node: when its daemon killed its services
         self._maintenance = find_maintenance_periods(lines)
         # The start of each period without monitoring, by its end and its service ("" for all).
@@ -224,6 +226,9 @@ class _OutageTracker:
             if isinstance(copy, ServiceDown) and copy.begun.first.at_ms == line.at_ms:
                 seen_ms = min(seen_ms, copy.begun.from_ms - copy.begun.unsure_ms)
         unsure_ms = max(begun.unsure_ms, begun.from_ms - max(seen_ms, known.since_ms))
+        watched_ms, adopted_ms = self._adopted_ms.pop(line.subject, (0, 0))
+        if adopted_ms and line.at_ms - adopted_ms < FIRST_CHECK_MS:
+            unsure_ms = max(unsure_ms, begun.from_ms - watched_ms)
         return replace(down, begun=replace(begun, unsure_ms=unsure_ms))
 
     def _handle_stop_after_stall(
@@ -355,6 +360,8 @@ class _OutageTracker:
     def _apply_probe_results(self, line: ledger.LedgerLine) -> None:
         """Update a node's services after its daemon has probed them and reported the result."""
         for service, state in self._list_services_on(line.subject):
+            if state.unseen_ms is not None:
+                self._adopted_ms[service] = state.unseen_ms, line.at_ms
             if (place := (_get_log_entry_id(line), service)) in self._gone or place in self._found:
                 continue
             if state.is_recorded:

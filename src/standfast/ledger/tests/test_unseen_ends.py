@@ -435,3 +435,14 @@ def test_planned_stop_that_a_power_failure_of_all_nodes_interrupts_is_no_longer_
     (outage,) = build_report(lines, START_MS, START_MS + 60_000).outages
     assert [share.is_planned for share in outage.shares] == [True, False]
     assert outage.shares[1].why == "after the loss of vapp1"
+
+
+def test_failure_that_a_new_daemon_finds_at_once_may_date_from_the_exit_of_the_old_one() -> None:
+    restart = (
+        RUNS,
+        own(20, DAEMON_STARTED, "vapp1", "vapp1", took_ms=5000),
+        (21, "member.online", "vapp1", {}),
+    )
+    failure = ("service.recoverable", DB, {"node": "vapp1", "cause": Cause(CauseKind.FAILURE, DB)})
+    assert spans(*restart, (21.5, *failure)) == [(21.5, None, 6.5)]
+    assert spans(*restart, (30, *failure)) == [(30, None, 0)]
