@@ -72,9 +72,7 @@ def _check_incident(trial: Trial, since_s: float, origin: str) -> None:
         while (found := _list_origins(trial, node, since_s)) != [origin]:
             if time.monotonic() > deadline:
                 trial.log(trial.nodes.run_command(node, "standfast", "report", "--summary").stdout)
-                raise Violation(
-                    f"wrong report on {node}: one fault of {origin} gives the incidents {found}"
-                )
+                raise Violation(f"wrong report on {node}: one fault of {origin} gives the incidents {found}")
             trial.watch(1)
     trial.counts["isolated fault"] += 1
 

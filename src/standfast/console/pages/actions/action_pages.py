@@ -15,7 +15,7 @@ from standfast.console.pages.actions.clone_actions import list_clone_actions
 from standfast.console.pages.actions.consequences import PredictedEffects
 from standfast.console.pages.actions.service_actions import list_service_actions
 from standfast.console.pages.actions.storage_actions import list_storage_actions
-from standfast.console.pages.badges import label_service, label_services_in
+from standfast.console.pages.badges import label_service
 from standfast.console.pages.cluster_pages import resolve_selected_services
 from standfast.console.pages.node_queries import predict_consequences, run_read_only_command
 from standfast.console.pages.page_rendering import get_requested_cluster, render_page
@@ -144,7 +144,7 @@ async def _predict_effects(visit: RequestContext, action: Action) -> PredictedEf
         texts += [result.errors.strip(), result.output.strip()]
     text = "\n".join(filter(None, texts))
     # Other plans contain commands and configuration, in which the full names are required.
-    return PredictedEffects(text=label_services_in(text) if action.key == "confirm-stopped" else text)
+    return PredictedEffects(text=text)
 
 
 def _build_return_url(visit: RequestContext, action: Action) -> str:
