@@ -5,6 +5,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
+_SELINUX_LABEL = "security.selinux"
+
 
 @contextmanager
 def open_descriptor(path: Path | str, flags: int, mode: int = 0o600) -> Iterator[int]:
@@ -65,8 +67,21 @@ def sync_directory(directory: Path) -> None:
 def write_file(path: Path, data: bytes, mode: int, *, flags: int = 0, sync: bool = True) -> None:
     """Write a file in place, without following a symbolic link. Raises OSError."""
     with open_descriptor(path, os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW | flags, mode) as descriptor:
+        _label_as_configuration(descriptor, path)
         rest = memoryview(data)
         while rest:
             rest = rest[os.write(descriptor, rest) :]
         if sync:
             os.fsync(descriptor)
+
+
+def _label_as_configuration(descriptor: int, path: Path) -> None:
+    """Give a file below /etc the SELinux label that it would have if an administrator had created it.
+
+    Debian's policy labels the files that a service creates there etc_runtime_t, which corosync may not read.
+    """
+    with suppress(OSError):  # without SELinux, files have no label
+        if b":etc_runtime_t" in os.getxattr(descriptor, _SELINUX_LABEL):
+            label = os.getxattr(path.parent, _SELINUX_LABEL)
+            if b":etc_t" in label:
+                os.setxattr(descriptor, _SELINUX_LABEL, label)

@@ -23,6 +23,7 @@ from standfast.errors import ConfError, EngineError
 from standfast.ids import NodeId
 from standfast.linux import file_replacement, files
 from standfast.linux.programs import run_program
+from standfast.linux.security_modes import read_selinux_mode
 from standfast.node.corosync import corosync_process
 
 _FALLBACK = re.compile(r"^\s*allow_knet_handle_fallback:\s*yes\s*$", re.MULTILINE)
@@ -158,6 +159,8 @@ def _back_up_foreign_conf(conf: Path, data: bytes) -> Path:
 
 def _can_force_socket_buffers() -> bool:
     """Return True if socket buffers may exceed the system limit, as knet requests. Some containers forbid that."""
+    if read_selinux_mode() == "enforcing":
+        return False  # corosync has its own domain, to which Debian's policy denies CAP_NET_ADMIN
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
         try:
             for option in (_SO_RCVBUFFORCE, _SO_SNDBUFFORCE):
