@@ -1,6 +1,7 @@
 """Finds the periods in which nodes were not active members, and the services left unmonitored meanwhile."""
 
 from bisect import bisect_left
+from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from itertools import zip_longest
 from operator import attrgetter
@@ -8,7 +9,7 @@ from operator import attrgetter
 from msgspec import Struct
 from msgspec.structs import replace
 
-from standfast.ledger.causes import REACTION_MS, trace_causes
+from standfast.ledger.causes import REACTION_MS, find_full_stop_request, trace_causes
 from standfast.ledger.fencing_timeline import find_last_alive_ms
 from standfast.ledger.last_alive import LastAliveIndex, ServiceEndTime
 from standfast.ledger.legacy.text import is_departure_request
@@ -62,6 +63,7 @@ def find_absences(
     found: list[Absence] = []
     away: dict[str, tuple[int, LedgerLine]] = {}  # by node: the start of its absence and its first event
     exited_ms: dict[str, int] = {}
+    online_ms: dict[str, int] = defaultdict(int)
     uncertainty_ms: dict[tuple[str, int], int] = {}  # by node and start of the absence
     for line in lines:
         node = line.subject
@@ -72,6 +74,7 @@ def find_absences(
             exited_ms.setdefault(node, line.at_ms)
         elif line.event == "member.online":
             exited_ms.pop(node, None)
+            online_ms[node] = line.at_ms
         if node in away and line.event in ("member.lost", "member.away"):
             from_ms, first = away[node]
             # the other nodes' report is more precise
@@ -89,12 +92,15 @@ def find_absences(
             from_ms, first = away[node]
             # A machine that is back before its loss is recorded was off before its daemon was missed.
             is_reboot = first.event == "member.away" and line.event == DAEMON_STARTED and line.unsure_ms
-            if is_reboot and (end := _estimate_loss_time(line, lines, signs)).at_ms < from_ms:
+            if (
+                is_reboot
+                and (end := _estimate_loss_time(line, lines, signs, online_ms[node])).at_ms < from_ms
+            ):
                 away[node] = end.at_ms, first
                 uncertainty_ms[node, end.at_ms] = end.unsure_ms
         elif line.event == "member.lost" or (line.event == DAEMON_STARTED and line.unsure_ms):
             # If all nodes were down, only the node's own daemon reports the power loss.
-            end = _estimate_loss_time(line, lines, signs)
+            end = _estimate_loss_time(line, lines, signs, online_ms[node])
             away[node] = min(end.at_ms, line.at_ms), line
             uncertainty_ms[node, away[node][0]] = end.unsure_ms
         elif line.event in ("member.left", "member.away"):
@@ -157,15 +163,16 @@ def _iter_abandoned_starts(lines: Iterable[LedgerLine]) -> Iterator[str]:
 
 
 def _estimate_loss_time(
-    line: LedgerLine, lines: Sequence[LedgerLine], signs: LastAliveIndex
+    line: LedgerLine, lines: Sequence[LedgerLine], signs: LastAliveIndex, online_ms: int
 ) -> ServiceEndTime:
-    """Estimate when a node went offline, from its loss or from its own report of a power loss."""
+    """Estimate when a node went offline after `online_ms`, from its loss or from its own report of a power loss."""
     if line.event == "member.lost" and get_reason(line).code in EXPULSIONS:
         return ServiceEndTime(line.at_ms, 0)
-    assumed, alive_ms = ServiceEndTime(line.at_ms - line.silent_ms, line.unsure_ms), line.at_ms - line.took_ms
+    assumed = ServiceEndTime(line.at_ms - line.silent_ms, line.unsure_ms)
     end = signs.estimate_stop_time("", line.subject, assumed)
-    if line.took_ms and end.at_ms < alive_ms:  # the uncertainty reaches back to an earlier boot
-        end = signs.estimate_stop_time("", line.subject, assumed, alive_ms)
+    if end.at_ms < online_ms:  # the uncertainty reaches back to an earlier boot
+        end = signs.estimate_stop_time("", line.subject, assumed, online_ms)
+    alive_ms = line.at_ms - line.took_ms
     first, last = (bisect_left(lines, ms, key=attrgetter("at_ms")) for ms in (alive_ms, line.at_ms))
     for one in lines[first:last]:  # a peer without quorum may have missed it since its last sign of life
         missed_ms = one.at_ms - one.silent_ms
@@ -207,8 +214,9 @@ def _build_absence(
     )
     is_away = chain[0].event == "member.away" and not is_planned and not exits
     was_reset = is_away and following.event == DAEMON_STARTED and following.unsure_ms > 0
+    full_stop = find_full_stop_request(lines, from_ms) if is_planned else ""
     return Absence(
-        request=request.request if request else _find_stop_request(first, from_ms, lines),
+        request=request.request if request else full_stop or _find_stop_request(first, from_ms, lines),
         is_unresponsive=is_unresponsive,
         isolated_ms=max(1, from_ms - silence_ms) if (alive_ms or 0) >= silence_ms + ALIVE_MS_MIN else 0,
         stalled_ms=max((one.silent_ms for one in own if one.event == WOKE), default=0),

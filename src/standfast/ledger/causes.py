@@ -33,6 +33,7 @@ OPERATOR_EVENTS = frozenset(
 )
 """The root causes that are an operator's decision."""
 NODE_RETURNS = frozenset({"member.online", "node.undrained", "node.manager-started"})
+FULL_STOP_ENDS = frozenset({"member.online", "service.starting"})  # after a restart or a cancellation
 _FENCING_CAUSES = frozenset(
     {
         "member.lost",
@@ -71,6 +72,19 @@ def trace_causes(line: LedgerLine, lines: Sequence[LedgerLine]) -> tuple[LedgerL
         )
         found[:0] = [] if loss is None else [lines[loss]]
     return tuple(found)
+
+
+def find_full_stop_request(lines: Sequence[LedgerLine], at_ms: int) -> str:
+    """Return the ID of the request to stop the cluster that is in progress at this time, or ""."""
+    end = bisect_right(lines, at_ms, key=lambda one: one.at_ms)
+    at = find_last_index(
+        lines, end, lambda one: one.event == "cluster.to-halt" or one.event in FULL_STOP_ENDS
+    )
+    if at is None or lines[at].event in FULL_STOP_ENDS:
+        return ""
+    wanted = "operator.asked", lines[at].subject
+    asked = find_last_index(lines, at, lambda one: (one.event, one.subject) == wanted)
+    return "" if asked is None else lines[asked].request
 
 
 def _is_failed_start(chain: Sequence[LedgerLine]) -> bool:

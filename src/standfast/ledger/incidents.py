@@ -202,11 +202,13 @@ def _build_incident(periods: Sequence[_Period]) -> Incident:
     absences = tuple(one for one in periods if isinstance(one, Absence))
     planned = [one.is_planned for one in periods if isinstance(one, Outage | Absence)]
     until_ms = max(map(_get_end_ms, periods))
+    is_planned = bool(planned) and all(planned)
+    causes = (one for one in periods if not (is_planned and absences and isinstance(one, QuorumLoss)))
     return Incident(
         from_ms=min((periods[0].from_ms, *(one.from_ms - one.isolated_ms for one in absences))),
         until_ms=None if until_ms == _NO_END_MS else until_ms,
-        root=min(periods, key=_rank_as_root),
-        is_planned=bool(planned) and all(planned),
+        root=min(causes, key=_rank_as_root),
+        is_planned=is_planned,
         outages=tuple(one for one in downtimes if not one.wanted),
         degraded=tuple(one for one in downtimes if one.wanted),
         fencings=tuple(one for one in periods if isinstance(one, Fencing)),

@@ -8,7 +8,7 @@ from standfast.ids import ServiceName
 from standfast.ledger.legacy.plain_words import reword_messages
 
 _COMMAND = r"\b(?:standfast|clusvcadm) [^;,)\n]*"
-_COPY_WITH_NODE = r"copy:(?P<clone>[\w.-]+)@(?P<node>[\w.-]+)(?= (?:\w+ ){1,4}on (?P=node)\b)"
+_COPY_WITH_NODE = r"copy:(?P<clone>[\w.-]+)@(?P<node>[\w.-]+)(?= (?:\w+ ){0,4}on (?P=node)\b)"
 _INSTANCE = r"(?P<name>(?:service:|copy:(?=\S+@)|primary\d*:(?!\d+\b))[\w@.-]*\w)"
 _NAME = re.compile(rf"{_COMMAND}|(?<![^\s(])(?:{_COPY_WITH_NODE}|{_INSTANCE})")
 

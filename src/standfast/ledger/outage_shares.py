@@ -17,7 +17,7 @@ from msgspec.structs import replace
 
 from standfast.conf.instances import get_configured_name, is_copy
 from standfast.ids import ServiceName
-from standfast.ledger.causes import NODE_RETURNS, OPERATOR_EVENTS
+from standfast.ledger.causes import FULL_STOP_ENDS, NODE_RETURNS, OPERATOR_EVENTS
 from standfast.ledger.line_fields import get_expelling_service, get_reason
 from standfast.ledger.sentences import describe_failure, describe_root_cause, get_requester
 from standfast.ledger.service_state import FAILURE_EVENTS, STATES, Interruption
@@ -103,7 +103,13 @@ class OutageDivider:
         self._node_events: dict[str, list[LedgerLine]] = defaultdict(list)
         self._power_losses = [line for line in lines if line.event == DAEMON_STARTED and line.unsure_ms]
         self._renames = {(line.at_ms, line.subject): line for line in lines if line.event == RENAMED}
+        is_stopping = False
         for line in lines:
+            is_stopping = line.event == "cluster.halting" or (
+                is_stopping and line.event not in FULL_STOP_ENDS
+            )
+            if is_stopping and line.wait == WaitKind.RETRY:
+                continue  # nothing has failed: no node accepts services during a full stop
             if line.event in _STANDBY_EVENTS or line.event in _PRESENCE_EVENTS:
                 self._node_events[line.subject].append(line)
             if line.wait:

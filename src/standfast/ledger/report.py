@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from standfast.conf.instances import get_configured_name, is_copy
 from standfast.ids import ServiceName
 from standfast.ledger.absences import Absence, exclude_refuted_losses, find_absences
-from standfast.ledger.causes import trace_causes
+from standfast.ledger.causes import find_full_stop_request, trace_causes
 from standfast.ledger.clone_conversions import find_conversion_outages
 from standfast.ledger.clone_outages import get_outage_subject, merge_clone_outages
 from standfast.ledger.clone_shortfalls import Shortfall, clip_interruption, find_shortfalls
@@ -398,13 +398,14 @@ def _build_outage(
     troubles = [line for line in one.lines[1:] if line.event in _TROUBLES]
     is_planned = all(share.is_planned for share in shares)
     setback = troubles[0] if troubles and shares[0].is_planned else None
+    is_full_stop = causes[0].event == "cluster.halting"
     return Outage(
         setback=describe_failure(setback) if setback else "",
         setback_event=describe_failure_with_reason(setback) if setback else "",
         is_planned=is_planned,
         origin="" if is_planned else find_outage_origin(one, causes, lines),
         shares=shares,
-        request=causes[0].request,
+        request=find_full_stop_request(lines, causes[0].at_ms) if is_full_stop else causes[0].request,
         root_id=causes[0].id,
         failed_starts=tuple(
             b.node

@@ -12,8 +12,9 @@ from standfast.cli.ledger.tests.test_report import keep, run
 from standfast.cli.ledger.tests.test_terminal_answers import ask_report, ask_why, clock
 from standfast.cli.ledger.why_incidents import explain_missing_state
 from standfast.cli.tests.daemon_double import STATUS
+from standfast.ledger.instance_names import shorten_names
 from standfast.ledger.tests.small_ledgers import UNANSWERED, started, told
-from standfast.wire.ledger import Cause, CauseKind
+from standfast.wire.ledger import Cause, CauseKind, WaitKind
 from standfast.wire.reason_encoding import encode_reason
 from standfast.wire.reasons import ReasonCode
 
@@ -98,6 +99,41 @@ def test_nodes_that_fail_together_and_return_in_turn_are_one_incident(tmp_path: 
         "vapp3 went offline: lost power or was reset",
         "vapp2, vapp3 went offline: lost power or was reset; vapp1 lost quorum for 12 s",
     ]
+
+
+def test_loss_that_is_recorded_late_is_not_dated_to_an_earlier_boot(tmp_path: Path) -> None:
+    lines = told(
+        (2, "daemon.started", "vapp3", {"took_ms": 1000, "unsure_ms": 1000}),
+        (3, "member.online", "vapp3", {}),
+        (30, "member.lost", "vapp3", {"text": UNANSWERED, "silent_ms": 8000}),
+        (30, "member.missed", "vapp3", {**LOCAL, "silent_ms": 20_000}),
+        (33, "daemon.started", "vapp3", {"took_ms": 24_000, "unsure_ms": 24_000}),
+    )
+    assert len(list_records(keep(tmp_path, lines))) == 2
+
+
+def test_full_stop_is_one_planned_interruption_with_its_user(tmp_path: Path) -> None:
+    nodes = "vapp1", "vapp2"
+    lines = told(
+        started(0, WEB, "vapp1"),
+        (10, "operator.asked", "shop", {"request": "r", "operator": "lena", "text": "stop the cluster"}),
+        (10, "cluster.to-halt", "shop", {}),
+        (10, "cluster.halting", "shop", {}),
+        (10, "service.stopping", WEB, {"node": "vapp1", "cause": Cause(CauseKind.NODE, "vapp1")}),
+        (11, "service.stopped", WEB, {"node": "vapp1"}),
+        (11, "wait.began", WEB, {"wait": WaitKind.RETRY, "text": "for the retry delay"}),
+        (12, "quorum.lost", "vapp1", LOCAL),
+        *((13, "daemon.ended", node, {"text": "it left the cluster"}) for node in nodes),
+        *((30, "daemon.started", node, {"took_ms": 17_000}) for node in nodes),
+        *((31, "member.online", node, {}) for node in nodes),
+        started(32, WEB, "vapp1"),
+    )
+    (record,) = list_records(keep(tmp_path, lines))
+    assert (record["cause"], record["is_planned"]) == ("lena asked to stop the cluster", True)
+
+
+def test_node_of_a_copy_is_named_once() -> None:
+    assert shorten_names("stop copy:kv@vapp1 on vapp1") == "stop a copy of kv on vapp1"
 
 
 def test_services_are_down_from_the_fencing_by_an_operator(tmp_path: Path) -> None:
