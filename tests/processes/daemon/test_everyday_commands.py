@@ -8,6 +8,7 @@ from contextlib import suppress
 import pytest
 from tests.processes.daemon.rig import rig
 from tests.processes.daemon.test_service_commands import FAIL_ON_REQUEST, STANDFAST, run
+from tests.records.keep import HERE, SUFFIX
 from tests.support.waiting import eventually
 from tests.wording.test_plain_words import Terminal
 
@@ -62,6 +63,15 @@ def test_terminal_names_the_other_services(stack):
     assert (confirm_reboot(args), "This moves web, api, db.\nReboot" in screen.getvalue()) == (False, True)
     assert ("api" in (shown := run(node, "status api")), "web" in shown) == (True, False)
     assert node.pid_of("web") == pid
+
+
+@pytest.mark.long
+def test_terminal_never_gets_the_rhcs_table(stack):
+    node = stack.owner("web")
+    assert "RUNS ON" in type_command(node, "status -s web")
+    assert "RUNS ON" in type_command(
+        node, f"replay --at 2026-12-23T01:07:21+00:00 {HERE}/configuration-changed{SUFFIX}"
+    )
 
 
 def test_script_rolls_back_a_change_that_breaks_its_service(stack):
