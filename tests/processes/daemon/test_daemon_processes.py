@@ -1,5 +1,6 @@
 """A service's process that dies is noticed at once: in these tests no regular check comes in time."""
 
+import json
 import os
 import signal
 from contextlib import suppress
@@ -8,6 +9,7 @@ from pathlib import Path
 import pytest
 from tests.processes.daemon.marked_processes import is_alive
 from tests.processes.daemon.rig import Node, Rig, rig
+from tests.processes.daemon.test_administration import run
 from tests.support.waiting import eventually
 
 from standfast.wire.control.config import UpdateConfig, Updated
@@ -77,14 +79,14 @@ def test_process_that_ends_while_its_service_is_changed_is_missed_afterwards() -
         node = made.owner("nap")
         pid = main_process(node)
         assert pid is not None
-        once = (
-            f'if [ "$1" = start ] && [ ! -e "$place.killed" ]; then touch "$place.killed"; kill -9 {pid}; fi'
-        )
+        once = f'if [ "$1" = start ] && [ ! -e "$place.killed" ]; then touch "$place.killed"; kill -9 {pid}; sleep 1; fi'
         more = f'<script name="killer" file="{made.script("killer", once)}"/></service>'
         changed = made.conf(SLEEPER.replace("</service>", more), version=2, rm=NEVER)
         assert isinstance(node.ask(UpdateConfig(changed)), Updated)
         eventually(lambda: main_process(node) not in {None, pid}, what="a new process")
         assert [call for call in node.calls("killer") if call != "status"][:3] == ["start", "stop", "start"]
+        (outage,) = eventually(lambda: json.loads(run(node, "report --json"))["outages"])
+        assert outage["unsure_ms"] >= 1000  # the rest of the slow start
 
 
 def test_agent_of_the_ocf_kind_is_used_as_it_is() -> None:

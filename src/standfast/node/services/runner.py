@@ -411,6 +411,7 @@ class ServiceRunner:
             return False, why
         self._recovery.reset()
         self._space_wait.reset()
+        self._monitor.unwatched_ms = None
         return await self._start_resources(root, begin_start_walk(root))
 
     async def _apply_definition(self, load: LoadTree, stop_only: frozenset[Identifier]) -> tuple[bool, str]:

@@ -60,6 +60,7 @@ class StatusMonitor:
     ) -> None:
         self.is_checking = False
         self._is_paused = False
+        self.unwatched_ms: int | None = None  # since when an operation has kept process exits from being seen
         self.backoff = RestartBackoff(service, context.record_event)
         self._subtree_backoff = RestartBackoff(service, context.record_event, "a resource")
         self._subtree_timer: asyncio.TimerHandle | None = None  # set during the restart delay of subtrees
@@ -94,6 +95,8 @@ class StatusMonitor:
         self._schedule_next_round()
         # Only done here: otherwise a check that ignores a dead process would trigger itself forever.
         self.check_now(self._exit_watch.watch_new_processes(root))
+        if self._round is None:
+            self.unwatched_ms = None
 
     @property
     def has_backoff(self) -> bool:
@@ -129,6 +132,8 @@ class StatusMonitor:
         so that nothing stays half-started. Return why that restart failed, or "".
         """
         self._restart_failure = ""
+        if self._schedule is not None:
+            self.unwatched_ms = self._now_ms()
         self._schedule = None
         self._exit_watch.stop()
         if self._subtree_timer is not None:
@@ -196,6 +201,7 @@ class StatusMonitor:
     async def _run_round(self, schedule: checks.StatusCheckSchedule) -> None:
         root = self._runner.tree.get_monitored_root()
         now_ms = self._now_ms()
+        late_ms, self.unwatched_ms = now_ms - (self.unwatched_ms or now_ms), None
         stopped = self._recovery.get_stopped_keys(root) | self._space_wait.keys
         stepped = begin_status_walk(root, schedule, now_ms, self._runner.tree.started, stopped=stopped)
         walked = await self._runner.walk(root, stepped, self._cancel_round)
@@ -205,7 +211,7 @@ class StatusMonitor:
             if find_restartable_subtree(root, key) is not None:
                 self._log_subtree_down(
                     self._exit_watch.append_exit_description(why, {key}),
-                    checks.compute_ms_since_last_check(schedule, {key}, now_ms, self._now_ms()),
+                    late_ms + checks.compute_ms_since_last_check(schedule, {key}, now_ms, self._now_ms()),
                 )
         if not walked.ok and not walked.cancelled:
             text = await self._runner.tolerate_failed_check(root, walked, self._cancel_round)
@@ -233,7 +239,7 @@ class StatusMonitor:
             self._is_down = False  # the cluster logs the further events
             text = self._exit_watch.append_exit_description(text, failed_subtrees)
             quoted = self._context.walker.failed_calls.find_quoted(self._service, text)
-            self._context.dispatch(CheckFailed(self._service, text, since_ms, quoted))
+            self._context.dispatch(CheckFailed(self._service, text, late_ms + since_ms, quoted))
             return
         if self._space_wait.keys:
             self._log_subtree_down(self._space_wait.text)
