@@ -11,6 +11,7 @@ from standfast.ledger.absences import Absence
 from standfast.ledger.causes import NODE_RETURNS
 from standfast.ledger.incidents import GAP_MS, Incident
 from standfast.ledger.instance_names import label_instance, shorten_names
+from standfast.ledger.legacy.plain_words import is_restart_deferral, strip_resource_failure
 from standfast.ledger.legacy.text import is_operator_decision
 from standfast.ledger.partial_periods import PartialPeriod
 from standfast.ledger.report import Fencing, NewConfig, OperatorAction, Outage, QuorumLoss, Step, is_selected
@@ -21,6 +22,8 @@ from standfast.text import format_duration
 from standfast.wire import ledger
 
 REPLAN_MS_MAX = 3000
+DEFERRAL_MS_MAX = 60_000  # for this long, a command asks again for the restart of a busy daemon
+_STEP_COMMAND = "standfast node step"  # run by a command for several nodes, and not by its user
 NAMES_MAX = 6  # further services or nodes are only counted
 _SERVICE_EVENTS = (FAILURE_EVENTS - {ledger.FAILED_ALONE}) | {
     *(
@@ -72,6 +75,8 @@ def describe_incident_cause(incident: Incident) -> str:
             text = _describe_outage_cause(root, incident)
         case Absence():
             text = _describe_absence_cause(root, incident)
+            if others := _list_joint_losses(root, incident):
+                text += f"; {join_names(others)} went offline too"
         case PartialPeriod():
             text = f"{root.service} lost a resource on {root.node}: {root.why}"
         case Fencing():
@@ -108,7 +113,8 @@ def describe_request(action: OperatorAction) -> str:
 
 def describe_action(action: OperatorAction, *, has_reason: bool = True) -> str:
     """Return who made a request, the command, and whether it failed."""
-    what = f"ran: {action.command}" if action.command else shorten_names(f"asked to {action.operation}")
+    is_typed = action.command not in ("", _STEP_COMMAND)
+    what = f"ran: {action.command}" if is_typed else shorten_names(f"asked to {action.operation}")
     if action.was_running:
         return f"{action.requester} {what} (it was already running)"
     failure = f"; failed: {shorten_names(action.failure)}" if has_reason else " (failed)"
@@ -125,6 +131,12 @@ def omit_further_requests(actions: Sequence[OperatorAction]) -> list[OperatorAct
         and later.at_ms - one.at_ms < REPLAN_MS_MAX
         and (one.requester, one.command) == (later.requester, later.command)
     }
+    previous: dict[tuple[str, str], OperatorAction] = {}
+    for one in actions:
+        before = previous.get(key := (one.requester, one.command))
+        if before and is_restart_deferral(before.refusal) and one.at_ms - before.at_ms <= DEFERRAL_MS_MAX:
+            retried.add(before.request)
+        previous[key] = one
     kept = (one for one in actions if one.request not in retried)
     runs = (list(run) for _, run in groupby(kept, describe_action))
     return [one for run in runs for one in run if one.text == run[0].text or one.is_config_change]
@@ -213,6 +225,18 @@ def build_timeline(incident: Incident, lines: Sequence[ledger.LedgerLine], servi
     return sorted(steps, key=lambda step: step.at_ms)
 
 
+def _list_other_absences(root: Absence, incident: Incident) -> list[Absence]:
+    """Return the absences of other nodes that are recorded with a different reason."""
+    return [one for one in incident.absences if one.why != root.why and one.node != root.node]
+
+
+def _list_joint_losses(root: Absence, incident: Incident) -> list[str]:
+    """Return the nodes of `_list_other_absences` that failed with the first one, or before quorum was lost."""
+    last_ms = max((root.from_ms, *(one.from_ms for one in incident.quorum_losses[:1]))) + GAP_MS
+    others = _list_other_absences(root, incident)
+    return [one.node for one in others if not one.is_planned and one.from_ms - one.unsure_ms <= last_ms]
+
+
 def _describe_absence_cause(root: Absence, incident: Incident) -> str:
     nodes = sorted({one.node for one in incident.absences if one.why == root.why})
     if incident.request:
@@ -242,7 +266,8 @@ def _describe_outage_cause(root: Outage, incident: Incident) -> str:
             what += f" ({starts} while starting)"
         nodes = join_names(f"{node} ({count})" if len(counts) > 1 else node for node, count in counts.items())
         after = f" after {describe_change(incident.change)}" if incident.change else ""
-        return f"{name} {what}{'' if is_copy(root.service) else f' on {nodes}'}{after}: {root.start_error or root.why}"
+        error = root.start_error or strip_resource_failure(root.why, root.source)
+        return f"{name} {what}{'' if is_copy(root.service) else f' on {nodes}'}{after}: {error}"
     why = root.why
     if incident.change:
         why = f"{describe_change(incident.change)} was activated"
@@ -267,7 +292,8 @@ def _describe_outage_cause(root: Outage, incident: Incident) -> str:
 def _list_effects(incident: Incident, service: str) -> list[str]:
     effects = [describe_fencing(one, one.node) for one in incident.fencings if one.was_attempted]
     if isinstance(root := incident.root, Absence):
-        others = [one.node for one in incident.absences if one.why != root.why and one.node != root.node]
+        joint = _list_joint_losses(root, incident)
+        others = [one.node for one in _list_other_absences(root, incident) if one.node not in joint]
         effects[:0] = [f"{join_names(others)} went offline too"] if others else []
     if incident.quorum_losses and not isinstance(incident.root, QuorumLoss):
         effects.append(_describe_quorum_losses(incident))

@@ -21,9 +21,24 @@ _THIS_NODE = re.compile(
 
 def reword_messages(text: str) -> str:
     """Return a text without agent calls, paths of output files, and an agent's "this node", which is not the reader's."""
-    text = _CRASH.sub(_describe_crash, _AGENT_CALL.sub("", text))
+    text = reword_crashes(_AGENT_CALL.sub("", text))
     text = _SILENT_MONITOR.sub(_describe_monitor_result, text)
     return _THIS_NODE.sub(r"\1", text).replace("; drain it first with: ", "; first run: ")
+
+
+def reword_crashes(text: str) -> str:
+    """Return a text in which each crash of a program has its exit status and last line, but not its output file."""
+    return _CRASH.sub(_describe_crash, text)
+
+
+def strip_resource_failure(cause: str, node: str) -> str:
+    """Return the cause of an outage without its introduction, for a sentence that says what failed on `node`."""
+    return cause.removeprefix(f"a resource failed on {node}: ")
+
+
+def is_restart_deferral(refusal: str) -> bool:
+    """Return True for the refusal after which `standfast node restart-daemon` waits and asks again."""
+    return refusal.endswith(" is being started or stopped here")
 
 
 def name_agent_node(message: str, node: str) -> str:

@@ -204,3 +204,21 @@ def test_node_without_quorum_names_the_missing_nodes() -> None:
 
 def test_number_stays_on_the_line_of_its_unit() -> None:
     assert wrap_entry("", "down: the primary 12 s", 20) == ["down: the primary", "12 s"]
+
+
+def test_cause_names_nodes_that_were_lost_together_for_different_reasons(tmp_path: Path) -> None:
+    lines = told(
+        *((18, "member.missed", node, {**LOCAL, "silent_ms": 8000}) for node in ("vapp2", "vapp3")),
+        (18, "quorum.lost", "vapp1", LOCAL),
+        (26, "quorum.regained", "vapp1", LOCAL),
+        (26, "daemon.started", "vapp2", {"took_ms": 17_000, "unsure_ms": 17_000}),
+        (26, "member.lost", "vapp3", {"text": UNANSWERED, "silent_ms": 8000}),
+    )
+    (record,) = list_records(keep(tmp_path, lines))
+    assert record["cause"] == "vapp2 went offline: lost power or was reset; vapp3 went offline too"
+    assert ask_report(tmp_path).count("went offline too") == 1
+
+
+def test_failure_of_an_independent_subtree_names_its_node_once(tmp_path: Path) -> None:
+    lines = told(started(0, WEB, "vapp1"), (10, "part.down", WEB, {**LOCAL, "text": "no disk"}))
+    assert [one["cause"] for one in list_records(keep(tmp_path, lines))] == ["web failed on vapp1: no disk"]

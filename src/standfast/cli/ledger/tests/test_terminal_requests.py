@@ -69,3 +69,22 @@ def test_change_that_its_command_planned_again_has_not_failed(tmp_path, earlier_
     first = (at_s - earlier_s, event, subject, {**fields, "request": "q"})
     refusal = (at_s - earlier_s, "operator.refused", subject, {"request": "q", "text": "make a new plan"})
     assert ("failed" in ask_report(keep(tmp_path, told(first, refusal, *CHANGE)))) == is_listed
+
+
+def test_step_of_a_command_is_shown_as_its_request(tmp_path):
+    request = {"request": "r", "operator": "lena: standfast node step", "text": "stop the cluster"}
+    text = ask_report(keep(tmp_path, told((10, "operator.asked", "shop", request))))
+    assert ("lena asked to stop the cluster" in text, "node step" in text) == (True, False)
+
+
+@pytest.mark.parametrize("has_failed", [False, True])
+def test_restart_that_waits_for_a_service_is_one_request(tmp_path, has_failed):
+    request = {"operator": "lena: standfast node restart-daemon", "text": "restart the daemon of vapp1"}
+    refusal = {"text": f"{WEB} is being started or stopped here"}
+    events = [
+        (at_s, event, "vapp1", {**fields, "request": f"r{at_s}"})
+        for at_s in (10, 11, 30)
+        for event, fields in (("operator.asked", request), ("operator.refused", refusal))
+    ]
+    text = ask_report(keep(tmp_path, told(*(events if has_failed else events[:-1]))))
+    assert (text.count("restart-daemon"), "failed" in text) == (1, has_failed)
