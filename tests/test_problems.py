@@ -350,3 +350,11 @@ def test_standby_plan_names_an_earlier_failure_on_its_target():
     plan = forecast_moves(scene.state, DrainRequest(id="d", asked_by=1, nodeid=1, drained=True))
     (move,) = (one for one in plan.moves if one.service == "primary:web")
     assert (move.target, move.because) == ("node2", "although its promotion has failed on node2 before")
+
+
+def test_failed_stop_needs_no_cleanup_while_its_node_awaits_fencing():
+    scene = play(*CASES["failed stop"][0], "dies 3")
+    (failed,) = (one for one in assess_status(get_status(scene)).problems if one.kind == "service-failed")
+    assert (failed.remedy, failed.cure, failed.advice) == (None, (), "wait until node3 is fenced")
+    scene.run("fenced 3 ok by=1")
+    assert list_conditions(get_status(scene))["db"] == "running"

@@ -111,6 +111,7 @@ def find_service_problems(status: Status) -> ServiceProblems:
             own[replica.service] = replace(
                 own[replica.service], text=text, cause=loss.problem, advice=loss.remedy
             )
+    _defer_cleanups(status, own)
     _attribute_to_dependencies(status, own, waiting, found)
     replaced = list_stopped_for_replacement(status)  # enabling such a service is not the remedy
     found.problems.extend(
@@ -154,6 +155,15 @@ def merge_fencing_limits(problems: Sequence[Problem]) -> list[Problem]:
         elif one.about != FENCING_LIMIT:
             merged.append(one)
     return [*merged, *limits.values()]
+
+
+def _defer_cleanups(status: Status, own: dict[str, Problem]) -> None:
+    """Remove the remedy of each failed stop on a node that awaits fencing, where no stop can be retried."""
+    lost = {node.name for node in status.nodes if node.condition == NodeCondition.LOST}
+    for name, problem in own.items():
+        is_cleanup = problem.remedy and problem.remedy.operation == RemedyOperation.CLEANUP
+        if is_cleanup and problem.kind == ProblemKind.SERVICE_FAILED and problem.node in lost:
+            own[name] = replace(problem, remedy=None, cure=(), advice=f"wait until {problem.node} is fenced")
 
 
 def _find_causing_node(row: ServiceStatus, fenced: set[str]) -> str:
