@@ -1,5 +1,7 @@
 """Keeps a service off a node, and allows it there again."""
 
+from collections.abc import Sequence
+
 from msgspec import Struct
 
 from standfast.conf.instances import get_configured_name, get_copy_node, is_primary, make_primary_name
@@ -80,11 +82,22 @@ class ClearBans(Struct, frozen=True, kw_only=True):
             bans = tuple(one for one in bans if one.node == node)
         writes = tuple(build_ban_write(one, is_cleared=True) for one in bans)
         moves = forecast_writes(context.ask, writes).moves
+        writes = tuple(build_ban_write(one, is_cleared=True) for one in sort_targets_first(bans, moves))
         return BanPlan(subject=subject, bans=bans, writes=writes, moves=moves)
 
     def execute(self, context: Context, plan: BanPlan) -> None:
         """Delete the bans. Raises StandfastError."""
         _write_bans(context, plan)
+
+
+def sort_targets_first(bans: Sequence[Ban], moves: Sequence[Move]) -> list[Ban]:
+    """Return the bans in the order in which to clear them, so that the services go where `moves` predicts.
+
+    Each ban is cleared by a write of its own, and a stopped service starts on the first node that it may use.
+    """
+    targets = {(_get_ban_subject(one.service), one.target) for one in moves}
+    primaries = {(get_configured_name(one.service), one.target) for one in moves if is_primary(one.service)}
+    return sorted(bans, key=lambda one: [(one.service, one.node) not in own for own in (primaries, targets)])
 
 
 def _write_bans(context: Context, plan: BanPlan) -> None:
