@@ -20,6 +20,7 @@ from standfast.console.work.boot_servers import BootServerPicture
 from standfast.console.work.task import TaskState
 from standfast.ids import ServiceName
 from standfast.ledger.instance_names import replace_instance_names
+from standfast.ledger.legacy.plain_words import reword_crashes
 from standfast.wire.control.fencing import Proof
 from standfast.wire.control.protocol import NodeStatus, ServiceStatus
 from standfast.wire.health import CauseKind, NodeCondition, Problem, ServiceCondition, Severity
@@ -256,5 +257,5 @@ def label_service(name: str) -> str:
 
 
 def label_services_in(text: str) -> str:
-    """Return a node's sentence with the internal names of services and instances replaced by their labels."""
-    return replace_instance_names(text, label_service)
+    """Return a node's sentence with labels for the names of services and instances, and crashes in plain words."""
+    return replace_instance_names(reword_crashes(text), label_service)

@@ -7,6 +7,7 @@ from standfast.alerting.node_problems import build_device_problem
 from standfast.alerting.problem_builder import build_warning
 from standfast.alerting.status_problems import complete_status
 from standfast.console.cluster_view import build_cluster_status_view
+from standfast.console.pages.badges import label_services_in
 from standfast.console.pages.fencing.fence_table import fence_rows
 from standfast.console.pages.tests.example_clusters import (
     NOW_MS,
@@ -217,3 +218,12 @@ def test_storage_page_has_each_cause_once_and_the_problems_that_no_row_shows(tmp
     text = read_page(visit(tmp_path, complete_status(status, (mismatch,), None)), f"{ONE}/storage")
     wanted = "waits for the fencing of vapp3", "login failed", "Confirm power-off", "different disks"
     assert [text.count(words) for words in wanted] == [1, 1, 1, 1]
+
+
+def test_crash_is_described_without_its_output_file(tmp_path):
+    crash = '/opt/mail is not running; its output is in /var/log/process:mail.log (last line: "FATAL")'
+    plain = '/opt/mail exited after "FATAL"'
+    failed = replace(MAIL, state="failed", owner=None, because=crash, fail_count=1)
+    text = read_page(visit(tmp_path, replace(HEALTHY, services=(failed,))), f"{ONE}/services/service:mail")
+    assert (plain in text, "its output is in" in text) == (True, False)
+    assert label_services_in(f"service:mail failed: {crash}") == f"mail failed: {plain}"
