@@ -103,7 +103,7 @@ def _get_form(visit: RequestContext, document: Document, fields: Mapping[str, st
     form = _FORMS[key]
     if (add_endpoint := form.add_endpoint) is None:
         return form
-    status = get_requested_cluster(visit).status
+    status = get_requested_cluster(visit).status if visit.cluster else None  # a file's release is unknown
     if status is not None and status.protocol >= ENDPOINTS_SINCE:
         return replace(form, apply=lambda edited, typed: add_endpoint(form.apply(edited, typed), typed))
     return replace(

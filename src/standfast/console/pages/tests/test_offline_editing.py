@@ -126,3 +126,9 @@ def test_agent_that_is_named_by_a_path_is_not_run_on_the_consoles_host(
     upload(visitor, EXAMPLE.replace("fence_ipmilan", str(agent)).encode())
     assert "is not the name of an agent" in visitor.get("/offline/compose/fence-setup?device=bmc1")[1]
     assert not (tmp_path / "ran").exists()
+
+
+def test_template_with_an_optional_endpoint_opens_without_a_cluster(visitor: Visitor) -> None:
+    upload(visitor, EXAMPLE.encode())
+    status, page = visitor.get("/offline/compose/new?form=process")
+    assert (status, 'name="a:command"' in page) == (200, True)
