@@ -38,7 +38,6 @@ from standfast.console.pages.problem_cards import (
     select_problems,
 )
 from standfast.console.pages.service_table import find_copy
-from standfast.ledger.legacy.plain_words import reword_crashes
 from standfast.text import format_bytes
 from standfast.wire.health import Problem, Severity
 from standfast.wire.management.ricci import Daemon, Right
@@ -275,7 +274,6 @@ TEMPLATE_GLOBALS: Mapping[str, object] = {
     "shell": join,
     "label_service": badges.label_service,
     "label_services_in": badges.label_services_in,
-    "reword_crashes": reword_crashes,
     "summarize_interruptions": summarize_interruptions,
     "short": shorten_service_name,
     "get_boot_stage_badge": badges.get_boot_stage_badge,
