@@ -494,6 +494,7 @@ def test_t18_edit_a_file_without_a_cluster(admin: User, tmp_path: Path) -> None:
     assert ('name="node4"' in text, 'address="192.0.2.50"' in text) == (True, True)
     admin.follow("Continue editing")
     admin.press("Close file")
+    admin.see("dialog h1", "Close the file?")
     admin.follow("Close file")
 
 
