@@ -13,12 +13,13 @@ from tests.support.waiting import eventually
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(1800)]
 
 PACKAGES = (
-    *("docker.io", "containerd", "runc", "tini"),
+    *("docker.io", "containerd", "runc", "tini", "apparmor"),
     *("iptables", "libip6tc2", "libnetfilter-conntrack3", "libnfnetlink0"),
 )
 IMAGE = "localhost/web:1"
 PREPARE = f"""ip address add $ADDRESS/24 dev eth0; groupadd -f --system docker
 mkdir -p /run/sbin /etc/docker /srv/image/bin /srv/web; echo served >/srv/web/index.html
+mkdir -p /etc/apparmor /etc/apparmor.d; touch /etc/apparmor/parser.conf
 ln -s /usr/sbin/iptables-nft /run/sbin/iptables; echo PATH=/run/sbin:/usr/sbin:/usr/bin >/etc/default/docker
 echo '{{"live-restore": true}}' >/etc/docker/daemon.json; systemctl start docker
 cp /bin/busybox /srv/image/bin
