@@ -295,3 +295,20 @@ def test_tab_whose_session_has_ended_meanwhile_asks_for_a_login(page: Chromium) 
     page.forget_cookies()
     page.run("document.dispatchEvent(new Event('visibilitychange'))")
     page.until("location.pathname === '/login'")
+
+
+def test_live_update_keeps_loaded_text_and_focus_whatever_changes_before_them(page: Chromium) -> None:
+    assert not page.run("""import("/static/morph.js").then(({ morphChildren }) => {
+      const parts = ["", " ", "<p>a</p>", '<div class="other">b</div> ', '<section data-key="problems"></section>'];
+      const heads = parts.flatMap((first) => parts.map((second) => first + second));
+      const render = (head, text) => `${head}<div class="questions"><a href="#" data-kept="">${text}</a></div> `;
+      const build = (...given) => Object.assign(document.createElement("div"), { innerHTML: render(...given) });
+      return heads.flatMap((before) => heads.map((after) => [before, after])).filter(([before, after]) => {
+        const shown = document.body.appendChild(build(before, "answer"));
+        shown.querySelector("a").focus();
+        morphChildren(shown, build(after, "question"));
+        const isKept = shown.innerHTML === render(after, "answer") && shown.contains(document.activeElement);
+        shown.remove();
+        return !isKept;
+      });
+    })""")

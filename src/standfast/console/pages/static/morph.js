@@ -3,10 +3,22 @@ const KEPT = new Set(["open", "value", "hidden"]); // changed by the user
 
 const isKept = (element, name) => KEPT.has(name) && element.type !== "hidden";
 
-const keyOf = (node) => (node.nodeType === Node.ELEMENT_NODE ? node.dataset?.key || node.id || "" : "");
+// Siblings with the same identity are paired in order, so an element survives when others come and go before it.
+const getIdentity = (one) =>
+  `${one.nodeName} ${one.dataset.key || one.getAttribute("id") || one.getAttribute("aria-labelledby") || one.classList[0]}`;
 
-const isAlike = (one, other) =>
-  one.nodeType === other.nodeType && one.nodeName === other.nodeName && keyOf(one) === keyOf(other);
+// Returns the old child for each fresh child that has one, and removes the other old children.
+function pairChildren(old, fresh) {
+  const unused = new Map();
+  for (const child of [...old.children].reverse()) {
+    const identity = getIdentity(child);
+    if (!unused.has(identity)) unused.set(identity, []);
+    unused.get(identity).push(child);
+  }
+  const pairs = new Map([...fresh.children].map((child) => [child, unused.get(getIdentity(child))?.pop()]));
+  for (const child of [...unused.values()].flat()) child.remove();
+  return pairs;
+}
 
 function morph(old, fresh) {
   if (old.nodeType !== Node.ELEMENT_NODE) {
@@ -25,24 +37,23 @@ function morph(old, fresh) {
 }
 
 export function morphChildren(old, fresh) {
-  const keyed = new Map();
-  for (const child of old.childNodes) if (keyOf(child)) keyed.set(`${child.nodeName} ${keyOf(child)}`, child);
+  const pairs = pairChildren(old, fresh);
   let place = old.firstChild;
+  const removePlace = () => {
+    const next = place.nextSibling;
+    place.remove();
+    place = next;
+  };
   for (const wanted of [...fresh.childNodes]) {
-    const key = keyOf(wanted);
-    let found = key ? keyed.get(`${wanted.nodeName} ${key}`) : place;
-    if (found && !isAlike(found, wanted)) found = undefined;
+    const found = pairs.has(wanted) ? pairs.get(wanted) : place?.nodeType === wanted.nodeType && place;
     if (!found) {
       old.insertBefore(document.importNode(wanted, true), place);
       continue;
     }
+    while (place !== found && place.nodeType !== Node.ELEMENT_NODE) removePlace(); // a move would lose the focus
     if (found === place) place = place.nextSibling;
     else old.insertBefore(found, place);
     morph(found, wanted);
   }
-  while (place) {
-    const next = place.nextSibling;
-    place.remove();
-    place = next;
-  }
+  while (place) removePlace();
 }
