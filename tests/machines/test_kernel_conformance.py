@@ -34,7 +34,8 @@ class EmulatedNode(Node):
         self, entry: Entry, action: str, depth: int = 0, timeout_s: float = TIMEOUT_S
     ) -> tuple[int | None, str]:
         environment = build_agent_environment(entry, depth, timeout_s)
-        del environment[DEADLINE_VARIABLE]  # refers to the host's clock
+        uptime_s = float(self._emulated.shell("cat /proc/uptime").split()[0])
+        environment[DEADLINE_VARIABLE] = str(uptime_s + timeout_s)  # on the machine's own monotonic clock
         agent = ("/opt/standfast/bin/python3", "-m", f"standfast.agents.{DECLARATIONS[entry.type].module}")
         done = self._emulated.run(
             ("env", *map("=".join, environment.items()), *agent, action), timeout_s=timeout_s

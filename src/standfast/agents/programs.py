@@ -13,6 +13,10 @@ REPORT_BYTES_MAX = programs.OUTPUT_BYTES_MAX
 _WORDS_MAX = 400  # length of the output tail that an error message quotes
 
 
+class ProgramTimeoutError(OperationError):
+    """A program has exceeded its timeout, and was killed."""
+
+
 def run_program(
     words: Sequence[str],
     *,
@@ -38,7 +42,7 @@ def run_program(
             Exit.NOT_INSTALLED, f'the program "{words[0]}" is not installed; {remedy}'
         ) from None
     except subprocess.TimeoutExpired:
-        raise OperationError(
+        raise ProgramTimeoutError(
             Exit.GENERIC, f'"{shown}" timed out after {limit_s:g} s; see the kernel log: dmesg'
         ) from None
     except programs.OutputLimitError:

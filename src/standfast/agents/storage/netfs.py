@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from typing import TextIO
 
 from standfast.agents import contract
+from standfast.agents.programs import ProgramTimeoutError
 from standfast.agents.storage import mounts
 from standfast.agents.storage.selffence import self_fence_or_fail
 from standfast.agents.storage.unmounting import should_keep_shared_boot_mount, unmount
@@ -65,8 +66,12 @@ def _stop(env: Mapping[str, str], out: TextIO) -> None:
         return
     force = contract.is_parameter_true(env, "force_unmount")
     try:
-        # -f: a server that does not answer any more must not keep the file system here.
+        # -f aborts the requests that an unresponsive server has not answered.
         unmount(env, point, out, force=force, words=("-f",) if force and _get_fstype(env) != "cifs" else ())
+    except ProgramTimeoutError:
+        # The mount may be gone already, but the kernel still sends its pending writes if the server returns.
+        text = f"{point} cannot be unmounted because {there.source} does not respond; restore the connection"
+        raise self_fence_or_fail(env, out, contract.OperationError(contract.Exit.GENERIC, text)) from None
     except contract.OperationError as failure:
         raise self_fence_or_fail(env, out, failure) from None
 
