@@ -6,6 +6,7 @@ import pytest
 from msgspec import json
 from msgspec.structs import replace
 
+from standfast.alerting.node_problems import find_unproven_fencing
 from standfast.alerting.service_summary import count_running_services, summarize_services
 from standfast.alerting.status_problems import assess_status
 from standfast.cli.services.status_summary import SummaryStyle, render_summary
@@ -222,6 +223,13 @@ def test_failures_before_a_change_of_the_service_are_no_problem():
     assert (get_status(scene).problems, get_status(scene).worries) == ((), ())
     scene.run("time 5000", "check service:db failed")
     assert [one.kind for one in get_status(scene).problems] == ["service-unstable"]
+
+
+def test_last_member_is_not_told_to_check_its_own_fence_device():
+    report = replace(build_fence_report(play().world.machines[1].daemon, (), 0), paths=(), missing=())
+    assert [one.key for one in find_unproven_fencing(report)] == ["fencing:unchecked"] * 3
+    nodes = tuple(replace(node, member=node.name == "node1") for node in report.nodes)
+    assert not list(find_unproven_fencing(replace(report, members=(1,), nodes=nodes)))
 
 
 def test_failed_fencing_overrides_a_successful_check():

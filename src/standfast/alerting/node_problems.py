@@ -106,7 +106,8 @@ def find_unproven_fencing(fencing: FenceReport) -> Iterator[Problem]:
             )
         elif not node.member or fencing.wait_state != "none":
             continue
-        elif node.name not in checked and not fencing.missing:
+        elif node.name not in checked and not fencing.missing and len(fencing.members) > 1:
+            # Only other members check a node's devices, and their results leave with them.
             yield replace(
                 base,
                 text=f"the fence device of {node.name} was never checked",
