@@ -57,9 +57,6 @@ def _make(targets: list[Target], commit: str | None, work: Path, into: Path) -> 
     source = ROOT
     if commit is None:
         _say("this release and its manual pages")
-        subprocess.run(
-            (sys.executable, "-m", "standfast.devtools.manual", ROOT / "docs", work / "share"), check=True
-        )
     else:
         _say(f"the release of {commit}")
         source, archive = work / "source", work / "source.tar"
@@ -68,6 +65,9 @@ def _make(targets: list[Target], commit: str | None, work: Path, into: Path) -> 
         subprocess.run(("tar", "--extract", "--file", archive, "--directory", source), check=True)
     wheel = make_wheel(source, work)
     release = wheel.name.split("-")[1]
+    if commit is None:
+        manual = (sys.executable, "-m", "standfast.devtools.manual", ROOT / "docs", work / "share", release)
+        subprocess.run(manual, check=True)
     for target in targets:
         _say(target.name)
         folder = work / target.name

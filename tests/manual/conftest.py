@@ -13,6 +13,8 @@ ROOT = Path(__file__).resolve().parents[2]
 def share(tmp_path_factory: pytest.TempPathFactory) -> Path:
     folder = tmp_path_factory.mktemp("share")
     subprocess.run(
-        [sys.executable, "-m", "standfast.devtools.manual", ROOT / "docs", folder], check=True, timeout=300
+        [sys.executable, "-m", "standfast.devtools.manual", ROOT / "docs", folder, "1.2.3"],
+        check=True,
+        timeout=300,
     )
     return folder

@@ -107,3 +107,7 @@ def test_ccs_example_creates_a_valid_service(tmp_path) -> None:
     assert "\n      systemd: name=nginx" in subprocess.check_output(
         [*ccs, "--lsservices"], text=True, timeout=60
     )
+
+
+def test_pages_name_the_version_that_is_built(share):
+    assert "Standfast 1.2.3" in (share / "man/man8/standfast.8").read_text()

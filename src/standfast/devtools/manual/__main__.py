@@ -1,4 +1,4 @@
-"""Writes the man pages and shell completions to a directory: `python -m standfast.devtools.manual DOCS DIRECTORY`.
+"""Writes the man pages and shell completions to a directory: `python -m standfast.devtools.manual DOCS DIRECTORY VERSION`.
 
 DOCS is the directory of the manual, which supplies the examples. The package build runs this module.
 """
@@ -13,7 +13,6 @@ from standfast.devtools.manual import agent_page, command_page, conf_page
 from standfast.devtools.manual.commands import load_command_declarations
 from standfast.devtools.manual.completion import render_completion_files
 from standfast.linux.command_wrapper import run_cli_main
-from standfast.release import release
 from standfast.resources.builtin import BUILTIN_AGENTS
 
 # A man page shows the first examples that it finds, so the pages with the most basic ones come first.
@@ -27,12 +26,11 @@ _GUIDES = (
 )
 
 
-def render_man_pages(commands: Sequence[Command], docs: Path) -> Iterator[tuple[str, str]]:
+def render_man_pages(commands: Sequence[Command], docs: Path, version: str) -> Iterator[tuple[str, str]]:
     """Yield the path of each page relative to `man`, and its text."""
     examples = command_page.read_examples(
         page.read_text(encoding="utf-8") for pattern in _GUIDES for page in sorted(docs.glob(pattern))
     )
-    version = release()
     for name in (
         *(command.name for command in commands),
         *(f"{MAIN_PROGRAM} {word}" for word in list_subcommands(MAIN_PROGRAM, with_hidden=True)),
@@ -52,10 +50,10 @@ def _build_page_path(name: str, section: int) -> str:
     return f"man{section}/{name}.{section}"
 
 
-def write_share_directory(docs: Path, directory: Path) -> None:
+def write_share_directory(docs: Path, directory: Path, version: str) -> None:
     """Write everything as it is installed below /usr/share."""
     commands = load_command_declarations()
-    for path, text in render_man_pages(commands, docs):
+    for path, text in render_man_pages(commands, docs, version):
         _write_file(directory / "man" / path, text)
     for path, text in render_completion_files(commands):
         _write_file(directory / path, text)
@@ -68,8 +66,8 @@ def _write_file(path: Path, text: str) -> None:
 
 def run() -> int:
     """Write the files to the directory given on the command line, and return the exit status."""
-    docs, directory = map(Path, sys.argv[1:])
-    write_share_directory(docs, directory)
+    docs, directory, version = sys.argv[1:]
+    write_share_directory(Path(docs), Path(directory), version)
     return 0
 
 
