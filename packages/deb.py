@@ -22,7 +22,7 @@ Maintainer: {maintainer}
 Installed-Size: {size}
 Depends: {needs}
 Recommends: logrotate, openssh-client
-Suggests: corosync-qdevice, dlm-controld, fence-agents, gfs2-utils, lvm2-lockd, open-iscsi,
+Suggests: corosync-qdevice, dlm-controld, fence-agents, gfs2-utils, lvm2-lockd, open-iscsi,\
  resource-agents | resource-agents-extra
 Section: admin
 Priority: optional

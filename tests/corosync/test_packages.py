@@ -94,6 +94,11 @@ def test_programs_are_where_selinux_labels_them_as_programs(package: Path, tmp_p
         assert path.stat().st_mode & 0o777 == 0o755
 
 
+def test_only_the_description_has_several_lines(package: Path) -> None:
+    control = subprocess.check_output(("dpkg-deb", "--field", package), text=True)
+    assert re.findall(r"(?m)^(\S+):.*\n ", control) == ["Description"]
+
+
 def test_getting_started_leads_to_a_fenced_cluster(package: Path, tmp_path: Path) -> None:
     install = read_example("install-package")
     setup, fencing, service = map(read_step, ("setup", "fencing", "service"))
