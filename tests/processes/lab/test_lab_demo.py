@@ -22,4 +22,5 @@ def test_demo_shows_a_failover_and_cleans_up() -> None:
         assert not list(Path(directory).iterdir())
     assert re.search(r"cannot fail over to vapp\d:\s+/etc/init.d/httpd is missing", done.stdout)
     assert "through the power switch and took over the service" in done.stdout
+    assert "For real timing, add: --engine corosync" in done.stdout
     assert "Verified for the whole demo" in done.stdout

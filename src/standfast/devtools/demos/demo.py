@@ -13,7 +13,13 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from types import FrameType
 
-from standfast.devtools.demos.demo_output import Narrator, build_failover_timeline, fetch_history, wait_until
+from standfast.devtools.demos.demo_output import (
+    EMBEDDED_TIMING_NOTE,
+    Narrator,
+    build_failover_timeline,
+    fetch_history,
+    wait_until,
+)
 from standfast.devtools.demos.demo_postgresql import run_postgresql_demo
 from standfast.devtools.demos.saved_logs import save_logs_on_failure
 from standfast.devtools.emulated.diskless_demo import run_diskless_demo
@@ -247,12 +253,14 @@ class DemoSteps:
             survivor=survivor,
             after_ms=after_ms,
         )
-        self._narrator.print_timeline(moments.rows(victim, survivor))
+        self._narrator.print_timeline(sorted(moments.rows(victim, survivor), key=lambda row: row[0]))
         gap_ms = moments.first_answer_ms - moments.fenced_ms
         self._narrator.print_note(f"The service responded {gap_ms:.0f} ms after fencing completed.")
         if self._corosync:
             outage_s = (moments.first_answer_ms - moments.last_answer_ms) / 1000
             self._narrator.print_note(f"The client saw an outage of {outage_s:.1f} s.")
+        else:
+            self._narrator.print_note(EMBEDDED_TIMING_NOTE)
         self._narrator.run(self._nodes[survivor], "clustat")
         return victim
 

@@ -21,6 +21,9 @@ from standfast.linux.waiting import poll
 from standfast.wire.control.protocol import LINE_BYTES_MAX, HistoryLine
 
 COMMAND_S_MAX = 60.0  # default command timeout
+EMBEDDED_TIMING_NOTE = (
+    "The embedded engine detects a power loss immediately. For real timing, add: --engine corosync"
+)
 _BOLD, _DIM, _PLAIN = "\x1b[1m", "\x1b[2m", "\x1b[0m"
 _TO_ASCII = str.maketrans("┌┐└┘─│═◀▶▼█·", "++++-|=<>v#.")
 _Found = TypeVar("_Found")

@@ -5,7 +5,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from standfast.devtools.demos.demo_drawings import draw_copies, draw_writes
-from standfast.devtools.demos.demo_output import Narrator, fetch_history, wait_until
+from standfast.devtools.demos.demo_output import EMBEDDED_TIMING_NOTE, Narrator, fetch_history, wait_until
 from standfast.devtools.demos.row_writer import (
     CREATE_TABLE,
     TABLE,
@@ -68,7 +68,7 @@ class _PostgresqlDemo:
         self._narrator.print_heading(f"Switch over to {_SECOND} while a client inserts numbered rows")
         self._wait_for_rows(_FIRST)
         self._mark("switchover")
-        self._show("standfast", "move", "postgresql", _SECOND)
+        self._show("standfast", "service", "move", "postgresql", _SECOND)
         last, first = self._wait_for_rows(_SECOND)
         self._narrator.print_note(f"Writes paused for {(first.at_ms - last.at_ms) / 1000:.1f} s.")
         self._show_status(FailoverRisk.SAFE)
@@ -94,9 +94,7 @@ class _PostgresqlDemo:
         rows = [(row.at_ms, f"{row.node} acknowledged row {row.number}") for row in (last, first)]
         self._narrator.print_timeline(sorted([*rows, *steps]))
         if not self._lab.layout().corosync:
-            self._narrator.print_note(
-                "The embedded engine detects a power loss immediately. For real timing, add: --engine corosync"
-            )
+            self._narrator.print_note(EMBEDDED_TIMING_NOTE)
         self._show_status(FailoverRisk.UNAVAILABLE)
 
     def restore_power(self) -> None:
