@@ -156,7 +156,7 @@ def _make_ordinary(folder: Path) -> None:
     for path in (folder, *folder.rglob("*")):
         if path.is_symlink():
             continue
-        is_program = path.is_dir() or path.parent == folder / PROGRAMS
+        is_program = path.is_dir() or path.parent.name == "bin" or path.parent == folder / PROGRAMS
         path.chmod(0o755 if is_program else 0o644)
 
 

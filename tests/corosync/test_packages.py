@@ -26,6 +26,8 @@ from tests.manual.pages import read_example
 from tests.support.releases import COMMITS, has_history
 from tests.support.waiting import eventually
 
+import standfast
+
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
 
 Machines = tuple[BootedMachine, BootedMachine]
@@ -92,6 +94,19 @@ def test_programs_are_where_selinux_labels_them_as_programs(package: Path, tmp_p
     for path in (*released, usr / "lib/standfast/agent", *usr.glob("*bin/*")):
         assert path.resolve() == usr / "libexec/standfast" / path.name
         assert path.stat().st_mode & 0o777 == 0o755
+
+
+def test_programs_among_the_modules_stay_executable(package: Path, tmp_path: Path) -> None:
+    subprocess.run(("dpkg-deb", "--extract", package, tmp_path), check=True)
+    (installed,) = tmp_path.glob("usr/lib/standfast/lib/*/site-packages/standfast")
+    programs = find_programs(Path(standfast.__file__).parent)
+    assert Path("node/attributes/bin/pacemaker-command") in programs
+    assert find_programs(installed) == programs
+
+
+def find_programs(directory: Path) -> set[Path]:
+    files = filter(Path.is_file, directory.rglob("*"))
+    return {path.relative_to(directory) for path in files if path.stat().st_mode & 0o100}
 
 
 def test_only_the_description_has_several_lines(package: Path) -> None:
