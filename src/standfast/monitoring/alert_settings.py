@@ -41,9 +41,12 @@ def read_settings_text(path: Path, *, missing_ok: bool = False) -> str:
         if len(data) > BYTES_MAX:
             raise TomlError(f"the file is longer than {BYTES_MAX} bytes")
         return decode_file_text(data)
-    except OSError as failure:
-        if missing_ok and isinstance(failure, FileNotFoundError):
+    except FileNotFoundError as failure:
+        if missing_ok:
             return ""
+        remedy = "add a recipient with: standfast alert add"
+        raise _make_settings_error(path, str(failure.strerror), remedy) from failure
+    except OSError as failure:
         raise _make_settings_error(path, failure.strerror or str(failure)) from failure
     except TomlError as failure:
         raise _make_settings_error(path, str(failure)) from failure
@@ -75,8 +78,10 @@ def parse_alert_settings(path: Path, text: str) -> AlertSettings:
     return settings
 
 
-def _make_settings_error(path: Path, fault: str) -> ConfError:
+def _make_settings_error(
+    path: Path, fault: str, remedy: str = "see the example in docs/operate/monitoring.md"
+) -> ConfError:
     return ConfError(
-        f"{path}: cannot load the alert settings: {fault}; see the example in docs/operate/monitoring.md",
+        f"{path}: cannot load the alert settings: {fault}; {remedy}",
         code="alerts-settings",
     )

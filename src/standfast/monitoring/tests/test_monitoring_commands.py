@@ -63,6 +63,7 @@ def test_missing_settings_are_named(tmp_path: Path) -> None:
     status, _, err = run(alerts_program, tmp_path, "--test")
     assert status == 2
     assert f"{tmp_path}/etc/cluster/alerts.toml: cannot load the alert settings: No such file" in err
+    assert "standfast alert add" in err
 
 
 @pytest.mark.parametrize("command", ["alert test", "alerts --test"])
