@@ -14,6 +14,7 @@ from standfast.conf.corosync.node_addresses import Addresses, check_addresses
 from standfast.conf.corosync.ports import list_link_ports
 from standfast.conf.corosync.quorum import compute_expected_votes
 from standfast.conf.corosync.timers import (
+    KNET_TICK_MS,
     compute_effective_token_ms,
     compute_ping_timers,
     list_link_settings,
@@ -113,11 +114,13 @@ def _render_totem(untuned: Cluster, keyfile: str) -> Iterator[str]:
     links, ports = list_link_settings(cluster), list_link_ports(cluster)
     for link, port, priority in zip(links, ports, _compute_link_priorities(links), strict=True):
         timers = compute_ping_timers(compute_effective_token_ms(cluster), link)
+        # An interval below knet's tick acts as the tick, and newer versions log a warning about it.
+        shortest_ms = KNET_TICK_MS if timers.timeout_ms > KNET_TICK_MS else 0
         pairs = _render_settings(
             linknumber=link.number,
             mcastport=port,
             knet_link_priority=priority,
-            knet_ping_interval=timers.interval_ms,
+            knet_ping_interval=max(timers.interval_ms, shortest_ms),
             knet_ping_timeout=timers.timeout_ms,
             knet_pong_count=link.pong_count,
         )
