@@ -62,6 +62,7 @@ def test_copy_never_overrides_a_write_of_the_running_cluster(copied, written) ->
     assert merge_stores([copy, running]) == running
 
 
+@pytest.mark.system  # needs ssh-keygen
 def test_late_offer_is_neither_stored_nor_confirmed_until_all_nodes_have_gone(paths) -> None:
     receiver = OfferReceiver(paths, print)
     with receiver.track_connection():
@@ -72,6 +73,7 @@ def test_late_offer_is_neither_stored_nor_confirmed_until_all_nodes_have_gone(pa
     assert read_decisions(paths) == OLD
 
 
+@pytest.mark.system  # needs ssh-keygen
 def test_node_of_an_earlier_release_leaves_the_decisions_alone(paths) -> None:
     save_decisions(paths, NEW)
     assert OfferReceiver(paths, print).store_offer(NodeOffer(1, CONF)) == make_receipt(CONF.encode())
