@@ -63,3 +63,17 @@ def test_cifs_guest_mount_needs_the_helper_as_the_readiness_check_assumes(node: 
     mount = "mount --internal-only -m -t cifs //10.1.4.1/data /mnt/plain -o"
     assert not node.succeeds(f"{mount} guest")
     node.run_script(f"{mount} username=,password=; umount /mnt/plain")
+
+
+@pytest.mark.parametrize(("protocol", "port"), [("cifs", 445), ("nfs4", 2049)])
+def test_stop_fails_in_time_and_names_a_server_that_does_not_respond(node: Node, protocol, port) -> None:
+    parameters = {**MOUNTS[protocol], "mountpoint": f"/mnt/{protocol}", "force_unmount": "1"}
+    entry = Entry(type="netfs", parameters=parameters, serves="")
+    node.require(entry, "start")
+    chain = "add table ip cut; add chain ip cut in { type filter hook input priority 0; }"
+    node.run_script(f"nft '{chain}; add rule ip cut in tcp sport {port} drop'")
+    status, text = node.run_agent(entry, "stop", timeout_s=20)
+    node.run_script("nft delete table ip cut")
+    assert (status, "/data does not respond" in text) == (1, True), text
+    node.require(entry, "stop")
+    assert not node.succeeds(f"findmnt /mnt/{protocol}")
