@@ -128,7 +128,7 @@ def test_node_that_starts_alone_has_the_quorum_that_was_foretold(
                 ),
             ),
             "runtime.config.totem.interface.1.knet_ping_interval",
-            ("150", "300"),
+            ("200", "300"),
         ),
     ],
     ids=["token", "merge", "node-added", "node-removed", "expected_votes", "log", "link-settings"],
