@@ -210,6 +210,19 @@ def test_primary_restores_grants_reports_lost_slots_and_fails_with_any_process(t
         a.call("status", 7)
 
 
+def test_primary_that_is_about_to_exit_is_not_restarted_as_a_standby(template: Path) -> None:
+    with open_copies(template, 1) as (a,):
+        lock = a.data / "postmaster.pid"
+        pid = int(lock.read_text().split()[0])
+        os.kill(pid, signal.SIGSTOP)
+        lock.unlink()  # as an exiting server does
+        a.call("replicate")
+        os.kill(pid, signal.SIGKILL)
+        a.wait_for(lambda _: not is_running(pid))
+        assert not (a.data / "standby.signal").exists()
+        a.call("status", 7)
+
+
 def test_switchover_starts_few_programs_between_two_acknowledgements(template: Path, tmp_path: Path) -> None:
     log = template.with_name("programs")
     run_as_postgres("touch", log)

@@ -117,8 +117,10 @@ def _report_stopped_primary(instance: Instance) -> ReplicaReport | None:
 def _converge_stopped(instance: Instance, out: TextIO) -> ReplicaReport:
     order, state = instance.order, instance.state
     with processes.switch_to_root():
+        # An exiting server removes its lock file first. A start at that moment would hide its failure.
+        is_exiting = server_process.find_main_pid(instance.env) is not None
         has_crashed = server_process.has_main_process_ended(instance.env)
-    if has_crashed and not state.is_rewound:
+    if (has_crashed and not state.is_rewound) or (is_exiting and not instance.is_empty()):
         return ReplicaReport(problem="PostgreSQL is not running")
     if has_crashed or instance.is_empty():
         if order.may_rebuild:
