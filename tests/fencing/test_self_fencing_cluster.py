@@ -91,7 +91,7 @@ def test_node_is_fenced_through_two_of_three_disks(cluster: Cluster) -> None:
     assert "only a drill" in cluster.run("standfast fence check")
     cluster.lab.set_disk_state("vapp2", DiskState.HUNG, 1)
     cluster.lab.kill("vapp1")
-    cluster.wait_for(lambda s: (s.services[0].state, s.services[0].owner) == ("started", "vapp2"))
+    cluster.wait_for(lambda s: [(one.state, one.owner) for one in s.services or ()] == [("started", "vapp2")])
     assert "vapp1, reset from vapp2" in cluster.run("standfast fence disk list /dev/shared2")
     assert "stored 26 s ago" in cluster.run("standfast fence history --json")
 

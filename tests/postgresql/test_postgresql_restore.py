@@ -73,7 +73,8 @@ class Site:
 
         def is_eligible() -> bool:
             status = status_at(self.cluster.lab.place.control_socket("node1"))
-            return bool(status) and any(c.node == node and c.is_eligible for c in status.replicas[0].copies)
+            copies = status.replicas[0].copies if status and status.replicas else ()
+            return any(copy.node == node and copy.is_eligible for copy in copies)
 
         self.cluster.wait_for(is_eligible, f"an eligible copy on {node}")
 

@@ -216,7 +216,11 @@ def test_debug_start_is_not_left_behind(cluster, command):
     run(second, "node stop --services-only")
     assert second.runs("web")
     run(second, command)
-    eventually(lambda: not any(one.unconfirmed_on or one.owner for one in first.status().services))
+    eventually(
+        lambda: (
+            (found := first.status().services) and not any(one.unconfirmed_on or one.owner for one in found)
+        )
+    )
     assert not second.runs("web")
 
 
