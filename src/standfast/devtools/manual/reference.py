@@ -121,7 +121,7 @@ def _render_elements() -> Iterator[str]:
 
 
 def _format_attribute(name: str, text: str, values: str) -> tuple[str, str]:
-    return f"`{name}`", format_text(f"{text.rstrip('.')}. {values}")
+    return f"`{name}`", format_text(f"{text.removesuffix('.')}. {values}")
 
 
 def _render_settings(settings: list[tuple[str, str]]) -> Iterator[str]:
