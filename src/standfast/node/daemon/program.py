@@ -44,7 +44,7 @@ from standfast.node.corosync.node_list_server import serve_node_list, serve_solo
 from standfast.node.daemon import exit_reason as exits
 from standfast.node.daemon.assembly import Daemon
 from standfast.node.daemon.sd_notify import send_final_status
-from standfast.node.daemon.start_signals import EarlySignalHandlers, block_signals_for_exec
+from standfast.node.daemon.start_signals import EarlySignalHandlers, SignalKeepingLoop, block_signals_for_exec
 from standfast.node.daemon.startup_inputs import StartupInputs, load_startup_inputs
 from standfast.node.daemon.watchdog_keeper import WatchdogKeeper, refuse_start_if_reset_due
 from standfast.node.fencing.watcher_client import WatcherClient
@@ -92,7 +92,7 @@ THREADS = 6  # number of calls that can block in the kernel before further calls
 START_S_MAX = 30.0
 
 
-class PrestartedExecutorLoop(asyncio.SelectorEventLoop):
+class PrestartedExecutorLoop(SignalKeepingLoop):
     """An event loop that starts all executor threads up front and needs no new thread to shut down."""
 
     def __init__(self, selector: selectors.BaseSelector) -> None:

@@ -30,17 +30,38 @@ class EarlySignalHandlers:
             signal.signal(number, signal.SIG_DFL)
 
 
+class SignalKeepingLoop(asyncio.SelectorEventLoop):
+    """An event loop whose closing does not let a signal kill a restarting daemon, or SIGHUP replace an exit status.
+
+    asyncio restores the default action of its signals. Even a moment of that is fatal, because other threads do not
+    block them. systemd does not restart a daemon that SIGHUP has killed.
+    """
+
+    def close(self) -> None:
+        """Close the loop. Signals that remain handled no longer write to its socket."""
+        signal.set_wakeup_fd(-1)
+        super().close()
+
+    def remove_signal_handler(self, sig: int) -> bool:
+        """Keep a forwarded signal, ignore SIGHUP, and restore the default action of any other. Called by close()."""
+        if signal.getsignal(sig) is _forward_to_main_thread:
+            return False
+        if sig == signal.SIGHUP:
+            signal.signal(sig, signal.SIG_IGN)
+            return True
+        return super().remove_signal_handler(sig)
+
+
 def block_signals_for_exec() -> None:
     """Keep signals pending across exec, until the new program has installed its handlers.
 
-    Call this in the main thread while the event loop runs. The kernel then delivers signals to other threads, so they
-    are forwarded; otherwise they would terminate the process once the loop removes its handlers.
+    Call this in the main thread while a SignalKeepingLoop runs. The kernel then delivers signals to other threads,
+    so they are forwarded.
     """
-    loop = asyncio.get_running_loop()
     signal.pthread_sigmask(signal.SIG_BLOCK, (signal.SIGHUP, *_TERMINATION_SIGNALS))
     for number in (signal.SIGHUP, *_TERMINATION_SIGNALS):
-        loop.remove_signal_handler(number)
         signal.signal(number, _forward_to_main_thread)
+    signal.set_wakeup_fd(-1)  # the loop's callbacks no longer run
 
 
 def _forward_to_main_thread(number: int, _frame: FrameType | None) -> None:
