@@ -59,7 +59,8 @@ class Database:
     def wait_until_rejected(self, node: str) -> None:
         """Wait until the start of a node's copy has failed, and the cluster has given up."""
         log, cluster = self.cluster.lab.place.log(node), self.cluster
-        cluster.wait_for(lambda: "start on ocf.heartbeat" in log.read_text(), "a failed start")
+        failure = f'agent.failed service=copy:db@{node} text="start on ocf.heartbeat'
+        cluster.wait_for(lambda: failure in log.read_text(), "a failed start")
         idle = (f"copy:db@{node}", "stopped")
         cluster.wait_for(
             lambda: idle in {(one.name, one.state) for one in cluster.list_services()}, "the stop"
