@@ -180,7 +180,7 @@ def test_paf_after_a_power_failure(paf: Database) -> None:
     paf.cluster.run("node1", "clusvcadm -d db")
     for node in paf.cluster.nodes:
         paf.cluster.run(node, "pg_ctlcluster 15 main start", "pg_ctlcluster 15 main stop")
-    paf.cluster.run("node1", "clusvcadm -e db")
+    paf.cluster.run("node1", read_example("paf-resume"))
     paf.verify("node1")
 
 
