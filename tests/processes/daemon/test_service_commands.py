@@ -216,11 +216,8 @@ def test_debug_start_is_not_left_behind(cluster, command):
     run(second, "node stop --services-only")
     assert second.runs("web")
     run(second, command)
-    eventually(
-        lambda: (
-            (found := first.status().services) and not any(one.unconfirmed_on or one.owner for one in found)
-        )
-    )
+    expected = [] if "delete" in command else [False]
+    eventually(lambda: [bool(one.unconfirmed_on or one.owner) for one in first.status().services] == expected)
     assert not second.runs("web")
 
 
