@@ -171,6 +171,25 @@ def test_paf_primary_survives_a_daemon_restart(paf: Database) -> None:
     assert paf.query(ADDRESS, "select pg_postmaster_start_time()") == started
 
 
+def test_status_reports_standbys_that_do_not_replicate(paf: Database) -> None:
+    cluster = paf.cluster
+
+    def is_reported() -> bool:
+        return "no failover is possible" in cluster.run("node1", "standfast status || true")
+
+    def alter_standbys(change: str) -> None:
+        for node in ("node2", "node3"):
+            assert paf.query(node, f"alter system {change}") == ""
+            assert paf.query(node, "select pg_reload_conf()") == "t"
+
+    alter_standbys("set primary_conninfo = ''")
+    cluster.wait_for(is_reported, "the problem")
+    print(cluster.run("node1", "standfast status || true", "standfast node attribute list"))
+    alter_standbys("reset primary_conninfo")
+    cluster.wait_for(lambda: not is_reported(), "the end of the problem")
+    paf.verify("node1")
+
+
 def test_paf_after_a_power_failure(paf: Database) -> None:
     paf.wait_for_candidate("node1")
     paf.cluster.power_cycle()

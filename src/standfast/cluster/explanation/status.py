@@ -14,6 +14,7 @@ from standfast.cluster.explanation.cman_status import (
 )
 from standfast.cluster.explanation.fence_status import build_fence_report
 from standfast.cluster.explanation.full_stop_status import describe_full_stop
+from standfast.cluster.explanation.promotion_status import list_promotion_problems
 from standfast.cluster.explanation.readiness_status import list_readiness_problems, list_service_readiness
 from standfast.cluster.explanation.replica_status import list_replica_statuses, list_replica_warnings
 from standfast.cluster.explanation.service_cause import find_preferred_node, find_service_cause, is_planned
@@ -97,6 +98,7 @@ def build_cluster_status(
     clones: tuple[CloneStatus, ...] = ()
     readiness: tuple[ServiceReadiness, ...] = ()
     not_ready: list[Problem] = []
+    unpromotable: list[Problem] = []
     if state is not None and not unavailable:
         with DefectBoundary("explaining the services"):
             now_ms = state.now_ms + max(0, time_s - state.wall_s) * 1000
@@ -118,6 +120,7 @@ def build_cluster_status(
             not_ready += list_readiness_problems(state, readiness, context.placement)
             capacity = _list_capacity_usage(config, context)
             services, clones = add_clone_status(services, context.placement)
+            unpromotable += list_promotion_problems(state, clones, context.placement, time_s)
         if services is None:
             services = tuple(_build_unexplained_status(record, state) for record in state.services)
     required = Requirement(0) if state is None else find_required_feature_level(state)
@@ -129,6 +132,7 @@ def build_cluster_status(
     worries = (
         *((one.node, one.line) for one in health if not (readiness and one.check == Check.PROGRAMS)),
         *((one.subjects[0], f"{one.text}; {describe_remedy(one)}") for one in not_ready),
+        *((one.subjects[0], one.text) for one in unpromotable),
         *((one.subject, one.problem.text) for one in warnings),
         *replica_warnings,
     )
@@ -167,7 +171,7 @@ def build_cluster_status(
     )
     return complete_status(
         add_local_facts(status),
-        (*devices, *(one.problem for one in warnings), *not_ready),
+        (*devices, *(one.problem for one in warnings), *not_ready, *unpromotable),
         build_fence_report(node, (), time_s),
     )
 

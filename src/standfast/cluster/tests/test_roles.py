@@ -6,6 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from standfast.cluster.explanation.service_reason import explain_service_state
+from standfast.cluster.explanation.status import build_cluster_status
 from standfast.cluster.explanation.why_not_elsewhere import explain_other_nodes
 from standfast.cluster.fencing.fence_race_history import has_fence_priority
 from standfast.cluster.forecast.move_plan import forecast_moves
@@ -153,6 +154,34 @@ def test_only_a_negative_score_moves_a_primary():
     db.set_score(1, "-INFINITY")
     assert db.locate() == db.locate("service:vip") == [3]
     assert db.plans["pre-demote"].promote == ("node3",)
+
+
+def list_service_problems(db, after_s=60):
+    status = build_cluster_status(
+        db.world.machines[2].daemon, db.state.wall_s + after_s, addresses={}, clients=0
+    )
+    return [
+        (one.headline, one.cause)
+        for one in status.problems
+        if one.place.page == "services" and not one.planned
+    ]
+
+
+@pytest.mark.parametrize("score", [0, None])
+def test_status_reports_that_every_secondary_has_a_negative_score(score):
+    db = Database(1001, -1000, "-INFINITY")
+    assert list_service_problems(db, after_s=10) == []
+    assert list_service_problems(db) == [
+        ("db: no failover is possible", "the promotion score is negative on node2, node3")
+    ]
+    db.set_score(3, score)
+    assert list_service_problems(db) == []
+
+
+def test_status_ignores_the_scores_of_a_frozen_clone():
+    db = Database(1001, -1000, -1000)
+    db.run("ask -Z service:db by=2")
+    assert list_service_problems(db) == []
 
 
 def test_cold_start_waits_for_the_slowest_copy():
