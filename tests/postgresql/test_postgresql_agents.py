@@ -179,10 +179,10 @@ def test_status_reports_standbys_that_do_not_replicate(paf: Database) -> None:
 
     def alter_standbys(change: str) -> None:
         for node in ("node2", "node3"):
-            assert paf.query(node, f"alter system {change}") == ""
+            assert paf.query(node, f"alter system {change.format(node=node)}") == ""
             assert paf.query(node, "select pg_reload_conf()") == "t"
 
-    alter_standbys("set primary_conninfo = ''")
+    alter_standbys("set primary_conninfo = 'host=/nonexistent application_name={node}'")
     cluster.wait_for(is_reported, "the problem")
     print(cluster.run("node1", "standfast status || true", "standfast node attribute list"))
     alter_standbys("reset primary_conninfo")
