@@ -110,9 +110,14 @@ class FileOutput:
 
 
 def extract_last_line(output: str) -> str:
-    """Return the last non-blank line, truncated to LINE_CHARS_MAX, or "" if there is none."""
-    found = next((line for line in reversed(output.splitlines()) if line.strip()), "")
-    return collapse_to_line(found.removeprefix(EXIT_REASON_PREFIX), LINE_CHARS_MAX)
+    """Return the last non-blank line, truncated to LINE_CHARS_MAX, or "" if there is none.
+
+    An OCF agent's exit reasons take precedence, because the agent or its server may print more after them.
+    """
+    lines = output.splitlines()
+    reasons = [line for line in lines if line.startswith(EXIT_REASON_PREFIX)]
+    texts = (line.removeprefix(EXIT_REASON_PREFIX) for line in reversed(lines + reasons))
+    return collapse_to_line(next((text for text in texts if text.strip()), ""), LINE_CHARS_MAX)
 
 
 def save_failure_output(directory: Path, service: str, text: str) -> None:

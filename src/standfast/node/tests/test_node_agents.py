@@ -287,6 +287,18 @@ def test_last_line_is_the_last_one_that_says_something() -> None:
     assert output.extract_last_line("ocf-exit-reason:No such file\n") == "No such file"
 
 
+@pytest.mark.parametrize(
+    "text",
+    [
+        "ocf-exit-reason:No such file\nLOG:  waiting for WAL\n",
+        "ocf-exit-reason:Not running\nocf-exit-reason:No such file\n'\n",
+        "No such file\nocf-exit-reason:\n",
+    ],
+)
+def test_last_exit_reason_with_a_text_takes_precedence(text) -> None:
+    assert output.extract_last_line(text) == "No such file"
+
+
 def test_note_that_an_earlier_daemon_of_the_same_pid_has_left_is_not_written_over(notes: Path) -> None:
     earlier = notes / f"test.{os.getpid()}.1"
     earlier.write_text("1 1\n")
