@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from tests.support.lab_logs import report_lab_logs, report_logs
+from tests.support.lab_logs import report_lab_logs, report_node_journals
 
 from standfast.devtools.demos.demo_output import Narrator
 from standfast.devtools.emulated.boot_site import (
@@ -24,7 +24,6 @@ from standfast.devtools.emulated.boot_site import (
 from standfast.devtools.emulated.kernel_package import Kernel
 
 ROOT = Path(__file__).parents[2]
-READ_JOURNAL = ("journalctl", "--directory=/var/log/journal/standfast-nodes", "--output=short-precise")
 pytestmark = [
     pytest.mark.lab,
     pytest.mark.timeout(900),
@@ -39,7 +38,7 @@ def site(kernel: Kernel) -> Iterator[BootSite]:
         tempfile.TemporaryDirectory(prefix="sfhall") as folder,
         create_netboot_lab(Narrator(), Path(folder) / "lab", build_rack_hardware(2)) as site,
         report_lab_logs(Path(folder) / "lab"),
-        report_logs(lambda: {"nodes": site.core.run(READ_JOURNAL, timeout_s=60).stdout}),
+        report_node_journals(site.core),
     ):
         site.become_boot_server()
         site.run_quietly(

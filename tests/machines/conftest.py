@@ -12,7 +12,7 @@ from tests.console.chromium import running_chromium
 from tests.emulated.conftest import kernel  # noqa: F401 - a fixture
 from tests.machines.console_site import Site, User
 from tests.machines.debian_kernel import Machine
-from tests.support.lab_logs import report_lab_logs, report_logs
+from tests.support.lab_logs import report_lab_logs, report_logs, report_node_journals
 
 from standfast.devtools.demos.demo_output import Narrator
 from standfast.devtools.emulated.boot_site import TOKEN_MS, BootSite, build_rack_hardware, create_netboot_lab
@@ -31,6 +31,7 @@ def site_of(machines: Sequence[Hardware], *packages: str, token_ms: int = TOKEN_
         tempfile.TemporaryDirectory(prefix="sfhall") as folder,
         create_netboot_lab(Narrator(), Path(folder) / "lab", machines) as site,
         report_lab_logs(Path(folder) / "lab"),
+        report_node_journals(site.core),
     ):
         site.become_boot_server(*packages)
         site.build_image()

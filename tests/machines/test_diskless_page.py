@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 from tests.manual.pages import read_example
-from tests.support.lab_logs import report_lab_logs
+from tests.support.lab_logs import report_lab_logs, report_node_journals
 
 from standfast.devtools.demos.demo_output import Machine, Narrator, wait_until
 from standfast.devtools.emulated import boot_site
@@ -54,6 +54,7 @@ def site() -> Iterator[BootSite]:
         tempfile.TemporaryDirectory(prefix="sfpage") as directory,
         boot_site.create_netboot_lab(Narrator(), Path(directory, "lab"), machines) as site,
         report_lab_logs(Path(directory, "lab")),
+        report_node_journals(site.core),
     ):
         yield site
 

@@ -10,6 +10,7 @@ from contextlib import AbstractContextManager, contextmanager, suppress
 from pathlib import Path
 
 LINES_MAX = 1000  # printed of each log outside pytest
+READ_JOURNAL = ("journalctl", "--directory=/var/log/journal/standfast-nodes", "--output=short-precise")
 
 _readers: list[Callable[[], dict[str, str]]] = []
 
@@ -59,6 +60,11 @@ def report_lab_logs(directory: Path) -> AbstractContextManager[None]:
         "nodes/*/run/standfast/log",
         "nodes/*/var/log/**/*.log",
     )
+
+
+def report_node_journals(server) -> AbstractContextManager[None]:
+    """Apply `report_logs` to the journals that diskless nodes have uploaded to their boot server."""
+    return report_logs(lambda: {"nodes": server.run(READ_JOURNAL, timeout_s=60).stdout})
 
 
 def collect_logs(error: BaseException | None) -> dict[str, str]:
