@@ -9,6 +9,8 @@ from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, suppress
 from pathlib import Path
 
+from standfast.lab.cluster import Node
+
 LINES_MAX = 1000  # printed of each log outside pytest
 READ_JOURNAL = ("journalctl", "--directory=/var/log/journal/standfast-nodes", "--output=short-precise")
 
@@ -62,7 +64,7 @@ def report_lab_logs(directory: Path) -> AbstractContextManager[None]:
     )
 
 
-def report_node_journals(server) -> AbstractContextManager[None]:
+def report_node_journals(server: Node) -> AbstractContextManager[None]:
     """Apply `report_logs` to the journals that diskless nodes have uploaded to their boot server."""
     return report_logs(lambda: {"nodes": server.run(READ_JOURNAL, timeout_s=60).stdout})
 
