@@ -15,7 +15,13 @@ from tests.machines.debian_kernel import Machine
 from tests.support.lab_logs import report_lab_logs, report_logs, report_node_journals
 
 from standfast.devtools.demos.demo_output import Narrator
-from standfast.devtools.emulated.boot_site import TOKEN_MS, BootSite, build_rack_hardware, create_netboot_lab
+from standfast.devtools.emulated.boot_site import (
+    CONF,
+    TOKEN_MS,
+    BootSite,
+    build_rack_hardware,
+    create_netboot_lab,
+)
 from standfast.devtools.emulated.hardware import Firmware, Hardware, Watchdog
 from standfast.devtools.emulated.storage_lab import StorageLab, create_storage_lab
 from standfast.errors import StandfastError
@@ -25,7 +31,9 @@ COLD_STARTS = int(os.environ.get("STANDFAST_COLD_STARTS", "2"))
 
 
 @contextmanager
-def site_of(machines: Sequence[Hardware], *packages: str, token_ms: int = TOKEN_MS) -> Iterator[BootSite]:
+def site_of(
+    machines: Sequence[Hardware], *packages: str, token_ms: int = TOKEN_MS, ping_ms: int = 0
+) -> Iterator[BootSite]:
     """A boot server with an image and a cluster.conf, and these machines, which are off."""
     with (
         tempfile.TemporaryDirectory(prefix="sfhall") as folder,
@@ -37,6 +45,10 @@ def site_of(machines: Sequence[Hardware], *packages: str, token_ms: int = TOKEN_
         site.build_image()
         site.create_cluster_conf()
         site.raise_token_timeout(token_ms)
+        if ping_ms:
+            link = f'<interface knet_ping_interval="{ping_ms}"/>'
+            site.run_quietly("sed", "-Ei", rf"s|(<totem [^>]*)/>|\1>{link}</totem>|", CONF)
+            assert link in site.run_quietly("cat", CONF)
         for machine in machines:
             site.add_node(machine.name)
         yield site
@@ -89,7 +101,8 @@ def three() -> Iterator[BootSite]:
 @pytest.fixture(scope="module")
 def eight() -> Iterator[BootSite]:
     """Eight machines that were never on. They share the host's cores, and so stall for longer than three do."""
-    with site_of(build_rack_hardware(8), token_ms=3 * TOKEN_MS) as site:
+    # Pinging seven peers every 200 ms, at real-time priority, would starve a machine with a quarter of an emulated core.
+    with site_of(build_rack_hardware(8), token_ms=3 * TOKEN_MS, ping_ms=3000) as site:
         yield site
 
 
