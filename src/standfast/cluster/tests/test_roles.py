@@ -178,9 +178,10 @@ def test_status_reports_that_every_secondary_has_a_negative_score(score):
     assert list_service_problems(db) == []
 
 
-def test_status_ignores_the_scores_of_a_frozen_clone():
+@pytest.mark.parametrize("step", ["ask -Z service:db by=2", "maintenance on by=2"])
+def test_status_ignores_the_scores_of_an_unmonitored_clone(step):
     db = Database(1001, -1000, -1000)
-    db.run("ask -Z service:db by=2")
+    db.run(step)
     assert list_service_problems(db) == []
 
 
