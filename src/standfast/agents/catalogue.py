@@ -13,5 +13,5 @@ RESOURCE_AGENTS = tuple(DECLARATIONS)
 
 
 def load_agent(kind: str) -> Main:
-    """Import a resource agent and return its entry point. Raises ImportError."""
+    """Import a resource agent and return its entry point. Raises ImportError or OSError."""
     return cast(Main, import_module(f"standfast.agents.{DECLARATIONS[kind].module}").main)

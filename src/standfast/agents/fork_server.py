@@ -36,6 +36,7 @@ from standfast.wire.agent_calls import (
     LOOK_AROUND,
     PACKET_BYTES_MAX,
     RUNS_MAX,
+    SHORTAGES,
     AgentExited,
     AgentRunRefused,
     AgentStarted,
@@ -110,10 +111,10 @@ class _Server:
 
     def _preload_next_agent(self) -> None:
         """Preload one unused agent, because an upgrade may replace its files with incompatible ones."""
-        with contextlib.suppress(ImportError):  # reported when the agent is requested
+        with contextlib.suppress(Exception):  # reported when the agent is requested
             load_agent(self._unloaded.popleft())
         if not self._unloaded:
-            with contextlib.suppress(ImportError):
+            with contextlib.suppress(Exception):
                 import_module("standfast.agents.network.client_reachability")
             gc.freeze()  # as in run()
 
@@ -155,7 +156,9 @@ class _Server:
             return AgentRunRefused(request.id, text, is_short=True)  # the kernel drops those over the limit
         try:
             call = _resolve_agent_entry_point(request)
-        except ImportError as error:
+        except (ImportError, OSError) as error:
+            if isinstance(error, OSError) and error.errno in SHORTAGES:
+                return AgentRunRefused(request.id, f"cannot load the agent: {error.strerror}", is_short=True)
             text = (
                 f"{error}; the installation is incomplete: reinstall Standfast, then run: standfast node "
                 "restart-daemon"
@@ -243,7 +246,7 @@ def _handle_sigchld(_number: int, _frame: object) -> None:
 
 
 def _resolve_agent_entry_point(request: RunAgent) -> Callable[[], int] | None:
-    """Return the function that the child runs, or None for an unknown agent. Raises ImportError."""
+    """Return the function that the child runs, or None for an unknown agent. Raises ImportError or OSError."""
     if request.agent in RESOURCE_AGENTS:
         main = load_agent(request.agent)
         return lambda: main(request.operation, dict(request.environment), sys.stdout)

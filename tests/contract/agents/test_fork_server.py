@@ -294,31 +294,48 @@ def test_server_waits_without_using_the_processor(server: ForkServer) -> None:
     assert cpu_ticks() - before <= 1
 
 
+def copy_installation(target: Path) -> Path:
+    """Copy the package into `target`, and return the directory of its agents."""
+    ignored = shutil.ignore_patterns("tests", "__pycache__")
+    return shutil.copytree(standfast.__path__[0], target / "standfast", ignore=ignored) / "agents"
+
+
+def make_unreadable(module: Path) -> None:
+    """Let Python find a module but fail to read it, as when an upgrade removes it between the two steps."""
+    module.unlink()
+    module.symlink_to("/proc/self/mem")
+
+
 def test_agents_are_loaded_before_an_upgrade_replaces_them(tmp_path: Path) -> None:
-    installed = Path(standfast.__path__[0])
-    shutil.copytree(installed, tmp_path / "standfast", ignore=shutil.ignore_patterns("tests", "__pycache__"))
+    agents = copy_installation(tmp_path)
+    make_unreadable(agents / "servers/apache.py")
     with fork_server(["env", f"PYTHONPATH={tmp_path}"]) as server:
         maps = Path(f"/proc/{server.process.pid}/maps")
-        # cron needs this library, and is loaded after clusterfs.
+        # cron needs this library, and is loaded after apache and clusterfs.
         assert eventually(lambda: "_zoneinfo" in maps.read_text(), within_s=LOAD_ALL_AFTER_S + 60)
-        (tmp_path / "standfast/agents").rename(
-            tmp_path / "replaced"
-        )  # at once: the server may still write there
+        agents.rename(tmp_path / "replaced")  # at once: the server may still write there
         _, exited, output = server.run(RunAgent(id=1, agent="clusterfs", operation="meta-data"))
     assert (exited.status, output[:6]) == (0, "<?xml ")
 
 
-def test_agent_whose_files_are_gone_is_refused(tmp_path: Path) -> None:
-    installed = Path(standfast.__path__[0])
-    shutil.copytree(installed, tmp_path / "standfast", ignore=shutil.ignore_patterns("tests", "__pycache__"))
+@pytest.mark.parametrize("damage", [Path.unlink, make_unreadable])
+def test_agent_whose_files_are_gone_is_refused(tmp_path: Path, damage) -> None:
+    damage(copy_installation(tmp_path) / "network/lvs.py")
     with fork_server(["env", f"PYTHONPATH={tmp_path}"]) as server:
-        server.run(RunAgent(id=1, agent="service", operation="start"))
-        (tmp_path / "standfast/agents/network/lvs.py").unlink()
-        server.send(RunAgent(id=2, agent="lvs", operation="start"))
-        answer = server.answer()
-        assert isinstance(answer, AgentRunRefused)
-        assert "reinstall Standfast" in answer.text
-        assert server.run(RunAgent(id=3, agent="service", operation="start"))[1].status == 0
+        assert "reinstall Standfast" in server.refusal(RunAgent(id=1, agent="lvs", operation="start"))
+        assert server.run(RunAgent(id=2, agent="service", operation="start"))[1].status == 0
+
+
+def test_agent_that_cannot_be_loaded_for_lack_of_descriptors_can_be_retried(server: ForkServer) -> None:
+    server.run(RunAgent(id=1, agent="service", operation="start"))
+    pid, request = server.process.pid, RunAgent(id=2, agent="lvs", operation="meta-data")
+    limits = resource.prlimit(pid, resource.RLIMIT_NOFILE)
+    in_use = len(list(Path(f"/proc/{pid}/fd").iterdir()))
+    resource.prlimit(pid, resource.RLIMIT_NOFILE, (in_use + DESCRIPTORS, limits[1]))
+    os.close(server.send(request))
+    assert server.answer() == AgentRunRefused(2, "cannot load the agent: Too many open files", is_short=True)
+    resource.prlimit(pid, resource.RLIMIT_NOFILE, limits)
+    assert server.run(request)[1].status == 0
 
 
 def begin_checks(server: ForkServer, *runs: RunAgent) -> None:
