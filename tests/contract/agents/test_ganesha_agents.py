@@ -4,6 +4,8 @@ import os
 import signal
 import subprocess
 import sys
+import time
+import uuid
 from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path
@@ -115,6 +117,21 @@ def test_file_system_that_is_exported_no_longer_is_free_while_the_server_goes_on
     assert site.share("stop", "*", more) == (0, "")
     assert site.agent("fs", "stop", **site.disks[more])[0] == 0
     assert (site.files(ONE, more), site.files(ONE, data)) == (None, ["file"])
+
+
+def test_exports_ignore_outdated_uuids_in_the_blkid_cache(site: Site) -> None:
+    directory = site.folder / "blkid"
+    directory.mkdir()
+    subprocess.run(site.command("mount", "--mkdir", "--bind", str(directory), "/run/blkid"), check=True)
+    site.serve("start")
+    outdated = uuid.uuid4()
+    for path, given in site.disks.items():
+        device = Path(given["device"])
+        # libblkid trusts an entry for two seconds.
+        tags = f'DEVNO="{device.stat().st_rdev:#06x}" TIME="{time.time():.6f}" UUID="{outdated}" TYPE="ext4"'
+        (directory / "blkid.tab").write_text(f"<device {tags}>{device}</device>\n")
+        assert site.share("start", "*", path, options="rw,no_root_squash") == (0, "")
+        assert site.write(ONE, f"{path}/file") == 0
 
 
 def test_one_client_goes_on_when_another_is_shut_out(site: Site) -> None:

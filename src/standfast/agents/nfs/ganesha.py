@@ -187,6 +187,7 @@ def _restart_server(env: Mapping[str, str], out: TextIO, grants: tuple[ExportGra
             words=words,
             environment=(
                 ("RES_OPTIONS", "timeout:1 attempts:1"),  # else it waits 20 s for a dead name server
+                ("BLKID_FILE", os.devnull),  # file handles contain the UUID, and a cached one can be outdated
                 (ganesha_bus.BUS_VARIABLE, address),
             ),
             package=PACKAGES,
