@@ -35,6 +35,7 @@ LAST_VERSIONS = {  # by protocol
     2: (0, 1, 20261227, 63734),
     3: (0, 1, 20261229, 15039),
     4: (0, 1, 20261231, 51437),
+    5: (0, 2, 0),
 }
 REFUSED = 3  # exit status; 1 could also mean that the program failed to start
 ANSWER_S_MAX = 10.0

@@ -18,6 +18,7 @@ RELEASED = {
     2: Path(__file__).with_name("released_records_2.json"),
     3: Path(__file__).with_name("released_records_3.json"),
     4: Path(__file__).with_name("released_records_4.json"),
+    5: Path(__file__).with_name("released_records_5.json"),
 }
 
 

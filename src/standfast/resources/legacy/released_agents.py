@@ -79,12 +79,24 @@ hook: after_start before_stop deadline name user;
 ip: arp_probe;
 postgresql-replica: seed_command seed_rate wal_directory;
 """
+_PROTOCOL_5 = """
+endpoint: ca_file command interval name observers pattern recover recover_after server_name startup_wait
+    status tcp timeout url user verify;
+lvs: check_ca_file check_command check_pattern check_retries check_server_name check_status check_tcp
+    check_timeout check_url check_user check_verify drained fallback fwmark persistent_prefix recover;
+lvs-sync: interface name sync_id;
+nfsserver: self_fence;
+postgresql-replica: stall_timeout;
+service: description failback_delay;
+vm: description failback_delay;
+"""
+_ADDITIONS = (_PROTOCOL_1, _PROTOCOL_2, _PROTOCOL_3, _PROTOCOL_4, _PROTOCOL_5)
 
 
 def list_released_attributes(protocol: int) -> dict[str, set[str]]:
     """Return the attributes of each built-in agent in the release with this protocol version."""
     known: dict[str, set[str]] = {}
-    for row in "".join((_PROTOCOL_1, _PROTOCOL_2, _PROTOCOL_3, _PROTOCOL_4)[:protocol]).split(";")[:-1]:
+    for row in "".join(_ADDITIONS[:protocol]).split(";")[:-1]:
         kind, _, names = row.partition(":")
         known.setdefault(kind.strip(), set()).update(names.split())
     return known
