@@ -8,6 +8,7 @@ from collections.abc import Iterator
 
 import pytest
 
+from standfast.devtools.simulation.faults.fault import Aimed, Blow, LeaveOrderly, Moment, Whom
 from standfast.devtools.simulation.run import (
     Result,
     ScenarioFamily,
@@ -15,6 +16,7 @@ from standfast.devtools.simulation.run import (
     run_scenario,
     run_seed,
 )
+from standfast.devtools.simulation.scenario import Scenario, Scheduled
 
 BATCHES = {
     ScenarioFamily.ANY: (16, 8),
@@ -117,3 +119,13 @@ def test_maintenance_seed_that_once_failed_breaks_no_rule(seed: int) -> None:
 def test_service_with_a_shared_file_system_is_adopted_after_a_move_by_hand() -> None:
     result = run_seed(7111, ScenarioFamily.FAILOVERS)
     assert (result.violations, result.counts["moves: by hand"]) == ((), 1)
+
+
+def test_move_that_is_requested_just_after_a_leave_has_no_binding_plan() -> None:
+    move = Aimed(Moment.ANSWER_REQUEST, skip=0, whom=Whom.OTHER, wait_ms=25, blow=Blow.RELOCATE, ms=0)
+    schedule = (Scheduled(40_000, move), Scheduled(48_400, LeaveOrderly(3, 10_000)))
+
+    result = run_scenario(Scenario(seed=1, nodes=3, services=3, schedule=schedule, faults_end_ms=70_000))
+
+    assert (result.violations, result.counts["requests: relocate"]) == ((), 1)
+    assert "plans" not in result.counts

@@ -46,14 +46,13 @@ class IdleObserver:
         self._is_recorded = False
 
     def is_idle(self) -> bool:
-        """Return True if the cluster was idle at the last look. The steps of an operation that begins do not count."""
-        return self._is_recorded
+        """Return True if the cluster was idle before the last step, which begins an operator's action."""
+        return self._is_recorded and not any(map(_is_activity, self._chronicle[self._seen : -1]))
 
     def look(self) -> ClusterState | None:
         """Return the cluster's state if it is idle, and record the beginning of an idle period."""
         for step in reversed(self._chronicle[self._seen :]):
-            is_check = isinstance(step, steps.AgentCalled) and step.operation in _CHECKS
-            if not is_check and not isinstance(step, _BACKGROUND):
+            if _is_activity(step):
                 self.postpone(step.at_ms - self._time.now_ms)
                 break
         self._seen = len(self._chronicle)
@@ -112,3 +111,8 @@ class IdleObserver:
         for one in list_attributes(state):
             if one.kind is AttributeKind.DURABLE:
                 yield f"{one.name} is {one.value} on {one.node}"
+
+
+def _is_activity(step: steps.Step) -> bool:
+    is_check = isinstance(step, steps.AgentCalled) and step.operation in _CHECKS
+    return not is_check and not isinstance(step, _BACKGROUND)
