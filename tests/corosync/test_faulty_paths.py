@@ -102,3 +102,21 @@ def test_two_nodes_under_systemd_report_both_faults_and_keep_their_link() -> Non
         await_status(one, "link 0 to vapp2 loses packets")
         assert "larger than" not in read_status(one)
         assert read_number(one, "stats.knet.node2.link0.down_count") == downs
+
+
+@pytest.mark.long
+def test_stopped_node_causes_no_loss_warning_between_the_others() -> None:
+    """Its machine answers with "port unreachable", so knet must repeat its next send, to whichever peer."""
+    with short_folder() as folder, machines(folder, 3) as trio:
+        one, two, three = trio
+        start_all(trio)
+        three.must("standfast", "node", "stop")
+
+        def count_retries_without_warning() -> int:
+            assert "loses packets" not in read_status(one)
+            return max(
+                read_number(node, f"stats.knet.node{peer}.link0.tx_ping_retries")
+                for node, peer in ((one, 2), (two, 1))
+            )
+
+        eventually(lambda: count_retries_without_warning() >= 30, within_s=180, what="30 repeated pings")

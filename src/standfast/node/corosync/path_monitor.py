@@ -36,7 +36,7 @@ POLLS_PER_ECHO = 4
 POLLS_PER_SAMPLE = 8  # of knet's counters
 _MTU_KEY = "totem.knet_mtu"
 _RETRANSMISSIONS_KEY = "stats.srp.mcast_retx"
-_COUNTERS = ("connected", "mtu", "tx_ping_packets", "rx_pong_packets")
+_COUNTERS = ("connected", "mtu", "tx_ping_retries", "tx_ping_packets", "rx_pong_packets")
 _MTU_REMEDY = "give all interfaces and switches on the path the same MTU, then run: standfast doctor"
 _UNKNOWN_LIMIT = WarningFields(
     "a path to another node drops corosync's large packets, so corosync now sends smaller ones",
@@ -93,11 +93,12 @@ class PathMonitor:
             for number in range(links):
                 keys = [f"stats.knet.node{nodeid}.link{number}.{name}" for name in _COUNTERS]
                 found = statistics.read(keys)
-                is_connected, payload, pings, replies = (int(found.get(key, 0)) for key in keys)
+                is_connected, payload, retries, sends, replies = (int(found.get(key, 0)) for key in keys)
                 if is_connected:
                     payloads.append(payload)
                     losses[nodeid, number] = self._losses.get((nodeid, number)) or LossEstimator()
-                    losses[nodeid, number].record_counters(pings, replies)
+                    # knet also counts a send that it had to repeat, as after an ICMP error from a stopped node.
+                    losses[nodeid, number].record_counters(sends - retries, replies)
         self._losses, self._payload = losses, min(payloads, default=0)
         if losses.keys() != self._addresses.keys():
             known = read_node_addresses(len(cluster.nodes), links)
