@@ -55,12 +55,14 @@ class RaceHistory(Struct, frozen=True, kw_only=True):
 
     `tries` counts how often this node lost the peer, or fenced it without seeing it, and was powered off soon
     afterwards. `preferred` says whether this node ran more services when it lost the peer, and is None if they have
-    not met since. `router` is the address of a router that has responded.
+    not met since. `router` is the address of a router that has responded. `is_stopping` means that this node took
+    part in a full stop and has not seen its end.
     """
 
     tries: int = 0
     preferred: bool | None = None
     router: str = ""
+    is_stopping: bool = False
 
 
 class RaceAction(StrEnum):
@@ -74,12 +76,13 @@ class RaceAction(StrEnum):
 class RaceDecision(Struct, frozen=True):
     """The action chosen in a fence race and its reason, phrased to follow the node's name in a sentence.
 
-    `lead_ms_min` is the minimum delay for the node that fences second.
+    `lead_ms_min` is the minimum delay for the node that fences second. `command` ends a deferral.
     """
 
     stance: RaceAction
     because: str
     lead_ms_min: int = 0
+    command: str = ""
 
 
 PEER_IS_OFF = RaceDecision(RaceAction.FENCE, "finds its peer powered off")

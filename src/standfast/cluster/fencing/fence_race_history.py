@@ -28,10 +28,11 @@ def update_fence_race_history(
     memory: FenceRaceHistories, state: ClusterState, me: NodeId
 ) -> FenceRaceHistories:
     """Update the fence race history from the state. It is cleared once the peer is a member or has lost the race."""
+    memory = _record_full_stop(memory, state)
     other = find_two_node_peer(state, me)
     if other is None:
         return memory
-    cleared = RaceHistory(router=memory.now.router)
+    cleared = clear_attempts(memory.now)
     if state.member(other) is not None:
         return FenceRaceHistories(cleared, cleared)
     victim = state.fence.victim(other)
@@ -51,8 +52,13 @@ def record_startup_fence_attempt(memory: FenceRaceHistories) -> FenceRaceHistori
 def record_clean_shutdown(memory: FenceRaceHistories, state: ClusterState | None) -> FenceRaceHistories:
     """Return the history to store at a clean exit: without this run's attempt, and cleared if the peer has been fenced."""
     is_over = state is not None and not state.fence.victims
-    past = RaceHistory(router=memory.now.router) if is_over else memory.before
+    past = clear_attempts(memory.now) if is_over else memory.before
     return FenceRaceHistories(past, past)
+
+
+def clear_attempts(history: RaceHistory) -> RaceHistory:
+    """Return the history without the attempts and the priority of a race that is over."""
+    return replace(history, tries=0, preferred=None)
 
 
 def record_responding_router(memory: FenceRaceHistories, router: str) -> FenceRaceHistories:
@@ -66,3 +72,15 @@ def has_fence_priority(state: ClusterState, me: NodeId, other: NodeId) -> bool:
     if owned[me] == owned[other]:
         owned = Counter(r.owner for r in state.services if r.owner is not None and not is_copy(r.name))
     return wins_tiebreak(me, other, owned)
+
+
+def _record_full_stop(memory: FenceRaceHistories, state: ClusterState) -> FenceRaceHistories:
+    """Record whether a full stop is in progress. A node that starts alone cannot know that, and keeps its record."""
+    is_stopping = state.halt is not None and state.halt.keeps_members
+    if is_stopping == memory.now.is_stopping or (
+        len(state.members) <= 1 and any(victim.incarnation is None for victim in state.fence.victims)
+    ):
+        return memory
+    return FenceRaceHistories(
+        replace(memory.now, is_stopping=is_stopping), replace(memory.before, is_stopping=is_stopping)
+    )

@@ -119,8 +119,11 @@ class FenceAttemptRunner:
         if verdict is not None and verdict.stance is RaceAction.STAND_BACK:
             if listening is not None:
                 listening.reset_reachability()
+            state = self._synced()[0]
+            name = others[0] if state is None else state.name_of(self._me)
+            remedy = verdict.command and f"; to run services on {name}, run: {verdict.command}"
             return FenceOperationResult(
-                ok=False, text=f"{others[0]} {verdict.because}, and does not fence {victim.name}"
+                ok=False, text=f"{name} {verdict.because}, and does not fence {victim.name}{remedy}"
             )
         if listening is None or verdict is PEER_IS_OFF:  # a node that is off cannot rejoin
             return await self._devices.fence(victim, others, cancel, off=off, logged=logged)

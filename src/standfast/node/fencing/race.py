@@ -14,8 +14,10 @@ from threading import Lock
 
 from msgspec import json
 
+from standfast.cluster.fencing.fence_deferral import find_fence_deferral
 from standfast.cluster.fencing.fence_race_history import (
     FenceRaceHistories,
+    clear_attempts,
     find_two_node_peer,
     has_fence_priority,
     record_clean_shutdown,
@@ -88,8 +90,10 @@ class FenceRaceArbiter:
 
     def handle_state_change(self, state: ClusterState | None) -> None:
         """Update the race history from the current cluster state."""
-        if state is not None and state.config.two_node:
-            self._update_history(update_fence_race_history(self._memory, state, self._me))
+        if state is None:
+            return
+        self._update_history(update_fence_race_history(self._memory, state, self._me))
+        if state.config.two_node:
             was_paired, self._has_met = self._has_met, self._is_two_node_peer_member(state)
             if self._has_met and not was_paired:
                 self._changed.set()  # probe the router now, before a partition can occur
@@ -128,7 +132,7 @@ class FenceRaceArbiter:
                 continue
             if self._tried_at is not None and self._loop.time() > self._tried_at + RESET_AFTER_S:
                 self._tried_at = None
-                calm = two_node_race.RaceHistory(router=self._memory.now.router)
+                calm = clear_attempts(self._memory.now)
                 self._update_history(FenceRaceHistories(calm, calm))
                 continue
             with suppress(TimeoutError):
@@ -142,16 +146,20 @@ class FenceRaceArbiter:
         """Return this node's verdict for attempt `number` on a victim, or None if a majority has decided."""
         state, victim = self._state(), node.nodeid
         record = None if state is None else state.fence.victim(victim)
-        if state is None or record is None or find_two_node_peer(state, self._me) != victim:
+        if state is None or record is None:
             return None
         verdict = await self._compute_verdict(state, record, cancel, is_off=False)
         # The first attempt leaves the device to the peer, since some devices allow only one session.
         if (
-            verdict.stance is two_node_race.RaceAction.STAND_BACK
+            verdict is not None
+            and verdict.stance is two_node_race.RaceAction.STAND_BACK
             and number > 1
             and await self._devices.is_powered_off(node, cancel)
         ):
             verdict = await self._compute_verdict(state, record, cancel, is_off=True)
+        if verdict is None:
+            return None
+        logger.info("fence.race", extra={"stance": verdict.stance.value, "reason": verdict.because})
         if verdict.stance is not two_node_race.RaceAction.STAND_BACK and record.incarnation is None:
             # Save the attempt first, so that this node still knows of it if it is fenced in return.
             self._tried_at = self._loop.time()
@@ -161,10 +169,13 @@ class FenceRaceArbiter:
 
     async def _compute_verdict(
         self, state: ClusterState, record: Victim, cancel: asyncio.Future[None], *, is_off: bool
-    ) -> two_node_race.RaceDecision:
+    ) -> two_node_race.RaceDecision | None:
         victim = record.nodeid
         self.handle_state_change(state)
         was_heard, past = record.incarnation is not None, self._memory.now
+        deferral = find_fence_deferral(state, self._me, victim, past, is_off=is_off)
+        if deferral is not None or find_two_node_peer(state, self._me) != victim:
+            return deferral
         # Use the precedence from before the partition, since the two states have diverged.
         preferred = has_fence_priority(state, self._me, victim) if past.preferred is None else past.preferred
         # A node that fences first in any case need not wait for a probe of the peer to time out.
@@ -173,7 +184,7 @@ class FenceRaceArbiter:
         is_unconfigured = two_node_race.has_lost_service_network(
             self._earlier_probes, connectivity, _list_monitored_ips(state)
         )
-        verdict = two_node_race.decide_fence_race(
+        return two_node_race.decide_fence_race(
             two_node_race.Connectivity(
                 has_link=connectivity.has_link and not is_unconfigured,
                 router=_classify_router(connectivity, past.router),
@@ -185,8 +196,6 @@ class FenceRaceArbiter:
             tries=self._memory.before.tries,
             has_delay=has_delay(state.config.nodes),
         )
-        logger.info("fence.race", extra={"stance": verdict.stance.value, "reason": verdict.because})
-        return verdict
 
     def _is_two_node_peer_member(self, state: ClusterState) -> bool:
         other = find_two_node_peer(state, self._me)

@@ -8,6 +8,7 @@ from collections.abc import Callable
 
 from msgspec.structs import replace
 
+from standfast.cluster.fencing.fence_deferral import find_fence_deferral
 from standfast.cluster.fencing.fence_race_history import (
     FenceRaceHistories,
     find_two_node_peer,
@@ -62,7 +63,9 @@ class FenceRaces:
         """Begin a fencing attempt, subject to the two-node race policy."""
         state = daemon.participant.session.state
         assert state is not None
-        if find_two_node_peer(state, machine.nodeid) is None:
+        if find_two_node_peer(state, machine.nodeid) is None and not self._find_deferral(
+            machine, state, victim
+        ):
             self._fencing.begin(machine, daemon, attempt, victim)
             return
         daemon.attempts.add(attempt)
@@ -96,6 +99,10 @@ class FenceRaces:
         record = None if state is None else state.fence.victim(victim.nodeid)
         if state is None or record is None:
             return
+        deferral = self._find_deferral(machine, state, victim)
+        if deferral is None and find_two_node_peer(state, machine.nodeid) is None:
+            self._fencing.begin(machine, daemon, attempt, victim)
+            return
         was_heard = record.incarnation is not None
         hears = self._links.are_connected(machine.nodeid, victim.nodeid)
         seen = self._clients.get_network_view(
@@ -104,10 +111,8 @@ class FenceRaces:
             is_on=victim.powered and victim.frozen_since is None,
             knew_router=bool(machine.memory.now.router),
         )
-        verdict = two_node_race.decide_fence_race(
-            replace(
-                seen, other_is_off=not victim.powered and self._clients.reaches_fence_devices(machine.nodeid)
-            ),
+        verdict = deferral or two_node_race.decide_fence_race(
+            replace(seen, other_is_off=self._is_reported_off(machine, victim)),
             preferred=_is_preferred(machine, state, victim),
             was_heard=was_heard,
             tries=machine.memory.before.tries,
@@ -139,6 +144,15 @@ class FenceRaces:
             self._fencing.begin(machine, daemon, attempt, victim)
 
         self._continue_later(wait_ms, machine, daemon, attempt, fence)
+
+    def _find_deferral(
+        self, machine: Machine, state: ClusterState, victim: Machine
+    ) -> two_node_race.RaceDecision | None:
+        is_off = self._is_reported_off(machine, victim)
+        return find_fence_deferral(state, machine.nodeid, victim.nodeid, machine.memory.now, is_off=is_off)
+
+    def _is_reported_off(self, machine: Machine, victim: Machine) -> bool:
+        return not victim.powered and self._clients.reaches_fence_devices(machine.nodeid)
 
     def _fail(self, machine: Machine, daemon: Daemon, attempt: AttemptId, text: str) -> None:
         daemon.attempts.discard(attempt)

@@ -1,0 +1,124 @@
+"""A node that could serve nothing does not fence a node that may be serving."""
+
+import pytest
+from msgspec.structs import replace
+
+from standfast.cluster.fencing.fence_deferral import find_fence_deferral
+from standfast.cluster.fencing.fence_race_history import (
+    FenceRaceHistories,
+    record_clean_shutdown,
+    update_fence_race_history,
+)
+from standfast.cluster.participant_events import RequestSubmitted
+from standfast.cluster.state import NodeMaintenanceRequest
+from standfast.cluster.tests.constrained_cluster import ConstrainedCluster
+from standfast.cluster.tests.test_constraints import define
+from standfast.fencing.two_node_race import RaceHistory
+
+EMPTY = FenceRaceHistories(RaceHistory(), RaceHistory())
+UNSTANDBY = "standfast node unstandby node1"
+SPLIT = ("cut 1 2",)
+REBOOT_ALONE = ("leave 1", "dies 1", "cut 1 2", "boots 1")
+
+
+def start_pair(*commands):
+    """Return two nodes that ran a on node 1 and b on node 2 before the commands."""
+    cluster = ConstrainedCluster(define("a"), define("b"), nodes=("", ""), setup=("two_node",))
+    cluster.tell("fencing by hand", *commands)
+    return cluster
+
+
+def find_remedy(state, memory=EMPTY, *, is_off=False):
+    """Return the command that node 1 waits for, or None if it may fence node 2."""
+    assert state.fence.victim(2)
+    deferral = find_fence_deferral(state, 1, 2, memory.now, is_off=is_off)
+    return deferral and deferral.command
+
+
+def switch_maintenance(cluster, *, is_on):
+    request = NodeMaintenanceRequest(id=f"maintenance {is_on}", asked_by=1, nodeid=1, is_on=is_on)
+    cluster.world.open_requests[request.id] = 1
+    cluster.world.feed(cluster.world.machines[1], RequestSubmitted(request))
+    cluster.tell("settle")
+
+
+@pytest.mark.parametrize("loss", [SPLIT, REBOOT_ALONE])
+@pytest.mark.parametrize("peer", ["undrain 2 by=1", "drain 2 by=1"])
+def test_node_in_standby_defers_until_its_standby_ends(loss, peer):
+    cluster = start_pair("drain 1 by=1", peer, *loss)
+    assert find_remedy(cluster.state) == UNSTANDBY
+    cluster.tell("undrain 1 by=1")
+    assert find_remedy(cluster.state) is None
+
+
+def test_node_in_standby_fences_a_peer_that_is_off():
+    assert find_remedy(start_pair("drain 1 by=1", "dies 2").state, is_off=True) is None
+
+
+def test_node_in_standby_defers_outside_two_node_mode():
+    state = start_pair("drain 1 by=1", *SPLIT).state
+    assert find_remedy(replace(state, config=replace(state.config, two_node=False))) == UNSTANDBY
+
+
+def test_node_in_maintenance_defers_until_its_maintenance_ends():
+    cluster = start_pair()
+    switch_maintenance(cluster, is_on=True)
+    cluster.tell(*SPLIT)
+    assert find_remedy(cluster.state) == "standfast node maintenance off node1"
+    switch_maintenance(cluster, is_on=False)
+    assert find_remedy(cluster.state) is None
+
+
+def test_idle_node_defers_until_services_are_unlocked():
+    cluster = start_pair("ask -d service:a by=1", "lock by=1", *SPLIT)
+    assert find_remedy(cluster.state) == "standfast service unlock"
+    cluster.tell("unlock by=1")
+    assert find_remedy(cluster.state) is None
+
+
+@pytest.mark.parametrize(
+    "commands",
+    [
+        ("lock by=1", *SPLIT),
+        ("drain 1 by=1", "kill 2 by=1"),
+        ("drain 1 by=1", "agents by hand", "stop by=1", *SPLIT),
+    ],
+)
+def test_node_fences_if_it_serves_or_carries_out_an_agreed_decision(commands):
+    assert find_remedy(start_pair(*commands).state) is None
+
+
+@pytest.mark.parametrize(("operation", "remedy"), [("-d", None), ("-e", UNSTANDBY)])
+def test_locks_are_recovered_only_from_a_peer_without_services(operation, remedy):
+    state = start_pair(
+        "ask -d service:a by=1", f"ask {operation} service:b by=1", "drain 1 by=1", *SPLIT
+    ).state
+    assert find_remedy(replace(state, members=(replace(state.member(1), uses_dlm=True),))) == remedy
+
+
+def interrupt_full_stop():
+    """Return a cluster whose full stop has failed, and the history that node 1 stores if its daemon exits now."""
+    cluster = start_pair("stop_fails service:a 1", "stop by=1")
+    return cluster, record_clean_shutdown(update_fence_race_history(EMPTY, cluster.state, 1), cluster.state)
+
+
+@pytest.mark.parametrize("is_off", [False, True])
+def test_node_that_went_down_during_a_full_stop_does_not_restart_the_cluster(is_off):
+    cluster, memory = interrupt_full_stop()
+    cluster.tell("dies 1", "dies 2", "boots 1")
+    memory = update_fence_race_history(memory, cluster.state, 1)
+    assert find_remedy(cluster.state, memory, is_off=is_off) == "standfast cluster start"
+
+
+@pytest.mark.parametrize(
+    "commands",
+    [
+        ("cancel by=1",),
+        ("dies 1", "dies 2", "boots 1", "boots 2"),
+        ("dies 1", "dies 2", "boots 1", "override 2 by=1"),
+    ],
+)
+def test_full_stop_is_forgotten_when_the_cluster_runs_again(commands):
+    cluster, memory = interrupt_full_stop()
+    cluster.tell(*commands)
+    assert update_fence_race_history(memory, cluster.state, 1) == EMPTY
