@@ -19,6 +19,7 @@ from standfast.cluster.leaving import (
     describe_frozen_service,
     describe_leave_obstacle,
 )
+from standfast.cluster.maintenance.manual_starts import describe_manual_start, list_unsearched_nodes
 from standfast.cluster.maintenance.requests import find_due_request
 from standfast.cluster.membership import may_still_run_services
 from standfast.cluster.node_removal import changes_membership, describe_running_removal
@@ -71,7 +72,12 @@ from standfast.services.state.on_fail import (
 from standfast.services.state.proposal import Answer, ServiceRequest, Start, Stop
 from standfast.services.state.record import ServiceState
 from standfast.wire.operations import Code
-from standfast.wire.protocol_versions import CANCELLABLE_STOP_SINCE, IMPAIRMENT_SINCE, NEGOTIATION_SINCE
+from standfast.wire.protocol_versions import (
+    CANCELLABLE_STOP_SINCE,
+    IMPAIRMENT_SINCE,
+    MANUAL_STARTS_SINCE,
+    NEGOTIATION_SINCE,
+)
 from standfast.wire.reasons import Reason, ReasonCode
 
 _DECIDING = "deciding a request"
@@ -324,7 +330,11 @@ def _decide_cluster_requests(state: ClusterState, view: CoordinatorView, now_ms:
         proposals += _decide_config_request(state, configs[0], now_ms)
     for request in state.requests:
         if isinstance(request, cluster_state.LeaveRequest | cluster_state.DrainRequest):
-            proposals.append(_decide_leave_or_drain(state, request))
+            if not list_unsearched_nodes(state, request):
+                proposals.append(_decide_leave_or_drain(state, request))
+        elif isinstance(request, cluster_state.RemovalRequest) and state.protocol < MANUAL_STARTS_SINCE:
+            text = ReasonCode.TEXT(text="a node with an earlier release has joined; repeat the command")
+            proposals.append(Answer(request=request.id, code=Code.FAIL, because=text, text=text))
         elif isinstance(request, cluster_state.OverrideRequest):
             proposals.append(_decide_manual_fence_ack(state, view, request))
         elif isinstance(request, cluster_state.FenceIntentRequest | cluster_state.FencedRequest):
@@ -395,7 +405,7 @@ def _decide_leave(state: ClusterState, request: cluster_state.LeaveRequest) -> P
         return Answer(request=request.id, code=Code.RUNNING, because=text, text=text)
     if stuck:
         return Answer(request=request.id, code=Code.ABORT, because=stuck, text=stuck)
-    if text := describe_frozen_service(state, request.asked_by):
+    if text := describe_frozen_service(state, request.asked_by) or describe_manual_start(state, request):
         return Answer(request=request.id, code=Code.FROZEN, because=text, text=text)
     because = ReasonCode.LEAVE_REQUESTED()
     return BeginLeave(request=request.id, nodeid=request.asked_by, because=because, remove=request.remove)

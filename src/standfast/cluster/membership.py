@@ -118,6 +118,8 @@ def mark_member_lost(state: ClusterState, member: Member, reason: Reason) -> Clu
     state = replace(_remove_member(state, member.nodeid), fence=domain)
     state = replace(state, services=tuple(_mark_possibly_running(s, member.nodeid) for s in state.services))
     staying = tuple(transitions.mark_migration_target_lost(s, member.nodeid) for s in state.services)
+    if state.protocol >= protocol_versions.MANUAL_STARTS_SINCE:
+        staying = tuple(add_possible_host(s, member.nodeid) if s.frozen else s for s in staying)
     state = replace(state, services=staying)
     return _mark_services_maybe_on_victims(state) if _can_multi_node_minority_win(state) else state
 

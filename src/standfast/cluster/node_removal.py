@@ -3,6 +3,7 @@
 from msgspec.structs import replace
 
 from standfast.cluster.leaving import describe_frozen_service, describe_leave_obstacle
+from standfast.cluster.maintenance.manual_starts import describe_manual_start, list_unsearched_nodes
 from standfast.cluster.membership import replace_member
 from standfast.cluster.state import (
     ClusterState,
@@ -24,8 +25,12 @@ _RETRY = 'repeat the command when "standfast status" shows that this has ended'
 def apply_removal_request(state: ClusterState, request: RemovalRequest) -> ClusterState:
     """Make a member leave for its removal, or refuse. Part of `apply`, so the log orders concurrent removals."""
     if (member := state.member(request.nodeid)) is not None:
-        if obstacle := _describe_removal_obstacle(state, request.nodeid):
+        if obstacle := _describe_removal_obstacle(state, request.nodeid) or describe_manual_start(
+            state, request
+        ):
             return finish_request(state, request.id, Code.FAIL, text=obstacle)
+        if list_unsearched_nodes(state, request):
+            return state  # `advance_maintenance` applies the request again
         state = replace_member(state, replace(member, leaving=True, is_being_removed=True))
     return finish_request(state, request.id, Code.SUCCESS)
 

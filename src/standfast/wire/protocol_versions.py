@@ -59,6 +59,7 @@ RELOAD_SINCE = 5  # a node asks another to reload the servers of a service
 CANCELLABLE_STOP_SINCE = 5  # the nodes stay members until a full stop has stopped all services
 REMOVAL_LEAVE_SINCE = 5  # the removal of a node excludes other changes of the membership
 NODE_MAINTENANCE_SINCE = 5  # the cluster enforces the maintenance of a node, and every unfreeze probes first
+MANUAL_STARTS_SINCE = 6  # a frozen service counts as possibly running on every member
 UNPROVEN_SINCE = (
     5  # a changed follower moves no leader until it has started, and a timeout resets no failures
 )

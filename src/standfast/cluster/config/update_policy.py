@@ -5,6 +5,7 @@ from standfast.cluster.config.activation import describe_handover_conflict
 from standfast.cluster.config.plan_staleness import compute_plan_fingerprint
 from standfast.cluster.config.renames import find_renames
 from standfast.cluster.leaving import describe_leave_obstacle
+from standfast.cluster.maintenance.manual_starts import describe_manual_start, list_unsearched_nodes
 from standfast.cluster.maintenance.requests import describe_config_obstacle, describe_halt_obstacle
 from standfast.cluster.proposal import (
     ActivateConfig,
@@ -36,10 +37,20 @@ def propose_config_step(
         if isinstance(request, HaltRequest)
         else _decide_activation(state, request)
     )
-    if isinstance(proposal, RejectConfig) or staging.is_staged_on_all_members(state, request.id):
+    if isinstance(proposal, RejectConfig):
         return (proposal,)
     if state.staging is None:
         return (BeginStaging(request=request.id, because=_describe_origin(state, request)),)
+    if staging.is_staged_on_all_members(state, request.id):
+        if not (nodes := list_unsearched_nodes(state, request)):
+            return (proposal,)
+        if now_ms < state.staging.deadline_ms:
+            return ()
+        because = ReasonCode.TEXT(
+            text=f"the probe for a frozen service timed out on {', '.join(map(state.name_of, nodes))}; "
+            "unfreeze it first with: standfast service unfreeze NAME"
+        )
+        return (RejectConfig(request=request.id, reason="invalid", because=because),)
     if not staging.is_staging_finished(state, now_ms):
         return ()
     because = ReasonCode.CONFIG_NOT_STAGED(text=staging.describe_staging_failures(state))
@@ -79,6 +90,7 @@ def _decide_activation(state: ClusterState, request: ConfigRequest) -> ActivateC
             text=describe_unmet_requirement(find_stored_feature_level(request.cluster, state.store), state)
         )
         or ReasonCode.TEXT(text=describe_config_obstacle(state, request.cluster))
+        or describe_manual_start(state, request)
         or _describe_unarmed_victim(state, request.cluster)
         or ReasonCode.TEXT(text=describe_quorum_loss(state, request.cluster))
         # This check scans all services, so it runs once after staging instead of at every decision.

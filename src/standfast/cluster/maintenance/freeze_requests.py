@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from msgspec import Struct
 from msgspec.structs import replace
 
+from standfast.cluster.maintenance.manual_starts import list_recipients
 from standfast.cluster.maintenance.node_marks import describe_node_maintenance, find_holding_node
 from standfast.cluster.state import ClusterState, MemberStatus, OperatorRequest
 from standfast.conf.instances import get_configured_name, is_primary, make_copy_prefix
@@ -51,13 +52,17 @@ def find_scope(state: ClusterState, request: OperatorRequest) -> FreezeScope | N
         return scope if scope is None or is_freeze else _omit_held_instances(state, scope)
     if not is_freeze and own is not None and own.frozen and (holder := find_holding_node(state, own)):
         return FreezeScope(request=request, records=(), held_by=holder)
-    if is_freeze or own is None or is_primary(own.name) or not needs_survey(state, own):
+    if is_freeze or own is None or is_primary(own.name):
+        return None
+    probed = [own] if needs_survey(state, own) else []
+    probed += (record for record in list_recipients(state, own) if not record.frozen)
+    if not probed:
         return None
     if any(
         is_primary(r.name) and r.frozen and r.owner is not None and r.owner == own.owner for r in instances
     ):
         return None  # the scheduler refuses to separate a copy from its role
-    return FreezeScope(request=request, records=(own,), probed=(own,))
+    return FreezeScope(request=request, records=(own,), probed=tuple(probed))
 
 
 def _find_clone_scope(

@@ -1,17 +1,19 @@
 """Freezes or unfreezes all instances of a request in one log entry, with what the nodes have found. Part of `apply`."""
 
-from collections.abc import Iterable
+from collections.abc import Collection
 
 from msgspec.structs import replace
 
 from standfast.cluster.maintenance.differences import SurveyComparison
 from standfast.cluster.maintenance.freeze_requests import FreezeScope, find_refusal, list_clone_instances
+from standfast.cluster.maintenance.manual_starts import list_recipients
 from standfast.cluster.maintenance.node_marks import describe_node_maintenance, list_active_marks
 from standfast.cluster.state import ClusterState, finish_request
 from standfast.cluster.store.stored_services import record_request
 from standfast.conf.instances import get_configured_name, is_primary
 from standfast.ids import ServiceName
 from standfast.services.scheduler.requests import build_freeze
+from standfast.services.state.record import add_possible_host
 from standfast.services.state.sorted_records import upsert_record
 from standfast.services.state.transitions import apply_service_proposal
 from standfast.wire.control.maintenance import describe_exit_obstacle
@@ -45,14 +47,28 @@ def switch_freezes(state: ClusterState, scope: FreezeScope) -> ClusterState:
     return state
 
 
-def adopt_findings(state: ClusterState, scopes: Iterable[FreezeScope]) -> tuple[ClusterState, str]:
+def adopt_findings(state: ClusterState, scopes: Collection[FreezeScope]) -> tuple[ClusterState, str]:
     """Return the state with what the surveys found of the unfrozen instances, and the conflict that forbids it, or ""."""
+    for scope in scopes:
+        state = _mark_recipients(state, scope)
     names = {name for scope in scopes if scope.probed for name in _list_compared(state, scope)}
     if not names:
         return state, ""
     comparison = SurveyComparison(state, names)
     conflict = describe_exit_obstacle(comparison.differences, force=True)
     return discard_surveys(replace(state, services=comparison.records)), conflict
+
+
+def _mark_recipients(state: ClusterState, scope: FreezeScope) -> ClusterState:
+    """Make each node stop what it has found of the services that take over a resource from an unfrozen instance."""
+    names = {other.name for record in scope.records for other in list_recipients(state, record)}
+    names &= {record.name for record in scope.probed}
+    for member in state.members:
+        for name in () if member.survey is None else (*member.survey.running, *member.survey.partial):
+            if name in names and (recipient := state.service(name)) is not None:
+                marked = add_possible_host(recipient, member.nodeid)
+                state = replace(state, services=upsert_record(state.services, marked))
+    return state
 
 
 def _list_compared(state: ClusterState, scope: FreezeScope) -> list[ServiceName]:

@@ -2,7 +2,8 @@
 
 from standfast.cluster.entry import Observation
 from standfast.cluster.maintenance.freeze_requests import has_roles_or_fences
-from standfast.cluster.maintenance.requests import find_due_survey, read_stored_maintenance
+from standfast.cluster.maintenance.manual_starts import SEARCH_KEY_PREFIX
+from standfast.cluster.maintenance.requests import find_node_survey, read_stored_maintenance
 from standfast.cluster.maintenance.survey import Survey
 from standfast.cluster.maintenance.withdrawal import iter_withdrawals
 from standfast.cluster.node_work import NodeWork
@@ -49,8 +50,10 @@ def reconcile_mode(session: Session, own_work: NodeWork) -> SuspendServices | Re
         if state is None or survey is None or survey.scope:
             return ResumeServices()
         return _build_resumption(state, session.me, own_work, survey, None)
-    if state is None or survey is None or survey.key == find_due_survey(state)[0]:
+    if state is None or survey is None or survey.key == find_node_survey(state, session.me.nodeid)[0]:
         return None
+    if survey.key.startswith(SEARCH_KEY_PREFIX):
+        return ResumeServices(scope=())  # only discards the survey
     # If the unfreeze was refused or withdrawn, the task covers nothing and only discards the survey.
     records = filter(None, map(state.service, survey.scope))
     unfrozen = tuple(r.name for r in records if _needs_resumption(state, r, session.me, own_work))

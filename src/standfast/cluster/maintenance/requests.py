@@ -12,6 +12,7 @@ from standfast.cluster.maintenance.freeze_requests import (
     iter_current_scopes,
 )
 from standfast.cluster.maintenance.freezing import finish_freeze_request
+from standfast.cluster.maintenance.manual_starts import find_due_search, list_unsearched_nodes
 from standfast.cluster.maintenance.node_requests import (
     defer_standby_change,
     finish_node_request,
@@ -25,6 +26,7 @@ from standfast.cluster.maintenance.withdrawal import (
     find_orphaned_request,
     withdraw_request,
 )
+from standfast.cluster.node_removal import apply_removal_request
 from standfast.cluster.replication.releases import reset_newer_protocol_fields
 from standfast.cluster.state import (
     ClusterState,
@@ -35,6 +37,7 @@ from standfast.cluster.state import (
     MemberStatus,
     NodeMaintenanceRequest,
     OperatorRequest,
+    RemovalRequest,
     finish_request,
 )
 from standfast.cluster.store.durable_store import MAINTENANCE, Store, StoredRecord, decode_value, get_record
@@ -48,6 +51,7 @@ from standfast.services.state.record import ServiceRecord, ServiceState, is_gues
 from standfast.services.state.restart_needed import resolve_definitions
 from standfast.wire.control.maintenance import Maintenance, MaintenanceAction, describe_exit_obstacle
 from standfast.wire.operations import Code
+from standfast.wire.protocol_versions import MANUAL_STARTS_SINCE
 from standfast.wire.reasons import ReasonCode
 
 
@@ -107,6 +111,12 @@ def find_due_survey(state: ClusterState) -> tuple[str, tuple[ServiceName, ...]]:
     return f"{request_id} {place} {generations}", tuple(record.name for record in probed)
 
 
+def find_node_survey(state: ClusterState, nodeid: NodeId) -> tuple[str, tuple[ServiceName, ...]]:
+    """Return the key and the scope of a node's due survey. One that all members take part in comes first."""
+    key, scope = find_due_survey(state)
+    return (key, scope) if key else find_due_search(state, nodeid)
+
+
 def _find_surveying_request(state: ClusterState) -> tuple[str, tuple[ServiceRecord, ...]]:
     """Return the ID of the request whose frozen instances are probed next, and those instances."""
     for request in iter_current_node_requests(state):
@@ -116,8 +126,8 @@ def _find_surveying_request(state: ClusterState) -> tuple[str, tuple[ServiceReco
 
 
 def apply_survey(state: ClusterState, survey: Survey, sender: NodeId) -> ClusterState:
-    """Keep a member's survey during maintenance, or if an unfreeze is waiting for it."""
-    if state.maintenance is None and survey.key != find_due_survey(state)[0]:
+    """Keep a member's survey during maintenance, or if a request is waiting for it."""
+    if state.maintenance is None and survey.key != find_node_survey(state, sender)[0]:
         return state
     survey = reset_newer_protocol_fields(survey, state.protocol)
     members = tuple(replace(m, survey=survey) if m.nodeid == sender else m for m in state.members)
@@ -125,7 +135,7 @@ def apply_survey(state: ClusterState, survey: Survey, sender: NodeId) -> Cluster
 
 
 def find_due_request(state: ClusterState) -> OperatorRequest | None:
-    """Return a request to suspend or resume management that waits for no survey and for no operation."""
+    """Return a removal, or a request to suspend or resume management, that waits for no survey or operation."""
     if (orphan := find_orphaned_request(state)) is not None:
         return orphan
     request = find_maintenance_request(state)
@@ -142,7 +152,10 @@ def find_due_request(state: ClusterState) -> OperatorRequest | None:
             scope.request.id == surveyed if scope.probed else not awaits_operation(state, scope)
         ):
             return scope.request
-    return None
+    if state.protocol < MANUAL_STARTS_SINCE:
+        return None
+    removals = (r for r in state.requests if isinstance(r, RemovalRequest))
+    return next((removal for removal in removals if not list_unsearched_nodes(state, removal)), None)
 
 
 def describe_wait(state: ClusterState) -> str:
@@ -181,6 +194,8 @@ def advance_maintenance(state: ClusterState, request_id: str) -> ClusterState:
         return state
     if request is find_orphaned_request(state):
         return withdraw_request(state, request.id)
+    if isinstance(request, RemovalRequest):
+        return apply_removal_request(state, request)
     if isinstance(request, NodeMaintenanceRequest):
         return finish_node_request(state, request)
     if not isinstance(request, MaintenanceRequest):

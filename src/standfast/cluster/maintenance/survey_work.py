@@ -1,6 +1,6 @@
 """The maintenance part of `reconcile`: probing this node's services for a request."""
 
-from standfast.cluster.maintenance.requests import find_due_survey
+from standfast.cluster.maintenance.requests import find_node_survey
 from standfast.cluster.participant_effects import (
     SurveyServices,
 )
@@ -11,10 +11,10 @@ from standfast.cluster.replication.releases import (
 
 
 def reconcile_survey(step: Reconciliation) -> None:
-    """Begin or report the survey that a maintenance request or an unfreeze is waiting for."""
+    """Begin or report the survey that a request is waiting for."""
     if not step.state.requests:
         return
-    (key, scope), survey = find_due_survey(step.state), step.own_work.survey
+    (key, scope), survey = find_node_survey(step.state, step.member.nodeid), step.own_work.survey
     if not key or step.own_work.surveying:
         return
     if survey is None or (survey.key, survey.scope) != (key, scope):
