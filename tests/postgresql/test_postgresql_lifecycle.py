@@ -250,10 +250,10 @@ def adopt(shop: Shop) -> None:
     shop.verify(before)
     shop.run(f"rm -f {shop.data}.standfast/unlogged")  # as if the interval between two scans had passed
     cluster.wait_for(lambda: shop.read_status().copies[0].report.unlogged_tables, "the unlogged rows")
-    for command in ("service move db node2", "service disable db", "cluster rollout -- true"):
-        question = shop.refuse(f"echo no | script -qec 'standfast {command}' /dev/null")
-        assert "(postgres.public.cache)" in question
-        assert "Continue, although" in question
+    for command in ("service move db node2 -n", "service disable db -n", "cluster rollout -n -- true"):
+        assert "(postgres.public.cache)" in shop.run(
+            f"script -qec 'standfast {command}' /dev/null </dev/null"
+        )
 
 
 def change_primaries(shop: Shop) -> None:

@@ -1,4 +1,4 @@
-"""The question on a terminal before the local node stops or reboots."""
+"""Describes on a terminal what a stop or reboot of the local node does to services."""
 
 from contextlib import suppress
 

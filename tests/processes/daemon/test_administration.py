@@ -91,7 +91,7 @@ def test_service_is_created_placed_cloned_and_deleted(cluster: Rig) -> None:
 
 
 @pytest.mark.long
-def test_rename_keeps_a_disable_and_a_replacement_asks(cluster: Rig) -> None:
+def test_rename_keeps_a_disable_and_a_replacement_warns(cluster: Rig) -> None:
     node, path = cluster.nodes[0], cluster.folder / "replaced.conf"
     assert ", and restarted as service:shop" in run(node, "service rename web shop --dry-run")
     check = json.loads(run(node, "node healthcheck add up script=/nonexistent --dry-run --json"))
@@ -101,7 +101,7 @@ def test_rename_keeps_a_disable_and_a_replacement_asks(cluster: Rig) -> None:
     assert "renamed to service:shop, which stays disabled" in run(node, "service set web name=shop")
     assert node.service("shop").state == "disabled"
     path.write_text(cluster.conf(cluster.service("other")))
-    assert "to discard the decisions about service:shop" in run(node, f"apply --auto-version {path}", 1)
+    assert "service:shop is disabled; if a new service" in run(node, f"apply --auto-version {path}")
 
 
 @pytest.mark.long

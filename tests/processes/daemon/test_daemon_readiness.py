@@ -1,13 +1,11 @@
-"""Readiness checks with real daemons: the status, plans, questions on a terminal, and `standfast service check`."""
+"""Readiness checks with real daemons: the status, plans, and `standfast service check`."""
 
-import os
-import pty
-import subprocess
 from pathlib import Path
 
 import pytest
 from tests.processes.daemon.rig import rig
-from tests.processes.daemon.test_service_commands import STANDFAST, run
+from tests.processes.daemon.test_everyday_commands import type_command
+from tests.processes.daemon.test_service_commands import run
 from tests.support.waiting import eventually
 
 from standfast.node.daemon.health.readiness_subsystem import INTERVAL_S
@@ -17,19 +15,6 @@ from standfast.wire.health import Check, ProblemKind
 pytestmark = pytest.mark.timeout(600)
 
 DUMMY = Path("/usr/lib/ocf/resource.d/heartbeat/Dummy")
-
-
-def decline_on_terminal(node, command):
-    """Run standfast on a terminal where "no" is typed, check that it fails, and return its output."""
-    typist, terminal = pty.openpty()
-    with os.fdopen(typist, "r+b", buffering=0) as screen:
-        screen.write(b"no\n")
-        streams = dict.fromkeys(("stdin", "stdout", "stderr"), terminal)
-        done = subprocess.run([STANDFAST, *command.split()], env=node.environment, check=False, **streams)
-        os.close(terminal)
-        shown = screen.read(4096).decode()
-    assert (done.returncode, "[yes/no]" in shown) == (1, True), shown
-    return shown
 
 
 def list_problems(node):
@@ -43,12 +28,12 @@ def test_missing_script_is_named_before_anything_stops():
         other = cluster.other(node)
         eventually(lambda: [row.ready for row in node.status().readiness] == [("vapp1", "vapp2")])
         pid = node.pid_of("web")
-        shown = decline_on_terminal(node, "resource add web script name=new file=/etc/no-such-script")
+        shown = type_command(node, "resource add web script name=new file=/etc/no-such-script -n")
         assert f"cannot start on {node.name}: /etc/no-such-script is missing" in shown
         assert f"cannot fail over to {other.name}: /etc/no-such-script is missing" in shown
         hidden = script.rename(script.with_suffix(".hidden"))
-        for command in ("service move web", f"node standby {node.name}", "cluster rollout -- true"):
-            assert f"{other.name}: {script} is missing" in decline_on_terminal(node, command)
+        for command in ("service move web -n", f"node standby {node.name} -n", "cluster rollout -n -- true"):
+            assert f"{other.name}: {script} is missing" in type_command(node, command)
         assert f"web cannot fail over to {other.name}: {script} is missing" in list_problems(node)
         assert Check.PROGRAMS in [one.check for one in node.status().health]
         assert "web: not ready on vapp1, vapp2" in run(other, "service check", 1)

@@ -12,7 +12,7 @@ from tests.records.keep import HERE, SUFFIX
 from tests.support.waiting import eventually
 from tests.wording.test_plain_words import Terminal
 
-from standfast.cli.membership.reboot import confirm_reboot
+from standfast.cli.membership.reboot import print_reboot_effects
 from standfast.command_line.declaration import Invocation, load_command
 
 pytestmark = pytest.mark.timeout(600)
@@ -50,19 +50,27 @@ def stack():
 def test_terminal_names_the_other_services(stack):
     node = stack.owner("web")
     other, pid = stack.other(node), node.pid_of("web")
-    assert "This also stops web, api." in type_command(node, "service disable db", "no", 1)
     assert f"standfast service move db {other.name}" in type_command(
         node, f"service move web {other.name}", status=249
     )
-    assert "This moves web, api, db." in type_command(node, "node stop", "no", 1)
     screen = Terminal()
-    args = Invocation(
-        load_command("standfast node reboot"), screen, screen, Terminal("no\n"), node.environment
-    )
+    args = Invocation(load_command("standfast node reboot"), screen, screen, None, node.environment)
     args.command_name, args.values = "standfast node reboot", {"yes": False}
-    assert (confirm_reboot(args), "This moves web, api, db.\nReboot" in screen.getvalue()) == (False, True)
+    print_reboot_effects(args)
+    assert screen.getvalue().endswith("This moves web, api, db.\n")
     assert ("api" in (shown := run(node, "status api")), "web" in shown) == (True, False)
     assert node.pid_of("web") == pid
+    assert "This moves web, api, db." in type_command(node, "node stop")
+
+
+def test_commands_released_without_a_question_ask_none_on_a_terminal(stack):
+    node = stack.owner("web")
+    assert "This also moves web, api." in type_command(node, "service move db")
+    assert "This also" in type_command(node, "service restart db")
+    assert "This also stops web." in type_command(node, "service disable db api")
+    type_command(node, "service disable web --yes")
+    shown = type_command(node, "service create job --resource script file=/etc/no-such-script")
+    assert ("job cannot start" in shown, "standfast config rollback 1" in shown) == (True, True)
 
 
 @pytest.mark.long
@@ -82,11 +90,11 @@ def test_script_rolls_back_a_change_that_breaks_its_service(stack):
 
 
 @pytest.mark.long
-def test_terminal_offers_the_rollback_only_for_its_own_change(stack):
+def test_terminal_suggests_the_rollback_only_for_its_own_change(stack):
     node, broken = stack.owner("web"), stack.script("broken", '[ "$1" = start ] && exit 1')
     change = f"resource set web script file={broken}"
-    assert "version 3 restores version 1" in type_command(node, change, "yes yes", 1)
-    assert "standfast config rollback 3" in type_command(node, change, "yes no")
+    assert "version 3 restores version 1" in type_command(node, f"{change} --rollback-on-failure", "yes", 1)
+    assert "standfast config rollback 3" in type_command(node, change, "yes")
     type_command(node, "config set post_fail_delay=1")
     run(node, "config rollback --dry-run")
     assert node.status().config_version == 5
@@ -98,7 +106,7 @@ def test_commands_for_all_services_and_nodes(stack):
     node = stack.owner("web")
     other = stack.other(node)
     run(node, f"constraint add db prefer {other.name} nofailback=1")
-    shown = type_command(node, "service move --preferred", "yes")
+    shown = type_command(node, "service move --preferred")
     assert (f"web is running on {other.name}" in shown, other.runs("web")) == (True, True)
     run(node, f"node standby {node.name}")
     assert [run(node, "node unstandby --all --json")["changed"] for _ in range(2)] == [True, False]

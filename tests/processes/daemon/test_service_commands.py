@@ -280,21 +280,24 @@ def answer_on_terminal(node, command, answer):
     with os.fdopen(typist, "r+b", buffering=0) as screen:
         screen.write(answer)
         streams = dict.fromkeys(("stdin", "stdout", "stderr"), terminal)
-        done = subprocess.run([STANDFAST, command], env=node.environment, check=False, **streams)
+        done = subprocess.run([STANDFAST, *command.split()], env=node.environment, check=False, **streams)
         os.close(terminal)
         return done.returncode, screen.read(4096).decode()
 
 
 @pytest.mark.long
-def test_stopping_a_node_asks_on_a_terminal_only_if_it_costs_quorum():
+@pytest.mark.parametrize(
+    ("command", "answer"), [("node stop", b"yes\n"), ("down", b"no\n"), ("leave", b"no\n")]
+)
+def test_only_node_stop_asks_on_a_terminal_and_only_if_it_costs_quorum(command, answer):
     with rig("a", "b", "c") as cluster:
         cluster.start(cluster.conf(join_s=120))
         first, second, third = cluster.nodes
-        assert answer_on_terminal(third, "down", b"no\n")[0] == 0
+        assert answer_on_terminal(third, "node stop", b"no\n")[0] == 0
         eventually(lambda: not second.sees("c").manager)
-        for command in ("down", "leave"):
-            status, shown = answer_on_terminal(second, command, b"no\n")
-            assert (status, "a will lose quorum" in shown, "add --yes" in shown) == (1, True, True)
+        status, shown = answer_on_terminal(second, "node stop", b"no\n")
+        assert (status, "a will lose quorum" in shown, "add --yes" in shown) == (1, True, True)
         assert first.status().quorate
-        assert answer_on_terminal(second, "down", b"yes\n")[0] == 0
+        status, shown = answer_on_terminal(second, command, answer)
+        assert (status, "a will lose quorum" in shown) == (0, True)
         eventually(lambda: not first.status().quorate)

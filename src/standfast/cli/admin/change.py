@@ -22,11 +22,8 @@ from standfast.cli.progress_line import ProgressLine
 from standfast.cli.services.wait import WAIT_OPTIONS, WaitOutcome
 from standfast.command_line.declaration import JSON, YES, Invocation, Option, UsageError
 from standfast.conf.edit.refusals import make_edit_error
-from standfast.conf.instances import get_configured_name
 from standfast.conf.syntax.document import Document
 from standfast.errors import StandfastError, UnreachableError
-from standfast.ids import ServiceName
-from standfast.ledger.instance_names import is_named_in
 from standfast.linux.command_wrapper import INTERRUPTED
 from standfast.operations.config import active
 from standfast.operations.config.change import (
@@ -173,10 +170,7 @@ def print_change(args: Invocation, change: ConfigChange) -> None:
 
 
 def review_change(args: Invocation, change: ConfigChange) -> None:
-    """Print the plan, and ask for confirmation if it interrupts a service or discards a decision. Raises ConfError.
-
-    On a terminal, also ask if a start is expected to fail.
-    """
+    """Print the plan, and ask for confirmation if it interrupts a service. Raises ConfError."""
     print_change(args, change)
     if (plan := change.plan) is None:
         return
@@ -186,27 +180,13 @@ def review_change(args: Invocation, change: ConfigChange) -> None:
         for one in plan.services
         if one.what == "stop" and not one.renamed_to and args.is_for_terminal
     ]
-    groups = (
-        ("stop", "", ending),
-        ("interrupt", "", [name for name in interruptions if name not in ending]),
-        ("discard", "the decisions about ", [one.service for one in plan.decisions if not one.renamed_to]),
-    )
-    effects = [(verb, what + _join_names(args, names)) for verb, what, names in groups if names]
-    failing = _join_names(args, list_risky_starts(plan))
-    if failing and args.is_interactive and not args.values.get("json"):
-        effects.append(("risk", f"a failed start of {failing}"))
+    groups = {"stop": ending, "interrupt": [name for name in interruptions if name not in ending]}
+    effects = [(verb, _join_names(args, names)) for verb, names in groups.items() if names]
     if not effects or args.values.get("dry_run") or args.values.get("yes"):
         return
     does, do = (" and ".join(f"{verb}{ending} {what}" for verb, what in effects) for ending in ("s", ""))
     if args.values.get("json") or not args.confirm(f"\nThis {does}. Continue?"):
         raise make_edit_error(f"nothing was changed; to {do} without confirmation, add --yes")
-
-
-def list_risky_starts(plan: Plan) -> list[str]:
-    """Return the services that are expected not to start, except those that are down and that the plan only retries."""
-    running = {get_configured_name(ServiceName(one.service)) for one in plan.services if one.before}
-    names = dict.fromkeys(one.service for one in plan.obstacles)
-    return [name for name in names if name in running or is_named_in(name, " ".join(plan.changes))]
 
 
 def _join_names(args: Invocation, services: list[str]) -> str:

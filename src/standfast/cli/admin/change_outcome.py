@@ -38,7 +38,7 @@ def is_wait_requested(args: Invocation) -> bool:
 
 
 def may_roll_back(args: Invocation) -> bool:
-    """Return True if `follow_change` makes, offers or suggests the rollback of a failed change."""
+    """Return True if `follow_change` makes or suggests the rollback of a failed change."""
     return bool(args.values.get("rollback_on_failure")) or args.is_for_terminal
 
 
@@ -50,7 +50,7 @@ def suggest_rollback(args: Invocation, version: int) -> None:
 def follow_change(args: Invocation, plan: Plan | None, services: Collection[str] | None) -> ChangeOutcome:
     """On request, wait for the services of an activated plan and for `services` (None means all), and print the outcome.
 
-    On a terminal, those of the plan are awaited anyway. The exit status is then 0 unless the change is undone.
+    On a terminal, those of the plan are awaited anyway. The exit status is then 0.
     """
     awaited, is_requested = _list_planned_services(plan), is_wait_requested(args)
     if not is_requested and not (awaited and args.is_for_terminal):
@@ -73,12 +73,10 @@ def follow_change(args: Invocation, plan: Plan | None, services: Collection[str]
     context = Context(
         ask=make_daemon_client(args.environ), environ=args.environ, reporter=CommandReporter(args)
     )
-    is_automatic = args.values.get("rollback_on_failure")
     try:
         if not tracker.has_failure(list_services_at_risk(context, plan)):
             return kept
-        question = f"Roll back to version {plan.old}?"
-        if is_automatic or (args.is_interactive and not args.yes and args.confirm(question)):
+        if args.values.get("rollback_on_failure"):
             return ChangeOutcome(1, outcome, _roll_back(args, context, plan))
     except StandfastError as error:
         args.print_error(error)

@@ -2,7 +2,8 @@
 
 from msgspec import json
 
-from standfast.command_line.declaration import JSON, YES, Command, Invocation
+from standfast.cli.services.operation_runner import NEVER_ASKS
+from standfast.command_line.declaration import JSON, Command, Invocation
 from standfast.linux.command_wrapper import INTERRUPTED
 from standfast.operations.daemon_client import (
     DaemonRequestSender,
@@ -17,8 +18,8 @@ from standfast.wire.control.quorum_loss import describe_quorum_loss
 @Command(
     "standfast leave",
     JSON,
-    YES,
-    description="On a terminal, it asks first if the other nodes would lose quorum.",
+    NEVER_ASKS,
+    description="On a terminal, it warns if the other nodes would lose quorum.",
     extra_argument_hint="run this command on the node that is to leave",
     getopt=True,
 )
@@ -27,9 +28,8 @@ def main(args: Invocation, ask: DaemonRequestSender | None = None) -> int:
     ask = ask or make_daemon_client(args.environ)
     if args.is_interactive and not args.json:
         warning = describe_quorum_loss(extract_status(ask(GetStatus())))
-        if warning and not args.confirm(f"{warning}\nLeave the cluster?"):
-            args.print_error("nothing was stopped; to leave without confirmation, add --yes")
-            return 1
+        if warning:
+            args.print_message(warning)
     try:
         answer = ask(LeaveCluster(), progress=lambda text: print(text, file=args.err, flush=True))
     except KeyboardInterrupt:

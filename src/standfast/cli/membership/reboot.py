@@ -6,7 +6,8 @@ from pathlib import Path
 from typing import TextIO
 
 from standfast.cli.services.objections import render_warnings
-from standfast.command_line.declaration import YES, Command, Invocation
+from standfast.cli.services.operation_runner import NEVER_ASKS
+from standfast.command_line.declaration import Command, Invocation
 from standfast.command_line.node_departure import FORECAST_S_MAX, describe_departure
 from standfast.errors import StandfastError, UnreachableError
 from standfast.linux.programs import run_attached
@@ -24,8 +25,8 @@ CANCEL_S = 10  # how long an operator at a terminal has to react to a warning
 
 @Command(
     PROGRAM,
-    YES,
-    description="On a terminal, it asks first if it interrupts a service, or if the other nodes would lose quorum.",
+    NEVER_ASKS,
+    description="On a terminal, it names the services that it interrupts, and warns if the other nodes would lose quorum.",
     extra_argument_hint="run this command on the node that is to reboot",
     getopt=True,
 )
@@ -36,9 +37,8 @@ def main(args: Invocation, booted: Path = RUNTIME_UNIT_DIR) -> int:
             "this node was not booted with systemd; run standfast node stop, then reboot it manually"
         )
         return 1
-    if args.is_interactive and args.is_for_terminal and not (args.yes or confirm_reboot(args)):
-        args.print_error("nothing was done; to reboot without confirmation, add --yes")
-        return 1
+    if args.is_for_terminal:
+        print_reboot_effects(args)
     warn_if_node_required(args.environ, args.err)
     # systemctl goes through logind, where the daemon holds an inhibitor lock until the node has left.
     try:
@@ -51,18 +51,18 @@ def main(args: Invocation, booted: Path = RUNTIME_UNIT_DIR) -> int:
     return status
 
 
-def confirm_reboot(args: Invocation) -> bool:
-    """Return False if the reboot interrupts a service or costs quorum, and the user declines."""
+def print_reboot_effects(args: Invocation) -> None:
+    """Print which services the reboot interrupts, or that it costs quorum."""
     try:
         status = extract_status(make_daemon_client(args.environ)(GetStatus(), timeout_s=FORECAST_S_MAX))
     except StandfastError:
-        return True
-    warning = describe_quorum_loss(status) or describe_departure(args, status)
-    return not warning or args.confirm(f"{warning}\nReboot this node?")
+        return
+    if warning := describe_quorum_loss(status) or describe_departure(args, status):
+        args.print_message(warning)
 
 
 def warn_if_node_required(environ: Mapping[str, str], err: TextIO) -> None:
-    """Warn if a resource cannot spare this node. A node without a daemon reboots without asking."""
+    """Warn if a resource cannot spare this node. A node without a daemon reboots without a warning."""
     with suppress(UnreachableError):
         objections = fetch_shutdown_blockers(make_daemon_client(environ))
         err.write(render_warnings(objections, "this node"))

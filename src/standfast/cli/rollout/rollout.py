@@ -18,8 +18,8 @@ from standfast.cli.rollout.follow import follow_rollout, render_outcome, render_
 from standfast.cli.rollout.obstacles import describe_invalid_files, predict_switchover_losses
 from standfast.cli.services.drain import render_plan
 from standfast.cli.services.objections import render_warnings
-from standfast.cli.services.operation_runner import confirm_losses
-from standfast.cli.services.readiness import confirm_failing_starts, refresh_readiness
+from standfast.cli.services.operation_runner import NEVER_ASKS
+from standfast.cli.services.readiness import refresh_readiness
 from standfast.command_line.declaration import Argument, Command, Invocation, Option, UsageError
 from standfast.conf.instances import get_configured_name
 from standfast.errors import StandfastError, UnreachableError
@@ -67,7 +67,7 @@ _GOES_WITH = {  # by what is asked for; "": only to look
     Option("--limit <seconds>", f"Timeout for each step on a node (default: {LIMIT_S})"),
     Option("--settle <seconds>", f"How long a node must stay healthy (default: {SETTLE_S})"),
     Option("--no-wait", "Return immediately; the cluster continues the rollout"),
-    Option("--yes", "Do not ask on a terminal if a node is not ready, or data would be lost"),
+    NEVER_ASKS,
     Option("--continue", "Resume a stopped rollout"),
     Option("--cancel", "Cancel the rollout; a running program is not terminated"),
     Option("--json", "Print the rollout's progress as JSON and exit"),
@@ -232,10 +232,8 @@ def _start_rollout(cluster: ClusterClient, order: RolloutOrder, args: Invocation
             out.write(text if plan.moves else f"{name}: no services\n")
             out.write(render_warnings(cluster.fetch_shutdown_blockers(name, order), name))
         return 0
-    losses = list(predict_switchover_losses(clones, order.nodes))
+    losses = predict_switchover_losses(clones, order.nodes)
     out.writelines(f"warning: {replace_unprintable(loss)}\n" for loss in losses)
-    confirm_losses(args, ["these data would be lost"] if losses else [])
-    confirm_failing_starts(args, (name for one in not_ready for name in one.subjects))
     rollout = cluster.send_rollout_request(BeginRollout(order)).rollout
     if rollout is None or rollout.order.id != order.id:
         _check_no_rollout_running(rollout)

@@ -4,8 +4,8 @@ import shlex
 
 from msgspec import json
 
-from standfast.cli.services.operation_runner import confirm_side_effects, run_operation
-from standfast.command_line.declaration import JSON, YES, Argument, Command, Invocation, Option, UsageError
+from standfast.cli.services.operation_runner import NEVER_ASKS, run_operation
+from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option, UsageError
 from standfast.command_line.operation_plan import render_moves
 from standfast.conf.syntax.attribute_syntax import describe_invalid_attribute
 from standfast.errors import StandfastError
@@ -74,7 +74,7 @@ def _get_attribute(args: Invocation) -> int:
     _CLUSTER,
     Option("--transient", "Keep the value only until the node leaves, is fenced or reboots"),
     _DRY_RUN,
-    YES,
+    NEVER_ASKS,
 )
 @Command(
     f"{PROGRAM} delete",
@@ -83,7 +83,7 @@ def _get_attribute(args: Invocation) -> int:
     _CLUSTER,
     Option("--transient", "Keep the durable value"),
     _DRY_RUN,
-    YES,
+    NEVER_ASKS,
 )
 def _change_attribute(args: Invocation) -> int:
     _validate_attribute(args)
@@ -96,13 +96,7 @@ def _change_attribute(args: Invocation) -> int:
         needs_forecast=args.dry_run,
         wants_forecast=args.is_for_terminal,
     )
-    return run_operation(
-        args,
-        request,
-        show_plan=_show_plan,
-        confirm=lambda args, plan: confirm_side_effects(args, plan.moves, ()),
-        show_result=_show_result,
-    )
+    return run_operation(args, request, show_plan=_show_plan, show_result=_show_result)
 
 
 def _show_plan(args: Invocation, plan: AttributePlan) -> int:

@@ -7,8 +7,7 @@ from msgspec import Struct, json
 from msgspec.structs import replace
 
 from standfast.cli.service_state import qualify_service_name
-from standfast.cli.services.operation_runner import CommandReporter, confirm_side_effects, run_operation
-from standfast.cli.services.readiness import confirm_obstacles
+from standfast.cli.services.operation_runner import CommandReporter, print_side_effects, run_operation
 from standfast.command_line.declaration import Invocation, UsageError
 from standfast.command_line.operation_plan import render_moves
 from standfast.ids import ServiceName
@@ -18,7 +17,6 @@ from standfast.operations.services.control import ControlPlan, ControlResult, Co
 from standfast.operations.services.service_operation import describe_failure, is_success
 from standfast.text import replace_unprintable
 from standfast.wire.management.bulk import BulkOutput, StepOutcome, StepState
-from standfast.wire.operations import Operation
 
 FROM_INPUT = "-"
 INPUT_CHARS_MAX = 4 * 1024 * 1024
@@ -71,12 +69,11 @@ def report_nothing_to_do(args: Invocation, text: str) -> int:
 def run_bulk_operation(
     args: Invocation, request: ControlServices, named: Collection[str], ask: DaemonRequestSender | None = None
 ) -> int:
-    """Run an operation on several services, and return the exit status. Interrupting the `named` ones needs no question."""
+    """Run an operation on several services, and return the exit status. `named` are those that the user chose."""
     return run_operation(
         args,
         replace(request, is_bulk=True),
-        show_plan=_show_plan,
-        confirm=partial(_confirm_moves, request.operation, named),
+        show_plan=partial(_show_plan, named),
         list_moves=lambda plan: plan.moves,
         show_result=_show_result,
         list_affected=list_affected_services,
@@ -89,9 +86,11 @@ def list_affected_services(plan: ControlPlan) -> set[str]:
     return {step.service for step in plan.steps} | {move.service for move in plan.moves}
 
 
-def _show_plan(args: Invocation, plan: ControlPlan) -> int:
+def _show_plan(named: Collection[str], args: Invocation, plan: ControlPlan) -> int:
     if not args.json:
         args.out.write(render_moves(plan.moves, is_brief=args.is_brief))
+        if not args.dry_run:
+            print_side_effects(args, plan.moves, named)
         args.out.flush()
     elif args.dry_run:
         steps = [StepOutcome(step.request.service, StepState.PENDING) for step in plan.steps]
@@ -99,12 +98,6 @@ def _show_plan(args: Invocation, plan: ControlPlan) -> int:
     for one in plan.skipped:
         args.print_error(replace_unprintable(f"{one.service} is skipped: {one.reason}"))
     return int(bool(plan.skipped))
-
-
-def _confirm_moves(operation: Operation, named: Collection[str], args: Invocation, plan: ControlPlan) -> None:
-    if operation is Operation.RELOCATE and not args.json:
-        confirm_obstacles(args, plan.moves)
-    confirm_side_effects(args, plan.moves, named)
 
 
 def _show_result(args: Invocation, plan: ControlPlan, result: ControlResult) -> int:

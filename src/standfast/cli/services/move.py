@@ -19,14 +19,14 @@ from standfast.cli.services.bulk import (
     run_bulk_operation,
 )
 from standfast.cli.services.operation_runner import (
+    NEVER_ASKS,
     PLAN_ONLY,
     CommandReporter,
-    confirm_interruption,
-    confirm_side_effects,
+    print_side_effects,
     report_interruption,
     run_operation,
 )
-from standfast.cli.services.readiness import confirm_obstacles, refresh_readiness
+from standfast.cli.services.readiness import refresh_readiness
 from standfast.cli.services.wait import WAIT_OPTIONS
 from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option, UsageError
 from standfast.command_line.operation_plan import render_moves, show_forecast
@@ -64,10 +64,7 @@ PROGRAM = "standfast move"
         "--preferred", "Return the services (default: all) to their preferred nodes", can_abbreviate=False
     ),
     PLAN_ONLY,
-    Option(
-        "--yes",
-        "Do not ask on a terminal if the target is not ready or not allowed, or other services are interrupted",
-    ),
+    NEVER_ASKS,
     JSON,
     *WAIT_OPTIONS,
     description="A virtual machine is live-migrated. The move leaves no location constraint behind.\n\n"
@@ -153,10 +150,7 @@ def _show_plan(ask: DaemonRequestSender, args: Invocation, plan: ControlPlan) ->
         )
     elif not args.json:  # if planning has failed, the operation itself reports why
         args.out.write(render_moves(plan.moves, is_brief=args.is_brief))
-        if detour and args.is_interactive:
-            confirm_interruption(args, "Do that instead?")
-        confirm_obstacles(args, plan.moves)
-        confirm_side_effects(args, plan.moves, [step.service])
+        print_side_effects(args, plan.moves, [step.service])
         args.out.write("" if args.is_for_terminal else format_progress(step.request))
     return 0
 

@@ -129,30 +129,18 @@ def _poll_moves(ask: DaemonRequestSender, moves: Sequence[Move]) -> str:
     return describe_awaited_action(status, {move.service for move in moves})
 
 
-def confirm_side_effects(args: Invocation, moves: Sequence[Move], named: Collection[str]) -> None:
-    """On a terminal, ask before losing data or interrupting a service that is not `named`. Raises StandfastError."""
-    confirm_losses(args, [one.loss for one in moves])
+def print_side_effects(args: Invocation, moves: Sequence[Move], named: Collection[str]) -> None:
+    """On a terminal, name the services that are interrupted although they are not among the `named` ones."""
     meant = {get_configured_name(one.service) for one in moves if one.service in named}.union(named)
     others = [one for one in moves if get_configured_name(one.service) not in meant and not one.keeps_running]
-    if args.is_interactive and args.is_for_terminal and (effects := describe_effects(others)):
-        confirm_interruption(args, f"This {'also ' if named else ''}{effects}. Continue?")
-
-
-def confirm_losses(args: Invocation, losses: Sequence[str]) -> None:
-    """On a terminal, ask before a primary loses data. Raises StandfastError if the user declines."""
-    text = replace_unprintable("; ".join(filter(None, losses)))
-    if text and args.is_interactive and args.is_for_terminal:
-        confirm_interruption(args, f"Continue, although {text}?")
+    if args.is_for_terminal and (effects := describe_effects(others)):
+        args.print_message(f"This {'also ' if named else ''}{effects}.")
 
 
 def confirm_moves(args: Invocation, moves: Sequence[Move], piped_question: str) -> None:
-    """Like `confirm_interruption`; on a terminal, the question says what happens to which service."""
-    effects = describe_effects(moves) if args.is_for_terminal else ""
-    confirm_interruption(args, f"This {effects}. Continue?" if effects else piped_question)
-
-
-def confirm_interruption(args: Invocation, question: str) -> None:
     """Raise StandfastError unless --yes was given or the user agrees. With --json, no question is asked."""
+    effects = describe_effects(moves) if args.is_for_terminal else ""
+    question = f"This {effects}. Continue?" if effects else piped_question
     if not args.yes and (args.json or not args.confirm(question)):
         raise StandfastError(
             "nothing was changed; confirm the interruption, or use --yes", code="not-confirmed"

@@ -1,4 +1,4 @@
-"""standfast service check, and the question that other commands ask before a start that is expected to fail."""
+"""standfast service check, and the check that other commands run before their plan."""
 
 from collections.abc import Iterable, Iterator
 
@@ -8,12 +8,10 @@ from standfast.cli.service_state import qualify_service_name
 from standfast.cli.services.operation_runner import run_operation
 from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option, UsageError
 from standfast.conf.instances import get_configured_name
-from standfast.errors import StandfastError
 from standfast.ids import ServiceName
 from standfast.operations.daemon_client import ANSWER_S_MAX, DaemonRequestSender, make_daemon_client
 from standfast.operations.services.readiness import CheckServices, ReadinessResult
 from standfast.text import replace_unprintable
-from standfast.wire.control.protocol import Move
 from standfast.wire.control.readiness import CheckReadiness, ServiceReadiness
 
 
@@ -45,22 +43,6 @@ def refresh_readiness(
     if args.is_interactive:
         call = CheckReadiness(services=tuple(map(get_configured_name, services)), is_for_plan=True)
         (ask or make_daemon_client(args.environ))(call, timeout_s=ANSWER_S_MAX)
-
-
-def confirm_obstacles(args: Invocation, moves: Iterable[Move]) -> None:
-    """On a terminal, ask before moves to a node that is not ready. Raises StandfastError if the user declines."""
-    confirm_failing_starts(args, (move.service for move in moves if move.obstacle))
-
-
-def confirm_failing_starts(args: Invocation, services: Iterable[str]) -> None:
-    """On a terminal, ask whether to continue although these services are not ready. Raises StandfastError."""
-    names = replace_unprintable(", ".join(dict.fromkeys(services)))
-    if (
-        names
-        and args.is_interactive
-        and not args.confirm(f"The start of {names} is expected to fail. Continue?")
-    ):
-        raise StandfastError("nothing was changed; see: standfast service check", code="not-confirmed")
 
 
 def _show_result(args: Invocation, _plan: CheckReadiness, result: ReadinessResult) -> int:

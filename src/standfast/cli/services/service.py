@@ -1,5 +1,8 @@
 """standfast service: enables, disables, freezes, unfreezes, restarts, repairs and cleans up services."""
 
+from collections.abc import Collection
+from functools import partial
+
 from msgspec import json, to_builtins
 
 from standfast.cli.services.bulk import (
@@ -11,7 +14,8 @@ from standfast.cli.services.bulk import (
 )
 from standfast.cli.services.operation_runner import (
     DRY_RUN,
-    confirm_side_effects,
+    NEVER_ASKS,
+    print_side_effects,
     report_interruption,
     run_operation,
 )
@@ -34,12 +38,7 @@ from standfast.wire.operations import Code, Operation
 
 PROGRAM = "standfast service"
 _SERVICES_HELP = "A service, a whole clone, or a copy such as copy:web@node1; - reads names from stdin"
-_OPTIONS = (
-    DRY_RUN,
-    Option("--yes", "Do not ask on a terminal if other services are interrupted"),
-    JSON,
-    *WAIT_OPTIONS,
-)
+_OPTIONS = (DRY_RUN, NEVER_ASKS, JSON, *WAIT_OPTIONS)
 _PARAMETERS = (Argument("<service>...", _SERVICES_HELP), *_OPTIONS)
 
 Command(
@@ -96,8 +95,7 @@ def _run_operation(args: Invocation) -> int:
                 node=node,
                 needs_forecast=args.dry_run or args.is_for_terminal,
             ),
-            show_plan=_show_plan,
-            confirm=lambda args, plan: confirm_side_effects(args, plan.moves, expected),
+            show_plan=partial(_show_plan, expected),
             show_result=_show_result,
             list_moves=lambda plan: plan.moves,
             list_affected=lambda plan: [plan.steps[0].service],
@@ -106,7 +104,7 @@ def _run_operation(args: Invocation) -> int:
         return _show_answer(args, Failure(code=error.code, text=args.format_message(error)), changed=False)
 
 
-def _show_plan(args: Invocation, plan: ControlPlan) -> int:
+def _show_plan(named: Collection[str], args: Invocation, plan: ControlPlan) -> int:
     if not args.dry_run:
         own = "" if args.subcommand == "unfreeze" else get_configured_name(plan.steps[0].service)
         args.out.write(
@@ -114,6 +112,9 @@ def _show_plan(args: Invocation, plan: ControlPlan) -> int:
                 [one for one in plan.moves if get_configured_name(one.service) != own], is_brief=args.is_brief
             )
         )
+        for loss in (one.loss for one in plan.moves if one.loss):
+            args.print_error(f"warning: {replace_unprintable(loss)}")
+        print_side_effects(args, plan.moves, named)
         return 0
     step, is_refused = plan.steps[0], isinstance(plan.forecast, str) or bool(plan.forecast.refusal)
     if step.request.operation is Operation.CONVALESCE and not (args.json or is_refused):

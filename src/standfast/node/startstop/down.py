@@ -64,7 +64,8 @@ INTERRUPTED = (
     Option("--after-leave"),  # for cman_tool leave
     Option("--if-leaving"),  # for the last step of standfast cluster stop
     Option("--json", "Report each step as a JSON object, one per line"),
-    description="On a terminal, it asks first if it interrupts a service, or if the other nodes would lose quorum.",
+    description="On a terminal, it names the services that it interrupts, and asks first if the other nodes "
+    "would lose quorum.",
     with_arguments="standfast cluster stop",
     exit_status="0 if everything has stopped, 1 if not, 2 for a usage error, 130 if interrupted.",
 )
@@ -76,8 +77,8 @@ def main(args: Invocation) -> int:
         raise UsageError("--services-only cannot be combined with --remove or --force")
     paths = build_node_paths(args.environ.get(PREFIX_VARIABLE, ""))
     boot_id = BootId(read_boot_id(args.environ.get(BOOT_ID_VARIABLE, "")))
-    if args.is_interactive and not (args.after_leave or args.force or args.json or args.yes):
-        _confirm_stop(args, paths)
+    if args.is_for_terminal and not (args.after_leave or args.force):
+        _review_stop(args, paths)
 
     def work(steps: StepRunner) -> str:
         if args.keep_services and read_stored_maintenance(read_store(paths, boot_id)) is None:
@@ -99,20 +100,20 @@ def main(args: Invocation) -> int:
     return run_steps(work, INTERRUPTED, as_json=args.json, out=args.out, err=args.err, is_brief=is_brief)
 
 
-def _confirm_stop(args: Invocation, paths: NodePaths) -> None:
-    """Ask before this node interrupts services or takes the quorum with it. Raises StandfastError if the answer is no."""
+def _review_stop(args: Invocation, paths: NodePaths) -> None:
+    """Print what happens to services, or ask if the others lose quorum. Raises StandfastError if the answer is no."""
     status = daemon_call.fetch_daemon_status(paths.control_socket)
     if status is None:
         return
     warning = "" if args.services_only or args.remove else describe_quorum_loss(status)
-    # These stops are refused, or leave the services as they are.
-    if not (args.keep_services or args.if_leaving or any(one.frozen for one in list_local_services(status))):
-        warning = warning or describe_departure(args, status)
-    question = "Continue?" if args.services_only else "Stop this node?"
-    if warning and not args.confirm(f"{warning}\n{question}"):
+    if warning and args.is_interactive and not args.confirm(f"{warning}\nStop this node?"):
         raise StandfastError(
             "nothing was stopped; to stop this node without confirmation, add --yes", code="not-left"
         )
+    if args.keep_services or args.if_leaving or any(one.frozen for one in list_local_services(status)):
+        return  # these stops are refused, or leave the services as they are
+    if not warning and (effects := describe_departure(args, status)):
+        args.print_message(effects)
 
 
 class _NodeStopSequence:
