@@ -10,7 +10,7 @@ from standfast.devtools.simulation.faults.fault import Ask, DiskFull, Drain
 from standfast.devtools.simulation.run import run_world
 from standfast.devtools.simulation.scenario import Scenario, Scheduled
 from standfast.devtools.simulation.world import World
-from standfast.wire.health import Check
+from standfast.wire.health import Check, WarningFields
 from standfast.wire.operations import Operation
 
 SWITCHOVER = Ask(1, Operation.RELOCATE, 0, 2)
@@ -22,7 +22,9 @@ SWITCHOVER = Ask(1, Operation.RELOCATE, 0, 2)
         pytest.param([1], [SWITCHOVER], 2, (1, 0), id="promotion"),
         pytest.param([2], [Drain(1, 2, drained=True)], 1, (1, 0), id="stopped standby"),
         pytest.param([2], [], 1, (0, 1), id="idle"),
-        pytest.param([1, 2], [SWITCHOVER], 2, (0, None), id="both disks"),
+        pytest.param([1, 2], [SWITCHOVER], 1, (0, 1), id="both disks"),
+        pytest.param([2], [SWITCHOVER], 1, (0, 1), id="switchover to the failed disk"),
+        pytest.param([1], [Drain(1, 2, drained=True)], 1, (0, 1), id="standby of the healthy secondary"),
     ],
 )
 @pytest.mark.parametrize("check", [Check.DISK_FAILURE, Check.DISK_SPACE])
@@ -45,7 +47,8 @@ def test_failed_disk_does_not_block_the_primary(check, failed, events, primary, 
 
     def report_failures():
         for machine in map(world.machines.get, failed):
-            warning = HealthChecked(remarks=(Remark("", "it is not writable", check.value),))
+            fields = WarningFields("it is not writable", blocks_store=check is Check.DISK_SPACE)
+            warning = HealthChecked(remarks=(Remark("", fields.text, check.value, fields),))
             world.deliver_event(machine, machine.daemon.participant.session.me.incarnation, warning)
 
     def observe():

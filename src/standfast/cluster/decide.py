@@ -11,9 +11,8 @@ from standfast.cluster.config.update_policy import (
     propose_distribution_end,
 )
 from standfast.cluster.entry import Hello, Joiner
-from standfast.cluster.forecast.fence_forecast import forecast_fencing
-from standfast.cluster.forecast.redundancy import would_keep_quorum
 from standfast.cluster.full_stop import propose_halt_step
+from standfast.cluster.impairment import can_be_fenced, may_fence_impaired_node
 from standfast.cluster.leaving import (
     describe_drain_obstacle,
     describe_frozen_service,
@@ -461,7 +460,7 @@ def propose_fence_on_failed_stop(state: ClusterState) -> tuple[Kill | Stop, ...]
         if member is None or owner not in record.may_run_on or owner in record.confirmed_stopped:
             continue
         caused = find_caused_fencing(state, record.name)
-        if caused is None and _can_be_fenced(state, member.nodeid):
+        if caused is None and can_be_fenced(state, member.nodeid):
             is_on_fail = is_fenced_on_failed_stop(index_instances(state.config)[record.name])
             because = (ReasonCode.FENCED_ON_FAIL if is_on_fail else ReasonCode.HARD_RECOVERY)(
                 service=record.name
@@ -474,34 +473,13 @@ def propose_fence_on_failed_stop(state: ClusterState) -> tuple[Kill | Stop, ...]
 
 
 def _propose_fence_on_impairment(state: ClusterState) -> tuple[Kill, ...]:
-    """Return the decision to fence an impaired node that keeps a service from running on a healthy one.
-
-    A node with a frozen service is spared, because an operator is working on it.
-    """
+    """Return the decision to fence an impaired node that keeps a service from running on a healthy one."""
     for member in state.members:
         if not member.remarks or not (because := find_blocked_service(state, member)):
             continue
-        if state.protocol < IMPAIRMENT_SINCE or state.locked or any(m.killed for m in state.members):
-            return ()
-        is_spared = any(one.frozen and one.owner == member.nodeid for one in state.services)
-        if not is_spared and _can_be_fenced(state, member.nodeid):
+        if may_fence_impaired_node(state, member.nodeid):
             return (Kill(request="", nodeid=member.nodeid, incarnation=member.incarnation, because=because),)
     return ()
-
-
-def _can_be_fenced(state: ClusterState, nodeid: NodeId) -> bool:
-    """Return True if the other members can fence this online node without an operator, and keep quorum."""
-    online = [
-        m for m in state.members if m.status is MemberStatus.ONLINE and state.fence.victim(m.nodeid) is None
-    ]
-    others = tuple(m.nodeid for m in online if m.nodeid != nodeid and not m.leaving)
-    if (
-        not others
-        or all(m.nodeid != nodeid for m in online)
-        or forecast_fencing(state, nodeid, others).ms is None
-    ):
-        return False
-    return would_keep_quorum(state, others)
 
 
 @cache_by_identity

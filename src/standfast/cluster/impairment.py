@@ -5,15 +5,22 @@ An impaired member still votes, but reports a warning of a check in `wire.health
 
 from msgspec.structs import replace
 
+from standfast.cluster.forecast.fence_forecast import forecast_fencing
+from standfast.cluster.forecast.redundancy import would_keep_quorum
 from standfast.cluster.health_entries import Remark
-from standfast.cluster.state import ClusterState, Member, is_epoch_durable
+from standfast.cluster.state import ClusterState, Member, MemberStatus, is_epoch_durable
 from standfast.conf.instances import is_primary
 from standfast.ids import NodeId, ServiceName
 from standfast.services.state.record import Goal, ServiceRecord, ServiceState
 from standfast.wire.health import IMPAIRING, Cause, CauseKind, Check, OverdueAction
-from standfast.wire.reasons import Reason, ReasonCode
+from standfast.wire.protocol_versions import IMPAIRMENT_SINCE
+from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 
-_STOPPING = frozenset({ServiceState.STOPPING, ServiceState.RECOVERABLE})
+STOPPING_STATES = frozenset({ServiceState.STOPPING, ServiceState.RECOVERABLE})
+_EPOCH_REMEDY = (
+    "a majority must store the new membership first, so repair that disk, "
+    "or run on an offline node: standfast node start"
+)
 
 
 def index_impairments(state: ClusterState) -> dict[NodeId, str]:
@@ -25,6 +32,72 @@ def index_impairments(state: ClusterState) -> dict[NodeId, str]:
         for remark in reversed(member.remarks)
         if remark.check in IMPAIRING
     }
+
+
+def index_agent_shortages(state: ClusterState) -> dict[NodeId, Reason]:
+    """Return the members that cannot run agents, each with the reason for refusing an operation that needs it."""
+    return {
+        member.nodeid: ReasonCode.TEXT(
+            text=f"{state.name_of(member.nodeid)} cannot run agents; first fix the shortage shown by: standfast status"
+        )
+        for member in state.members
+        for remark in member.remarks
+        if remark.check == Check.AGENTS
+    }
+
+
+def has_failed_disk(member: Member) -> bool:
+    """Return True if the member reports that its system disk fails or hangs."""
+    return any(remark.check == Check.DISK_FAILURE for remark in member.remarks)
+
+
+def has_full_disk(member: Member) -> bool:
+    """Return True if the member lacks disk space, and has failed to write the store."""
+    return bool(member.store_error) and any(remark.check == Check.DISK_SPACE for remark in member.remarks)
+
+
+def can_store_epoch(state: ClusterState) -> bool:
+    """Return True if the members with working disks suffice to make the current epoch durable."""
+    able = (member.nodeid for member in state.members if not has_failed_disk(member))
+    return is_epoch_durable(replace(state, kept=(*state.kept, *able)))
+
+
+def find_epoch_obstacle(state: ClusterState) -> Reason:
+    """Return which failed disks keep the epoch from being stored, and so services from starting, or NO_REASON."""
+    failed = [
+        state.name_of(member.nodeid) for member in state.members if member.remarks and has_failed_disk(member)
+    ]
+    if not failed or can_store_epoch(state):
+        return NO_REASON
+    return ReasonCode.TEXT(
+        text=f"no service can start, because the disk of {', '.join(failed)} has failed; {_EPOCH_REMEDY}"
+    )
+
+
+def may_fence_impaired_node(state: ClusterState, nodeid: NodeId) -> bool:
+    """Return True if the node is fenced once it blocks a service.
+
+    A node with a frozen service is spared, because an operator is working on it.
+    """
+    if state.protocol < IMPAIRMENT_SINCE or state.locked or any(member.killed for member in state.members):
+        return False
+    is_spared = any(record.frozen and record.owner == nodeid for record in state.services)
+    return not is_spared and can_be_fenced(state, nodeid)
+
+
+def can_be_fenced(state: ClusterState, nodeid: NodeId) -> bool:
+    """Return True if the other members can fence this online node without an operator, and keep quorum."""
+    online = [
+        m for m in state.members if m.status is MemberStatus.ONLINE and state.fence.victim(m.nodeid) is None
+    ]
+    others = tuple(m.nodeid for m in online if m.nodeid != nodeid and not m.leaving)
+    if (
+        not others
+        or all(m.nodeid != nodeid for m in online)
+        or forecast_fencing(state, nodeid, others).ms is None
+    ):
+        return False
+    return would_keep_quorum(state, others)
 
 
 def find_impairment_cause(record: ServiceRecord, state: ClusterState) -> Cause | None:
@@ -40,11 +113,8 @@ def find_impairment_cause(record: ServiceRecord, state: ClusterState) -> Cause |
         for remark in member.remarks:
             if remark.check == Check.AGENTS and member.nodeid in (record.owner, *record.may_run_on):
                 text = f"it waits for {_describe_member(member, remark, state)}"
-            elif needs_epoch and remark.check == Check.DISK_FAILURE and not _can_store_epoch(state):
-                text = (
-                    f"it waits for {_describe_member(member, remark, state)}; a majority must store the new "
-                    "membership first, so repair that disk, or run on an offline node: standfast node start"
-                )
+            elif needs_epoch and remark.check == Check.DISK_FAILURE and not can_store_epoch(state):
+                text = f"it waits for {_describe_member(member, remark, state)}; {_EPOCH_REMEDY}"
             else:
                 continue
             return Cause(kind=CauseKind.IMPAIRMENT.value, text=text, node=state.name_of(member.nodeid))
@@ -62,19 +132,6 @@ def describe_possible_delay(record: ServiceRecord, state: ClusterState) -> str:
     return ""
 
 
-def list_blocked_moves(state: ClusterState, member: Member) -> list[ServiceRecord]:
-    """Return the services that are to start again, but whose stop the member has long been unable to run."""
-    records = (state.service(one.service) for one in member.remarks if one.check == OverdueAction.STOP)
-    return [
-        record
-        for record in records
-        if record is not None
-        and record.owner == member.nodeid
-        and record.state in _STOPPING
-        and (record.intent is None or record.intent.goal in (Goal.RECOVER, Goal.RELOCATE))
-    ]
-
-
 def describe_blocked_move(service: ServiceName) -> Reason:
     """Return the reason for fencing a node that cannot run a stop. `apply` compares it, so its text cannot change."""
     return ReasonCode.TEXT(text=f"it could not run agents, which blocked {service}")
@@ -85,7 +142,7 @@ def may_restart_in_place(record: ServiceRecord | None, state: ClusterState) -> b
 
     The service ran there before this epoch, so forgetting the epoch forgets no location of it.
     """
-    if record is None or is_primary(record.name) or _can_store_epoch(state):
+    if record is None or is_primary(record.name) or can_store_epoch(state):
         return False
     if (intent := record.intent) is None:  # only a part of it restarts
         return record.state is ServiceState.STARTED and record.running_definition == record.definition
@@ -97,11 +154,6 @@ def _awaits_epoch(record: ServiceRecord, state: ClusterState) -> bool:
     return record.state is ServiceState.STARTING and not (
         is_epoch_durable(state) or may_restart_in_place(record, state)
     )
-
-
-def _can_store_epoch(state: ClusterState) -> bool:
-    able = (m.nodeid for m in state.members if all(one.check != Check.DISK_FAILURE for one in m.remarks))
-    return is_epoch_durable(replace(state, kept=(*state.kept, *able)))
 
 
 def _find_unchecked_cause(record: ServiceRecord, state: ClusterState) -> Cause | None:

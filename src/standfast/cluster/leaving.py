@@ -17,6 +17,7 @@ from standfast.ids import NodeId
 from standfast.membership.quorum import MemberRemoved, apply_quorum_event
 from standfast.services.scheduler.operator_advice import describe_hold, format_clusvcadm_command
 from standfast.services.scheduler.placement import make_constraints
+from standfast.services.scheduler.planned_stops import find_departure_obstacle
 from standfast.services.state import transitions
 from standfast.services.state.record import ServiceState
 from standfast.wire.protocol_versions import CANCELLABLE_STOP_SINCE, MANAGER_SINCE, STANDBY_REASON_SINCE
@@ -118,14 +119,17 @@ def describe_leave_obstacle(state: ClusterState, nodeid: NodeId) -> Reason:
 def describe_drain_obstacle(
     state: ClusterState, nodeid: NodeId, names: Container[str] | None = None
 ) -> Reason:
-    """Return which service would have to leave a node although a frozen or failed follower keeps it there.
+    """Return why a service cannot leave a node: it would not start again, or a frozen or failed follower holds it.
 
     `names` are the services or roles that must leave, as for a ban; by default, all.
     """
+    context = build_scheduler_context(state, state.now_ms)
+    if obstacle := find_departure_obstacle(nodeid, context, names):
+        return obstacle
     leaders = get_dependency_graph(state).followers
     if not leaders:
         return NO_REASON
-    constraints = make_constraints(build_scheduler_context(state, state.now_ms).placement)
+    constraints = make_constraints(context.placement)
     for leader in filter(None, map(state.service, leaders)):
         is_named = names is None or leader.name in names or get_configured_name(leader.name) in names
         if (

@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from standfast.wire.paths import Paths
 
@@ -29,6 +30,7 @@ class FilesystemUsage(Struct, frozen=True, kw_only=True):
     bytes: int
     free_files: int | None  # free inodes, or None if unlimited
     scarce_bytes: int = SCARCE_BYTES
+    blocks_store: bool = False  # it holds the state directory, and is full even for root
 
     @property
     def is_full(self) -> bool:
@@ -60,6 +62,7 @@ def measure_disk_usage(
     }
     found: dict[Path, FilesystemUsage] = {}
     effects: dict[Path, dict[str, None]] = {}
+    full_state_disk = None
     for path, need in (needs | parts).items():
         try:
             mount_point = _find_mount_point(Path(path))
@@ -77,7 +80,9 @@ def measure_disk_usage(
             bytes=room.f_blocks * room.f_frsize,
             free_files=room.f_ffree if room.f_files else None,
         )
-    return tuple(found.values())
+        if path == paths.state_dir and found[mount_point].is_full:
+            full_state_disk = mount_point
+    return tuple(replace(usage, blocks_store=point == full_state_disk) for point, usage in found.items())
 
 
 def list_required_writable_dirs(paths: Paths, *, has_corosync: bool) -> tuple[Path, ...]:

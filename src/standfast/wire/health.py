@@ -73,6 +73,7 @@ class WarningFields(Struct, frozen=True, omit_defaults=True):
     peers: tuple[str, ...] = ()  # the nodes that this link does not reach
     storage_kind: str = ""  # with `storage_name`, the item of the node's storage report that has the problem
     storage_name: str = ""
+    blocks_store: bool = False  # the state directory is full, so the next write of the store may fail
 
     @property
     def text(self) -> str:

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from standfast.cluster import apply as folding
 from standfast.cluster import node_work
 from standfast.cluster.decide import CoordinatorView, decide
-from standfast.cluster.entry import Decision, Observation, Request
+from standfast.cluster.entry import Decision, EpochPersisted, Observation, Request
 from standfast.cluster.forecast.assumed_attributes import assume_scores
 from standfast.cluster.forecast.planned_actions import (
     PlannableTask,
@@ -21,6 +21,7 @@ from standfast.cluster.forecast.planned_actions import (
     build_change_action,
     build_planned_action,
 )
+from standfast.cluster.impairment import has_failed_disk
 from standfast.cluster.maintenance.survey import Survey
 from standfast.cluster.node_work import FenceAttemptWork, NodeWork
 from standfast.cluster.participant_effects import PersistEpoch, StageConfig, SurveyServices, Task, WriteConfig
@@ -180,6 +181,8 @@ class DryRunCluster:
                 node_work.mark_task_started(self.works[nodeid], task), task
             )
         reports = [entry for entry in wanted.entries if isinstance(entry, Observation)]
+        if has_failed_disk(member):
+            reports = [entry for entry in reports if not isinstance(entry.fact, EpochPersisted)]
         for entry in self._iterate_in_batches(nodeid, reports, _get_report_service):
             self.state = folding.apply_observation(self.state, entry, nodeid)
 

@@ -19,6 +19,7 @@ from standfast.cluster.leaving import describe_drain_obstacle, set_drained
 from standfast.cluster.replicas.availability import find_missing_successor
 from standfast.cluster.replicas.switchover import predict_switchover_loss
 from standfast.cluster.services.readiness import describe_obstacle
+from standfast.cluster.services.stop_obstacles import would_stop_cause_fencing
 from standfast.cluster.state import ClusterState, DrainRequest, MemberStatus, NodeMaintenanceRequest
 from standfast.conf.instances import get_configured_name, is_copy, is_primary
 from standfast.ids import NodeId, ServiceName
@@ -151,6 +152,8 @@ def _describe_move(
         warnings.append(loss)
     if obstacle := describe_obstacle(state, name, target):
         warnings.append(f"it cannot start on {target}: {obstacle}")
+    if before and would_stop_cause_fencing(state, before):
+        warnings.append(f"{source} is fenced if it cannot store the replication record")
     for warning in warnings:
         because = f"{because}; {warning}" if because else f"although {warning}"
     return Move(

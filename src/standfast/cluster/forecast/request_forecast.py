@@ -10,6 +10,7 @@ from standfast.cluster.config.plan_staleness import compute_plan_fingerprint
 from standfast.cluster.forecast.assumed_attributes import assume_new_attributes
 from standfast.cluster.forecast.dry_run import DryRunCluster
 from standfast.cluster.forecast.planned_actions import PlannedAction, Trees
+from standfast.cluster.impairment import find_epoch_obstacle
 from standfast.cluster.state import ClusterState, ConfigRequest, OperatorRequest
 from standfast.ids import ServiceName
 from standfast.services.state.record import ServiceRecord
@@ -57,7 +58,7 @@ def forecast_request(
         dry_run.submit_request(one)
     dry_run.run()
     outcome = next((o for o in dry_run.state.outcomes if o.request == request.id), None)
-    obstacle = "a member is not responding; see: standfast status"
+    obstacle = str(find_epoch_obstacle(state) or "a member is not responding; see: standfast status")
     if outcome is not None:
         obstacle = (
             "" if outcome.code is Code.SUCCESS else str(outcome.text) or f"the result is {outcome.code.name}"

@@ -5,7 +5,9 @@ from collections.abc import Iterator
 from standfast.cluster.replicas.clone_view import CloneView, index_replicated_clones
 from standfast.cluster.replicas.promotion_rule import has_final_position, join_nodes
 from standfast.cluster.replicas.replica_set import DataCopy, ReplicaSet
+from standfast.cluster.services.stop_obstacles import iter_record_obstacles
 from standfast.cluster.state import ClusterState
+from standfast.conf.instances import get_configured_name
 from standfast.conf.policy_model import ReplicationPolicy
 from standfast.ids import NodeId, ServiceName
 from standfast.services.clones.standby_condition import StandbyCondition
@@ -45,6 +47,9 @@ def find_missing_successor(state: ClusterState, nodeid: NodeId) -> Reason:
 
 def list_replica_objections(state: ClusterState, nodeid: NodeId) -> Iterator[Objection]:
     """Yield the replicated clones that would lose availability or redundancy if the node's copy stopped now."""
+    for record, reason in iter_record_obstacles(state):
+        if record.pinned_to == nodeid:
+            yield Objection(get_configured_name(record.name), str(reason))
     node = state.name_of(nodeid)
     for view, replicas in _iter_serving_clones(state):
         if node not in view.running or _assess_copy(replicas, node) is StandbyCondition.OUT_OF_SYNC:

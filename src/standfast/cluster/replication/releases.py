@@ -128,6 +128,7 @@ FIELDS_SINCE: dict[str, int] = {
     "Evaluated.awaited_nodes": 4,
     "Evaluated.attempt_on": 4,
     "Remark.fields": 4,
+    "WarningFields.blocks_store": 6,
     "ReplicaReport.conditions": 4,
     "ReplicaReport.is_preparing": 4,
     "ReplicaReport.slots": 4,

@@ -2,20 +2,32 @@
 
 from msgspec.structs import replace
 
-from standfast.cluster.impairment import describe_blocked_move, index_impairments, list_blocked_moves
+from standfast.cluster.impairment import (
+    STOPPING_STATES,
+    describe_blocked_move,
+    has_failed_disk,
+    has_full_disk,
+    index_impairments,
+)
 from standfast.cluster.replicas.availability import find_missing_successor
 from standfast.cluster.replicas.clone_view import CloneView, index_replicated_clones
 from standfast.cluster.replicas.replica_set import ReplicationRecord
 from standfast.cluster.services.endpoint_recovery import is_interrupted_by_endpoint
 from standfast.cluster.services.scheduler_input import build_scheduler_context
+from standfast.cluster.services.stop_obstacles import list_stopping_dependents
 from standfast.cluster.state import ClusterState, Member
 from standfast.cluster.store.fencing_limit import find_caused_fencing
 from standfast.cluster.store.store_replication import is_store_durable
 from standfast.conf.model import Recovery
 from standfast.conf.policy_model import ReplicationPolicy
-from standfast.services.scheduler.placement import evaluate_nodes
-from standfast.services.state.record import Goal
-from standfast.wire.health import Check
+from standfast.services.scheduler.placement import (
+    PlacementContext,
+    evaluate_nodes,
+    get_counts,
+    make_constraints,
+)
+from standfast.services.state.record import Goal, ServiceRecord
+from standfast.wire.health import OverdueAction
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 
 
@@ -27,10 +39,9 @@ def find_blocked_service(state: ClusterState, member: Member) -> Reason:
 
 def _find_blocked_move(state: ClusterState, member: Member) -> Reason:
     """Look for a stop that the member cannot run, of a service that a healthy and ready node would then start."""
-    if not (blocked := list_blocked_moves(state, member)):
+    if not (blocked := _list_blocked_moves(state, member)):
         return NO_REASON
     placement = build_scheduler_context(state, state.now_ms).placement
-    others = [nodeid for nodeid in placement.online if nodeid != member.nodeid]
     for record in blocked:
         service = placement.services.get(record.name)
         if (
@@ -43,10 +54,45 @@ def _find_blocked_move(state: ClusterState, member: Member) -> Reason:
             record.intent is None or record.intent.goal is Goal.RECOVER
         ):
             continue
-        verdicts = evaluate_nodes(service, record, placement, others)
-        if any(one.score and not (one.is_impaired or one.not_ready) for one in verdicts):
+        if _would_start_elsewhere(record, placement):
             return describe_blocked_move(record.name)
     return NO_REASON
+
+
+def _list_blocked_moves(state: ClusterState, member: Member) -> list[ServiceRecord]:
+    """Return the member's instances that are to start again, but whose stop, or that of a dependent, is overdue."""
+    overdue = {remark.service for remark in member.remarks if remark.check == OverdueAction.STOP}
+    return [
+        record
+        for record in (state.services if overdue else ())
+        if record.owner == member.nodeid
+        and record.state in STOPPING_STATES
+        and _is_to_keep_running(record)
+        and any(other.name in overdue for other in (record, *list_stopping_dependents(state, record)))
+    ]
+
+
+def _is_to_keep_running(record: ServiceRecord) -> bool:
+    return record.intent is None or record.intent.goal in (Goal.RECOVER, Goal.RELOCATE, Goal.FAILBACK)
+
+
+def _would_start_elsewhere(record: ServiceRecord, placement: PlacementContext) -> bool:
+    """Return True if a healthy and ready node could take the instance, alone or with a leader that shares its node."""
+    units, constraints = get_counts(placement).rules.units, make_constraints(placement)
+    leaders = [
+        other
+        for other in placement.records
+        if other.owner == record.owner
+        and other.name in units
+        and _is_to_keep_running(other)
+        and record.name in constraints.list_followers(other.name)
+    ]
+    nodes = [nodeid for nodeid in placement.online if nodeid != record.owner]
+    return any(
+        verdict.score and not verdict.is_last_resort and record.name not in verdict.fit.stranded
+        for first in (record, *leaders)
+        for verdict in evaluate_nodes(placement.services[first.name], first, placement, nodes)
+    )
 
 
 def _find_blocked_primary(state: ClusterState, member: Member) -> Reason:
@@ -54,9 +100,8 @@ def _find_blocked_primary(state: ClusterState, member: Member) -> Reason:
 
     With two nodes or a quorum device, every member must store a replication record before it takes effect.
     """
-    checks = {one.check for one in member.remarks}
-    has_failed = Check.DISK_FAILURE in checks
-    if not has_failed and not (member.store_error and Check.DISK_SPACE in checks):
+    has_failed = has_failed_disk(member)
+    if not has_failed and not has_full_disk(member):
         return NO_REASON
     without = replace(state, members=tuple(one for one in state.members if one is not member))
     impaired = {state.name_of(nodeid) for nodeid in index_impairments(state)}

@@ -11,11 +11,12 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.cluster.attributes.values import build_placement_attributes
-from standfast.cluster.impairment import index_impairments
+from standfast.cluster.impairment import find_epoch_obstacle, index_agent_shortages, index_impairments
 from standfast.cluster.maintenance.freeze_requests import list_scheduler_requests
 from standfast.cluster.replicas.replica_set import ReplicaSet
 from standfast.cluster.services.failback_delay import index_membership_times_ms
 from standfast.cluster.services.readiness import index_obstacles
+from standfast.cluster.services.stop_obstacles import index_stop_obstacles
 from standfast.cluster.state import ClusterState, MemberStatus
 from standfast.cluster.store.durable_store import LOST, MEMBER, Store, get_record
 from standfast.conf.model import Cluster
@@ -175,6 +176,9 @@ def _build_base_context(state: ClusterState, now_ms: int, context: PlacementCont
         locked=state.locked,
         returning=returning,
         replica_obstacles={name: one.obstacle for name, one in state.replicas.items()},
+        start_obstacle=find_epoch_obstacle(state),
+        stop_obstacles=index_stop_obstacles(state),
+        node_obstacles=index_agent_shortages(state),
     )
 
 

@@ -152,7 +152,7 @@ LIFETIMES: Mapping[str, Mapping[str, Lifetime]] = {
     "ResourceState": _declare(_REPORT, "summary parts problem remedy is_outage is_pending service resource"),
     "ResourcePart": _declare(_REPORT, "name state detail has_failed"),
     "Remark": _declare(_REPORT, "service text check fields"),
-    "WarningFields": _declare(_REPORT, "problem remedy link peers storage_kind storage_name"),
+    "WarningFields": _declare(_REPORT, "problem remedy link peers storage_kind storage_name blocks_store"),
     "StorageItem": {
         **_declare(_REPORT, "kind name condition detail remedy waits_for devices identity size_bytes"),
         **_declare(_REPORT, "lockspace volume_group journals votes is_master timeout_ms"),

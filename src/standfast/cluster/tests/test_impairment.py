@@ -3,10 +3,13 @@
 import pytest
 
 from standfast.cluster.config.staging import describe_config_wait
+from standfast.cluster.forecast.move_plan import forecast_moves
 from standfast.cluster.health_entries import Remark
 from standfast.cluster.participant_events import HealthChecked
+from standfast.cluster.state import DrainRequest
 from standfast.cluster.tests.constrained_cluster import ConstrainedCluster
 from standfast.cluster.tests.test_readiness import FOLLOWER, WEB, make_result, read_status, report
+from standfast.cluster.tests.test_roles import Database
 from standfast.wire.control.quorum_loss import describe_quorum_loss
 from standfast.wire.health import Check, OverdueAction, Severity, WarningFields
 
@@ -14,7 +17,7 @@ from standfast.wire.health import Check, OverdueAction, Severity, WarningFields
 def warn(cluster, node, check=Check.DISK_FAILURE, service=""):
     remark = Remark(service, "it is sick; repair it", check.value, WarningFields("it is sick", "repair it"))
     cluster.world.feed(cluster.world.machines[node], HealthChecked(remarks=(remark,)))
-    cluster.tell("settle")
+    cluster.story.narrator("settle")
 
 
 @pytest.mark.parametrize("services", [(WEB,), (WEB, FOLLOWER)])
@@ -130,3 +133,79 @@ def test_configuration_update_names_the_node_that_it_waits_for():
     cluster.update(WEB)
     expected = "waiting for node2 to store the configuration; node2 is impaired: it is sick"
     assert describe_config_wait(cluster.state) == expected
+
+
+def recover(cluster, node):
+    cluster.world.feed(cluster.world.machines[node], HealthChecked(remarks=()))
+    cluster.story.narrator("settle")
+
+
+def block_starts(cluster):
+    """Fail the disk of node 1 and lose node 2, so that no majority can store the epoch."""
+    warn(cluster, 1)
+    cluster.tell("disk 1 by hand", "dies 2", "stored 1 epoch failed")
+
+
+@pytest.mark.parametrize("command", ["drain 3 by=1", "ask -r service:web by=1", "ask -R service:web by=1"])
+def test_planned_stop_is_refused_while_no_service_can_start(command):
+    cluster = ConstrainedCluster(WEB)
+    block_starts(cluster)
+    before = cluster.state.service("service:web")
+    assert "no service can start, because the disk of node1 has failed" in cluster.tell(command)
+    assert (cluster.state.service("service:web"), cluster.state.drained) == (before, ())
+    cluster.tell("boots 2", command)
+    assert cluster.state.service("service:web").generation > before.generation
+    assert "web" in cluster.placed
+
+
+@pytest.mark.parametrize(("node", "is_refused"), [(3, True), (1, False)])
+def test_plan_refuses_only_a_standby_that_needs_a_start(node, is_refused):
+    cluster = ConstrainedCluster(WEB)
+    block_starts(cluster)
+    plan = forecast_moves(cluster.state, DrainRequest(id="plan", asked_by=1, nodeid=node, drained=True))
+    assert (plan.moves, "standfast node start" in plan.refusal) == ((), is_refused)
+
+
+def test_failback_waits_until_services_can_start():
+    cluster = ConstrainedCluster(WEB)
+    cluster.tell("drain 2 by=1", "drain 3 by=1")
+    block_starts(cluster)
+    cluster.tell("undrain 3 by=1")
+    assert cluster.placed == {"web": 1}
+    cluster.tell("boots 2")
+    assert cluster.placed == {"web": 3}
+
+
+@pytest.mark.parametrize(
+    ("command", "impaired", "expected"),
+    [("ask -r service:web by=1 on=2", [2], 3), ("drain 3 by=1", [1, 2], 3), ("drain 3 by=1", [2], 1)],
+)
+def test_service_does_not_move_to_a_node_that_cannot_run_agents(command, impaired, expected):
+    cluster = ConstrainedCluster(WEB)
+    for node in impaired:
+        warn(cluster, node, Check.AGENTS)
+    assert ("node2 cannot run agents" in cluster.tell(command)) == (expected == 3)
+    assert cluster.placed == {"web": expected}
+
+
+def test_restart_is_refused_if_a_dependent_on_another_node_cannot_stop():
+    cluster = ConstrainedCluster(WEB, '<service name="app"><after service="web"/></service>')
+    warn(cluster, cluster.placed["app"], Check.AGENTS)
+    assert "service:app must stop first" in cluster.tell("ask -R service:web by=1")
+
+
+@pytest.mark.parametrize(
+    ("command", "score", "is_fenced"),
+    [
+        ("drain 1 by=2", 5, True),
+        ("ask -r service:db by=2", 5, True),
+        ("check service:vip failed", 5, True),
+        ("drain 1 by=2", -1, False),
+        ("ask -d service:db by=2", 5, False),
+    ],
+)
+def test_blocked_stop_of_a_follower_fences_if_its_group_would_start_elsewhere(command, score, is_fenced):
+    db = Database(10, score)
+    db.run("agents by hand", command)
+    warn(db, 1, OverdueAction.STOP, "service:vip")
+    assert bool(db.state.fence.history) == is_fenced

@@ -54,6 +54,7 @@ from standfast.services.scheduler.placement import (
     is_dependency_met,
     rank_candidate_nodes,
 )
+from standfast.services.scheduler.planned_stops import review_planned_stop
 from standfast.services.scheduler.requests import (
     START_OPERATIONS,
     handle_immediate_request,
@@ -217,6 +218,13 @@ def decide_next_step(
     record: ServiceRecord, service: Service | None, head: ServiceRequest | None, context: SchedulerContext
 ) -> ServiceProposal | None:
     """Return the next proposal for a service, or None. `head` is the first request queued for the service."""
+    return review_planned_stop(record, _decide_by_kind(record, service, head, context), context)
+
+
+def _decide_by_kind(
+    record: ServiceRecord, service: Service | None, head: ServiceRequest | None, context: SchedulerContext
+) -> ServiceProposal | None:
+    """Return the next proposal by the rules for an ordinary service, a primary or a copy."""
     if record.debug_node is not None and (stop := _end_debug_start(record, head, context)):
         return stop
     if service is None or service.clone is None:

@@ -9,7 +9,7 @@ from standfast.services.scheduler.placement import PlacementContext, PlacementOr
 from standfast.services.scheduler.requests import RequestRestrictions
 from standfast.services.state.proposal import ServiceRequest
 from standfast.services.state.record import ServiceRecord
-from standfast.wire.reasons import Reason
+from standfast.wire.reasons import NO_REASON, Reason
 
 
 class PendingServiceIndex(Struct, frozen=True, kw_only=True):
@@ -44,7 +44,15 @@ class SchedulerContext(Struct, frozen=True, kw_only=True):
     replica_obstacles: Mapping[
         ServiceName, Reason
     ] = {}  # why no copy of a replicated clone is safe to promote
+    start_obstacle: Reason = NO_REASON  # why services can start only where they have just run
+    stop_obstacles: Mapping[ServiceName, Reason] = {}  # why a stop would cause a lasting outage
+    node_obstacles: Mapping[NodeId, Reason] = {}  # why a node can start nothing
     overview: PendingServiceIndex | None = None  # None until the context is prepared
+
+    @property
+    def has_obstacles(self) -> bool:
+        """Whether an impaired node may prevent the start after a planned stop."""
+        return bool(self.start_obstacle or self.stop_obstacles or self.node_obstacles)
 
     @property
     def restrictions(self) -> RequestRestrictions:

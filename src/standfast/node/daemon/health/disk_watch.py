@@ -17,7 +17,9 @@ _TMPFS_OPTIONS = "mode=0750,size=64m"  # a crash dumps corosync's 8 MB black box
 INTERVAL_S = 10.0
 SLOW_S = 4  # a disk is slow if two test writes in a row take longer
 STALLED_S = 7  # or while one takes longer than this
-_REMEDY = "check the kernel log (dmesg), then put the node in standby and repair its disk"
+_REMEDY = (
+    "check the kernel log (dmesg), start any offline nodes, then put this node in standby and repair its disk"
+)
 
 logger = logging.getLogger(__name__)
 
@@ -90,7 +92,9 @@ class DiskHealthMonitor:
 
 def _describe_low_space(disk: disk_space.FilesystemUsage) -> WarningFields:
     if disk.is_full:
-        return WarningFields(f"{disk.mount_point} is full: {disk.needs}", "free disk space")
+        return WarningFields(
+            f"{disk.mount_point} is full: {disk.needs}", "free disk space", blocks_store=disk.blocks_store
+        )
     free = disk.free_bytes // 1024 // 1024
     return WarningFields(
         f"{disk.mount_point} is almost full, {free} MB are free",

@@ -1,0 +1,110 @@
+"""Finds the started instances whose planned stop an impaired member would turn into a lasting outage."""
+
+from collections.abc import Iterator
+
+from standfast.cluster.impairment import (
+    STOPPING_STATES,
+    has_failed_disk,
+    has_full_disk,
+    index_agent_shortages,
+    may_fence_impaired_node,
+)
+from standfast.cluster.replicas.clone_view import CloneView, index_replicated_clones
+from standfast.cluster.state import ClusterState, Member
+from standfast.conf.policy_model import ReplicationPolicy
+from standfast.ids import ServiceName
+from standfast.membership.quorum import is_durable_majority
+from standfast.services.dependencies import build_dependency_graph
+from standfast.services.state.record import ServiceRecord
+from standfast.wire.reasons import Reason, ReasonCode
+
+
+def index_stop_obstacles(state: ClusterState) -> dict[ServiceName, Reason]:
+    """Return the reason for each instance whose stop would wait for a replication record or for a dependent."""
+    obstacles = {record.name: reason for record, reason in iter_record_obstacles(state)}
+    if shortages := index_agent_shortages(state):
+        for record in state.services:
+            for other in list_stopping_dependents(state, record):
+                if other.owner is not None and other.owner != record.owner and other.owner in shortages:
+                    text = f"{other.name} must stop first, but {shortages[other.owner]}"
+                    obstacles[record.name] = ReasonCode.TEXT(text=text)
+    return obstacles
+
+
+def iter_record_obstacles(state: ClusterState) -> Iterator[tuple[ServiceRecord, Reason]]:
+    """Yield the instances whose stop would block writes, because the next replication record cannot be stored."""
+    blocking = _list_blocking_members(state)
+    for clone, record in _iter_recorded_instances(state) if blocking else ():
+        if not would_stop_cause_fencing(state, record):
+            nodes = ", ".join(state.name_of(member.nodeid) for member in blocking)
+            text = (
+                f"{clone} would accept no writes, because {nodes} cannot store its replication record; "
+                "first fix the disk problem shown by: standfast status"
+            )
+            yield record, ReasonCode.TEXT(text=text)
+
+
+def would_stop_cause_fencing(state: ClusterState, record: ServiceRecord) -> bool:
+    """Return True if the stop needs a replication record that only the owner's disk blocks, so that the owner is fenced."""
+    blocking = _list_blocking_members(state)
+    return (
+        [member.nodeid for member in blocking] == [record.owner]
+        and state.ballot.table.arbiter
+        and _has_unusable_disk(blocking[0])
+        and any(other.name == record.name for _, other in _iter_recorded_instances(state))
+        and may_fence_impaired_node(state, blocking[0].nodeid)
+    )
+
+
+def list_stopping_dependents(state: ClusterState, record: ServiceRecord) -> list[ServiceRecord]:
+    """Return the running instances that must stop before this one does, directly or indirectly."""
+    dependents = build_dependency_graph(state.config, state.removed_edges).dependents
+    found: dict[ServiceName, ServiceRecord] = {}
+    pending = [record]
+    while pending:
+        provider = pending.pop()
+        for name, dependency in dependents.get(provider.name, ()):
+            other = state.service(name)
+            if other is None or other.owner is None or other.frozen or name in found:
+                continue
+            if dependency.is_local and other.owner != provider.owner:
+                continue
+            # Any copy of a clone can satisfy a dependency that is not local.
+            is_needed = dependency.is_local or provider.pinned_to is None
+            if (is_needed and dependency.is_hard) or other.state in STOPPING_STATES:
+                found[name] = other
+                pending.append(other)
+    return list(found.values())
+
+
+def _list_blocking_members(state: ClusterState) -> list[Member]:
+    """Return the members that cannot write the store, if no replication record can become durable without them."""
+    if not state.replicas:
+        return []
+    failed = [member for member in state.members if member.store_error or _has_unusable_disk(member)]
+    if not failed or state.ballot.table.arbiter:
+        return failed
+    others = {member.nodeid for member in state.members} - {member.nodeid for member in failed}
+    return [] if is_durable_majority(state.ballot, others) else failed
+
+
+def _iter_recorded_instances(state: ClusterState) -> Iterator[tuple[ServiceName, ServiceRecord]]:
+    """Yield each serving clone with the instances after whose stop it accepts writes only under a new record."""
+    for name in index_replicated_clones(state.config):
+        replicas, view = state.replicas.get(name), CloneView(state, name)
+        if replicas is None or replicas.record is None or view.role is None or not view.is_promoted:
+            continue
+        yield name, view.role
+        awaited = {copy.node for copy in replicas.record.wait_for}
+        degrades = (
+            view.settings.policy is ReplicationPolicy.DEGRADE and len(awaited) <= replicas.record.wait_count
+        )
+        for node in view.running:
+            if node == view.owner or (degrades and node in awaited):
+                yield name, view.copies[node]
+
+
+def _has_unusable_disk(member: Member) -> bool:
+    """Return True if the member's state disk has failed or is full, even if no write has failed yet."""
+    is_full = any(remark.fields and remark.fields.blocks_store for remark in member.remarks)
+    return is_full or has_failed_disk(member) or has_full_disk(member)

@@ -1,0 +1,105 @@
+"""Keeps a healthy instance running if an impaired node would prevent the start that is to follow its stop."""
+
+from collections.abc import Container
+
+from standfast.conf.instances import get_configured_name
+from standfast.ids import NodeId
+from standfast.services.scheduler.placement import (
+    explain_refusal,
+    find_unmet_dependency,
+    rank_candidate_nodes,
+)
+from standfast.services.scheduler.scheduler_context import SchedulerContext
+from standfast.services.state.proposal import Answer, ChangeCopy, Migrate, ServiceProposal, Stop
+from standfast.services.state.record import Goal, ServiceRecord, ServiceState
+from standfast.wire.operations import Code
+from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
+
+_PLANNED_GOALS = (Goal.RELOCATE, Goal.RESTART, Goal.FAILBACK, Goal.MIGRATE)
+# An instance cannot work on a node that fails these requirements, so it stops even if it starts nowhere.
+_VITAL_REQUIREMENTS = (
+    ReasonCode.NEEDS_COLOCATION,
+    ReasonCode.NEEDS_ATTRIBUTE,
+    ReasonCode.NEGATIVE_PROMOTION_SCORE,
+)
+
+
+def review_planned_stop(
+    record: ServiceRecord, proposal: ServiceProposal | None, context: SchedulerContext
+) -> ServiceProposal | None:
+    """Return the proposal, unless it is a planned stop whose start cannot follow.
+
+    A requested stop is then refused. Any other is dropped, and the scheduler proposes it again after the repair.
+    """
+    if not context.has_obstacles or record.state is not ServiceState.STARTED or record.owner is None:
+        return proposal
+    if isinstance(proposal, ChangeCopy):
+        interrupts = record.change_interrupts and not record.interrupted
+        return None if interrupts and find_restart_obstacle(record, context) else proposal
+    if not isinstance(proposal, Stop | Migrate) or proposal.intent.goal not in _PLANNED_GOALS:
+        return proposal
+    intent = proposal.intent
+    if record.intent is not None or _must_stop(record, record.owner, context):
+        return proposal
+    if intent.goal is Goal.RESTART:
+        obstacle = find_restart_obstacle(record, context)
+    elif record.owner in context.drained and intent.request is None:
+        # All instances wait together, or a follower would stop while its leader stays.
+        obstacle = find_departure_obstacle(record.owner, context)
+    else:
+        target = proposal.target if isinstance(proposal, Migrate) else intent.target
+        obstacle = _find_move_obstacle(record, target, context)
+    if not obstacle:
+        return proposal
+    if intent.request is None:
+        return None
+    return Answer(
+        request=intent.request, code=Code.AGAIN, because=obstacle, text=obstacle, owner=record.owner
+    )
+
+
+def find_departure_obstacle(
+    nodeid: NodeId, context: SchedulerContext, names: Container[str] | None = None
+) -> Reason:
+    """Return why the instances on a node should not leave it now, or NO_REASON.
+
+    `names` are the services or roles that must leave, as for a ban; by default, all.
+    """
+    for record in context.placement.records if context.has_obstacles else ():
+        if record.owner != nodeid or record.state is not ServiceState.STARTED or record.frozen:
+            continue
+        if names is not None and record.name not in names and get_configured_name(record.name) not in names:
+            continue
+        if record.pinned_to is not None and names is None:  # the clone continues without a start
+            obstacle = context.stop_obstacles.get(record.name, NO_REASON)
+        else:
+            obstacle = _find_move_obstacle(record, None, context)
+        if obstacle:
+            return obstacle
+    return NO_REASON
+
+
+def find_restart_obstacle(record: ServiceRecord, context: SchedulerContext) -> Reason:
+    """Return why a started instance would not serve again after a stop, whichever node it starts on, or NO_REASON."""
+    return context.start_obstacle or context.stop_obstacles.get(record.name, NO_REASON)
+
+
+def _find_move_obstacle(record: ServiceRecord, target: NodeId | None, context: SchedulerContext) -> Reason:
+    """Return why the instance would not start on the target or, if that is not eligible, on the best other node."""
+    service = context.placement.services.get(record.name)
+    if (obstacle := find_restart_obstacle(record, context)) or service is None:
+        return obstacle
+    nodes = rank_candidate_nodes(service, record, context.placement, excluding=record.may_run_on)
+    chosen = target if target in nodes else next(iter(nodes), None)
+    return NO_REASON if chosen is None else context.node_obstacles.get(chosen, NO_REASON)
+
+
+def _must_stop(record: ServiceRecord, owner: NodeId, context: SchedulerContext) -> bool:
+    """Return True if the instance cannot keep running, so that a delay would only block its node or its leader."""
+    placement = context.placement
+    if owner in context.leaving or owner in placement.without_manager or record.interrupted:
+        return True
+    if find_unmet_dependency(placement.services[record.name], placement, hard_only=True):
+        return True
+    refusal = explain_refusal(record.name, owner, placement, is_running=True)
+    return refusal is not None and refusal.code in _VITAL_REQUIREMENTS
