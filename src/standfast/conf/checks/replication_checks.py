@@ -1,5 +1,6 @@
 """Checks that the rest of the configuration can support a clone with `replication`."""
 
+import re
 from collections.abc import Iterator
 
 from standfast.conf.checks.findings import Finding, error, warning
@@ -21,14 +22,29 @@ def list_replica_nodes(service: Service, config: Cluster) -> tuple[str, ...]:
     return tuple(n.name for n in config.nodes if domain is None or domain.allows(n.name))
 
 
+DEFAULT_STALL_TIMEOUT_S = 35  # as in the PostgreSQL agent
+
+
 def map_database_directories(config: Cluster) -> dict[str, str]:
     """Return the name of each replicated PostgreSQL resource by its data directory."""
+    return {directory: element.get("name") or directory for directory, element in _iter_databases(config)}
+
+
+def find_longest_stall_timeout_s(config: Cluster) -> int:
+    """Return the longest pause of the storage that a replicated PostgreSQL resource tolerates; 0 if there is none."""
+    values = (element.get("stall_timeout") or "" for _, element in _iter_databases(config))
+    return max(
+        (int(value) if re.fullmatch(r"[0-9]{1,9}", value) else DEFAULT_STALL_TIMEOUT_S for value in values),
+        default=0,
+    )
+
+
+def _iter_databases(config: Cluster) -> Iterator[tuple[str, ResourceElement]]:
+    """Yield the data directory and the definition of each replicated PostgreSQL resource."""
     replicated = (one.element for one in config.rm.services if one.clone and one.clone.replication)
-    return {
-        directory: element.get("name") or directory
-        for element in walk_resources((*config.rm.resources, *replicated))
-        if element.type == "postgresql-replica" and (directory := element.get("directory"))
-    }
+    for element in walk_resources((*config.rm.resources, *replicated)):
+        if element.type == "postgresql-replica" and (directory := element.get("directory")):
+            yield directory, element
 
 
 def check_replication(root: Element, config: Cluster) -> Iterator[Finding]:

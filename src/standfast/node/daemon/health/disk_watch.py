@@ -6,6 +6,8 @@ from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
 
+from standfast.conf.checks.replication_checks import find_longest_stall_timeout_s, map_database_directories
+from standfast.conf.model import Cluster
 from standfast.linux import disk_space
 from standfast.linux.files import read_file
 from standfast.linux.kernel_calls import MOUNT_DATA_ONLY, mount
@@ -33,10 +35,16 @@ class DiskHealthMonitor:
             disk_space.list_required_writable_dirs(paths, has_corosync=has_corosync), ""
         )
         self._disks: tuple[disk_space.FilesystemUsage, ...] = ()
-        self.databases: Mapping[str, str] = {}  # names by data directory; replaced, never changed
+        self._hung_s = disk_space.HUNG_S
+        self._databases: Mapping[str, str] = {}  # names by data directory; replaced, never changed
         self._pending: tuple[Path, float] | None = None  # the write in progress, and when it began
         self._slow: set[Path] = set()  # the directories whose last write was slow
         self._confirmed_slow: frozenset[Path] = frozenset()  # and the one before it, too
+
+    def follow_configuration(self, config: Cluster) -> None:
+        """Watch the configured databases. A pause that they tolerate is no disk failure, which could fence this node."""
+        self._databases = map_database_directories(config)
+        self._hung_s = max(disk_space.HUNG_S, find_longest_stall_timeout_s(config))
 
     def run_forever(self) -> None:
         """Test the disks until the process ends."""
@@ -53,7 +61,7 @@ class DiskHealthMonitor:
                 self._test_write(directory)
         if self._errors.get(disk_space.COROSYNC_STATE_DIR):
             move_state_to_memory(disk_space.COROSYNC_STATE_DIR)
-        self._disks = disk_space.measure_disk_usage(self._paths, self.databases)
+        self._disks = disk_space.measure_disk_usage(self._paths, self._databases)
 
     def _test_write(self, directory: Path) -> None:
         began_s = time.monotonic()
@@ -74,8 +82,8 @@ class DiskHealthMonitor:
         """Yield the latest results without blocking. `now_s` is monotonic time."""
         pending = self._pending
         failed = next((pair for pair in self._errors.items() if pair[1]), None)
-        if pending is not None and now_s - pending[1] >= disk_space.HUNG_S:
-            failed = pending[0], f"a write has been hanging for more than {disk_space.HUNG_S} s"
+        if pending is not None and now_s - pending[1] >= self._hung_s:
+            failed = pending[0], f"a write has been hanging for more than {self._hung_s} s"
         slow = self._confirmed_slow
         if pending is not None and now_s - pending[1] >= (SLOW_S if pending[0] in self._slow else STALLED_S):
             slow |= {pending[0]}

@@ -10,7 +10,6 @@ from msgspec.structs import replace
 from standfast.cluster.entry import Entry
 from standfast.cluster.health_entries import Remark
 from standfast.cluster.participant_events import Event, HealthChecked
-from standfast.conf.checks.replication_checks import map_database_directories
 from standfast.decoding import collapse_to_line
 from standfast.engine.corosync.blocking import call_in_background
 from standfast.ids import ServiceName
@@ -214,7 +213,7 @@ class HealthSubsystem(Subsystem):
         call_in_background(self._probes.run_forever)
         while True:
             self._storage.follow_configuration()
-            self._disks.databases = map_database_directories(self._build_probe_context().cluster)
+            self._disks.follow_configuration(self._build_probe_context().cluster)
             self._storage_items = (*self._list_watcher_items(), *self._storage.list_items(time.monotonic()))
             self._probe_shortage(time.monotonic())
             self._clock.compare_if_due(self._dispatcher.participant)
