@@ -11,10 +11,16 @@ from standfast.cluster.explanation.replica_status import list_replica_statuses
 from standfast.cluster.explanation.status import build_cluster_status
 from standfast.cluster.forecast.config_plan import build_config_plan
 from standfast.cluster.forecast.request_forecast import forecast_request
+from standfast.cluster.health_entries import Remark
 from standfast.cluster.replicas import catch_up
 from standfast.cluster.replicas.availability import list_replica_objections
 from standfast.cluster.replicas.orders import build_assignment
-from standfast.cluster.replicas.replica_state import apply_replica_report, is_report_needed
+from standfast.cluster.replicas.replica_set import ReplicaReported
+from standfast.cluster.replicas.replica_state import (
+    apply_replica_report,
+    is_report_needed,
+    update_replica_sets,
+)
 from standfast.cluster.replication.releases import reset_newer_protocol_fields
 from standfast.cluster.state import ConfigRequest
 from standfast.cluster.store.durable_store import FENCING, StoredRecord
@@ -25,7 +31,9 @@ from standfast.devtools.simulation.faults.fault import Ask, Crash
 from standfast.devtools.simulation.run import run_world
 from standfast.devtools.simulation.scenario import Scenario, Scheduled
 from standfast.devtools.simulation.world import World
-from standfast.wire.health import Severity
+from standfast.services.state.record import ServiceState
+from standfast.services.state.sorted_records import upsert_record
+from standfast.wire.health import Check, Severity
 from standfast.wire.operations import Code, Operation
 from standfast.wire.replica_agent import ConditionKind, ReplicaCondition, ReplicaReport
 
@@ -247,3 +255,38 @@ def test_earlier_protocol_keeps_only_the_text():
     assert not is_report_needed(state, fact, 2)
     state = apply_replica_report(state, replace(fact, lost=("node1",)), 2)
     assert state.replicas["service:s0"].reports["node2"].report == report
+
+
+@pytest.mark.parametrize(
+    ("policy", "reporting", "impaired", "candidates"),
+    [
+        ("degrade", [1], [2, 3], ["node1"]),
+        ("degrade", [1], [2], []),
+        ("degrade", [2], [3], []),  # node3 alone may have the last write
+        ("async", [2], [3], []),
+    ],
+)
+def test_election_bypasses_a_node_that_cannot_run_agents_only_if_nothing_is_lost(
+    policy, reporting, impaired, candidates
+):
+    """The primary role has ended. Its node is gone unless it reports."""
+    state = Run(3, "node2", policy=policy).state
+    report = state.replicas["service:s0"].reports["node2"].report
+    data_ids = {node: fact.report.data_id for node, fact in state.replicas["service:s0"].reports.items()}
+    role = replace(state.service("primary:s0"), state=ServiceState.STOPPED, owner=None, may_run_on=())
+    members = tuple(
+        replace(member, remarks=(Remark("", "", Check.AGENTS.value),) * (member.nodeid in impaired))
+        for member in state.members
+        if member.nodeid != 1 or 1 in reporting
+    )
+    state = replace(
+        state, index=state.index + 1, members=members, services=upsert_record(state.services, role)
+    )
+    state = update_replica_sets(state)
+    for nodeid in reporting:
+        key = build_assignment(state, "service:s0", nodeid).key
+        fact = ReplicaReported(
+            service="service:s0", key=key, report=replace(report, data_id=data_ids[f"node{nodeid}"])
+        )
+        state = update_replica_sets(apply_replica_report(state, fact, nodeid))
+    assert list(state.replicas["service:s0"].scores) == candidates

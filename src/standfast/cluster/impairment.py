@@ -12,8 +12,9 @@ from standfast.cluster.state import ClusterState, Member, MemberStatus, is_epoch
 from standfast.conf.instances import is_primary
 from standfast.ids import NodeId, ServiceName
 from standfast.services.state.record import Goal, ServiceRecord, ServiceState
+from standfast.services.work.reconcile import Phase, ServiceWork
 from standfast.wire.health import IMPAIRING, Cause, CauseKind, Check, OverdueAction
-from standfast.wire.protocol_versions import IMPAIRMENT_SINCE
+from standfast.wire.protocol_versions import IMPAIRMENT_SINCE, SHORTAGE_BYPASS_SINCE
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 
 STOPPING_STATES = frozenset({ServiceState.STOPPING, ServiceState.RECOVERABLE})
@@ -44,6 +45,13 @@ def index_agent_shortages(state: ClusterState) -> dict[NodeId, Reason]:
         for remark in member.remarks
         if remark.check == Check.AGENTS
     }
+
+
+def list_bypassed_nodes(state: ClusterState) -> list[str]:
+    """Return the names of the members that notifications and elections do not wait for, as they cannot run agents."""
+    if state.protocol < SHORTAGE_BYPASS_SINCE:
+        return []
+    return [state.name_of(nodeid) for nodeid in index_agent_shortages(state)]
 
 
 def has_failed_disk(member: Member) -> bool:
@@ -137,13 +145,20 @@ def describe_blocked_move(service: ServiceName) -> Reason:
     return ReasonCode.TEXT(text=f"it could not run agents, which blocked {service}")
 
 
-def may_restart_in_place(record: ServiceRecord | None, state: ClusterState) -> bool:
-    """Return True if the owner may restart a failed service, although failed disks keep the epoch from being stored.
+def may_restart_in_place(record: ServiceRecord | None, state: ClusterState, work: ServiceWork) -> bool:
+    """Return True if the owner may start a service again, although failed disks keep the epoch from being stored.
 
-    The service ran there before this epoch, so forgetting the epoch forgets no location of it.
+    The service ran there before this epoch, so forgetting the epoch forgets no location of it. That is known if this
+    daemon stopped it during the epoch, in which no other node can start it, or if it is recovering from a failure.
     """
     if record is None or is_primary(record.name) or can_store_epoch(state):
         return False
+    if work.stopped_in_view == state.begun_view:
+        return True
+    return _is_recovery_in_place(record) and (bool(work.stopped_failure) or work.phase is not Phase.STOPPED)
+
+
+def _is_recovery_in_place(record: ServiceRecord) -> bool:
     if (intent := record.intent) is None:  # only a part of it restarts
         return record.state is ServiceState.STARTED and record.running_definition == record.definition
     is_recovery = intent.goal is Goal.RECOVER and record.restarts > 0 and not intent.tried
@@ -151,9 +166,9 @@ def may_restart_in_place(record: ServiceRecord | None, state: ClusterState) -> b
 
 
 def _awaits_epoch(record: ServiceRecord, state: ClusterState) -> bool:
-    return record.state is ServiceState.STARTING and not (
-        is_epoch_durable(state) or may_restart_in_place(record, state)
-    )
+    if record.state is not ServiceState.STARTING or is_epoch_durable(state):
+        return False
+    return is_primary(record.name) or can_store_epoch(state) or not _is_recovery_in_place(record)
 
 
 def _find_unchecked_cause(record: ServiceRecord, state: ClusterState) -> Cause | None:

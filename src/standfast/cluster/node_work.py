@@ -386,6 +386,7 @@ def _begin_service_work(work: ServiceWork, task: _ServiceWorkTask) -> ServiceWor
                 generation=task.generation,
                 failure=None,
                 stopped_failure=work.failure or "",
+                stopped_in_view=task.unstored_view or work.stopped_in_view,
                 retried_for=task.retry_for or work.retried_for,
             )
         case tasks.InitializeService() | tasks.ReleaseService():

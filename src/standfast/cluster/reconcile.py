@@ -20,7 +20,7 @@ from standfast.cluster.entry import (
     Request,
 )
 from standfast.cluster.fencing.fence_work import reconcile_fencing
-from standfast.cluster.impairment import may_restart_in_place
+from standfast.cluster.impairment import can_store_epoch, may_restart_in_place
 from standfast.cluster.locks.facts import LockUseReported
 from standfast.cluster.maintenance.survey_work import reconcile_survey
 from standfast.cluster.member_reports import reconcile_member_record
@@ -402,7 +402,7 @@ def _reconcile_services(
     """Return the tasks and reports for the services that need reconciliation.
 
     A start requires quorum, a durable epoch, and a record that names no other node on which the service may run.
-    For a failure that this daemon has seen, `may_restart_in_place` can waive the epoch.
+    For a service that this daemon has stopped, `may_restart_in_place` can waive the epoch.
     """
     me, unsettled = member.nodeid, services.list_unreconciled()
     due: list[ServiceTask] = []
@@ -419,7 +419,7 @@ def _reconcile_services(
             may_begin and record is not None and get_migration_target(record) is not None
         )  # also from a node that leaves
         is_allowed = may_begin or (
-            allowed.may_act and bool(work.stopped_failure) and may_restart_in_place(record, state)
+            allowed.may_act and work.phase is Phase.STOPPED and may_restart_in_place(record, state, work)
         )
         if is_allowed and not may_start and record is not None and record.is_held_only_by(me):
             must_wait = handovers.must_wait(record)
@@ -433,6 +433,9 @@ def _reconcile_services(
         step: ServiceTask | ServiceFact | BarrierFact | None = gate.filter_step(record, work, wanted)
         if record is not None and (is_copy(record.name) or is_primary(record.name)):
             step = apply_role_rules(step, record, state, member, order.own_work)
+        is_owned = record is not None and record.is_held_only_by(me) and work.phase is Phase.RUNNING
+        if isinstance(step, StopService) and is_owned and not (may_begin or can_store_epoch(state)):
+            step = replace(step, unstored_view=state.begun_view)
         if isinstance(step, ServiceTask):
             due.append(step)
         elif step is not None and _get_report_min_protocol(step) <= protocol:

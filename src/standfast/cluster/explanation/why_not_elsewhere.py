@@ -27,6 +27,7 @@ from standfast.services.scheduler.placement import (
     find_unmet_dependency,
     list_preferred_nodes,
 )
+from standfast.services.scheduler.planned_stops import find_restart_obstacle
 from standfast.services.scheduler.scheduler_context import SchedulerContext
 from standfast.services.scheduler.waiting import explain_stopped_service
 from standfast.services.state.failed_nodes import has_failed_attempt
@@ -171,6 +172,8 @@ def _explain_delayed_failback(record: ServiceRecord, owner: str, context: Schedu
         return f"{better}, but the service is frozen"
     if context.locked:
         return f"{better}, but the services are locked"
+    if obstacle := find_restart_obstacle(record, context):
+        return f"{better}, but {obstacle}"
     if record.intent is not None or record.evaluate:
         return f"{better}, and the service will move there as soon as possible"
     return f"{better}, but failback is evaluated only when a node joins or leaves"

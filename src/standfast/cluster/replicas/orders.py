@@ -3,6 +3,7 @@
 from msgspec import Struct
 from msgspec.structs import replace
 
+from standfast.cluster.impairment import list_bypassed_nodes
 from standfast.cluster.replicas.clone_view import CloneView
 from standfast.cluster.replicas.promotion_rule import contains_log, has_enough_standbys, has_final_position
 from standfast.cluster.replicas.replica_set import ReplicaSet, ReplicationRecord
@@ -53,7 +54,7 @@ def build_order(state: ClusterState, view: CloneView, me: NodeId) -> ReplicaOrde
             return None
         order = replace(order, identity=record.identity, term=record.term, revision=record.revision)
         order = replace(order, is_dropped=all(one.node != node for one in (record.primary, *record.attached)))
-        order = replace(order, is_replaceable=_is_replaceable(record, view, node))
+        order = replace(order, is_replaceable=_is_replaceable(state, record, view, node))
     if replicas.is_electing:
         force = record.primary.data_id if record and record.is_forced and record.primary.node == node else ""
         return replace(order, source=_find_catch_up_source(replicas, node), force=force)
@@ -98,14 +99,15 @@ def is_report_final(order: ReplicaOrder, report: ReplicaReport) -> bool:
     return is_detached and not report.replay_lag
 
 
-def _is_replaceable(record: ReplicationRecord, view: CloneView, node: str) -> bool:
+def _is_replaceable(state: ClusterState, record: ReplicationRecord, view: CloneView, node: str) -> bool:
     """Return True if an election or another copy's promotion can be expected to succeed without this copy.
 
     The agent may then postpone a crash recovery. The promotion rule does not use the answer, so a wrong one only
     prolongs the outage.
     """
     if view.owner is None:
-        others = [copy for copy in record.standbys if copy.node != node and copy.node in view.running]
+        reporting = set(view.running) - {node, *list_bypassed_nodes(state)}
+        others = [copy for copy in record.standbys if copy.node in reporting]
         return has_enough_standbys(record, others)
     return (
         view.is_promoting

@@ -5,6 +5,7 @@ from collections.abc import Collection, Iterator
 from msgspec.structs import replace
 
 from standfast.cluster.entry import Joiner
+from standfast.cluster.impairment import list_bypassed_nodes
 from standfast.cluster.replicas import record_changes
 from standfast.cluster.replicas.clone_view import CloneView, index_replicated_clones
 from standfast.cluster.replicas.conditions import (
@@ -179,21 +180,24 @@ def _hold_election(state: ClusterState, replicas: ReplicaSet, view: CloneView) -
     in this election. Without a verified record that identifies the database, all copies are compared. Only the
     asynchronous policy accepts a loss, and not while the former primary is expected to report. A wrong candidate
     loses acknowledged writes; a wrong obstacle prolongs the outage.
+
+    A copy whose node cannot run agents is not awaited if the others prove that they have every acknowledged write.
     """
     if not may_write_record(state):
         return Election(
             (), ReasonCode.PROMOTION_AWAITS_FENCING(node=state.name_of(state.fence.victims[0].nodeid))
         )
     record, reports = replicas.record, view.select_current_reports(replicas)
-    if silent := [node for node in view.running if node not in reports and not view.copies[node].frozen]:
+    silent = [node for node in view.running if node not in reports and not view.copies[node].frozen]
+    if not set(silent).issubset(list_bypassed_nodes(state)):
         return Election((), ReasonCode.REPLICA_AWAITS_POSITIONS(nodes=join_nodes(silent)))
-    expected = [node for node, report in reports.items() if report.state is ReplicaState.RECOVERING]
+    expected = silent + [node for node, report in reports.items() if report.state is ReplicaState.RECOVERING]
     expected += [node for node, copy in view.copies.items() if copy.intent and node not in reports]
     if record is None or not replicas.is_verified or not record.identity:
         election = elect_by_comparison(view.nodes, reports)
     else:
         accepts_loss = view.settings.policy is ReplicationPolicy.ASYNC and record.primary.node not in expected
-        election = elect_by_record(record, reports, accepts_loss=accepts_loss)
+        election = elect_by_record(record, reports, accepts_loss=accepts_loss and not silent)
     if election.obstacle and expected:
         return Election((), ReasonCode.REPLICA_AWAITS_POSITIONS(nodes=join_nodes(expected)))
     return election

@@ -6,6 +6,7 @@ from typing import Concatenate, ParamSpec
 
 from msgspec.structs import replace
 
+from standfast.cluster.impairment import list_bypassed_nodes
 from standfast.cluster.roles.facts import ActionReady, ActionWithdrawn, BarrierFact, CopyNotified
 from standfast.cluster.state import ClusterState
 from standfast.conf.instances import get_configured_name, is_primary, make_copy_name, make_primary_name
@@ -26,7 +27,12 @@ from standfast.services.state.proposal import Stop
 from standfast.services.state.record import Goal, Intent, ServiceRecord, ServiceState
 from standfast.services.state.sorted_records import find_incremental_changes, upsert_record
 from standfast.services.state.transitions import apply_service_proposal
-from standfast.wire.protocol_versions import STORED_RECORDS_SINCE, SUSPENSION_SINCE, UNIT_PLACEMENT_SINCE
+from standfast.wire.protocol_versions import (
+    SHORTAGE_BYPASS_SINCE,
+    STORED_RECORDS_SINCE,
+    SUSPENSION_SINCE,
+    UNIT_PLACEMENT_SINCE,
+)
 from standfast.wire.reasons import Reason, ReasonCode
 
 _Arguments = ParamSpec("_Arguments")
@@ -48,7 +54,8 @@ def updates_roles(apply: _Apply[_Arguments]) -> _Apply[_Arguments]:
         before: ClusterState, /, *args: _Arguments.args, **kwargs: _Arguments.kwargs
     ) -> ClusterState:
         state = apply(before, *args, **kwargs)
-        if before.services is state.services and len(before.members) == len(state.members):
+        is_same = before.services is state.services and len(before.members) == len(state.members)
+        if is_same and not _has_bypass_changed(before, state):
             return state
         return _update_roles(before, state)
 
@@ -65,6 +72,7 @@ def _update_roles(before: ClusterState, state: ClusterState) -> ClusterState:
     if not clones and not state.notifications:
         return state
     is_same_cluster = before.config is state.config and _list_members(before) == _list_members(state)
+    is_same_cluster = is_same_cluster and not _has_bypass_changed(before, state)
     changed = find_incremental_changes(before.services, state.services) if is_same_cluster else None
     names: Collection[ServiceName] = clones
     if changed is None:
@@ -79,6 +87,13 @@ def _update_roles(before: ClusterState, state: ClusterState) -> ClusterState:
         if clones[name].notify:
             state = _store_advanced_barrier(state, state.notifications.get(name) or NotifyBarrier(name=name))
     return state
+
+
+def _has_bypass_changed(before: ClusterState, state: ClusterState) -> bool:
+    """Return True if the barriers begin or cease to bypass a node that cannot run agents."""
+    if not state.notifications or state.protocol < SHORTAGE_BYPASS_SINCE:
+        return False
+    return list_bypassed_nodes(before) != list_bypassed_nodes(state)
 
 
 def apply_barrier_fact(state: ClusterState, fact: BarrierFact, sender: NodeId) -> ClusterState:
@@ -195,6 +210,7 @@ def _store_advanced_barrier(state: ClusterState, barrier: NotifyBarrier) -> Clus
         names=names,
         members={names[nodeid] for nodeid in _list_members(state) if nodeid in names},
         key=f"{state.epoch}.{state.begun_view}.{state.index}",
+        bypassed=list_bypassed_nodes(state),
     )
     if state.protocol >= STORED_RECORDS_SINCE:
         barrier = add_blocked_copies(barrier, snapshot)

@@ -134,9 +134,12 @@ def _choose_recovery(
     if record.endpoint_recoveries and not (is_local_only or is_unreachable):
         return None
     needs_move = is_local_only or record.endpoint_recoveries > 0
-    if needs_move or service.recovery is Recovery.RELOCATE:
+    if (needs_move or service.recovery is Recovery.RELOCATE) and not context.start_obstacle:
         nodes = rank_candidate_nodes(
-            service, record, context.placement, excluding=(record.owner, *context.leaving)
+            service,
+            record,
+            context.placement,
+            excluding=(record.owner, *context.leaving, *context.node_obstacles),
         )
         target = nodes[0] if nodes and service.recovery is not Recovery.RESTART_DISABLE else None
     if needs_move and target is None:

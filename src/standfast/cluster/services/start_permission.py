@@ -18,7 +18,9 @@ def may_start_resources(node: Participant, service: ServiceName) -> bool:
     state, me = node.session.state, node.session.me
     if state is None or node.ended or not compute_permission(node).may_act:
         return False
-    if not is_epoch_durable(state) and not may_restart_in_place(state.service(service), state):
+    if not is_epoch_durable(state) and not may_restart_in_place(
+        state.service(service), state, node.own_work.get_service(service)
+    ):
         return False
     if forbids_starts(state) or awaits_record(state, service, me.nodeid):
         return False

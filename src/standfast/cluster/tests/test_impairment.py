@@ -209,3 +209,53 @@ def test_blocked_stop_of_a_follower_fences_if_its_group_would_start_elsewhere(co
     db.run("agents by hand", command)
     warn(db, 1, OverdueAction.STOP, "service:vip")
     assert bool(db.state.fence.history) == is_fenced
+
+
+@pytest.mark.parametrize("policy", ['recovery="relocate"', 'max_restarts="1" restart_expire_time="600"'])
+def test_failed_service_and_its_dependents_restart_in_place_while_nothing_else_can_start(policy):
+    cluster = ConstrainedCluster(
+        WEB.replace('name="web"', f'name="web" {policy}'),
+        '<service name="php"><colocate service="web"/><after service="web"/></service>',
+        '<service name="app"><after service="web"/></service>',
+    )
+    cluster.tell("ask -r service:app by=1 on=3")
+    block_starts(cluster)
+    cluster.tell("check service:web failed", "check service:web failed")
+    assert cluster.placed == {"web": 3, "php": 3, "app": 3}
+
+
+def test_service_that_stopped_in_an_earlier_epoch_waits_for_the_present_one():
+    cluster = ConstrainedCluster(WEB)
+    cluster.tell("ask -d service:web by=1")
+    block_starts(cluster)
+    cluster.tell("ask -e service:web by=3")
+    assert cluster.placed == {}
+
+
+def test_node_that_cannot_run_agents_learns_of_a_promotion_when_it_recovers():
+    db = Database(10, 5, 1)
+    warn(db, 3, Check.AGENTS)
+    assert db.run("ask -r service:db by=1").endswith("pre-promote 12, promote 2, post-promote 12")
+    db.world.agents.tasks.clear()
+    recover(db, 3)
+    assert [(node, task.is_pre, task.plan.promote) for node, task in db.world.agents.tasks] == [
+        (3, False, ("node2",))
+    ]
+
+
+def test_warning_ends_the_wait_for_a_notification():
+    db = Database(10, 5, 1)
+    db.world.agents.slow_notify.add(3)
+    assert db.run("check copy:db@node1 failed") == "pre-demote 123"
+    warn(db, 3, Check.AGENTS)
+    assert (db.state.service("primary:db").state, db.locate("service:vip")) == ("started", [1])
+
+
+def test_stop_that_a_secondary_cannot_run_does_not_delay_the_primary():
+    db = Database(10, 5, 1)
+    warn(db, 3, Check.AGENTS)
+    db.run("agents by hand", "drain 3 by=1", "ask -r service:db by=1", "ended 1 service:vip ok")
+    assert db.run("ended 1 primary:db ok").endswith("promote 2")
+    db.run("ended 2 primary:db ok")
+    recover(db, 3)
+    assert db.run("ended 3 copy:db@node3 ok") == "post-stop 12"

@@ -37,6 +37,7 @@ class NotifyBarrier(Struct, frozen=True, kw_only=True):
     A node stays in `active` and `promoted` until the other copies are notified of its stop or demotion.
     A node in `late` has a copy whose start has outlasted its phase, so that a primary could be replaced. It enters
     `active` with a `post` notification of its own, and leaves `late` when it is told which copies are promoted.
+    A node that has missed a promotion because it could not run agents is in `late` too.
     """
 
     name: ServiceName
@@ -60,6 +61,7 @@ class CloneSnapshot(Struct, frozen=True, kw_only=True):
     names: dict[NodeId, str]
     members: Collection[str]
     key: str
+    bypassed: Collection[str] = ()  # members that cannot run agents
 
     def name_nodes(self, nodes: Iterable[NodeId | None]) -> set[str]:
         """Return the names of those nodes that are configured."""
@@ -112,10 +114,12 @@ def advance_barrier(barrier: NotifyBarrier, clone: CloneSnapshot) -> NotifyBarri
         active=_sort((started - late).union(barrier.active)),
         promoted=_sort(clone.find_started(clone.primaries).union(barrier.promoted)),
         ready=tuple(step for step in barrier.ready if step in due),
-        steps=tuple(step for step in barrier.steps if step in due),
+        steps=tuple(
+            step for step in barrier.steps if step in due and not _is_bypassed_stop(due[step], clone)
+        ),
         waiting=tuple(node for node in barrier.waiting if node in clone.members),
     )
-    while not barrier.waiting:
+    while not (barrier := _skip_bypassed_nodes(barrier, clone)).waiting:
         if barrier.steps:
             if not (
                 all(_is_joining_start(due[s]) for s in barrier.steps) and _is_urgent(barrier, clone, due)
@@ -130,6 +134,24 @@ def advance_barrier(barrier: NotifyBarrier, clone: CloneSnapshot) -> NotifyBarri
             continues = any(_predict_nodes(barrier, later, clone) for later in _list_open_phases(barrier))
             return replace(barrier, stage=BarrierStage.IDLE, plan=barrier.plan if continues else None)
     return barrier
+
+
+def _skip_bypassed_nodes(barrier: NotifyBarrier, clone: CloneSnapshot) -> NotifyBarrier:
+    """Stop waiting for notifications that cannot run. One after a promotion is repeated when the node has recovered."""
+    if not (skipped := set(barrier.waiting).intersection(clone.bypassed)):
+        return barrier
+    if (barrier.stage, barrier.action) == (BarrierStage.POST, CloneAction.PROMOTE):
+        barrier = replace(barrier, late=_sort(skipped.union(barrier.late)))
+    return replace(barrier, waiting=_sort(set(barrier.waiting) - skipped))
+
+
+def _is_bypassed_stop(record: ServiceRecord, clone: CloneSnapshot) -> bool:
+    """Return True for the stop of a copy that its node cannot run, and that would delay a change of the primary."""
+    return (
+        get_due_action(record) is CloneAction.STOP
+        and not clone.name_nodes([record.owner]).isdisjoint(clone.bypassed)
+        and any(primary.state is not ServiceState.STARTED for primary in clone.primaries)
+    )
 
 
 def _is_joining_start(record: ServiceRecord) -> bool:
@@ -171,6 +193,7 @@ def _begin_next_phase(
             step
             for step, record in due.items()
             if get_due_action(record) is action
+            and not _is_bypassed_stop(record, clone)
             and not (
                 _is_joining_start(record)
                 and (is_urgent or clone.name_nodes([record.owner]) <= {*barrier.late})
@@ -185,7 +208,7 @@ def _begin_next_phase(
 
 def _repeat_post_promote(barrier: NotifyBarrier, clone: CloneSnapshot) -> NotifyBarrier | None:
     """Notify the copies that were starting during a promotion, because agents learn from it which primary to follow."""
-    uninformed = set(barrier.late).intersection(barrier.active)
+    uninformed = set(barrier.late).intersection(barrier.active).difference(clone.bypassed)
     if not uninformed:
         return None
     barrier = replace(barrier, late=_sort(set(barrier.late) - uninformed))

@@ -3,6 +3,7 @@
 from standfast.conf.instances import get_configured_name
 from standfast.services.clones.copy_set import CopySet, Decide
 from standfast.services.scheduler.operator_advice import format_service_command
+from standfast.services.scheduler.planned_stops import find_restart_obstacle
 from standfast.services.state.proposal import ChangeCopy, Stop
 from standfast.services.state.record import Goal, Intent, ServiceRecord, ServiceState
 from standfast.services.state.sorted_records import select_by_prefix
@@ -71,6 +72,8 @@ def explain_pending_change(record: ServiceRecord, copies: CopySet) -> str:
             f"it keeps its previous definition because {failed.name} failed with the new one; correct cluster.conf, "
             f"or fix the cause and run: {format_service_command('enable', failed.name)}"
         )
+    if record.change_interrupts and (obstacle := find_restart_obstacle(record, copies.context)):
+        return f"it keeps its previous definition: {obstacle}"
     if stall := explain_stalled_change(record, copies):
         return f"it keeps its previous definition because {stall}"
     if lagging := list_awaited_copies(record, copies):

@@ -528,6 +528,8 @@ def _start_automatically(
             return None
         # An expired timer would hide all later ones from `next_deadline_ms`.
         return FinishOperation(service=record.name, generation=record.generation, because=record.because)
+    if context.start_obstacle and record.last_owner is not None and record.last_owner in usable:
+        usable = (record.last_owner,)  # no other node could start it
     return Start(
         service=record.name,
         generation=record.generation,

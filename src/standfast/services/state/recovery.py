@@ -5,7 +5,7 @@ from shlex import quote
 
 from msgspec.structs import replace
 
-from standfast.conf.instances import get_configured_name
+from standfast.conf.instances import get_configured_name, is_primary
 from standfast.conf.model import Recovery, Service
 from standfast.ids import NodeId
 from standfast.services.scheduler.leader_moves import would_move_leader
@@ -109,6 +109,10 @@ def _relocate_after_failure(
     record: ServiceRecord, service: Service, intent: Intent, context: SchedulerContext
 ) -> Start | FinishOperation:
     """Give up on the node where the service failed. A follower stays stopped if its leader will move for it."""
+    if context.start_obstacle and not is_primary(record.name):  # no other node could start it
+        return _start_on_best_node(
+            record, service, intent, context, failures_ms=record.failures_ms, count_restart=True
+        )
     if intent.origin is not None:
         if would_move_leader(record, intent.origin, context):
             return abandon_start(record, context.now_ms, Code.FAIL, record.because)
@@ -147,7 +151,9 @@ def _start_on_best_node(
         verdicts = evaluate_nodes(service, record, context.placement, (reserved, usable[0]))
         target = max(verdicts, key=lambda verdict: verdict.score).nodeid
     chosen: NodeId | None = None
-    if target is not None and target in usable:
+    if context.start_obstacle and intent.request is None and intent.origin in usable:
+        chosen = intent.origin
+    elif target is not None and target in usable:
         chosen = target
     elif usable:
         chosen = usable[0]

@@ -87,6 +87,7 @@ class ServiceWork(Struct, frozen=True, kw_only=True):
     definition: int = 0
     failure: str | None = None
     stopped_failure: str = ""  # the `failure` when the last stop began, which the cluster may not know of
+    stopped_in_view: int | None = None  # the last `StopService.unstored_view`
     text: str = ""
     warning: str = ""
     took_ms: int = 0  # duration of the last task; 0: not measured

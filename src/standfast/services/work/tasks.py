@@ -38,6 +38,7 @@ class StopService(Struct, frozen=True, tag=True, kw_only=True):
     retry_for: int = 0  # the definition whose arrival makes a failed stop worth another try; 0: not a retry
     plan: ClonePlan | None = None  # as in StartService
     is_confirmed: bool = False  # an operator has confirmed that nothing runs, so no agent is called
+    unstored_view: int | None = None  # the view, if the service was running and the epoch cannot be stored
 
 
 class InitializeService(Struct, frozen=True, tag=True, kw_only=True):
