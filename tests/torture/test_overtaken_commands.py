@@ -94,6 +94,16 @@ def test_named_node_is_stopped_and_started_from_another(nodes: LabNodes) -> None
     assert [(one.manager, one.membership.fenced_s) for one in nodes.read_status("vapp3").nodes] == [
         (True, 0)
     ] * 3
+    run("cluster stop --yes")
+    assert "may fence vapp1" in run("cluster start vapp2 vapp3 --dry-run")
+    refusal = run("cluster start vapp2 vapp3", 1)
+    assert ("may fence vapp1" in refusal, "Continue?" in refusal, nodes.read_status("vapp2")) == (
+        True,
+        False,
+        None,
+    )
+    run("cluster start vapp2 vapp3 --yes")
+    run("cluster start vapp1")
 
 
 def test_last_step_of_a_stop_spares_a_cluster_that_was_started_again(nodes: LabNodes) -> None:

@@ -21,7 +21,7 @@ WITHOUT = Option("--without <node>...", "Leave out a node that is down")
 def start_cluster(args: Invocation) -> int:
     """Start all nodes, or the named ones."""
     if nodes := _read_nodes(args):
-        return run_operation(args, StartNodes(nodes))
+        return run_operation(args, StartNodes(nodes, may_fence=bool(args.yes or args.dry_run)))
     return run_operation(args, StartCluster(without=tuple(args.without or ())))
 
 

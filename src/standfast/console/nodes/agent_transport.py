@@ -40,6 +40,11 @@ class AgentTransport:
         """Return True for the coordinator."""
         return node.lower() == self._coordinator.lower()
 
+    def list_reachable(self, nodes: Sequence[str]) -> list[str]:
+        """Return the nodes that are paired and respond."""
+        errors = self.try_connect(nodes)
+        return [node for node in nodes if node not in errors]
+
     def try_connect(self, nodes: Sequence[str]) -> dict[str, str]:
         """Return an error for each node that is not paired or does not respond."""
         errors: dict[str, str] = {}

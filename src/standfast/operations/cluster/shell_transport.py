@@ -129,6 +129,14 @@ class ShellTransport:
 
     def try_connect(self, nodes: Sequence[str]) -> dict[str, str]:
         """Connect to the nodes, prompting on a terminal if necessary. Return the errors by node."""
+        return self._connect(nodes, may_prompt=True)
+
+    def list_reachable(self, nodes: Sequence[str]) -> list[str]:
+        """Connect to the nodes without prompting, and return those that can be reached."""
+        errors = self._connect(nodes, may_prompt=False)
+        return [node for node in nodes if node not in errors]
+
+    def _connect(self, nodes: Sequence[str], *, may_prompt: bool) -> dict[str, str]:
         errors, names = {}, []
         for node in nodes:
             try:  # cluster.conf accepts any name, and ssh may pass it to a shell
@@ -139,7 +147,7 @@ class ShellTransport:
         with ThreadPoolExecutor(len(new) or 1) as pool:
             attempts = dict(zip(new, pool.map(self._find_route, new), strict=True))
         for node, attempt in attempts.items():
-            route, error = self._prompt_for_access(node, *attempt)
+            route, error = self._prompt_for_access(node, *attempt) if may_prompt else attempt
             if not error:
                 self._routes[node] = route
             elif route.kind == "agent":

@@ -8,7 +8,9 @@ from msgspec.structs import replace
 
 from standfast.alerting.problem_builder import format_names, shorten_service_name
 from standfast.command_line.declaration import UsageError
+from standfast.conf.model import Cluster
 from standfast.errors import StandfastError
+from standfast.membership.votes import build_vote_table
 from standfast.operations.cluster import preflight, provisioning
 from standfast.operations.cluster.context import ClusterContext, ClusterResult, describe_action
 from standfast.operations.cluster.start_stop import StartPlan, StopPlan, stop_running_nodes
@@ -19,16 +21,25 @@ from standfast.wire.control.quorum_loss import describe_quorum_loss, leaving_bre
 
 
 class StartNodes(Struct, frozen=True):
-    """Start these nodes, and wait until they have joined."""
+    """Start these nodes, and wait until they have joined. `may_fence` consents to the fencing of stopped nodes."""
 
     nodes: tuple[str, ...]
+    may_fence: bool = False
 
     def plan(self, context: ClusterContext) -> StartPlan:
-        """Find the nodes that are not running."""
+        """Find the nodes that are not running, and those that their start would fence. Raises StandfastError."""
         facts = _inspect_named_nodes(context, self.nodes, "enable")
+        consequence = "".join(describe_action("may fence", _find_endangered_nodes(context, facts)))
+        if consequence and not self.may_fence:  # scripts do not expect a question from this command
+            raise StandfastError(
+                f"nothing was changed, because this {consequence}; confirm with --yes, or start all nodes with: "
+                "standfast cluster start",
+                code="not-confirmed",
+            )
         return StartPlan(
             summary=_describe_state(facts, "online"),
             changes=tuple(describe_action("start", provisioning.list_stopped_nodes(facts))),
+            consequence=consequence,
             members=tuple(facts),
             facts=facts,
         )
@@ -64,6 +75,48 @@ class StopNodes(Struct, frozen=True):
         return ClusterResult(plan.summary)
 
 
+def predict_startup_victims(cluster: Cluster, present: Collection[str]) -> list[str]:
+    """Return the nodes that are fenced automatically if only `present` run after a cold start."""
+    nodes = [node for node in cluster.nodes if node.name in present]
+    nodeids = frozenset(node.nodeid for node in nodes)
+    table, messaging = build_vote_table(cluster), cluster.messaging
+    votes, expected = sum(node.votes for node in nodes), table.expected_votes
+    if (device := messaging.voting_device) is not None:
+        total = sum(node.votes for node in cluster.nodes)
+        extra = total - 1 if device.votes is None else device.votes
+        votes, expected = votes + extra, total + extra
+    wins_tie = messaging.auto_tie_breaker and min(table.votes)[0] in nodeids
+    if (
+        2 * votes + wins_tie <= expected
+        or messaging.wait_for_all
+        or cluster.fence_daemon.clean_start
+        or cluster.fence_daemon.post_join_delay_s is None
+    ):
+        return []
+    return [node.name for node in cluster.nodes if node.nodeid not in nodeids and node.methods]
+
+
+def _find_endangered_nodes(context: ClusterContext, named: preflight.Facts) -> list[str]:
+    """Return the stopped nodes that would be fenced because the named nodes form a new cluster without them.
+
+    A node that cannot be inspected gets only a warning, since it may be off or be running the cluster.
+    """
+    if all(one.is_running for one in named.values()):
+        return []
+    cluster, facts = context.coordinator.read_cluster(), dict(named)
+    for node in sorted((one.name for one in cluster.nodes), key=context.access.is_local, reverse=True):
+        with suppress(StandfastError):
+            if node not in facts and context.access.list_reachable([node]):
+                facts |= preflight.inspect_nodes(context, [node])
+        if any(one.in_maintenance or _has_cluster_state(one.status) for one in facts.values()):
+            return []  # nobody fences, or the cluster exists and knows which nodes have left it
+    victims = predict_startup_victims(cluster, {*named, *(n for n, one in facts.items() if one.is_running)})
+    for node in victims:
+        if node not in facts:
+            context.reporter.warn(f"{node} cannot be reached, and may be fenced unless it runs the cluster")
+    return [node for node in victims if node in facts]
+
+
 def _inspect_named_nodes(context: ClusterContext, words: Sequence[str], service_verb: str) -> preflight.Facts:
     """Return the state of configured nodes. Raises UsageError for any other name, before connecting to anything."""
     cluster = context.coordinator.read_cluster()
@@ -79,6 +132,11 @@ def _inspect_named_nodes(context: ClusterContext, words: Sequence[str], service_
     facts = preflight.inspect_nodes(context, sorted(nodes))
     preflight.refuse_problems(preflight.list_foreign_nodes(facts, cluster.name))
     return facts
+
+
+def _has_cluster_state(status: Status | None) -> bool:
+    """Return True if a daemon has joined a cluster, even if that has lost quorum since."""
+    return status is not None and (status.quorate or status.protocol_min > 0)
 
 
 def _predict_stop(context: ClusterContext, status: Status, nodes: tuple[str, ...]) -> tuple[list[str], str]:

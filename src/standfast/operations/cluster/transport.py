@@ -50,6 +50,9 @@ class Transport(Protocol):
     def try_connect(self, nodes: Sequence[str]) -> dict[str, str]:
         """Connect to the nodes, and return an error with a remedy for each one that cannot be reached."""
 
+    def list_reachable(self, nodes: Sequence[str]) -> list[str]:
+        """Connect to the nodes without prompting, and return those that can be reached."""
+
     def run_command(self, node: str, command: NodeCommand, interrupted: Event) -> CommandOutput:
         """Run a command on a connected node. `interrupted` is set when the operation is."""
 
@@ -73,6 +76,10 @@ class NodeAccess:
     def try_connect(self, nodes: Iterable[str]) -> dict[str, str]:
         """Connect to the nodes, and return the errors by node."""
         return self._transport.try_connect(list(nodes))
+
+    def list_reachable(self, nodes: Iterable[str]) -> list[str]:
+        """Connect to the nodes without prompting, and return those that can be reached."""
+        return self._transport.list_reachable(list(nodes))
 
     def map(
         self, nodes: Iterable[str], work: Callable[[str], T], on_wait: Callable[[], None] = lambda: None
