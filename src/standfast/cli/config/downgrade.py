@@ -21,6 +21,7 @@ from standfast.wire.control.protocol import GetStatus, Status
 from standfast.wire.control.rollout import GetRollout, RolloutStatus
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 from standfast.wire.protocol_versions import (
+    CANCELLABLE_STOP_SINCE,
     CLONES_SINCE,
     COPY_PURPOSES_SINCE,
     PACKED_SINCE,
@@ -116,5 +117,13 @@ def _check_no_rollout(ask: DaemonRequestSender) -> Iterator[str]:
 def _check_feature_level(ask: DaemonRequestSender, protocol: int) -> Iterator[str]:
     with suppress(UnreachableError):
         answer = ask(GetStatus(), timeout_s=ANSWER_S_MAX)
-        if isinstance(answer, Status) and answer.protocol_min > protocol:
-            yield f"the cluster would refuse it because {answer.protocol_reason}; change that first"
+        if isinstance(answer, Status):
+            yield from list_join_obstacles(answer, protocol)
+
+
+def list_join_obstacles(status: Status, protocol: int) -> Iterator[str]:
+    """Yield why the running cluster would refuse a daemon that speaks this protocol version."""
+    if status.protocol_min > protocol:
+        yield f"the cluster would refuse it because {status.protocol_reason}; change that first"
+    if status.full_stop is not None and protocol < CANCELLABLE_STOP_SINCE:
+        yield "it cannot join while the cluster is being stopped; first finish the stop with: standfast cluster stop"

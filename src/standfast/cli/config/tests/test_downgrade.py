@@ -5,6 +5,9 @@ from pathlib import Path
 
 import pytest
 
+from standfast.cli.config.downgrade import list_join_obstacles
+from standfast.cluster.explanation.status import build_cluster_status
+from standfast.cluster.tests.test_full_stop import fail_stop
 from standfast.command_line.dispatch import dispatch_command
 
 CONF = """<?xml version="1.0"?>
@@ -80,3 +83,11 @@ def test_later_release_is_not_judged_by_the_first(tmp_path: Path) -> None:
 def test_word_that_is_no_release_is_told_so(tmp_path: Path) -> None:
     status, text = asked(tmp_path, None, "yesterday")
     assert (status, '"yesterday" is not a valid release' in text) == (1, True)
+
+
+@pytest.mark.parametrize(("protocol", "count"), [(4, 1), (5, 0)])
+def test_failed_full_stop_prevents_a_downgrade_to_a_release_that_cannot_join_it(
+    protocol: int, count: int
+) -> None:
+    status = build_cluster_status(fail_stop().world.machines[1].daemon, 0, addresses={}, clients=0)
+    assert len(list(list_join_obstacles(status, protocol))) == count
