@@ -127,7 +127,7 @@ def _release_members(state: ClusterState, halt: Halt) -> ClusterState:
     """Make the members leave once no service can be running."""
     if halt.keeps_members:
         is_settled = not state.fence.victims and all(m.status is MemberStatus.ONLINE for m in state.members)
-        if not is_settled or list_awaited_services(state):
+        if not is_settled or state.staging or state.distribution or list_awaited_services(state):
             return state
     elif all(m.leaving or m.status is not MemberStatus.ONLINE for m in state.members):
         return state

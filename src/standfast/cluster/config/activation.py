@@ -99,6 +99,7 @@ def activate_config(state: ClusterState, proposal: ActivateConfig) -> ClusterSta
         document=request.document,
         services=_update_service_records(state, new, changes),
         estranged=estranged,
+        halt=state.halt and replace(state.halt, version=new.config_version, document=request.document),
         drained=tuple(d for d in state.drained if d.nodeid in kept),
         staging=None,
         awaited_configs=tuple(n for n in state.awaited_configs or () if n != request.asked_by)
@@ -259,4 +260,6 @@ def finish_config_distribution(state: ClusterState, proposal: FinishDistribution
         new_version=distribution.version,
     )
     state = replace(state, distribution=None, outcomes=(*state.outcomes, outcome)[-OUTCOMES_MAX:])
-    return state if state.halt is None else leaving.proceed_or_cancel_cluster_stop(state, proceed=not failed)
+    if state.halt is None or state.halt.begun:
+        return state
+    return leaving.proceed_or_cancel_cluster_stop(state, proceed=not failed)

@@ -11,7 +11,9 @@ from standfast.cluster.node_work import NodeWork
 from standfast.cluster.participant_effects import DropStagedConfig, StageConfig
 from standfast.cluster.proposal import BeginStaging
 from standfast.cluster.state import ClusterState, ConfigRequest, HaltRequest, Staging
+from standfast.conf.model import Cluster, FenceDaemon, ResourceElement
 from standfast.ids import NodeId
+from standfast.wire.protocol_versions import FENCE_REPAIR_SINCE
 
 STAGE_MS_MAX = 30_000  # staging timeout, after which the update is rejected
 WRITE_MS_MAX = 60_000  # timeout for replacing cluster.conf, after which late members are reported
@@ -24,7 +26,7 @@ def begin_staging(state: ClusterState, proposal: BeginStaging) -> ClusterState:
         request is None
         or state.staging is not None
         or state.distribution is not None
-        or state.halt is not None
+        or is_blocked_by_full_stop(state, request)
     ):
         return state
     staging = Staging(
@@ -33,6 +35,36 @@ def begin_staging(state: ClusterState, proposal: BeginStaging) -> ClusterState:
         waiting=tuple(m.nodeid for m in state.members),
     )
     return replace(state, staging=staging)
+
+
+def is_blocked_by_full_stop(state: ClusterState, request: ConfigRequest | HaltRequest) -> bool:
+    """Return True if a full stop rules out this update.
+
+    A stop may be waiting for a fencing, so that can be reconfigured, unless the stop installs a configuration itself.
+    """
+    return state.halt is not None and not (
+        state.protocol >= FENCE_REPAIR_SINCE
+        and isinstance(request, ConfigRequest)
+        and state.halt.keeps_members
+        and state.halt.version == state.config.config_version
+        and _omit_fencing(request.cluster) == _omit_fencing(state.config)
+    )
+
+
+def _omit_fencing(config: Cluster) -> Cluster:
+    """Return a configuration without its fencing, and without the version and line numbers that an edit changes."""
+    rm = replace(
+        config.rm,
+        services=tuple(replace(one, element=_omit_lines(one.element)) for one in config.rm.services),
+        resources=tuple(map(_omit_lines, config.rm.resources)),
+        resource_defaults=tuple(map(_omit_lines, config.rm.resource_defaults)),
+    )
+    nodes = tuple(replace(node, methods=(), unfence=()) for node in config.nodes)
+    return replace(config, config_version=0, nodes=nodes, fence_daemon=FenceDaemon(), rm=rm)
+
+
+def _omit_lines(element: ResourceElement) -> ResourceElement:
+    return replace(element, line=0, children=tuple(map(_omit_lines, element.children)))
 
 
 def apply_config_staged(state: ClusterState, fact: ConfigStaged, sender: NodeId) -> ClusterState:

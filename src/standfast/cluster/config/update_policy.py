@@ -72,7 +72,7 @@ def _decide_activation(state: ClusterState, request: ConfigRequest) -> ActivateC
     can overwrite a concurrent update, lose quorum or interrupt services unannounced; a rejection changes nothing.
     """
     proposed, current = request.cluster.config_version, state.config.config_version
-    if state.halt is not None:
+    if staging.is_blocked_by_full_stop(state, request):
         return RejectConfig(request=request.id, reason="invalid", because=ReasonCode.HALTING())
     if request.cluster.name != state.config.name:
         text = ReasonCode.CLUSTER_NAME_DIFFERS(name=request.cluster.name, current=state.config.name)

@@ -53,6 +53,7 @@ from standfast.wire.protocol_versions import (
     ENDPOINTS_SINCE,
     EXCLUSION_SINCE,
     FAILBACK_DELAY_SINCE,
+    FENCE_REPAIR_SINCE,
     LOCKS_SINCE,
     MAINTENANCE_SINCE,
     MANAGER_SINCE,
@@ -114,6 +115,8 @@ def _list_running_features(state: ClusterState) -> Iterator[Requirement]:
     for record in state.services:
         if record.removed and get_configured_name(record.name) != record.name:
             yield Requirement(CLONES_SINCE, f"{record.name} has not stopped yet")
+    if state.halt is not None and state.halt.begun and (state.staging or state.distribution):
+        yield Requirement(FENCE_REPAIR_SINCE, "fencing is being reconfigured during a full stop")
     if state.attributes:
         yield Requirement(CLONES_SINCE, f"the node attribute {state.attributes[0].name} is set")
     for member in state.members:

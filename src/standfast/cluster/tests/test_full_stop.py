@@ -1,9 +1,12 @@
 """A full stop completes, fails or is cancelled, and changes of the membership exclude each other."""
 
 import pytest
+from msgspec.structs import replace
 
 from standfast.cluster.explanation.full_stop_status import describe_full_stop
-from standfast.cluster.tests.constrained_cluster import ConstrainedCluster
+from standfast.cluster.participant_events import RequestSubmitted
+from standfast.cluster.state import ConfigRequest
+from standfast.cluster.tests.constrained_cluster import ConstrainedCluster, load_config
 from standfast.cluster.tests.story_machine import RUNNING
 from standfast.cluster.tests.test_constraints import define
 from standfast.cluster.tests.test_roles import Database
@@ -144,3 +147,52 @@ def test_removal_is_refused_while_another_node_list_is_staged():
 
 def test_failed_removal_excludes_nothing():
     assert "node 3 leaves" in fail_stop("remove 2 by=1").tell("remove 3 by=1")
+
+
+def fail_fencing(command="stop by=1"):
+    cluster = start_cluster()
+    cluster.tell("agents by hand", "fencing by hand", command, "dies 2", "fenced 2 failed by=1")
+    cluster.tell("ended 1 service:a ok")
+    return cluster
+
+
+def change_fence_methods(cluster, services=("a", "b")):
+    """Propose version 3, which has other fence methods and moves all resources down by a line."""
+    config = load_config("\n" + "".join(map(define, services)), ("",) * 3, 3).cluster
+    config = replace(config, nodes=tuple(replace(node, methods=node.methods * 2) for node in config.nodes))
+    cluster.world.open_requests["repair"] = 1
+    request = ConfigRequest(id="repair", asked_by=1, document="version 3", cluster=config)
+    cluster.world.feed(cluster.world.machines[1], RequestSubmitted(request))
+    cluster.tell("settle")
+
+
+def test_fencing_can_be_repaired_without_cancelling_the_stop():
+    cluster = fail_fencing()
+    change_fence_methods(cluster)
+    assert (cluster.state.config.config_version, cluster.placed) == (3, {})
+    cluster.tell("time 3000", "fenced 2 ok by=3", "stop by=1")
+    assert (list_daemons(cluster), cluster.world.machines[3].disk.config_version) == ([], 3)
+
+
+def test_stop_can_be_cancelled_after_a_repair_of_fencing():
+    cluster = fail_fencing()
+    change_fence_methods(cluster)
+    cluster.tell("cancel by=1")
+    assert (cluster.state.config.config_version, show_stop(cluster)) == (3, None)
+
+
+def test_members_stay_until_a_repair_of_fencing_is_stored():
+    cluster = fail_fencing()
+    cluster.tell("stage 3 by hand")
+    change_fence_methods(cluster)
+    cluster.tell("override 2 by=1", "stop by=1")
+    assert list_daemons(cluster) == [1, 3]
+    cluster.tell("staged 3 ok")
+    assert list_daemons(cluster) == []
+
+
+@pytest.mark.parametrize(("command", "services"), [("stop by=1", "abc"), ("halt by=1 version=2", "ab")])
+def test_other_updates_are_refused_during_a_stop(command, services):
+    cluster = fail_fencing(command)
+    change_fence_methods(cluster, services)
+    assert (cluster.state.config.config_version, cluster.state.requests) == (1, ())

@@ -12,6 +12,7 @@ from contextlib import suppress
 from msgspec import Struct
 
 from standfast.cluster.explanation.status_warnings import list_health_warnings
+from standfast.cluster.full_stop import can_cancel_stop
 from standfast.cluster.participant import Participant, compute_permission
 from standfast.cluster.replication.replica import get_coordinator
 from standfast.cluster.state import ClusterState, MemberStatus
@@ -97,7 +98,7 @@ class CorosyncReloader:
         read it.
         """
         state = self._get_participant().session.state
-        if state is not None and state.halt is not None:
+        if state is not None and state.halt is not None and not can_cancel_stop(state):
             return ""
         known = state if state is not None and state.document == document else None
         return await self._run_file_operation(lambda: self._write_corosync_conf(document, known))
@@ -171,7 +172,7 @@ class CorosyncReloader:
         member = state.member(self._nodeid)
         if member is None or member.status is not MemberStatus.ONLINE or state.node(self._nodeid) is None:
             return None
-        if state.halt is not None:
+        if state.halt is not None and not can_cancel_stop(state):
             return None
         if state.distribution is not None:
             self._lacking = frozenset(state.distribution.waiting)
