@@ -257,6 +257,13 @@ def _describe_victim(node: NodeStatus, fencing: FencingProgress, base: Problem) 
                 state=f"lost, fencing failed {times}",
                 advice=f"fix the cause (fencing is retried), or power {node.name} off and confirm that",
             )
+        case FencingPhase.MANUAL if fencing.remedy is not None:
+            advice = (
+                f"if {node.name} stays off, run standfast fence confirm {node.name}; otherwise start all nodes"
+                if fencing.remedy.operation == RemedyOperation.START_CLUSTER
+                else f"reconnect or start {node.name}, or let this node fence it and take over"
+            )
+            return replace(lost, state="lost, not fenced automatically", advice=advice, remedy=fencing.remedy)
         case FencingPhase.MANUAL:
             advice = f"power {node.name} off and confirm that"
             return replace(confirmable, state="lost, not fenced automatically", advice=advice)

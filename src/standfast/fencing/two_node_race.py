@@ -12,6 +12,7 @@ from msgspec import Struct
 
 from standfast.ids import NodeId
 from standfast.wire.client_reachability import NetworkProbe
+from standfast.wire.health import Remedy
 
 # Fraction of the token timeout by which the nodes' failure detection may differ, since one of them holds the token.
 DETECTION_SKEW_RATIO = 0.2
@@ -21,6 +22,7 @@ NETWORK_PROBE_MS = 50  # time that the first node spends probing the network bef
 UNMEASURED_DEVICE_DELAY_MS = (
     3_000  # the peer's head start if the device cannot be queried, so that its latency is unknown
 )
+RESPONSE_MS_MAX = 3_000  # the part of a device's response time that passes before the second node queries it
 # The peer's head start if its machine responds: it will probably fence, and the device may be slow.
 LIVE_PEER_DELAY_MS = 3_000
 # How often a node may fence a peer that it has not seen since, only to be powered off itself soon afterwards.
@@ -76,13 +78,22 @@ class RaceAction(StrEnum):
 class RaceDecision(Struct, frozen=True):
     """The action chosen in a fence race and its reason, phrased to follow the node's name in a sentence.
 
-    `lead_ms_min` is the minimum delay for the node that fences second. `command` ends a deferral.
+    `lead_ms_min` is the minimum delay for the node that fences second. `remedy` ends a deferral.
     """
 
     stance: RaceAction
     because: str
     lead_ms_min: int = 0
-    command: str = ""
+    remedy: Remedy | None = None
+
+    @property
+    def command(self) -> str:
+        """The command line of the remedy, or "" if there is none."""
+        return " ".join(self.remedy.command) if self.remedy else ""
+
+    def describe_deferral(self, name: str, victim: str) -> str:
+        """Return the sentence that says why node `name` defers the fencing of `victim`."""
+        return f"{name} {self.because}, and does not fence {victim}"
 
 
 PEER_IS_OFF = RaceDecision(RaceAction.FENCE, "finds its peer powered off")
@@ -151,9 +162,19 @@ def compute_head_start_ms(token_ms: int, ask_ms: int | None, hold_ms: int | None
 
     Both nodes then take the same steps. `ask_ms` is the device's response time, by which one node may be slower
     than the other, or None if unknown. `hold_ms` is corosync's hold time if that is not derived from the token.
+    At most RESPONSE_MS_MAX of the response time counts; see `compute_extra_head_start_ms` for the rest.
     """
     apart_ms = int(DETECTION_SKEW_RATIO * token_ms) if hold_ms is None else hold_ms + HOLD_MARGIN_MS
-    return UNMEASURED_DEVICE_DELAY_MS if ask_ms is None else apart_ms + NETWORK_PROBE_MS + ask_ms
+    return (
+        UNMEASURED_DEVICE_DELAY_MS
+        if ask_ms is None
+        else apart_ms + NETWORK_PROBE_MS + min(ask_ms, RESPONSE_MS_MAX)
+    )
+
+
+def compute_extra_head_start_ms(ask_ms: int | None) -> int:
+    """Return the rest of a slow device's response time, which only a peer that is not reported as off gets."""
+    return max(0, (ask_ms or 0) - RESPONSE_MS_MAX)
 
 
 def wins_tiebreak(me: NodeId, other: NodeId, owned: Mapping[NodeId, int]) -> bool:

@@ -184,6 +184,7 @@ class FencingProgress(Struct, frozen=True, kw_only=True):
     failures: int = 0
     device: str = ""  # that failed last
     is_expelled: bool = False  # its daemon has killed its services and exited
+    remedy: "Remedy | None" = None  # ends the wait of a node that defers the fencing
 
 
 class Severity(IntEnum):

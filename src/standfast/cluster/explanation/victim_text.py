@@ -1,5 +1,6 @@
 """Describes a victim for operators: the progress of fencing, the services that wait for it, and the remedy."""
 
+from standfast.cluster.fencing.fence_deferral import find_reported_deferral
 from standfast.cluster.fencing.fence_delays import compute_startup_grace_s
 from standfast.cluster.membership import list_services_awaiting_fencing
 from standfast.cluster.state import ClusterState
@@ -28,6 +29,11 @@ def describe_victim(victim: Victim, state: ClusterState, time_s: int, *, is_deci
     cut = find_running_fence_request(state.fence.cuts, victim.nodeid, victim.incarnation)
     if cut is not None:
         return f"{name} is being fenced manually from {state.name_of(cut.by)}: {why}"
+    if deferral := find_reported_deferral(state, victim):
+        return (
+            f"{name} will not be fenced automatically: {victim.last_failure}{waits}; reconnect or start {name}, "
+            f"or run: {deferral.command}; if {name} is off, run: standfast fence confirm {name}"
+        )
     if victim.last_failure:
         failures = _count_failures(victim)
         counted = "1 attempt" if failures == 1 else f"{failures} attempts"
@@ -59,6 +65,10 @@ def build_fencing_progress(victim: Victim, state: ClusterState, *, is_decided: b
         phase = FencingPhase.SUSPENDED
     elif not is_decided:
         phase = FencingPhase.PENDING
+    elif deferral := find_reported_deferral(state, victim):
+        return FencingProgress(
+            phase=FencingPhase.MANUAL.value, cause=victim.last_failure, remedy=deferral.remedy
+        )
     elif victim.last_failure:
         own = (one for one in state.fence.device_failures if one.nodeid == victim.nodeid)
         last = max((one for one in own if one.at_s >= victim.since_s), key=lambda one: one.at_s, default=None)

@@ -10,6 +10,7 @@ from standfast.conf.instances import is_copy
 from standfast.fencing.domain import Victim
 from standfast.fencing.two_node_race import RaceAction, RaceDecision, RaceHistory
 from standfast.ids import NodeId
+from standfast.wire.health import Remedy, RemedyOperation
 from standfast.wire.reasons import EXPULSIONS
 
 
@@ -25,10 +26,29 @@ def find_fence_deferral(
     if victim is None or len(state.members) > 1:
         return None
     if history.is_stopping and state.halt is None:
-        return _defer("went down during a full stop", "standfast cluster start")
+        return _defer("went down during a full stop", RemedyOperation.START_CLUSTER)
     if is_off or len(state.config.nodes) != 2 or _is_fencing_needed(state, me, victim):
         return None
     return _explain_inability_to_serve(state, me)
+
+
+def find_reported_deferral(state: ClusterState, victim: Victim) -> RaceDecision | None:
+    """Return the deferral that ended the last attempt on a victim, if it still applies.
+
+    Only the attempt knows the node's history and the victim's power status, so its result selects among the candidates.
+    """
+    for member in state.members[:1]:
+        names = state.name_of(member.nodeid), state.name_of(victim.nodeid)
+        for history in (RaceHistory(), RaceHistory(is_stopping=True)):
+            deferral = find_fence_deferral(state, member.nodeid, victim.nodeid, history, is_off=False)
+            if deferral is not None and deferral.describe_deferral(*names) == victim.last_failure:
+                return deferral
+    return None
+
+
+def would_defer_fencing(state: ClusterState, nodeid: NodeId) -> bool:
+    """Return True if this member of a two-node cluster would not fence a peer that runs services."""
+    return _explain_inability_to_serve(state, nodeid) is not None
 
 
 def _is_fencing_needed(state: ClusterState, me: NodeId, victim: Victim) -> bool:
@@ -49,14 +69,14 @@ def _explain_inability_to_serve(state: ClusterState, me: NodeId) -> RaceDecision
     """Return a deferral if this node would run no managed service after the fencing."""
     name = state.name_of(me)
     if me in list_active_marks(state):
-        return _defer("is in maintenance", f"standfast node maintenance off {name}")
+        return _defer("is in maintenance", RemedyOperation.END_NODE_MAINTENANCE, name)
     # The standby of a rollout ends by itself when a service has no other node.
     if any(one.nodeid == me for one in state.drained) and find_node_drained_by_rollout(state) != me:
-        return _defer("is in standby", f"standfast node unstandby {name}")
+        return _defer("is in standby", RemedyOperation.UNSTANDBY, name)
     if state.locked and not any(r.owner == me and not is_copy(r.name) for r in state.services):
-        return _defer("can start nothing while services are locked", "standfast service unlock")
+        return _defer("can start nothing while services are locked", RemedyOperation.UNLOCK)
     return None
 
 
-def _defer(because: str, command: str) -> RaceDecision:
-    return RaceDecision(RaceAction.STAND_BACK, because, command=command)
+def _defer(because: str, operation: RemedyOperation, *nodes: str) -> RaceDecision:
+    return RaceDecision(RaceAction.STAND_BACK, because, remedy=Remedy(operation.value, nodes))

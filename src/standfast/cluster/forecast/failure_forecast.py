@@ -8,6 +8,7 @@ from collections.abc import Collection, Iterable, Iterator
 from msgspec.structs import replace
 
 from standfast.cluster.explanation.service_reason import explain_service_state
+from standfast.cluster.fencing.fence_deferral import would_defer_fencing
 from standfast.cluster.fencing.fence_race_history import has_fence_priority
 from standfast.cluster.fencing.power_probe import plan_member_probe
 from standfast.cluster.forecast import storage_forecast
@@ -22,7 +23,7 @@ from standfast.conf.fencing.race import has_delay
 from standfast.conf.instances import get_configured_name, is_primary
 from standfast.conf.messaging import QuorumDisk
 from standfast.conf.policy_model import Role
-from standfast.fencing.device_checks import has_only_bmc_fencing
+from standfast.fencing.device_checks import find_slowest_response_ms, has_only_bmc_fencing
 from standfast.fencing.power_probe import compute_suspicion_ms
 from standfast.fencing.two_node_race import compute_head_start_ms
 from standfast.ids import NodeId, ServiceName
@@ -144,6 +145,8 @@ def _forecast_node_loss(
         )
     if (disk := state.config.messaging.disk) is not None and has_device_votes(state, frozenset({lost})):
         missed_ms = max(missed_ms, disk.timeout_ms)  # its lease must expire
+    if state.config.two_node and find_slowest_response_ms(state.fence.reports) is not None:
+        missed_ms += _forecast_head_start_ms(state, lost, left[0])
     fence_forecast = forecast_fencing(state, lost, left)
     dry_run = DryRunCluster(
         state,
@@ -360,13 +363,18 @@ def _forecast_link_failure(
         other: _compute_fence_delay_s(state, other, one),
     }
     subject = f"{state.name_of(one)},{state.name_of(other)}"
-    if None in spared.values() or spared[one] == spared[other]:
+    deferring = [nodeid for nodeid in members if would_defer_fencing(state, nodeid)]
+    if len(deferring) == len(members):
+        text = "neither would fence the other, because neither can start services"
+        yield FailureForecast(kind=FailureKind.LINK, subject=subject, text=text)
+        return
+    if None in spared.values() or (spared[one] == spared[other] and not deferring):
         text = "the outcome of the fence race is unpredictable; give one fence device a longer delay"
         yield FailureForecast(kind=FailureKind.LINK, subject=subject, text=text)
         return
-    loser = min(members, key=lambda nodeid: spared[nodeid] or 0)
+    loser = min(deferring or members, key=lambda nodeid: spared[nodeid] or 0)
     outcome = _forecast_node_loss(first, loser, missed_ms, is_link_failure=True)
-    text = f"each would fence the other, and {state.name_of(loser)} loses"
+    text = f"{'only one' if deferring else 'each'} would fence the other, and {state.name_of(loser)} loses"
     yield replace(
         outcome, kind=FailureKind.LINK, subject=subject, text=". ".join(filter(None, (text, outcome.text)))
     )
@@ -392,6 +400,16 @@ def _forecast_disk_election(
     return replace(outcome, kind=FailureKind.LINK, subject=subject, text=". ".join(filter(None, texts)))
 
 
+def _forecast_head_start_ms(state: ClusterState, lost: NodeId, by: NodeId) -> int:
+    """Return how long one of two nodes waits before it queries the fence device of its lost peer."""
+    if has_delay(state.config.nodes) or not has_fence_priority(state, lost, by):
+        return 0
+    hold_ms = dict(state.config.messaging.totem.settings).get("hold")
+    return compute_head_start_ms(
+        state.config.token_ms, find_slowest_response_ms(state.fence.reports), hold_ms
+    )
+
+
 def _compute_fence_delay_s(state: ClusterState, lost: NodeId, by: NodeId) -> float | None:
     """Return the time from detecting a node's loss to fencing it: post_fail_delay plus its first method's delays.
 
@@ -407,12 +425,9 @@ def _compute_fence_delay_s(state: ClusterState, lost: NodeId, by: NodeId) -> flo
         for name, value in step.arguments
         if normalize_option_name(name) == "delay"
     ]
-    waits = not has_delay(state.config.nodes) and has_fence_priority(state, lost, by)
     try:
         return (
-            delay_s
-            + sum(float(value) for value in given)
-            + waits * compute_head_start_ms(state.config.token_ms, None) / 1000
+            delay_s + sum(float(value) for value in given) + _forecast_head_start_ms(state, lost, by) / 1000
         )
     except ValueError:
         return None

@@ -3,17 +3,21 @@
 import pytest
 from msgspec.structs import replace
 
+from standfast.alerting.status_problems import assess_status
+from standfast.cluster.explanation.status import build_cluster_status
 from standfast.cluster.fencing.fence_deferral import find_fence_deferral
 from standfast.cluster.fencing.fence_race_history import (
     FenceRaceHistories,
     record_clean_shutdown,
     update_fence_race_history,
 )
-from standfast.cluster.participant_events import RequestSubmitted
+from standfast.cluster.participant_events import FenceAttemptEnded, RequestSubmitted
 from standfast.cluster.state import NodeMaintenanceRequest
 from standfast.cluster.tests.constrained_cluster import ConstrainedCluster
 from standfast.cluster.tests.test_constraints import define
+from standfast.cluster.tests.test_failure_forecast import of_kind
 from standfast.fencing.two_node_race import RaceHistory
+from standfast.wire.control.forecast import FailureKind
 
 EMPTY = FenceRaceHistories(RaceHistory(), RaceHistory())
 UNSTANDBY = "standfast node unstandby node1"
@@ -122,3 +126,28 @@ def test_full_stop_is_forgotten_when_the_cluster_runs_again(commands):
     cluster, memory = interrupt_full_stop()
     cluster.tell(*commands)
     assert update_fence_race_history(memory, cluster.state, 1) == EMPTY
+
+
+@pytest.mark.parametrize(("is_stopping", "command"), [(False, UNSTANDBY), (True, "standfast cluster start")])
+def test_status_gives_the_cause_and_the_remedy_of_a_deferral(is_stopping, command):
+    cluster = start_pair("drain 1 by=1", *SPLIT)
+    machine, victim = cluster.world.machines[1], cluster.state.fence.victim(2)
+    deferral = find_fence_deferral(cluster.state, 1, 2, RaceHistory(is_stopping=is_stopping), is_off=False)
+    cause = deferral.describe_deferral("node1", "node2")
+    cluster.world.feed(machine, FenceAttemptEnded((2, victim.generation, 1), False, cause))
+    cluster.tell("settle")
+    status = build_cluster_status(machine.daemon, cluster.state.wall_s, addresses={}, clients=0)
+    problem = assess_status(status).problems[0]
+    assert (problem.cause, " ".join(problem.remedy.command)) == (cause, command)
+    assert command in status.fencing[0]
+
+
+def test_forecast_says_that_the_node_in_maintenance_loses_a_split():
+    cluster = start_pair()
+    switch_maintenance(cluster, is_on=True)
+    assert "node1 loses" in of_kind(cluster.state, FailureKind.LINK)[0].text
+
+
+def test_forecast_says_that_two_nodes_in_standby_do_not_fence():
+    state = start_pair("drain 1 by=1", "drain 2 by=1").state
+    assert "neither would fence" in of_kind(state, FailureKind.LINK)[0].text

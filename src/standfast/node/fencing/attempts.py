@@ -121,10 +121,7 @@ class FenceAttemptRunner:
                 listening.reset_reachability()
             state = self._synced()[0]
             name = others[0] if state is None else state.name_of(self._me)
-            remedy = verdict.command and f"; to run services on {name}, run: {verdict.command}"
-            return FenceOperationResult(
-                ok=False, text=f"{name} {verdict.because}, and does not fence {victim.name}{remedy}"
-            )
+            return FenceOperationResult(ok=False, text=verdict.describe_deferral(name, victim.name))
         if listening is None or verdict is PEER_IS_OFF:  # a node that is off cannot rejoin
             return await self._devices.fence(victim, others, cancel, off=off, logged=logged)
         is_second = verdict is not None and verdict.stance is RaceAction.FENCE_SECOND

@@ -13,7 +13,7 @@ from standfast.fencing.device_checks import find_slowest_response_ms
 from standfast.fencing.method import DeviceTask
 from standfast.fencing.method_execution import IS_OFF, IS_ON, STATUS, DeviceResponse
 from standfast.fencing.rejoin_wait import SECOND_S, compute_pre_fence_wait_s, estimate_reachable_since
-from standfast.fencing.two_node_race import compute_head_start_ms
+from standfast.fencing.two_node_race import compute_extra_head_start_ms, compute_head_start_ms
 from standfast.ids import NodeId
 from standfast.node.agreed_timers import get_effective_config
 from standfast.node.fencing.devices import FenceDeviceController
@@ -78,21 +78,26 @@ class PeerRejoinWait:
             self._open_since[device] = since
             opened_at = max(opened_at, since)
             is_off = is_off and answer.exit_code == IS_OFF
-        if self._ask_ms is None and not (is_off and has_status):
-            ask_ms = int((self._loop.time() - begun_at) * 1000) if has_status else None
-            await self._wait_for_peer_head_start(ask_ms, cancel)
+        if self._second_since is not None and not (is_off and has_status):
+            if self._ask_ms is None:
+                ask_ms = int((self._loop.time() - begun_at) * 1000) if has_status else None
+                await self._wait_for_peer_head_start(ask_ms, cancel, compute_extra_head_start_ms(ask_ms))
+            else:  # counted from now, because the peer also queries its device before it fences
+                await asyncio.wait((cancel,), timeout=compute_extra_head_start_ms(self._ask_ms) / 1000)
         longer_s = 0.0 if self._second_since is None else SECOND_S
         rest_s = opened_at + compute_pre_fence_wait_s(self._token_ms) + longer_s - self._loop.time()
         if rest_s > 0 and not is_off:  # a powered-off node cannot rejoin
             await asyncio.wait((cancel,), timeout=rest_s)
         return None
 
-    async def _wait_for_peer_head_start(self, ask_ms: int | None, cancel: asyncio.Future[None]) -> None:
+    async def _wait_for_peer_head_start(
+        self, ask_ms: int | None, cancel: asyncio.Future[None], extra_ms: int = 0
+    ) -> None:
         if self._second_since is not None:
             lead_s = (
                 max(compute_head_start_ms(self._token_ms, ask_ms, self._hold_ms), self._lead_ms_min) / 1000
             )
-            rest_s = self._second_since + lead_s - self._loop.time()
+            rest_s = self._second_since + lead_s + extra_ms / 1000 - self._loop.time()
             await asyncio.wait((cancel,), timeout=max(0.0, rest_s))
 
 

@@ -3,6 +3,7 @@
 import asyncio
 import logging
 import os
+import time
 from collections.abc import Callable
 from pathlib import Path
 
@@ -15,6 +16,7 @@ from standfast.cluster.replication.initial_state import create_initial_state
 from standfast.cluster.state import ClusterState, Member, MemberStatus
 from standfast.conf.load import load
 from standfast.conf.model import ClusterNode
+from standfast.fencing.device_checks import CheckReport
 from standfast.fencing.domain import AttemptId, BeginFencing, add_victim, begin_attempt
 from standfast.fencing.two_node_race import RaceAction, RaceDecision
 from standfast.ids import BootId, Incarnation, NodeId
@@ -26,6 +28,7 @@ from standfast.node.agents.installed_fence_agents import FenceAgentCatalog, buil
 from standfast.node.fencing.attempts import DecideFenceRace, FenceAttemptRunner
 from standfast.node.fencing.devices import FenceDeviceController
 from standfast.node.services.gate import AgentCallGate
+from standfast.wire.control.fencing import FencePath, Proof
 
 ME, VICTIM = NodeId(1), NodeId(2)
 ATTEMPT: AttemptId = (VICTIM, 1, 1)
@@ -379,3 +382,23 @@ def test_one_of_two_nodes_that_has_stood_back_listens_before_it_cuts(bench: Benc
         then=lambda attempts, number: attempts.start_attempt(ATTEMPT) if number == 1 else None,
     )
     assert plugs.asked == ["status 1"]
+
+
+@pytest.mark.parametrize(("power", "check_ms", "took_s_min"), [("off", 60_000, 3), ("on", 5_000, 5)])
+def test_slow_check_delays_only_the_fencing_of_a_peer_that_is_on(
+    bench: Bench, power: str, check_ms: int, took_s_min: int
+) -> None:
+    async def go_second(victim: ClusterNode, number: int, give_up: asyncio.Future[None]) -> RaceDecision:
+        return RaceDecision(RaceAction.FENCE_SECOND, "gives its peer a head start")
+
+    (Plugs(bench.folder, "1").folder / "1").write_text(f"{power}\n")
+    state = state_with(method("power", "plugs"), cman=TWO_NODE)
+    path = FencePath(victim=VICTIM, method="power", device="plugs", agent="", proof=Proof.PROVEN, ms=check_ms)
+    fence = replace(
+        state.fence,
+        reports=(CheckReport(by=ME, round=0, version=1, at_s=0, paths=(path,)),),
+        victims=(replace(state.fence.victims[0], incarnation=Incarnation("lost")),),
+    )
+    began_s = time.monotonic()
+    assert bench.fence(replace(state, fence=fence), judge=go_second)[0].fenced
+    assert took_s_min <= time.monotonic() - began_s < WAIT_S_MAX
