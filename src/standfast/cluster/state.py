@@ -102,6 +102,7 @@ class ConfigRequest(Struct, frozen=True, tag=True, kw_only=True):
     If `plan` is set, the update is accepted only while the state matches that fingerprint (plan_staleness.py).
     `is_startup_offer` means that node `asked_by` offers its startup configuration and no operator is involved. `checked_by`
     identifies the program that validated the whole file; a node with the same program cannot find further errors.
+    In a rollback, `restores` is the version whose content it has.
     """
 
     id: str
@@ -111,6 +112,15 @@ class ConfigRequest(Struct, frozen=True, tag=True, kw_only=True):
     plan: str = ""
     is_startup_offer: bool = field(default=False, name="brought")
     checked_by: str = ""
+    restores: int = 0
+
+
+class RollbackPoint(Struct, frozen=True, kw_only=True):
+    """What a rollback to the previous configuration `version` restores besides the file."""
+
+    version: int
+    decisions: Store = ()  # about the services that the active version has removed
+    disabled: tuple[ServiceName, ...] = ()  # the changed instances that were already disabled
 
 
 class HaltRequest(Struct, frozen=True, tag=True, kw_only=True):
@@ -394,6 +404,7 @@ class ClusterState(Struct, frozen=True, kw_only=True):
     boots: tuple[Boot, ...] = ()
     fence: FenceDomain = FenceDomain()
     services: tuple[ServiceRecord, ...] = ()
+    rollback_point: RollbackPoint | None = None
     removed_edges: tuple[Edge, ...] = ()  # the stop order of services that are no longer configured
     requests: tuple[OperatorRequest, ...] = ()
     outcomes: tuple[Outcome, ...] = ()

@@ -65,6 +65,7 @@ MANUAL_STARTS_SINCE = 6  # a frozen service counts as possibly running on every 
 UNPROVEN_SINCE = (
     5  # a changed follower moves no leader until it has started, and a timeout resets no failures
 )
+ROLLBACK_SINCE = 6  # a rollback restores decisions, and spares the instances that never applied the change
 
 # What commands and consoles may ask of a node.
 PERMANENT_SINCE = 3  # decisions can be permanent

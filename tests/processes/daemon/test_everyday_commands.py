@@ -89,6 +89,25 @@ def test_script_rolls_back_a_change_that_breaks_its_service(stack):
     assert node.runs("web")
 
 
+@pytest.mark.parametrize("is_automatic", [True, pytest.param(False, marks=pytest.mark.long)])
+def test_rollback_restores_what_was_enabled_and_disabled(stack, is_automatic):
+    node, path = stack.owner("web"), stack.folder / "next.conf"
+    run(node, "service disable web api")
+    broken = stack.script("broken", '[ "$1" = start ] && exit 1')
+    path.write_text(
+        stack.conf(f'<service name="db" recovery="disable"><script name="db" file="{broken}"/></service>')
+    )
+    run(
+        node,
+        f"config apply --auto-version {path} --yes --{'rollback-on-failure' if is_automatic else 'wait'}",
+        1,
+    )
+    if not is_automatic:
+        assert node.service("db").state == "disabled"
+        run(node, "config rollback --yes --wait")
+    assert [node.service(name).state for name in ("db", "api", "web")] == ["started", "disabled", "disabled"]
+
+
 @pytest.mark.long
 def test_terminal_suggests_the_rollback_only_for_its_own_change(stack):
     node, broken = stack.owner("web"), stack.script("broken", '[ "$1" = start ] && exit 1')

@@ -10,6 +10,7 @@ from standfast.cli.services.wait import WAIT_OPTIONS
 from standfast.command_line.declaration import JSON, YES, Argument, Command, Invocation
 from standfast.conf.edit.versions import set_config_version
 from standfast.operations.config.archive import ConfigArchive
+from standfast.operations.config.rollback import mark_as_rollback
 from standfast.operations.daemon_client import DaemonRequestSender
 
 
@@ -28,7 +29,11 @@ def _roll_back(args: Invocation, archive: ConfigArchive, ask: DaemonRequestSende
     document = read_stored_version(archive, version, needs_secrets=True)
     text = set_config_version(document, fetch_active_version(ask) + 1).text
     return activate_config(
-        args, f"rollback to version {version}", text, ask, partial(follow_activation, args, ())
+        args,
+        f"rollback to version {version}",
+        text,
+        mark_as_rollback(ask, version),
+        partial(follow_activation, args, ()),
     )
 
 

@@ -6,7 +6,7 @@ Part of `apply`.
 from msgspec.structs import replace
 
 from standfast.cluster import leaving
-from standfast.cluster.config import staging
+from standfast.cluster.config import rollback, staging
 from standfast.cluster.config.plan_staleness import compute_plan_fingerprint
 from standfast.cluster.config.renames import find_renames
 from standfast.cluster.entry import ConfigWritten
@@ -56,6 +56,7 @@ from standfast.wire.operations import Code
 from standfast.wire.protocol_versions import (
     DEVICE_CHANGES_SINCE,
     EXCLUSION_SINCE,
+    ROLLBACK_SINCE,
     UNPROVEN_SINCE,
 )
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
@@ -118,10 +119,23 @@ def activate_config(state: ClusterState, proposal: ActivateConfig) -> ClusterSta
     if state.protocol >= DEVICE_CHANGES_SINCE:
         device_changes = record_device_changes(state.fence.device_changes, old, new)
         active = replace(active, fence=replace(active.fence, device_changes=device_changes))
-    active = carry_over_decisions(_carry_over_order(state, active, changes), find_renames(old, new))
+    active = _carry_over_state(state, active, changes, request.restores)
     return (
         active if new.fence_daemon == old.fence_daemon else apply_new_fence_delays(active, old.fence_daemon)
     )
+
+
+def _carry_over_state(
+    old: ClusterState, new: ClusterState, changes: DefinitionChanges, restores: int
+) -> ClusterState:
+    """Carry the stop order and operators' decisions over to a new configuration, which may restore a version."""
+    new, renames = _carry_over_order(old, new, changes), find_renames(old.config, new.config)
+    if old.protocol >= ROLLBACK_SINCE:
+        new = rollback.restore_rollback_point(
+            rollback.cancel_reverted_changes(old, new, changes), restores, changes
+        )
+        new = replace(new, rollback_point=rollback.build_rollback_point(old, new, changes, renames))
+    return carry_over_decisions(new, renames)
 
 
 def _carry_over_order(old: ClusterState, new: ClusterState, changes: DefinitionChanges) -> ClusterState:

@@ -183,7 +183,7 @@ def find_awaited_event(record: ServiceRecord) -> str:
             return "operator"
         case ServiceState.STOPPED if record.retry_at_ms is not None:
             return "retry"
-        case ServiceState.DISABLED if "command" in record.because.arguments:  # only failures name a command
+        case ServiceState.DISABLED if record.is_disabled_by_failure:
             return "repair"
     return ""
 

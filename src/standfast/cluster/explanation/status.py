@@ -51,7 +51,7 @@ from standfast.decoding import collapse_to_line
 from standfast.fencing.device_checks import filter_current_reports
 from standfast.ids import NodeId
 from standfast.services.clones.copy_set import CopySet
-from standfast.services.clones.rolling_change import explain_stalled_change
+from standfast.services.clones.rolling_change import explain_change_obstacle, is_change_pending
 from standfast.services.defects import DefectBoundary
 from standfast.services.scheduler.claims import NO_USAGE
 from standfast.services.scheduler.placement import get_counts
@@ -354,7 +354,7 @@ def _build_service_status(
     owner = get_migration_target(record) or record.owner
     service = context.placement.services.get(record.name)
     explanation = assess_service_state(record, state, context)
-    is_changing_copy = record.change_interrupts and record.pinned_to is not None and not record.removed
+    is_changing_copy = record.pinned_to is not None and not record.removed and is_change_pending(record)
     return ServiceStatus(
         name=record.name,
         state=record.state.value,
@@ -382,7 +382,7 @@ def _build_service_status(
         planned=is_planned(record, state, context),
         cause=find_service_cause(record, state, context, explanation.text),
         preferred_node=find_preferred_node(record, context),
-        change_obstacle=explain_stalled_change(record, CopySet(record.name, context))
+        change_obstacle=explain_change_obstacle(record, CopySet(record.name, context))
         if is_changing_copy
         else "",
     )

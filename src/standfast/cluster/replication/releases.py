@@ -162,6 +162,9 @@ FIELDS_SINCE: dict[str, int] = {
     "Service.failback_delay_s": 5,
     "Member.readiness": 5,
     "Member.is_being_removed": 5,
+    "ServiceRecord.running_digest": 6,
+    "ClusterState.rollback_point": 6,
+    "ConfigRequest.restores": 6,
 }
 """The version that added a field to an existing record, by the encoded names of both. Each such field has a default."""
 
@@ -308,6 +311,7 @@ KINDS_SINCE: dict[str, int] = {
     "CancelHaltRequest": 5,
     "RemovalRequest": 5,
     "DebugStartRequest": 5,
+    "RollbackPoint": 6,
 }
 """The version that added a record type, an enumeration or one of its values ("ServiceState.paused").
 

@@ -33,7 +33,12 @@ from standfast.services.state.definition_changes import omit_description
 from standfast.services.state.record import Goal, Intent, ServiceRecord, ServiceState
 from standfast.services.state.sorted_records import find_changed_records, upsert_record
 from standfast.wire.health import AgentFailure
-from standfast.wire.protocol_versions import DESCRIPTION_SINCE, STORED_RECORDS_SINCE, UNPROVEN_SINCE
+from standfast.wire.protocol_versions import (
+    DESCRIPTION_SINCE,
+    ROLLBACK_SINCE,
+    STORED_RECORDS_SINCE,
+    UNPROVEN_SINCE,
+)
 from standfast.wire.reason_encoding import decode_reason_hook
 from standfast.wire.reasons import ReasonCode
 
@@ -156,6 +161,7 @@ def _decode_record(state: ClusterState, service: ServiceRecord, record: StoredRe
                 ]
                 values[name] = service.definition if is_current else _EARLIER_DEFINITION
         stored = convert({**values, "name": service.name}, ServiceRecord, dec_hook=decode_reason_hook)
+        stored = stored if state.protocol >= ROLLBACK_SINCE else replace(stored, running_digest="")
         return stored if state.protocol >= UNPROVEN_SINCE else replace(stored, is_unproven=False)
     except (ValidationError, TypeError):
         return None

@@ -92,12 +92,12 @@ class ConfigHandler:
         """Handle a call, possibly replying later. `when_left` registers a reply for the end of a full stop."""
         match call:
             case config.UpdateConfig(document=document, plan=plan):
-                work = self._handle_config_update(document, reply, submit, plan=plan)
+                work = self._handle_config_update(document, reply, submit, plan=plan, restores=call.restores)
             case config.CheckConfig():
                 reply(_CHECK_LOCALLY)
                 return
             case config.GetPlan(document=document):
-                work = self._reply_with_plan(document, reply)
+                work = self._reply_with_plan(document, call.restores, reply)
             case config.GetChanges(document=document):
                 work = self._reply_with_changes(document, reply)
             case config.Reconfigure():
@@ -133,6 +133,7 @@ class ConfigHandler:
         submit: SubmitRequest,
         *,
         plan: str = "",
+        restores: int = 0,
         is_startup_config: bool = False,
     ) -> None:
         loaded = await self._validate_config(document)
@@ -164,6 +165,7 @@ class ConfigHandler:
             document=document,
             cluster=cluster,
             plan=plan,
+            restores=restores,
             is_startup_offer=is_startup_config,
             checked_by=format_validator_version(session.me.release) if is_for_all else "",
         )
@@ -219,7 +221,7 @@ class ConfigHandler:
         self._boot_copy.offer_config(self._get_participant().session.state)
         self._boot_copy.call_when_config_stored(callback)
 
-    async def _reply_with_plan(self, document: str, reply: ReplyCallback) -> None:
+    async def _reply_with_plan(self, document: str, restores: int, reply: ReplyCallback) -> None:
         cluster = await self._load_newer_config(document, reply)
         if cluster is None:
             return
@@ -241,6 +243,7 @@ class ConfigHandler:
             self._build_forest,
             nodeid=self._me,
             on_corosync=self._reloader is not None,
+            restores=restores,
         )
         objection = self._check_live_update(cluster)
         if objection is not None:

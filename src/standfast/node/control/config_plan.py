@@ -36,9 +36,10 @@ def plan_config_update(
     *,
     nodeid: NodeId,
     on_corosync: bool,
+    restores: int = 0,
 ) -> Plan:
     """Return the plan for `document`, parsed as `cluster`. `build_forest` builds the resource trees. May be slow."""
-    request = ConfigRequest(id="plan", asked_by=nodeid, document=document, cluster=cluster)
+    request = ConfigRequest(id="plan", asked_by=nodeid, document=document, cluster=cluster, restores=restores)
     old, new = (_expand_clones(build_forest(one), one) for one in (state.config, cluster))
     unloadable = {tree.service: describe_missing_resources(tree) for tree in new.trees if tree.missing}
     forecast = forecast_request(

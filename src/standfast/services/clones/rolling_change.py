@@ -74,7 +74,7 @@ def explain_pending_change(record: ServiceRecord, copies: CopySet) -> str:
         )
     if record.change_interrupts and (obstacle := find_restart_obstacle(record, copies.context)):
         return f"it keeps its previous definition: {obstacle}"
-    if stall := explain_stalled_change(record, copies):
+    if stall := _explain_stalled_change(record, copies):
         return f"it keeps its previous definition because {stall}"
     if lagging := list_awaited_copies(record, copies):
         return f"it applies the current definition when {lagging[0].name} has caught up; see: standfast replica status"
@@ -82,7 +82,15 @@ def explain_pending_change(record: ServiceRecord, copies: CopySet) -> str:
     return f"it applies the current definition after {changing.name if changing else 'the other copies'}"
 
 
-def explain_stalled_change(record: ServiceRecord, copies: CopySet) -> str:
+def explain_change_obstacle(record: ServiceRecord, copies: CopySet) -> str:
+    """Return which failed or stalled copy keeps this one from applying the current definition, or ""."""
+    failed = _find_failed_copy(copies)
+    if failed and failed.intent is None:  # its recovery has ended
+        return f"{failed.name} failed with the new definition"
+    return _explain_stalled_change(record, copies)
+
+
+def _explain_stalled_change(record: ServiceRecord, copies: CopySet) -> str:
     """Return which stalled secondary keeps a copy from applying the current definition, why and what to do, or ""."""
     awaited = list_awaited_copies(record, copies) if is_change_pending(record) else ()
     stalled = next(filter(copies.describe_stall, awaited), None)

@@ -23,6 +23,8 @@ def mark_interrupting_changes(
 def clear_finished_interruption(record: ServiceRecord) -> ServiceRecord:
     """Return the record without the marks of a change that is complete, or that a stop has made unnecessary."""
     is_pending = record.running_definition != record.definition and record.owner is not None
+    if record.running_digest and (record.interrupted or not is_pending):
+        record = replace(record, running_digest="")
     if record.change_interrupts and not is_pending:
         return replace(record, change_interrupts=False, interrupted=False)
     return record

@@ -55,6 +55,11 @@ def select_last_owner(record: ServiceRecord, config: Cluster) -> NodeId | None:
     return record.last_owner if is_ranked or record.failures_ms or _has_open_failure(record) else None
 
 
+def select_running_digest(record: ServiceRecord, _: Cluster) -> str | None:
+    """Select what an instance runs, unless its turn to apply a newer definition has begun."""
+    return None if record.may_change else record.running_digest
+
+
 def select_pending_failback(record: ServiceRecord, config: Cluster) -> int | None:
     """Select that a better node has yet to be sought, for the few services that may have one."""
     if not record.evaluate or record.owner is None:

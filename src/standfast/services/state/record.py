@@ -131,6 +131,7 @@ class ServiceRecord(Struct, frozen=True, kw_only=True):
     endpoint_recoveries: int = 0  # 1 after an endpoint has caused a restart; the maximum after a move
     definition: int = 0
     running_definition: int = 0
+    running_digest: str = ""  # of the definition that it runs, while it has not begun to apply a newer one
     start_ms: int = 0  # durations of the last start and stop; 0: not measured yet
     stop_ms: int = 0
     removed: bool = False  # no longer configured; the record is dropped once the service stops
@@ -171,6 +172,11 @@ class ServiceRecord(Struct, frozen=True, kw_only=True):
         same log.
         """
         return self.owner is not None and bool(self.flags & Flag.PARTIAL)
+
+    @property
+    def is_disabled_by_failure(self) -> bool:
+        """Whether the recovery policy has disabled the service. Only such reasons name a command."""
+        return self.state is ServiceState.DISABLED and "command" in self.because.arguments
 
     @property
     def is_new(self) -> bool:

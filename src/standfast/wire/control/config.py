@@ -26,6 +26,7 @@ class UpdateConfig(Struct, frozen=True, tag="update"):
 
     document: str
     plan: str = ""
+    restores: int = 0  # in a rollback, the version whose content this is
 
 
 class CheckConfig(Struct, frozen=True, tag="check-config"):
@@ -43,6 +44,7 @@ class GetPlan(Struct, frozen=True, tag="plan"):
     """Request a dry run of a new cluster.conf. The response is a Plan or UpdateRejected."""
 
     document: str
+    restores: int = 0  # as in UpdateConfig
 
 
 class GetChanges(Struct, frozen=True, tag="changes"):

@@ -331,9 +331,7 @@ class ServiceStatus(Struct, frozen=True, kw_only=True):
     resources: tuple[ResourceState, ...] = ()  # those that report their own state
     has_blocker: bool = False  # `because` names what it waits for
     remark_fields: WarningFields | None = None  # of `remark`
-    change_obstacle: str = (
-        ""  # the stalled secondary that keeps its new definition from being applied, and a remedy
-    )
+    change_obstacle: str = ""  # the failed or stalled copy that keeps its new definition from being applied
 
     @property
     def is_copy(self) -> bool:
