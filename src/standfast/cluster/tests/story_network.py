@@ -45,6 +45,7 @@ class StoryNetwork:
         assert nodeid not in self.lines, f"node {nodeid} has a daemon"
         self.hosts.add(nodeid)
         self.lines[nodeid] = Line()
+        self._reasons.pop(nodeid, None)
 
     def detach(self, nodeid: NodeId, reason: DepartureReason) -> None:
         """A daemon ends; nothing more is for it."""

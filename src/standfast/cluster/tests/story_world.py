@@ -6,6 +6,7 @@ from msgspec.structs import replace
 
 from standfast.cluster.config.startup_offer import is_transient_rejection
 from standfast.cluster.entry import decode, encode
+from standfast.cluster.invariants import check_invariants
 from standfast.cluster.participant_effects import (
     AnswerRequest,
     DropStagedConfig,
@@ -196,7 +197,7 @@ class StoryWorld:
                     machine.ballot, quorum.MembersChanged(item.members)
                 )
                 self.feed(machine, ViewChanged(item))
-                self.feed(machine, _flag(item, machine.ballot))
+                self.feed(machine, self._build_quorum_report(machine, item))
             case Post():
                 self.feed(machine, EntryDelivered(item.sender, decode(item.payload)))
         self.network.form_views()
@@ -317,14 +318,18 @@ class StoryWorld:
         view = machine.daemon.session.view
         assert view is not None
         machine.ballot = quorum.apply_quorum_event(machine.ballot, quorum.VoteTableChanged(machine.table))
-        machine.waiting.append(_flag(view, machine.ballot))
+        machine.waiting.append(self._build_quorum_report(machine, view))
 
     def tell_quorum(self, machine: Machine) -> None:
         """The engine says again what it thinks of quorum."""
         assert machine.daemon is not None
         view = machine.daemon.session.view
         assert view is not None
-        self.feed(machine, _flag(view, machine.ballot))
+        self.feed(machine, self._build_quorum_report(machine, view))
+
+    def _build_quorum_report(self, machine: Machine, view: View) -> QuorumReported:
+        is_attainable = quorum.is_quorate_with_all_hosts(machine.ballot, view.hosts)
+        return QuorumReported(view.view_id, machine.ballot.quorate, is_attainable)
 
     def attempt_ends(
         self, machine: Machine, attempt: AttemptId, *, fenced: bool, giving_back: bool = False
@@ -393,6 +398,7 @@ class StoryWorld:
                 self.corrupted.discard(machine.nodeid)
             else:
                 return
+        check_invariants(state)
         place = (state.epoch, state.begun_view, state.index)
         first = self._states.setdefault(place, state)
         # Equal states have equal digests, and are much faster to compare.
@@ -409,7 +415,3 @@ class StoryWorld:
 
 def state_of(machine: Machine) -> ClusterState | None:
     return None if machine.daemon is None else machine.daemon.session.state
-
-
-def _flag(view: View, ballot: quorum.Ballot) -> QuorumReported:
-    return QuorumReported(view.view_id, ballot.quorate, quorum.is_quorate_with_all_hosts(ballot, view.hosts))

@@ -13,6 +13,7 @@ from standfast.cluster import participant_effects
 from standfast.cluster import participant_events as events
 from standfast.cluster.entry import Entry, decode, encode
 from standfast.cluster.fencing.fence_race_history import update_fence_race_history
+from standfast.cluster.invariants import check_invariants
 from standfast.cluster.locks.manager import LockManager
 from standfast.cluster.locks.table import LockMessage
 from standfast.cluster.participant_effects import Effect
@@ -442,6 +443,7 @@ class World:
         if state is not None and before is not state:
             if before is not None and has_committed_config(before, state):
                 self.chronicle.append(make_config_commit_step(self.time.now_ms, machine.nodeid, state))
+            check_invariants(state)
             self._judged[machine.nodeid] = state
             self.chronicle.append(make_state_step(self.time.now_ms, machine.nodeid, state))
             machine.memory = update_fence_race_history(machine.memory, state, machine.nodeid)
