@@ -73,6 +73,7 @@ nav:
       - dev/architecture.md
       - dev/decisions/index.md
       - dev/simulation.md
+      - dev/explorer.md
       - dev/torture.md
       - dev/storage-lab.md
       - dev/test-coverage.md

@@ -1,0 +1,61 @@
+"""The configurations that the explorer searches: each layout of nodes with each workload."""
+
+from functools import cache
+
+from standfast.conf.instances import is_copy, is_primary
+from standfast.conf.load import load
+from standfast.conf.model import Cluster
+
+LAYOUTS = {
+    "two": (2, '<cman two_node="1" expected_votes="1"/>'),
+    "three": (3, ""),
+    "qdevice": (2, '<quorumd model="net" host="qnetd"/>'),
+}
+WORKLOADS = {
+    "follower": "",
+    "clone": '<clone primaries="1" notify="1">',
+    "replicated": '<clone primaries="1" replication="degrade">',
+}
+DB, VIP, WEB = SERVICES = ("service:db", "service:vip", "service:web")
+PRIMARY = "primary:db"
+MOVABLE_ADDRESS = "192.0.2.4"
+
+
+@cache
+def build_config(layout: str, workload: str, version: int = 1) -> Cluster:
+    """Return a cluster in which vip follows db, and web is unrelated. Version 2 moves an address from web to vip."""
+    count, quorum = LAYOUTS[layout]
+    nodes = "".join(
+        f'<clusternode name="node{n}" nodeid="{n}">'
+        f'<fence><method name="1"><device name="pdu" port="{n}"/></method></fence></clusternode>'
+        for n in range(1, count + 1)
+    )
+    clone = WORKLOADS[workload]
+    server = '<ocf.test.server name="server"/>' if clone else '<ip address="192.0.2.1"/>'
+    leader = 'service="db" role="primary"' if clone else 'service="db"'
+    movable = f'<ip address="{MOVABLE_ADDRESS}"/>'
+    text = f"""<cluster name="story" config_version="{version}">{quorum}<clusternodes>{nodes}</clusternodes>
+      <fencedevices><fencedevice name="pdu" agent="fence_story"/></fencedevices>
+      <rm>
+        {clone}<service name="db">{server}</service>{clone and "</clone>"}
+        <service name="vip">
+          <colocate {leader}/><after {leader}/><ip address="192.0.2.2"/>{movable if version == 2 else ""}
+        </service>
+        <service name="web"><ip address="192.0.2.3"/>{movable if version == 1 else ""}</service>
+      </rm></cluster>"""
+    loaded = load("cluster.conf", text.encode())
+    assert loaded.cluster is not None, loaded.lines
+    return loaded.cluster
+
+
+def list_resources(config: Cluster, instance: str) -> frozenset[str]:
+    """Return the addresses of a service. A copy or a primary role is one resource with the name of its instance."""
+    if is_copy(instance) or is_primary(instance):
+        return frozenset({instance})
+    service = next(service for service in config.rm.services if service.name == instance)
+    return frozenset(child.get("address") for child in service.element.children if child.type == "ip")
+
+
+def get_group(instance: str) -> str:
+    """Return the leader of the related services to which an instance belongs."""
+    return WEB if instance == WEB else DB

@@ -1,0 +1,37 @@
+"""An operator who repairs the faults, and then does only what the status says."""
+
+from collections.abc import Iterator
+
+from tests.simulation.explorer.steps import list_repairs
+from tests.simulation.explorer.world import ExploredWorld
+
+from standfast.wire.health import RemedyOperation
+
+_VERBS = {
+    RemedyOperation.CLEANUP: "cleanup",
+    RemedyOperation.ENABLE: "enable",
+    RemedyOperation.DISABLE: "disable",
+    RemedyOperation.REPAIR: "convalesce",
+    RemedyOperation.UNFREEZE: "unfreeze",
+    RemedyOperation.UNLOCK: "unlock",
+    RemedyOperation.CONFIRM_FENCING: "fence-confirm",
+    RemedyOperation.CHECK_FENCING: "fence-check",
+    RemedyOperation.START_CLUSTER: "cluster-start",
+    RemedyOperation.START_NODE: "node-start",
+    RemedyOperation.UNSTANDBY: "unstandby",
+    RemedyOperation.END_NODE_MAINTENANCE: "node-maintenance-off",
+    RemedyOperation.END_MAINTENANCE: "maintenance-off",
+}
+
+
+def list_remedies(world: ExploredWorld) -> Iterator[str]:
+    """Yield what the operator would try next, in order. Yield nothing if the cluster is healthy and idle."""
+    yield from list_repairs(world)
+    if world.console is None:
+        yield "cluster-start"
+    problems = world.problems
+    for remedy in filter(None, (problem.remedy for problem in problems)):
+        for target in remedy.targets or (remedy.node,):
+            yield f"{_VERBS[remedy.operation]} {target.removeprefix('service:').removeprefix('node')}".strip()
+    if problems or world.open_requests:
+        yield "wait"

@@ -1,0 +1,262 @@
+"""The commands and faults that the explorer combines. A step is a verb, then a service or a node ID, or both."""
+
+from collections.abc import Iterator
+
+from tests.simulation.explorer.clusters import DB, PRIMARY, SERVICES, WEB, build_config, list_resources
+from tests.simulation.explorer.machine import ExploredMachine, Fault
+from tests.simulation.explorer.world import ExploredWorld
+
+from standfast.cluster import state as requests
+from standfast.cluster.maintenance.node_marks import list_active_marks
+from standfast.cluster.membership import get_incarnation
+from standfast.cluster.replicas.replica_set import ReplicaRequest
+from standfast.membership.view import DepartureReason
+from standfast.services.state.proposal import ServiceRequest
+from standfast.services.state.record import ServiceState
+from standfast.wire.control.maintenance import MaintenanceAction
+from standfast.wire.control.replicas import ChangeReplica, ReplicaAction
+from standfast.wire.operations import Code, Operation
+from standfast.wire.reasons import ReasonCode
+
+TIMEOUT_MS = 125_000  # longer than an agent call is retried, and than two retries of a failed start
+TIMEOUTS_MAX = 3  # that expire one after another during a `wait`
+_DECISIONS = ("enable", "disable", "freeze", "unfreeze")
+
+
+def list_steps(world: ExploredWorld) -> Iterator[str]:
+    """Yield the steps that are possible now. A command is possible even if the cluster will refuse it."""
+    yield "wait"
+    yield from list_repairs(world)
+    yield from _list_faults(world)
+    stopped = [n for n, machine in world.machines.items() if not machine.daemon and not machine.fault]
+    yield from (f"node-start {nodeid}" for nodeid in stopped)
+    console = world.console
+    if len(stopped) > 1 or (console and console.state and console.state.halt):
+        yield "cluster-start"
+    if console and console.is_quorate:
+        yield from _list_cluster_commands(console.state)
+        yield from _list_node_commands(world, console.state)
+        yield from _list_service_commands(world, console.state)
+    elif console and world.layout == "three" and sum(m.is_powered for m in world.machines.values()) == 1:
+        yield "expect-one-vote"
+
+
+def list_repairs(world: ExploredWorld) -> Iterator[str]:
+    """Yield a step that ends each present fault."""
+    if world.network.sides:
+        yield "reconnect"
+    yield from (f"repair {nodeid}" for nodeid, machine in world.machines.items() if machine.fault)
+    if world.failed_devices:
+        yield "repair-devices"
+
+
+def parse_step(world: ExploredWorld, step: str) -> tuple[str, str | None, ExploredMachine | None]:
+    """Return the verb of a step, and the service and the machine that it names."""
+    verb, *words = step.split()
+    machine = world.machines[int(words.pop())] if words and words[-1].isdigit() else None
+    service = next((word if ":" in word else f"service:{word}" for word in words), None)
+    return verb, service, machine
+
+
+def perform_step(world: ExploredWorld, step: str) -> None:
+    """Carry out a step, and let the cluster react to it."""
+    verb, service, machine = parse_step(world, step)
+    if service:
+        _act_on_service(world, verb, service, machine)
+    elif machine:
+        _act_on_node(world, verb, machine)
+    else:
+        _act_on_cluster(world, verb)
+    world.finish_step()
+
+
+def _list_faults(world: ExploredWorld) -> Iterator[str]:
+    has_fault = any(machine.fault for machine in world.machines.values())
+    for nodeid, machine in world.machines.items():
+        if machine.is_powered:
+            yield f"power-loss {nodeid}"
+        if not world.network.sides and (nodeid == 1 or world.layout == "three"):
+            yield f"isolate {nodeid}"
+        if machine.daemon and not machine.fault:
+            yield f"daemon-restart {nodeid}"
+        if machine.daemon and not has_fault:
+            yield from (f"{fault} {nodeid}" for fault in Fault)
+    if not world.failed_devices:
+        yield "fence-device-fails"
+        if world.layout == "qdevice":
+            yield "quorum-device-fails"
+    for name, host in world.locate_services().items():
+        if host and host.fault is not Fault.CANNOT_FORK:
+            yield f"crash {name.partition(':')[2]}"
+
+
+def _list_cluster_commands(state: requests.ClusterState) -> Iterator[str]:
+    yield from ("cluster-stop", "fence-check")
+    yield "maintenance-off" if state.maintenance else "maintenance-on"
+    yield "unlock" if state.locked else "lock"
+    if state.config.config_version == 1:
+        yield "resource-move"
+
+
+def _list_node_commands(world: ExploredWorld, state: requests.ClusterState) -> Iterator[str]:
+    for nodeid, machine in world.machines.items():
+        if nodeid in list_active_marks(state):
+            yield f"node-maintenance-off {nodeid}"
+        else:
+            yield f"node-maintenance-on {nodeid}"
+        yield f"{'unstandby' if any(d.nodeid == nodeid for d in state.drained) else 'standby'} {nodeid}"
+        if state.fence.victim(nodeid):
+            yield f"fence-confirm {nodeid}"
+        if machine.is_quorate:
+            yield f"node-stop {nodeid}"
+        if machine.daemon and machine is not world.console:
+            yield from (f"{verb} {nodeid}" for verb in ("fence", "kill"))
+        if machine.daemon and nodeid == 3:
+            yield from (f"{verb} {nodeid}" for verb in ("node-remove", "set-one-vote"))
+        if world.database and machine.copy in machine.active:
+            yield f"reseed {nodeid}"
+
+
+def _list_service_commands(world: ExploredWorld, state: requests.ClusterState) -> Iterator[str]:
+    for name, host in world.locate_services().items():
+        record, word = state.service(name), name.partition(":")[2]
+        yield f"{'unfreeze' if record.frozen else 'freeze'} {word}"
+        yield from (f"{verb} {word}" for verb in ("disable", "cleanup"))
+        yield from (f"{verb} {word}" for verb in (("relocate", "restart", "stop") if host else ("enable",)))
+        if record.state is ServiceState.FAILED and host:
+            yield f"confirm-stopped {word} {host.nodeid}"
+        if name == WEB:
+            yield f"{'debug-start' if record.state is ServiceState.DISABLED else 'convalesce'} {word}"
+            yield f"migrate {word} 1"
+        is_unmanaged = (record.frozen or state.maintenance) and not state.requests
+        if is_unmanaged and host and not host.fault and not (name == PRIMARY and world.database):
+            for nodeid, target in world.machines.items():
+                is_ready = target.is_quorate and not target.fault and state.member(nodeid)
+                if target is not host and is_ready and (name != PRIMARY or target.copy in target.active):
+                    yield f"move-by-hand {word} {nodeid}"
+
+
+def _act_on_service(world: ExploredWorld, verb: str, service: str, machine: ExploredMachine | None) -> None:
+    instance = world.leader if service == DB else service
+    if verb in ("crash", "move-by-hand", "confirm-stopped") and service in SERVICES:
+        host = world.locate_services()[instance]
+        resources = (host.trees.get(instance) or list_resources(host.disk, instance)) & host.active
+        host.active -= resources
+        if verb == "move-by-hand":
+            machine.active |= resources
+        elif instance == PRIMARY:
+            host.active.discard(host.copy)
+    if verb == "debug-start":
+        world.submit(requests.DebugStartRequest, service=service)
+    elif verb not in ("crash", "move-by-hand"):
+        world.submit(
+            ServiceRequest,
+            operation=Operation(verb),
+            service=service,
+            target=machine and machine.nodeid,
+            permanent=verb in _DECISIONS,
+        )
+
+
+def _act_on_node(world: ExploredWorld, verb: str, machine: ExploredMachine) -> None:
+    nodeid = machine.nodeid
+    match verb:
+        case "power-loss":
+            world.take_power(machine)
+        case "isolate":
+            world.network.split([world.machines.keys() - {nodeid}, {nodeid}])
+        case "daemon-restart":
+            world.end_daemon(machine, DepartureReason.PROCESS_DOWN)
+            world.settle()
+            _start_node(world, machine)
+        case "repair":
+            machine.set_fault(None)
+        case "node-start":
+            _start_node(world, machine)
+        case "node-stop":
+            world.submit(requests.LeaveRequest, machine)
+        case "standby" | "unstandby":
+            world.submit(requests.DrainRequest, nodeid=nodeid, drained=verb == "standby")
+        case "node-maintenance-on" | "node-maintenance-off":
+            world.submit(requests.NodeMaintenanceRequest, nodeid=nodeid, is_on=verb.endswith("-on"))
+        case "fence":
+            _fence_on_request(world, machine)
+        case "fence-confirm":
+            world.take_power(machine)
+            world.submit(requests.OverrideRequest, victim=nodeid)
+        case "kill":
+            world.submit(requests.KillRequest, nodeid=nodeid)
+        case "node-remove":
+            world.submit(requests.RemovalRequest, nodeid=nodeid)
+        case "set-one-vote":
+            world.submit(requests.VotesRequest, nodeid=nodeid, votes=1)
+        case "reseed":
+            change = ChangeReplica(
+                action=ReplicaAction.RESEED, service=DB, node=machine.name, data_id=machine.data_id
+            )
+            world.submit(ReplicaRequest, change=change)
+        case _:
+            machine.set_fault(Fault(verb))
+
+
+def _act_on_cluster(world: ExploredWorld, verb: str) -> None:
+    state = world.console and world.console.state
+    match verb:
+        case "wait":
+            _wait_for_timeouts(world)
+        case "reconnect":
+            world.network.split(())
+        case "fence-device-fails" | "quorum-device-fails":
+            world.failed_devices.add(verb.partition("-")[0])
+        case "repair-devices":
+            world.failed_devices.clear()
+        case "cluster-stop":
+            world.submit(requests.HaltRequest, document=state.document, cluster=state.config)
+        case "cluster-start":
+            if state and state.halt:
+                world.submit(requests.CancelHaltRequest)
+            for machine in world.machines.values():
+                _start_node(world, machine)
+        case "maintenance-on" | "maintenance-off":
+            world.submit(requests.MaintenanceRequest, action=MaintenanceAction(verb.partition("-")[2]))
+        case "lock" | "unlock":
+            world.submit(requests.LockRequest, locked=verb == "lock")
+        case "resource-move":
+            config = build_config(world.layout, world.workload, version=2)
+            world.submit(requests.ConfigRequest, document="version 2", cluster=config)
+        case "fence-check":
+            world.submit(requests.CheckRequest)
+        case "expect-one-vote":
+            world.submit(requests.ExpectedRequest, votes=1)
+        case _:
+            raise ValueError(f'"{verb}" is not a step')
+
+
+def _start_node(world: ExploredWorld, machine: ExploredMachine) -> None:
+    if machine.daemon is None and not machine.fault:
+        (world.start_daemon if machine.is_powered else world.boot)(machine)
+
+
+def _wait_for_timeouts(world: ExploredWorld) -> None:
+    for _ in range(TIMEOUTS_MAX):
+        world.let_pass(TIMEOUT_MS)
+        blocked = [m for m in world.machines.values() if m.blocked and m.fault is Fault.CANNOT_FORK]
+        if not blocked:
+            return
+        for machine in blocked:
+            world.agents.expire_blocked(machine)
+        world.settle()
+
+
+def _fence_on_request(world: ExploredWorld, victim: ExploredMachine) -> None:
+    console = world.console
+    fields = {
+        "victim": victim.nodeid,
+        "incarnation": get_incarnation(console.state, victim.nodeid),
+        "because": ReasonCode.TEXT(text="an operator fenced it"),
+    }
+    intent = world.submit(requests.FenceIntentRequest, asker=console.daemon.session.me.incarnation, **fields)
+    if intent in world.outcomes and world.outcomes[intent].code is Code.SUCCESS:
+        if world.can_fence(console):
+            world.take_power(victim)
+        world.submit(requests.FencedRequest, console, failed=victim.is_powered, **fields)

@@ -1,0 +1,101 @@
+"""The explorer finds no violation in the core, and finds each deliberate bug; see docs/dev/explorer.md."""
+
+import os
+import shlex
+import subprocess
+import sys
+import tomllib
+from itertools import product
+from pathlib import Path
+from typing import get_args
+
+import pytest
+from msgspec import convert
+from tests.simulation.breakages import Breakage, broken_tree
+from tests.simulation.explorer.__main__ import COMMAND, main
+from tests.simulation.explorer.clusters import LAYOUTS, WORKLOADS
+from tests.simulation.explorer.fingerprint import compute_fingerprint
+from tests.simulation.explorer.search import take_step
+from tests.simulation.explorer.steps import list_steps
+from tests.simulation.explorer.world import ExploredWorld
+
+from standfast.cluster.state import OperatorRequest
+from standfast.services.state.proposal import ServiceRequest
+from standfast.wire.operations import Operation
+
+HERE = Path(__file__).parent
+BREAKAGES = tomllib.loads((HERE / "breakages.toml").read_text())["breakage"]
+CLUSTERS = [" ".join(cluster) for cluster in product(LAYOUTS, WORKLOADS)]
+SEARCHES = [
+    *(f"{cluster} all 1" for cluster in CLUSTERS),
+    "two follower all 2",
+]
+LONG_SEARCHES = [
+    "two clone all 2",
+]
+LONG = [pytest.mark.long, pytest.mark.timeout(3600)]
+
+
+def build_arguments(layout, workload, theme, depth):
+    return ["--layout", layout, "--workload", workload, "--theme", theme, "--depth", str(depth)]
+
+
+def run_on_tree(tree, arguments):
+    return subprocess.run(
+        [sys.executable, "-m", "tests.simulation.explorer", *arguments],
+        cwd=HERE.parents[2],
+        env={**os.environ, "PYTHONPATH": str(tree)},
+        stdout=subprocess.PIPE,
+        text=True,
+        check=False,
+    )
+
+
+@pytest.mark.parametrize(
+    "search", [*SEARCHES, *(pytest.param(search, marks=LONG) for search in LONG_SEARCHES)]
+)
+def test_no_sequence_violates_a_rule(search):
+    assert main(build_arguments(*search.split())) == 0
+
+
+@pytest.mark.parametrize("breakage", BREAKAGES, ids=lambda breakage: breakage["name"])
+def test_search_finds_the_breakage_and_prints_its_replay(breakage):
+    with broken_tree(convert(breakage, Breakage)) as tree:
+        found = run_on_tree(tree, build_arguments(*breakage["search"]))
+        assert (found.returncode, found.stdout.partition(":")[0]) == (1, breakage["rule"]), found.stdout
+        violation, command, _ = found.stdout.splitlines()
+        replay = shlex.split(command.strip().removeprefix(COMMAND))
+        assert violation in run_on_tree(tree, replay).stdout
+    assert main(replay) != 1  # 2: the core refuses a step on which a later one depends
+
+
+def test_every_kind_of_request_is_issued():
+    issued = set()
+    for path in (
+        [],
+        ["disable web", "freeze vip"],
+        ["stops-fail 1", "disable vip"],
+        ["power-loss 2", "power-loss 3"],
+        ["fence-device-fails", "power-loss 3"],
+        ["stops-fail 1", "cluster-stop"],
+    ):
+        world = ExploredWorld("three", "replicated")
+        for step in path:
+            assert step in list_steps(world)
+            world, _ = take_step(world, step)
+        for step in {step.split()[0]: step for step in list_steps(world)}.values():
+            issued.update(getattr(r, "operation", type(r)) for r in take_step(world, step)[0].requests)
+    assert issued == {*get_args(OperatorRequest), *Operation} - {ServiceRequest}
+
+
+def test_step_leaves_the_original_world_unchanged():
+    world = ExploredWorld("two", "replicated")
+    before = compute_fingerprint(world)
+    first, second = (take_step(world, "power-loss 1")[0] for _ in range(2))
+    assert compute_fingerprint(world) == before != compute_fingerprint(first)
+    assert (first.lines, first.console.state) == (second.lines, second.console.state)
+
+
+def test_replay_names_the_possible_steps_after_an_impossible_one(capsys):
+    assert main(["--layout", "two", "--workload", "clone", "--replay", "node-stop 2; node-stop 2"]) == 2
+    assert "node-start 2" in capsys.readouterr().err
