@@ -169,7 +169,11 @@ def decide(
         proposals.append(Tick(because=ReasonCode.FENCE_RETRY_DELAY()))
     if not proposals and (due_ms := find_next_recovery_ms(state)) is not None and due_ms <= now_ms:
         proposals.append(Tick(because=ReasonCode.TEXT(text="a service that caused a fencing has recovered")))
-    if not proposals and (due_ms := find_next_failback_ms(state)) is not None and due_ms <= now_ms:
+    if (
+        not proposals
+        and (due_ms := find_next_failback_ms(state, state.now_ms)) is not None
+        and due_ms <= now_ms
+    ):
         proposals.append(Tick(because=ReasonCode.TEXT(text="a failback delay has ended")))
     return tuple(proposals)
 
@@ -234,22 +238,25 @@ def find_join_refusal(state: ClusterState, hello: Hello) -> Reason | None:
     return None
 
 
-def find_next_deadline_ms(state: ClusterState) -> int | None:
-    """Return the cluster time of the next timeout that may change the result of `decide`, or None if there is none."""
+def find_next_deadline_ms(state: ClusterState, now_ms: int) -> int | None:
+    """Return the cluster time of the first timeout after `now_ms` that may change the result of `decide`, or None.
+
+    A deadline that has passed may stay in the state, as that of a frozen service does. It must not hide a later one.
+    """
     deadlines = [
         None if state.staging is None else state.staging.deadline_ms,
         None if state.distribution is None else state.distribution.deadline_ms,
     ]
     if state.maintenance is None:
         deadlines += [
-            fencing.next_deadline_ms(state.fence) if state.fence.victims else None,
-            coordinator_decisions.next_deadline_ms(state.services),
+            fencing.next_deadline_ms(state.fence, now_ms) if state.fence.victims else None,
+            coordinator_decisions.next_deadline_ms(state.services, now_ms),
             find_next_recovery_ms(state),
-            find_next_failback_ms(state),
+            find_next_failback_ms(state, now_ms),
         ]
     if any(map(_get_away_until_ms, state.members)):
         deadlines += (m.away_until_ms for m in state.members if m.status is MemberStatus.AWAY)
-    known = [deadline for deadline in deadlines if deadline is not None]
+    known = [deadline for deadline in deadlines if deadline is not None and deadline > now_ms]
     return min(known) if known else None
 
 

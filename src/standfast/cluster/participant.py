@@ -44,6 +44,7 @@ from standfast.cluster.replication.coordinator_duties import run_coordinator_ste
 from standfast.cluster.replication.replica import (
     Identity,
     Session,
+    cluster_now_ms,
     find_common_protocol,
     get_coordinator,
     has_epoch_begun,
@@ -199,7 +200,7 @@ def next_wake_ms(node: Participant, local_ms: int) -> int | None:
     if not session.opened and session.view is not None:
         times.append(session.since_ms + OPEN_WAIT_MS)
     if session.state is not None and get_coordinator(session) == session.me.nodeid:
-        deadline = policy.find_next_deadline_ms(session.state)
+        deadline = policy.find_next_deadline_ms(session.state, cluster_now_ms(session, local_ms))
         if deadline is not None:
             times.append(session.anchor_ms + deadline - session.state.now_ms)
     first_ms = None

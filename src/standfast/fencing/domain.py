@@ -311,12 +311,10 @@ def reconcile_attempts(
     )
 
 
-def next_deadline_ms(domain: FenceDomain) -> int | None:
-    """Return the cluster time at which the next fencing delay expires, or None if no delay is running."""
-    return min(
-        (v.hold_until_ms for v in domain.victims if v.attempt is None and v.hold_until_ms is not None),
-        default=None,
-    )
+def next_deadline_ms(domain: FenceDomain, now_ms: int) -> int | None:
+    """Return the first cluster time after `now_ms` at which a fencing delay expires, or None if no delay is running."""
+    ends_ms = (victim.hold_until_ms for victim in domain.victims if victim.attempt is None)
+    return min((end_ms for end_ms in ends_ms if end_ms is not None and end_ms > now_ms), default=None)
 
 
 def find_startup_victims(

@@ -232,7 +232,8 @@ def _compare_at_deadlines(
     times = {
         session.anchor_ms + deadline - session.state.now_ms
         for state in (session.state, alternative.state)
-        if (deadline := policy.find_next_deadline_ms(state)) is not None
+        if (deadline := policy.find_next_deadline_ms(state, cluster_now_ms(session, alternative.last_ms)))
+        is not None
     }
     for local_ms in sorted(times):
         if alternative.last_ms < local_ms < recorded_event.local_ms:
@@ -296,7 +297,7 @@ def _compare_decisions(
         )
         for state in (session.state, alternative.state)
     )
-    deadline_ms = policy.find_next_deadline_ms(alternative.state)
+    deadline_ms = policy.find_next_deadline_ms(alternative.state, now_ms)
     if recorded:
         alternative = replace(alternative, deciding_ms=local_ms, decisions=alternative.decisions + 1)
     one, two = (tuple(map(_strip_reasons, proposals)) for proposals in (recorded, other))
@@ -304,7 +305,7 @@ def _compare_decisions(
     new = tuple(p for p, action in zip(other, two, strict=True) if action not in one)
     if missing or new:
         at_ms = recorded_event.wall_ms - (recorded_event.local_ms - local_ms)
-        again_ms = None if deadline_ms is None or deadline_ms <= now_ms else at_ms + deadline_ms - now_ms
+        again_ms = None if deadline_ms is None else at_ms + deadline_ms - now_ms
         found = DecisionDifference(
             wall_ms=at_ms, again_ms=again_ms, recorded=missing, other=new, state=session.state
         )

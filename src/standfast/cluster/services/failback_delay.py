@@ -19,8 +19,8 @@ def index_membership_times_ms(state: ClusterState) -> dict[NodeId, int]:
     return {member.nodeid: state.now_ms - member.joined_ms for member in state.members}
 
 
-def find_next_failback_ms(state: ClusterState) -> int | None:
-    """Return the cluster time at which the next failback delay ends, or None if none is running."""
+def find_next_failback_ms(state: ClusterState, now_ms: int) -> int | None:
+    """Return the first cluster time after `now_ms` at which a failback delay ends, or None if none is running."""
     delays_ms = collect_failback_delays_ms(state.config)
     ends_ms = (member.joined_ms + delay_ms for delay_ms in delays_ms for member in state.members)
-    return min((end_ms for end_ms in ends_ms if end_ms > state.now_ms), default=None)
+    return min((end_ms for end_ms in ends_ms if end_ms > now_ms), default=None)

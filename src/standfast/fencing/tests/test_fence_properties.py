@@ -231,7 +231,10 @@ def test_reconcile_reaches_what_the_state_wants_in_one_step_and_then_rests(
 def test_history_is_bounded_and_the_deadline_is_the_earliest_hold(life: list[tuple[int, Event]]) -> None:
     domain = tuple(states(life))[-1][0]
     waiting = [v.hold_until_ms for v in domain.victims if v.attempt is None and v.hold_until_ms is not None]
-    assert fencing.next_deadline_ms(domain) == (min(waiting) if waiting else None)
+    for now_ms in (-1, *waiting):
+        assert fencing.next_deadline_ms(domain, now_ms) == min(
+            (ms for ms in waiting if ms > now_ms), default=None
+        )
     assert len(domain.history) <= results.HISTORY_MAX
 
 

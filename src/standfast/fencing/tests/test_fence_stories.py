@@ -89,7 +89,7 @@ class FenceStory:
             case "wants", [nodeid]:
                 return self._wants(NodeId(int(nodeid)), options.get("runs", ""))
             case "deadline", []:
-                return [f"deadline {fencing.next_deadline_ms(self.domain)}"]
+                return [f"deadline {fencing.next_deadline_ms(self.domain, self.now_ms)}"]
             case "history", []:
                 return [
                     f"at {f.at_ms}: node {f.nodeid} by {f.by or 'nobody'}: {f.how} {f.text}".rstrip()

@@ -203,9 +203,9 @@ def _is_restart_in_place(start: Start) -> bool:
     return intent.goal in (Goal.RESTART, Goal.RECOVER) and start.owner == intent.origin and not intent.tried
 
 
-def next_deadline_ms(records: tuple[ServiceRecord, ...]) -> int | None:
-    """Return the cluster time of the next retry of a failed start, or None if no retry is scheduled."""
-    return _first_retry_ms(records)
+def next_deadline_ms(records: tuple[ServiceRecord, ...], now_ms: int) -> int | None:
+    """Return the cluster time of the first retry of a failed start after `now_ms`, or None if none is scheduled."""
+    return _first_retry_ms(records, now_ms)
 
 
 def _find_next_request(record: ServiceRecord, requests: tuple[ServiceRequest, ...]) -> ServiceRequest | None:
@@ -526,7 +526,6 @@ def _start_automatically(
     if not usable:
         if is_delayed or record.retry_at_ms is None:
             return None
-        # An expired timer would hide all later ones from `next_deadline_ms`.
         return FinishOperation(service=record.name, generation=record.generation, because=record.because)
     if context.start_obstacle and record.last_owner is not None and record.last_owner in usable:
         usable = (record.last_owner,)  # no other node could start it

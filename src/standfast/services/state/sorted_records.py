@@ -99,8 +99,10 @@ def find_incremental_changes(before: tuple[R, ...], after: tuple[R, ...]) -> lis
     return updates if len(before) + added == len(after) else None
 
 
-def make_earliest_time_finder(time_of: Callable[[R], int | None]) -> Callable[[tuple[R, ...]], int | None]:
-    """Return a function that finds the earliest `time_of` among records, few of which have a time.
+def make_earliest_time_finder(
+    time_of: Callable[[R], int | None],
+) -> Callable[[tuple[R, ...], int], int | None]:
+    """Return a function that finds the earliest `time_of` after a given time. Few of the records have one.
 
     For large tuples, the function examines only the records that changed since its previous call.
     """
@@ -110,10 +112,10 @@ def make_earliest_time_finder(time_of: Callable[[R], int | None]) -> Callable[[t
         {},
     )
 
-    def of(records: tuple[R, ...]) -> int | None:
+    def of(records: tuple[R, ...], after: int) -> int | None:
         nonlocal last
         if len(records) < CACHE_THRESHOLD:
-            return min(filter(None, map(time_of, records)), default=None)
+            return min((time for time in filter(None, map(time_of, records)) if time > after), default=None)
         before, known = last
         updates = find_incremental_changes(before, records)
         times = {} if updates is None else dict(known)
@@ -123,7 +125,7 @@ def make_earliest_time_finder(time_of: Callable[[R], int | None]) -> Callable[[t
             else:
                 times.pop(record.name, None)
         last = records, times
-        return min(times.values(), default=None)
+        return min((time for time in times.values() if time > after), default=None)
 
     return of
 

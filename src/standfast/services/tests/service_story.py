@@ -95,7 +95,7 @@ class ServiceStory:
         """Carry out one command, let everything come to rest, and return what happened meanwhile."""
         (verb, *rest), options = words(command)
         if verb == "deadline":
-            return [f"deadline {coordinator_decisions.next_deadline_ms(self.records)}"]
+            return [f"deadline {coordinator_decisions.next_deadline_ms(self.records, self.now_ms)}"]
         told = self._setting(verb, rest, options) or self._event(verb, rest, options)
         assert told, f"no such command: {command}"
         return self._settle() if self.begun else []

@@ -95,4 +95,4 @@ def test_earliest_time_is_that_of_a_look_at_all_whatever_was_asked_before(steps)
             records = upsert_record(history[-1], ServiceRecord(name=name, retry_at_ms=time))
         history.append(records)
         times = [record.retry_at_ms for record in records if record.retry_at_ms is not None]
-        assert first_retry_ms(records) == min(times, default=None)
+        assert first_retry_ms(records, 3) == min((time for time in times if time > 3), default=None)
