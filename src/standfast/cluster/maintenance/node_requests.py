@@ -31,6 +31,7 @@ from standfast.services.state.proposal import ServiceRequest
 from standfast.services.state.record import ServiceRecord, get_migration_target
 from standfast.wire.node_maintenance import MaintenanceMark
 from standfast.wire.operations import Code, Operation
+from standfast.wire.protocol_versions import MANUAL_STARTS_SINCE
 from standfast.wire.reasons import ReasonCode
 
 
@@ -114,15 +115,19 @@ def _list_running(state: ClusterState, nodeid: NodeId) -> list[ServiceName]:
 
 
 def _list_frozen(state: ClusterState, nodeid: NodeId) -> list[ServiceName]:
-    """Return what is frozen on a marked node, or was before it stopped. A frozen primary stands for its whole clone."""
+    """Return what is frozen on a marked node, or by its maintenance. A frozen primary stands for its whole clone."""
     mark = read_mark(state, nodeid)
     if mark is None:
         return []
     frozen = [record for record in state.services if record.frozen]
+    named = mark.services if state.protocol >= MANUAL_STARTS_SINCE else frozenset()  # on whichever node
     own = [
         r
         for r in frozen
-        if nodeid == (r.owner or r.pinned_to or r.last_owner) or (r.owner is None and is_marked(r, mark))
+        if nodeid == (r.owner or r.pinned_to or r.last_owner)
+        or (r.owner is None and is_marked(r, mark))
+        or r.name in named
+        or get_configured_name(r.name) in named
     ]
     return _name_subjects(own, frozen)
 

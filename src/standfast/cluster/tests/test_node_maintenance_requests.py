@@ -167,3 +167,14 @@ def test_begin_is_refused(event, text):
     cluster.tell(event)
     assert text in switch(cluster, 2, "on")
     assert (list_frozen(cluster.state), cluster.state.drained) == ([], ())
+
+
+def test_end_unfreezes_a_service_that_has_another_owner_by_then():
+    cluster = start_on_node2()
+    switch(cluster, 2, "on")
+    cluster.tell("dies 2", "daemon 3 dies")
+    cluster.world.machines[3].truth["service:a"] = RUNNING
+    cluster.tell("daemon 3 starts", "boots 2")
+    assert (cluster.state.service("service:a").owner, len(list_frozen(cluster.state))) == (3, 2)
+    assert switch(cluster, 2, "off") == ""
+    assert list_frozen(cluster.state) == []

@@ -221,10 +221,13 @@ def _list_drained_nodes(status: Status) -> set[str]:
 def _iter_frozen_subjects(
     rows: tuple[ServiceStatus, ...], node: str, mark: MaintenanceMark
 ) -> Iterator[ServiceName]:
-    """Yield what is frozen on a node, or was before a cold start. A copy stands for its clone if the primary is frozen."""
+    """Yield what is frozen on a node, or by its maintenance. A copy stands for its clone if the primary is frozen."""
     clones = {row.service for row in rows if row.frozen and is_primary(row.name)}
     for row in rows:
-        if is_frozen_for_node(row, node, mark) or (row.frozen and (row.owner or row.last_owner) == node):
+        is_own = (row.owner or row.last_owner) == node or not mark.services.isdisjoint(
+            (row.name, row.service)
+        )
+        if is_frozen_for_node(row, node, mark) or (row.frozen and is_own):
             yield ServiceName(row.service) if row.service in clones else row.name
 
 
