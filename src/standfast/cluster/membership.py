@@ -23,7 +23,7 @@ from standfast.cluster.state import (
     reset_protocol_2_fields,
 )
 from standfast.cluster.storage.dlm_use import may_hold_dlm_locks
-from standfast.cluster.store.durable_store import FREEZE, MEMBER, get_record
+from standfast.cluster.store.durable_store import FREEZE, JOINED, MEMBER, decode_value, get_record
 from standfast.cluster.store.stored_handovers import restore_removal_versions
 from standfast.conf.instances import is_copy, is_primary
 from standfast.fencing import domain as fencing
@@ -202,7 +202,9 @@ def admit_node(state: ClusterState, joiner: Joiner, now_ms: int) -> ClusterState
         joined_s=state.wall_s,
     )
     if state.protocol >= protocol_versions.FAILBACK_DELAY_SINCE:
-        member = replace(member, joined_ms=state.now_ms if before is None else before.joined_ms)
+        member = replace(
+            member, joined_ms=_find_join_time_ms(state, joiner) if before is None else before.joined_ms
+        )
     members = tuple(sorted((*_list_other_members(state, nodeid), member), key=lambda m: m.nodeid))
     boots = tuple(
         sorted(
@@ -230,6 +232,15 @@ def _was_online_before_restart(state: ClusterState, joiner: Joiner) -> bool:
     """Return True if the node was online when all daemons exited, and has not rebooted since."""
     is_stored = min(state.protocol, joiner.protocol) >= protocol_versions.STORED_RECORDS_SINCE
     return is_stored and get_record(state.store, MEMBER, str(joiner.nodeid)).value == joiner.boot_id
+
+
+def _find_join_time_ms(state: ClusterState, joiner: Joiner) -> int:
+    """Return the cluster time at which a node became a member: now, unless only the daemons have restarted."""
+    is_stored = min(state.protocol, joiner.protocol) >= protocol_versions.JOIN_TIMES_SINCE
+    joined_s = decode_value(get_record(state.store, JOINED, str(joiner.nodeid)), int)
+    if not is_stored or joined_s is None or not _was_online_before_restart(state, joiner):
+        return state.now_ms
+    return state.now_ms - 1000 * max(0, state.wall_s - joined_s)
 
 
 def negotiate_protocol(state: ClusterState, protocol: int) -> ClusterState:

@@ -36,6 +36,7 @@ FENCED = "fenced"  # by node id: JSON of its last Fencing, until it is online ag
 DISTRUST = "distrust"  # by "NODEID TARGET": JSON of the DeviceEvidence against a fence device
 FIELDS = "fields"  # by service name: JSON of the stored fields of its ServiceRecord
 MEMBER = "member"  # by node id: the boot ID with which it is online, or LOST until it has been fenced
+JOINED = "joined"  # by node id: the Unix time at which it last became a member, for failback delays
 HANDOVERS = "handovers"  # JSON of stored_handovers.HandoverVersions
 STOP_ORDER = "stop-order"  # JSON of ClusterState.removed_edges
 BASELINE = "baseline"  # its version is the time at which the store was last rebuilt from the state

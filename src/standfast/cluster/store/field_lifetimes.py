@@ -138,7 +138,7 @@ LIFETIMES: Mapping[str, Mapping[str, Lifetime]] = {
         **_declare(_LOG, "status away_until_ms joined_epoch store_index attribute_writes"),
         "endpoints": _REPORT,
         "has_been_online": STORED,
-        "joined_ms": Lost("a failback delay begins again"),
+        "joined_ms": Rebuilt("the stored time of the join, if a service has a failback delay"),
         **_declare(_INVENTORY, "watchdog_ms offered_version manager_stopped awaits_readiness"),
         **_declare(_REPORT, "readiness"),
         **_declare(_REPORT, "remarks storage resources links_and_mounts store_error uses_dlm uses_locks"),

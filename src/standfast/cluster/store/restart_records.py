@@ -9,12 +9,14 @@ from msgspec import json
 from msgspec.structs import replace
 
 from standfast.cluster.entry import Hello
+from standfast.cluster.services.failback_delay import collect_failback_delays_ms
 from standfast.cluster.state import ClusterState
 from standfast.cluster.store import stored_fields
 from standfast.cluster.store.durable_store import (
     FENCED,
     FIELDS,
     HANDOVERS,
+    JOINED,
     LOST,
     MEMBER,
     STOP_ORDER,
@@ -32,9 +34,10 @@ from standfast.cluster.store.stored_handovers import build_handover_record, rest
 from standfast.ids import NodeId
 from standfast.services.dependencies import Edge
 from standfast.services.instance_index import index_instances
-from standfast.wire.protocol_versions import STORED_RECORDS_SINCE
+from standfast.wire.protocol_versions import JOIN_TIMES_SINCE, STORED_RECORDS_SINCE
 
 RESTART_KINDS = (FENCED, FIELDS, HANDOVERS, MEMBER, STOP_ORDER)
+JOIN_TIME_DRIFT_S_MAX = 2  # rounding and clock drift up to this much cause no write
 
 
 def record_restart_state(before: ClusterState, state: ClusterState) -> ClusterState:
@@ -55,6 +58,8 @@ def record_restart_state(before: ClusterState, state: ClusterState) -> ClusterSt
         state = _record_stop_order(state)
     if before.members is not state.members or before.fence.victims is not state.fence.victims:
         state = record_fencings(before, _record_members(state))
+    if state.protocol >= JOIN_TIMES_SINCE and collect_failback_delays_ms(state.config):
+        state = _record_join_times(state)
     return state
 
 
@@ -99,6 +104,16 @@ def _record_members(state: ClusterState) -> ClusterState:
         values[str(nodeid)] = _describe_node(state, nodeid)
     for name, value in values.items():
         state = write_record_if_changed(state, StoredRecord(MEMBER, name, temporary=value))
+    return state
+
+
+def _record_join_times(state: ClusterState) -> ClusterState:
+    """Store when each member joined as a Unix time, because a new state has its own cluster time."""
+    for member in state.members:
+        name, joined_s = str(member.nodeid), state.wall_s - (state.now_ms - member.joined_ms) // 1000
+        stored_s = decode_value(get_record(state.store, JOINED, name), int)
+        if stored_s is None or abs(stored_s - joined_s) > JOIN_TIME_DRIFT_S_MAX:
+            state = write_record_if_changed(state, StoredRecord(JOINED, name, temporary=str(joined_s)))
     return state
 
 

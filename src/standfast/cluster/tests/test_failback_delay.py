@@ -76,3 +76,25 @@ def test_delay_must_be_a_duration_and_needs_protocol_5():
     assert loaded.cluster is None
     assert 'failback_delay: "soon" is not a number of seconds' in "".join(loaded.lines)
     assert find_config_feature_level(load_config(DOMAIN + WEB, EMPTY_NODES).cluster).level == 5
+
+
+@pytest.mark.parametrize("order", ["123", "321"])
+def test_delay_continues_over_a_restart_of_all_daemons(order):
+    cluster = reboot_preferred_node(WEB)
+    cluster.tell("time 40000", "slowly", *(f"daemon {node} dies" for node in order))
+    cluster.world.slowly = False
+    cluster.tell(*(f"daemon {node} starts" for node in order), "time 18000")
+    assert cluster.placed == {"web": 2}
+    cluster.tell("time 4000")
+    assert cluster.placed == {"web": 3}
+
+
+@pytest.mark.parametrize("service", [WEB, PREFERRING])
+def test_dependent_restarts_in_place_during_the_delay(service):
+    dependent = service.replace('name="web"', 'name="web" depend="service:db"')
+    cluster = reboot_preferred_node(dependent, '<service name="db"/>')
+    node = cluster.placed["web"]
+    assert f"node {node} starts service:web" in cluster.tell("check service:db failed")
+    assert cluster.placed["web"] == node != 3
+    cluster.tell("time 61000")
+    assert cluster.placed["web"] == 3

@@ -32,6 +32,7 @@ from standfast.services.scheduler.enforcement import (
     propose_preferred_move,
 )
 from standfast.services.scheduler.failback import (
+    choose_start_node,
     evaluate_failback,
     is_evaluation_due,
     list_missed_nodes,
@@ -529,13 +530,14 @@ def _start_automatically(
         return FinishOperation(service=record.name, generation=record.generation, because=record.because)
     if context.start_obstacle and record.last_owner is not None and record.last_owner in usable:
         usable = (record.last_owner,)  # no other node could start it
+    owner = choose_start_node(record, service, usable, context.placement)
     return Start(
         service=record.name,
         generation=record.generation,
-        owner=usable[0],
+        owner=owner,
         intent=Intent(goal=Goal.START),
         because=ReasonCode.BEST_NODE(),
-        failures_ms=record.failures_ms if usable[0] == record.last_owner else (),
+        failures_ms=record.failures_ms if owner == record.last_owner else (),
     )
 
 

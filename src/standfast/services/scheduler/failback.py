@@ -58,6 +58,18 @@ def find_delayed_nodes(service: Service, placement: PlacementContext) -> set[Nod
     return {nodeid for nodeid, time_ms in placement.membership_times_ms.items() if time_ms < delay_ms}
 
 
+def choose_start_node(
+    record: ServiceRecord, service: Service, ranked: tuple[NodeId, ...], placement: PlacementContext
+) -> NodeId:
+    """Return the best of the ranked nodes, or the service's last node if the start would be an early failback."""
+    best, last = ranked[0], record.last_owner
+    if last is None or last not in ranked[1:] or best not in find_delayed_nodes(service, placement):
+        return best
+    here, there = evaluate_nodes(service, record, placement, (last, best))
+    is_unfit = here.is_last_resort or here.fit.displaces or here.fit.loses_follower(there.fit)
+    return best if is_unfit or last in record.failed_on or is_primary(record.name) else last
+
+
 def propose_evaluation(record: ServiceRecord) -> KeepPlacement:
     """Propose to evaluate failback again, as after a membership change."""
     return KeepPlacement(

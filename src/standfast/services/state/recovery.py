@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from standfast.conf.instances import get_configured_name, is_primary
 from standfast.conf.model import Recovery, Service
 from standfast.ids import NodeId
+from standfast.services.scheduler.failback import choose_start_node
 from standfast.services.scheduler.leader_moves import would_move_leader
 from standfast.services.scheduler.operator_advice import format_clusvcadm_command
 from standfast.services.scheduler.placement import (
@@ -156,7 +157,7 @@ def _start_on_best_node(
     elif target is not None and target in usable:
         chosen = target
     elif usable:
-        chosen = usable[0]
+        chosen = choose_start_node(record, service, usable, context.placement)
     elif intent.origin is not None and intent.origin not in (*intent.tried, *context.leaving):
         back = rank_candidate_nodes(
             service, record, context.placement, excluding=(*intent.tried, *context.leaving)
