@@ -98,6 +98,7 @@ class NodeWork(Struct, frozen=True, kw_only=True):
     is_suspended: bool = False  # for maintenance
     surveying: bool = False
     survey: Survey | None = None
+    stopped_frozen: tuple[ServiceName, ...] = ()  # those that this emergency stop has given an initial stop
     has_unmanaged_services: bool = False  # the survey found one that no daemon has started
     checked: CheckReport | None = None  # the result of the last fence device check
 

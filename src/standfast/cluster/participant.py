@@ -17,7 +17,12 @@ from standfast.cluster.config import startup_offer
 from standfast.cluster.config.startup_offer import OFFER_RETRY_MS
 from standfast.cluster.entry import Barrier, Entry, Observation, encode_entry_key
 from standfast.cluster.explanation import state_change_text
-from standfast.cluster.maintenance.local_mode import may_keep_services, reconcile_mode, report_withdrawals
+from standfast.cluster.maintenance.local_mode import (
+    list_unstopped_frozen,
+    may_keep_services,
+    reconcile_mode,
+    report_withdrawals,
+)
 from standfast.cluster.maintenance.survey import Survey
 from standfast.cluster.node_work import NodeWork
 from standfast.cluster.participant_effects import (
@@ -35,7 +40,7 @@ from standfast.cluster.participant_effects import (
     UseVotes,
 )
 from standfast.cluster.participant_events import Event
-from standfast.cluster.reconcile import ReconcileResult, reconcile
+from standfast.cluster.reconcile import INITIALIZE_BATCH_SIZE, ReconcileResult, reconcile
 from standfast.cluster.reconciliation import Permission
 from standfast.cluster.replicas.replica_set import ReplicaReported
 from standfast.cluster.replicas.replica_state import is_report_needed
@@ -67,7 +72,7 @@ from standfast.services.dependencies import UNPLANNED_WAIT_MS, WAIT_EXPIRED
 from standfast.services.instance_index import (
     list_local_instances,
 )
-from standfast.services.work.tasks import StopService
+from standfast.services.work.tasks import InitializeService, StopService
 
 WorkEvent = (
     events.WorkEnded
@@ -452,6 +457,18 @@ def _start_tasks(
     return own_work
 
 
+def _stop_frozen_services(
+    session: Session, own_work: NodeWork, allowed: Permission, effects: list[Effect]
+) -> NodeWork:
+    """Include, once in each emergency stop, the frozen services that may have been started here by hand."""
+    if not allowed.must_stop or not own_work.inventory_taken:
+        return replace(own_work, stopped_frozen=()) if own_work.stopped_frozen else own_work
+    for name in list_unstopped_frozen(session, own_work)[:INITIALIZE_BATCH_SIZE]:
+        own_work = replace(own_work, stopped_frozen=(*own_work.stopped_frozen, name))
+        own_work = _start_tasks(session, own_work, (InitializeService(service=name),), effects)
+    return own_work
+
+
 def _collect_reports(
     node: Participant, own_work: NodeWork, wanted: ReconcileResult
 ) -> tuple[Participant, tuple[Entry, ...]]:
@@ -476,6 +493,7 @@ def _reconcile_local_work(node: Participant, local_ms: int, effects: list[Effect
         own_work = node_work.mark_task_started(own_work, switch)
         effects.append(switch)
     allowed = compute_permission(node)
+    own_work = _stop_frozen_services(session, own_work, allowed, effects)
     if state is not None and allowed.begun:
         services = compare_services(state.services, own_work.services, session.me.nodeid, node.services)
         if services.open and (removed := services.list_removed_services()):

@@ -2,7 +2,7 @@
 
 from standfast.cluster.entry import Observation
 from standfast.cluster.maintenance.freeze_requests import has_roles_or_fences
-from standfast.cluster.maintenance.manual_starts import SEARCH_KEY_PREFIX
+from standfast.cluster.maintenance.manual_starts import SEARCH_KEY_PREFIX, list_possible_manual_starts
 from standfast.cluster.maintenance.requests import find_node_survey, read_stored_maintenance
 from standfast.cluster.maintenance.survey import Survey
 from standfast.cluster.maintenance.withdrawal import iter_withdrawals
@@ -58,6 +58,16 @@ def reconcile_mode(session: Session, own_work: NodeWork) -> SuspendServices | Re
     records = filter(None, map(state.service, survey.scope))
     unfrozen = tuple(r.name for r in records if _needs_resumption(state, r, session.me, own_work))
     return _build_resumption(state, session.me, own_work, survey, unfrozen)
+
+
+def list_unstopped_frozen(session: Session, own_work: NodeWork) -> list[ServiceName]:
+    """Return the frozen services that may have been started here by hand, and that no emergency stop has covered."""
+    stopped = set(own_work.stopped_frozen)
+    return [
+        name
+        for name in list_possible_manual_starts(session.state, session.me.nodeid)
+        if name not in stopped and own_work.get_service(name).phase is Phase.STOPPED
+    ]
 
 
 def report_withdrawals(session: Session, own_work: NodeWork) -> tuple[Observation, ...]:

@@ -61,6 +61,13 @@ def describe_manual_start(state: ClusterState, request: OperatorRequest) -> Reas
     return NO_REASON
 
 
+def list_possible_manual_starts(state: ClusterState | None, nodeid: NodeId) -> list[ServiceName]:
+    """Return the instances that may be running on a node because of a freeze, although they are not assigned to it."""
+    if state is None or state.protocol < MANUAL_STARTS_SINCE or state.maintenance is not None:
+        return []
+    return list(dict(_iter_candidates(state, nodeid)))
+
+
 def list_recipients(state: ClusterState, record: ServiceRecord) -> list[ServiceRecord]:
     """Return the instances that wait for a resource of a frozen one. Only their probes can still find that resource."""
     if state.protocol < MANUAL_STARTS_SINCE or not (record.frozen and record.leftovers):

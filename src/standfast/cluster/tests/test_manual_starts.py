@@ -129,3 +129,13 @@ def test_resource_of_a_frozen_service_waits_for_the_fencing_of_any_member():
     cluster.update(define(a="", b=IP))
     assert "node 2 changes service:b" not in cluster.tell("ask -U service:a by=1")
     assert "node 2 changes service:b" in cluster.tell("boots 3")
+
+
+def test_each_loss_of_quorum_stops_what_was_started_by_hand():
+    cluster = start_frozen()
+    for _ in range(2):
+        cluster.tell("dies 1")
+        cluster.world.machines[3].truth["service:a"] = RUNNING
+        cluster.tell("dies 2")
+        assert cluster.placed == {}
+        cluster.tell("boots 1", "boots 2")

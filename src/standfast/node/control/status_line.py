@@ -3,7 +3,7 @@
 Pure.
 """
 
-from standfast.cluster.maintenance.local_mode import may_keep_services
+from standfast.cluster.maintenance.local_mode import list_unstopped_frozen, may_keep_services
 from standfast.cluster.participant import Participant, compute_permission
 from standfast.cluster.replication.replica import has_epoch_begun
 from standfast.cluster.roles.role_state import is_check_suspended
@@ -96,7 +96,9 @@ def needs_watchdog(node: Participant, found_at_start: bool) -> bool:
     """Whether local services require a reset if this node stays outside a quorate cluster or loses its daemon."""
     if may_keep_services(node.session):
         return False
-    return node.own_work.has_unmanaged_services or may_have_running_services(node, found_at_start)
+    if node.own_work.has_unmanaged_services or may_have_running_services(node, found_at_start):
+        return True
+    return not is_leaving(node) and bool(list_unstopped_frozen(node.session, node.own_work))
 
 
 def _describe_membership(state: ClusterState, node: Participant, here: int) -> str:

@@ -9,6 +9,7 @@ from functools import partial
 from pathlib import Path
 from typing import assert_never
 
+from standfast.cluster.maintenance.manual_starts import list_possible_manual_starts
 from standfast.cluster.participant import Participant, compute_permission
 from standfast.cluster.participant_effects import (
     MaintenanceTask,
@@ -20,6 +21,7 @@ from standfast.cluster.participant_effects import (
 from standfast.cluster.participant_events import Event
 from standfast.cluster.services.endpoint_recovery import is_interrupted_by_endpoint
 from standfast.cluster.services.start_permission import may_start_resources
+from standfast.cluster.store.durable_store import FREEZE, select_kind
 from standfast.cluster.store.fencing_limit import find_caused_fencing
 from standfast.ids import ServiceName
 from standfast.node.agents.discovery import AgentDiscovery
@@ -170,12 +172,19 @@ class ServiceSubsystem(Subsystem):
         await self.discovery.discover_agents(self._get_participant().session.document)
         session = self._get_participant().session
         node = next((node for node in session.config.nodes if node.nodeid == session.me.nodeid), None)
+        # What was started by hand is left to the unfreeze, unless this node has missed that or may miss it.
+        spared = list_possible_manual_starts(session.state, session.me.nodeid)
+        suspected = [ServiceName(r.name) for r in select_kind(session.me.store, FREEZE) if r.value]
+        if session.state is not None:
+            suspected = [name for name in suspected if not is_service_frozen(self._get_participant(), name)]
         if node is None or not node.unfence:
-            self.service_manager.start_probes()
+            self.service_manager.start_probes(spared=spared, suspected=suspected)
         else:
             self.service_manager.start_probes(
                 partial(unfence_node, node, self._unfence, self.service_manager.record_event),
                 is_fenced=was_fenced_this_boot(session),
+                spared=spared,
+                suspected=suspected,
             )
 
     def _may_self_fence(self, service: ServiceName) -> bool:

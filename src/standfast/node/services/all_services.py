@@ -272,20 +272,29 @@ class LocalServiceManager:
             self._runners[service].check_now(lambda _: True)
 
     def start_probes(
-        self, unfence: Callable[[], Awaitable[None]] | None = None, *, is_fenced: bool = False
+        self,
+        unfence: Callable[[], Awaitable[None]] | None = None,
+        *,
+        is_fenced: bool = False,
+        spared: Collection[ServiceName] = (),
+        suspected: Collection[ServiceName] = (),
     ) -> None:
         """Start the startup probes in the background: adopt running services, stop the others, and report the result.
 
         `unfence` restores this node's access to its storage; None if the node has no unfence devices.
         It runs for the first daemon of a boot, and if the cluster has fenced the node during this boot (`is_fenced`).
+        Whatever an earlier daemon of this boot has recorded as stopped, the `suspected` services get an initial stop,
+        and the `spared` ones do not; `spared` takes precedence.
         """
-        self._startup_probes = self.tasks.create_task(self._run_startup_probes(unfence, is_fenced))
+        self._startup_probes = self.tasks.create_task(
+            self._run_startup_probes(unfence, is_fenced, spared, suspected)
+        )
 
     async def stop_all(self, *, is_exiting: bool = False) -> tuple[ServiceName, ...]:
         """Stop all local services in order without reporting to the cluster; return those that may still be running.
 
         With `is_exiting`, the other nodes will assume that nothing runs here, so services that were never probed are
-        stopped too.
+        stopped too. Frozen ones always are, because they may have been started here by hand.
         """
         if self._startup_probes is None:
             await self.walker.terminate_orphans()
@@ -298,17 +307,19 @@ class LocalServiceManager:
         for primary in [runner.tree.primary for runner in self._runners.values()]:
             if primary is not None:
                 self.get_runner(primary)  # a role that an earlier daemon left has its own place in the order
+        frozen = {n for n in self.definitions.services if self._is_frozen(n) and self.get_runner(n).is_idle}
         # Roles that are held elsewhere still link a copy to their dependents.
         primaries = filter(is_primary, self._order.dependents)
         await stop_in_order(
             dict.fromkeys((*self._runners, *primaries)), self._order, partial(self._stop_for_exit, results)
         )
-        if is_exiting and self._startup_probes is not None:
+        if (is_exiting or frozen) and self._startup_probes is not None:
             await asyncio.wait([self._startup_probes])  # the startup probes may have begun meanwhile
             slots = asyncio.Semaphore(INITIALIZE_BATCH_SIZE)
             async with asyncio.TaskGroup() as tasks:
                 for service in self.definitions.services:
-                    if service not in self._stopped and results.get(service) is not False:
+                    is_unknown = service in frozen or (is_exiting and service not in self._stopped)
+                    if is_unknown and results.get(service) is not False:
                         end = partial(_stop_unprobed_service, self.get_runner(service), slots)
                         tasks.create_task(self._collect_probe_result(results, service, end))
         left = tuple(sorted(service for service, ok in results.items() if not ok))
@@ -321,7 +332,11 @@ class LocalServiceManager:
             await self._collect_probe_result(results, service, runner.stop_without_reporting)
 
     async def _run_startup_probes(
-        self, unfence: Callable[[], Awaitable[None]] | None, is_fenced: bool
+        self,
+        unfence: Callable[[], Awaitable[None]] | None,
+        is_fenced: bool,
+        spared: Collection[ServiceName],
+        suspected: Collection[ServiceName],
     ) -> None:
         await self.walker.terminate_orphans()
         note = None if is_fenced else read_initial_stop_record(self._boot_marker, self._boot_id)
@@ -339,7 +354,8 @@ class LocalServiceManager:
         # Even during maintenance, a node that was cut off from its storage must be clean before it is unfenced.
         must_clean = is_fenced or (note is None and unfence is not None and bool(left))
         is_passive = self._is_suspended and not must_clean
-        stopped = self.definitions.services if is_passive else () if note is None else note.services
+        known = () if note is None else set(note.services).difference(suspected).union(spared)
+        stopped = self.definitions.services if is_passive else known
         probes = self._begin_probes(left, frozenset(stopped), is_passive=is_passive)
         await _await_probes_until_stalled(probes.values())
         if note is None and unfence is not None:

@@ -9,11 +9,13 @@ from pathlib import Path
 import pytest
 
 from standfast.cluster.participant_events import Event, InventoryCompleted
+from standfast.cluster.tests.test_manual_starts import start_frozen
 from standfast.conf.load import load
 from standfast.ids import BootId, ServiceName
 from standfast.node.agents.executor import AgentCommand, AgentExecutor, AgentOutcome
 from standfast.node.agents.forkserver import ForkServer
 from standfast.node.agents.installed_agents import find_agents
+from standfast.node.control.status_line import needs_watchdog
 from standfast.node.files.boot_and_epoch import (
     InitialStopRecord,
     read_initial_stop_record,
@@ -72,7 +74,12 @@ class Left:
         return path.read_text().split() if path.exists() else []
 
     def take_stock(
-        self, frozen: Collection[str] = (), beside: AgentCommand | None = None
+        self,
+        frozen: Collection[str] = (),
+        beside: AgentCommand | None = None,
+        *,
+        then_stop: bool = False,
+        **options,
     ) -> InventoryCompleted:
         """Let the next daemon find out what runs, and return what it tells; it runs the agent `beside` meanwhile."""
 
@@ -111,7 +118,9 @@ class Left:
                             is_frozen=lambda service: service in frozen,
                         )
                         workshop.rebuild_corrupt_trees()
-                        workshop.start_probes()
+                        workshop.start_probes(**options)
+                        if then_stop:
+                            await workshop.stop_all()
                 finally:
                     await server.close()
             return told
@@ -195,3 +204,27 @@ def test_agent_that_this_daemon_has_begun_itself_is_not_taken_for_a_left_over_on
     )
     left.take_stock(beside=order)
     assert left.outcome == AgentOutcome(exit_code=0)
+
+
+@pytest.mark.parametrize(
+    ("stopped", "options", "calls"),
+    [
+        ([], {"spared": [WEB]}, []),
+        ([WEB], {"suspected": [WEB]}, ["stop"]),
+        ([WEB], {"frozen": [WEB], "then_stop": True}, ["stop"]),
+        ([WEB], {"then_stop": True}, []),
+    ],
+)
+def test_service_that_may_have_been_started_by_hand(tmp_path: Path, stopped, options, calls) -> None:
+    left = Left(tmp_path, "web")
+    left.store.remove_tree(WEB)
+    write_initial_stop_record(left.place.boot_marker, BOOT, stopped)
+    left.take_stock(**options)
+    assert left.calls("web") == calls
+
+
+def test_idle_node_needs_its_watchdog_while_a_service_is_frozen() -> None:
+    cluster = start_frozen()
+    assert needs_watchdog(cluster.world.machines[3].daemon, False)
+    cluster.tell("ask -U service:a by=1")
+    assert not needs_watchdog(cluster.world.machines[3].daemon, False)
