@@ -33,7 +33,10 @@ def describe_departure(args: Invocation, status: Status) -> str:
     ]
     # What would stay on a node in standby cannot stay on one that leaves.
     if not moves or forecast.refusal or any(one.keeps_running and one.target == one.source for one in moves):
-        return replace_unprintable(f"This interrupts {format_names([one.name for one in services])}.")
+        warning = f"warning: {replace_unprintable(forecast.refusal)}\n" if forecast.refusal else ""
+        return warning + replace_unprintable(
+            f"This interrupts {format_names([one.name for one in services])}."
+        )
     return f"{render_moves(moves, is_brief=args.is_brief)}This {describe_effects(moves)}."
 
 

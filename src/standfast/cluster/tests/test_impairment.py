@@ -259,3 +259,16 @@ def test_stop_that_a_secondary_cannot_run_does_not_delay_the_primary():
     db.run("ended 2 primary:db ok")
     recover(db, 3)
     assert db.run("ended 3 copy:db@node3 ok") == "post-stop 12"
+
+
+def test_rolling_change_spares_the_primary_until_its_dependents_can_stop():
+    nodes = ('<attribute name="master-pg" value="5"/>', "", "")
+    db = '<clone primaries="1"><service name="db"><ocf.test.server name="pg" port="{}"/></service></clone>'
+    app = '<service name="app"><after service="db" role="primary"/></service>'
+    cluster = ConstrainedCluster(db.format(1), app, nodes=nodes)
+    cluster.tell("ask -r service:app by=1 on=3")
+    warn(cluster, 3, Check.AGENTS)
+    cluster.update(db.format(2), app, nodes=nodes)
+    assert "previous definition: service:app must stop first" in cluster.explain("copy:db@node1")
+    recover(cluster, 3)
+    assert cluster.state.service("copy:db@node1").running_definition == 2
