@@ -14,6 +14,7 @@ from standfast.wire.health import Check, WarningFields
 from standfast.wire.operations import Operation
 
 SWITCHOVER = Ask(1, Operation.RELOCATE, 0, 2)
+FAILED_WRITE = (Ask(1, Operation.FREEZE, 0, None), Ask(1, Operation.UNFREEZE, 0, None))
 
 
 @pytest.mark.parametrize(
@@ -21,6 +22,8 @@ SWITCHOVER = Ask(1, Operation.RELOCATE, 0, 2)
     [
         pytest.param([1], [SWITCHOVER], 2, (1, 0), id="promotion"),
         pytest.param([2], [Drain(1, 2, drained=True)], 1, (1, 0), id="stopped standby"),
+        pytest.param([1], [*FAILED_WRITE, SWITCHOVER], 2, (1, 0), id="election"),
+        pytest.param([1], [Ask(1, Operation.DISABLE, 0, None)], 2, (0, None), id="disabled"),
         pytest.param([2], [], 1, (0, 1), id="idle"),
         pytest.param([1, 2], [SWITCHOVER], 1, (0, 1), id="both disks"),
         pytest.param([2], [SWITCHOVER], 1, (0, 1), id="switchover to the failed disk"),
@@ -32,7 +35,7 @@ def test_failed_disk_does_not_block_the_primary(check, failed, events, primary, 
     """`expected` has the number of fencings, and that of the standbys for which the primary waits."""
     schedule = (
         *(Scheduled(30_000, DiskFull(n, 60_000)) for n in failed),
-        *(Scheduled(32_000, e) for e in events),
+        *(Scheduled(32_000 + 1000 * n, e) for n, e in enumerate(events)),
     )
     scenario = Scenario(
         seed=1,
@@ -40,7 +43,11 @@ def test_failed_disk_does_not_block_the_primary(check, failed, events, primary, 
         two_node=True,
         boot_ms=(10_000, 10_000),
         replication=Replication(policy=ReplicationPolicy.DEGRADE),
-        schedule=(*schedule, Scheduled(90_500, Drain(1, 2, drained=False))),
+        schedule=(
+            *schedule,
+            Scheduled(90_500, Drain(1, 2, drained=False)),
+            Scheduled(90_600, Ask(2, Operation.ENABLE, 0, None)),
+        ),
         faults_end_ms=91_000,
     )
     world, observed = World(scenario), []

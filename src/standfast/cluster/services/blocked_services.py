@@ -11,7 +11,8 @@ from standfast.cluster.impairment import (
 )
 from standfast.cluster.replicas.availability import find_missing_successor
 from standfast.cluster.replicas.clone_view import CloneView, index_replicated_clones
-from standfast.cluster.replicas.replica_set import ReplicationRecord
+from standfast.cluster.replicas.promotion_rule import elect_by_record
+from standfast.cluster.replicas.replica_set import ReplicaSet, ReplicationRecord
 from standfast.cluster.services.endpoint_recovery import is_interrupted_by_endpoint
 from standfast.cluster.services.scheduler_input import build_scheduler_context
 from standfast.cluster.services.stop_obstacles import list_stopping_dependents
@@ -26,7 +27,7 @@ from standfast.services.scheduler.placement import (
     get_counts,
     make_constraints,
 )
-from standfast.services.state.record import Goal, ServiceRecord
+from standfast.services.state.record import Goal, ServiceRecord, ServiceState
 from standfast.wire.health import OverdueAction
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 
@@ -96,7 +97,7 @@ def _would_start_elsewhere(record: ServiceRecord, placement: PlacementContext) -
 
 
 def _find_blocked_primary(state: ClusterState, member: Member) -> Reason:
-    """Look for a promotion, or the release of a synchronous standby, that waits only for the member's failed or full disk.
+    """Look for an election, a promotion or the release of a standby that waits only for the member's failed or full disk.
 
     With two nodes or a quorum device, every member must store a replication record before it takes effect.
     """
@@ -107,11 +108,16 @@ def _find_blocked_primary(state: ClusterState, member: Member) -> Reason:
     impaired = {state.name_of(nodeid) for nodeid in index_impairments(state)}
     for name in index_replicated_clones(state.config):
         replicas, view = state.replicas.get(name), CloneView(state, name)
-        if replicas is None or replicas.is_durable or not is_store_durable(without, replicas.store_index):
+        if replicas is None or replicas.record is None or not is_store_durable(without, replicas.store_index):
             continue
-        if replicas.record and _would_serve_without(
-            state.name_of(member.nodeid), replicas.record, view, impaired
-        ):
+        node = state.name_of(member.nodeid)
+        if replicas.is_durable:
+            # A copy gets no order, and so makes no report, while the last write of its node has failed.
+            is_silent = state.ballot.table.arbiter and bool(member.store_error)
+            is_blocking = is_silent and _would_elect_without(node, replicas, view, impaired)
+        else:
+            is_blocking = _would_serve_without(node, replicas.record, view, impaired)
+        if is_blocking:
             return ReasonCode.TEXT(
                 text=f"its {'failed' if has_failed else 'full'} disk blocked the primary of {name}"
             )
@@ -130,3 +136,14 @@ def _would_serve_without(node: str, record: ReplicationRecord, view: CloneView, 
         record.wait_for or record.is_sole
     )
     return view.owner in healthy and (view.is_promoting or (view.is_promoted and is_degrading))
+
+
+def _would_elect_without(node: str, replicas: ReplicaSet, view: CloneView, impaired: set[str]) -> bool:
+    """Return True if a due promotion lacks only the report of `node`, and an unimpaired copy has every write."""
+    role, reports = view.role, view.select_current_reports(replicas)
+    if role is None or role.frozen or role.parked or role.state is ServiceState.DISABLED:
+        return False
+    if not (replicas.is_electing and replicas.is_verified) or replicas.record is None:
+        return False
+    candidates = elect_by_record(replicas.record, reports, accepts_loss=False).candidates
+    return set(view.running) - reports.keys() == {node} and not impaired.issuperset(candidates)

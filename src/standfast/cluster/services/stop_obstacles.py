@@ -51,7 +51,10 @@ def would_stop_cause_fencing(state: ClusterState, record: ServiceRecord) -> bool
         [member.nodeid for member in blocking] == [record.owner]
         and state.ballot.table.arbiter
         and _has_unusable_disk(blocking[0])
-        and any(other.name == record.name for _, other in _iter_recorded_instances(state))
+        and any(
+            other.name == record.name and _has_guarantee(state, clone)
+            for clone, other in _iter_recorded_instances(state)
+        )
         and may_fence_impaired_node(state, blocking[0].nodeid)
     )
 
@@ -108,3 +111,9 @@ def _has_unusable_disk(member: Member) -> bool:
     """Return True if the member's state disk has failed or is full, even if no write has failed yet."""
     is_full = any(remark.fields and remark.fields.blocks_store for remark in member.remarks)
     return is_full or has_failed_disk(member) or has_full_disk(member)
+
+
+def _has_guarantee(state: ClusterState, clone: ServiceName) -> bool:
+    """Return True if every acknowledged write is on more than one node, so that a fencing loses none."""
+    record = state.replicas[clone].record
+    return record is not None and record.guaranteed > 0

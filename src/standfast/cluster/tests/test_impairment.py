@@ -272,3 +272,12 @@ def test_rolling_change_spares_the_primary_until_its_dependents_can_stop():
     assert "previous definition: service:app must stop first" in cluster.explain("copy:db@node1")
     recover(cluster, 3)
     assert cluster.state.service("copy:db@node1").running_definition == 2
+
+
+@pytest.mark.parametrize(("impaired", "expected"), [([2], 1), ([1, 2], 3)])
+def test_failed_service_restarts_in_place_rather_than_on_a_node_that_cannot_run_agents(impaired, expected):
+    cluster = ConstrainedCluster(WEB.replace('name="web"', 'name="web" recovery="relocate"'))
+    for node in impaired:
+        warn(cluster, node, Check.AGENTS)
+    cluster.tell("check service:web failed")
+    assert cluster.placed == {"web": expected}
