@@ -95,6 +95,13 @@ def _check_devices(devices: tuple[Element, ...]) -> Iterator[Finding]:
                 f"fence device {name}: {agent} is not run, because fence agent names must begin with "
                 f"{PREFIX}; correct the name, or rename the program",
             )
+        elif agent and agent_name(agent) == "fence_dummy":
+            yield warning(
+                device.locate_attribute("agent"),
+                "I106",
+                f"fence device {name}: fence_dummy protects nothing, because it reports success while the node "
+                "keeps running; add a power switch or a BMC, and remove this device with: standfast fence device remove",
+            )
         yield from _check_line_breaks(device, f"fence device {name}")
 
 

@@ -205,3 +205,10 @@ def test_setting_of_a_node_that_the_shared_one_overrides_is_a_warning(own: str, 
     unfence = '<unfence><device name="d" port="1" action="on"/></unfence>'
     found = findings(f'name="d" port="1" {own}', inside=unfence, d=f'{PDU} action="off"')
     assert ["warning" in line and "hush" not in line for line in found if "[I113]" in line] == [True] * count
+
+
+@pytest.mark.parametrize("agent", ["fence_dummy", "/usr/sbin/fence_dummy"])
+def test_dummy_agent_gets_one_warning(agent: str) -> None:
+    (line,) = findings('name="d"', 'name="d"', d=f'agent="{agent}"')
+    assert "warning" in line
+    assert "fence_dummy protects nothing" in line
