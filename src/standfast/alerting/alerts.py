@@ -10,7 +10,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.alerting.problem_text import summarize_problem
-from standfast.wire.health import Problem, Severity
+from standfast.wire.health import Problem, ProblemKind, Severity
 
 LASTING_MS = 10_000  # a problem must be present, or absent, this long before the change is reported
 
@@ -149,7 +149,8 @@ def _build_alert(
         seen_ms=now_ms,
         is_told=before is not None and before.is_told,
         problem=problem.key,
-        subjects=problem.subjects,
+        # The problem of a fence device is merged into that of its node while the fencing fails.
+        subjects=(problem.node,) if problem.kind == ProblemKind.FENCE_DEVICE_FAILED else problem.subjects,
         reported=reported.union(_list_subjects(problem)),
     )
 

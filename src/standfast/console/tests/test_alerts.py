@@ -14,6 +14,7 @@ from msgspec.structs import replace
 from standfast.alerting.alerts import Alert, News, update_alerts
 from standfast.alerting.incidents import Incident, add_notifications
 from standfast.alerting.mail_message import format_body, format_subject
+from standfast.alerting.node_problems import build_device_problem
 from standfast.alerting.status_problems import assess_status
 from standfast.alerting.webhook_queue import enqueue_notifications
 from standfast.cli.tests.daemon_double import STATUS
@@ -281,3 +282,11 @@ def test_outages_with_one_origin_are_one_event_once_all_have_ended(tmp_path: Pat
         [("service:db", "service:app")],
         [],
     ]
+
+
+def test_fence_device_is_not_resolved_while_its_node_cannot_be_fenced() -> None:
+    device = build_device_problem("vapp2", "bmc", "not trusted", "wrong", "bmc is not trusted")
+    lost = Problem(severity=Severity.DOWN, text="lost", place=Place("fencing", "vapp2"), subjects=("vapp2",))
+    before, during = (replace(votus(), problems=(one,)) for one in (device, lost))
+    steps = ((0, before), (12, before), (20, during), (60, during))
+    assert told(*steps) == [(12, "bmc is not trusted", False), (60, "lost", False)]
