@@ -65,7 +65,8 @@ def test_drill_and_fence_node_count_as_the_fencing_of_the_loss_that_they_cause(c
 
 
 @pytest.mark.timing
-def test_drill_names_swapped_plugs_and_passes_when_the_cables_are_corrected() -> None:
+@pytest.mark.parametrize("command", ["drill", pytest.param("node", marks=pytest.mark.long)])
+def test_requested_fencing_names_swapped_plugs_and_passes_when_the_cables_are_corrected(command: str) -> None:
     need_corosync()
     cables = {"vapp2": "vapp3", "vapp3": "vapp2"}
 
@@ -78,14 +79,14 @@ def test_drill_names_swapped_plugs_and_passes_when_the_cables_are_corrected() ->
         def run(*words: str):
             return rig.node("vapp1").run(("standfast", "fence", *words), timeout_s=90)
 
-        drill = run("drill", "vapp3", "--yes")
+        drill = run(command, "vapp3", "--yes")
         assert (drill.returncode, "confirmed off" in drill.stdout) == (1, False)
         assert "vapp3 kept running when it was fenced, and vapp2 went down instead" in drill.stderr
         eventually(lambda: members(rig.lab) == ["1", "2", "3"], within_s=60)
         assert "agent" not in [one["how"] for one in fencings(rig.lab, "vapp1")]
         cables.clear()
         assert run("check", "vapp3").returncode == 1
-        assert run("drill", "vapp3", "--yes").returncode == 0
+        assert run(command, "vapp3", "--yes").returncode == 0
         assert run("check", "vapp3").returncode == 0
         assert "standfast fence drill vapp2" in run("check", "vapp2", "--last").stdout
 

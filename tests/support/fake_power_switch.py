@@ -47,9 +47,10 @@ case $action in
   list) [ "$fault" = nameless ] && { echo "busy" >&2; exit 1; }; cat names 2>/dev/null; exit 0 ;;
   monitor) exit 0 ;;
   status) [ "$fault" = mute ] && exit 1
+    [ "$fault" = off-once ] && { rm fault; exit 2; }
     [ "$fault" = silent ] && exec tail -f /dev/null
     [ "$(cat "$plug")" = on ] && { echo "Status: ON"; exit 0; }; echo "Status: OFF"; exit 2 ;;
-  on) [ "$fault" = stays-off ] && { echo "the outlet is locked" >&2; exit 1; }
+  on|reboot) [ "$fault" = stays-off ] && { echo "the outlet is locked" >&2; exit 1; }
     [ "$fault" = late ] && { rm fault; exec tail -f /dev/null; }
     [ "$fault" = slow ] && { asked=$(cat asked); sleep 1; [ "$asked" = "$(cat asked)" ] || touch disturbed; }
     echo on >"$plug"; exit 0 ;;

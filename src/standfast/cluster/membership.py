@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from standfast.cluster.attributes.facts import reset_transient_attributes
 from standfast.cluster.config import staging
 from standfast.cluster.entry import Inventory, Joiner
+from standfast.cluster.fencing.distrusted_devices import distrust_after_requester_loss
 from standfast.cluster.fencing.fence_delays import extend_fence_delays
 from standfast.cluster.proposal import BeginEpoch, DeclareVictim
 from standfast.cluster.replication import releases
@@ -65,6 +66,8 @@ def begin_epoch(state: ClusterState, begin: BeginEpoch, by: NodeId, view_id: int
         elif member.nodeid in begin.hosts:
             state = _mark_member_away(state, member)
         else:
+            if member.nodeid not in begin.hung:
+                state = distrust_after_requester_loss(state, member.nodeid, begin.synced)
             state = mark_member_lost(
                 state, member, DAEMON_HUNG if member.nodeid in begin.hung else ReasonCode.UNRESPONSIVE()
             )

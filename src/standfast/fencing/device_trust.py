@@ -13,18 +13,42 @@ from standfast.conf.fencing.fence_agent_quirks import MANUAL, WATCHDOG, agent_na
 from standfast.conf.fencing.fence_effects import OffProof, get_fence_effect
 from standfast.conf.fencing.fence_option_names import (
     ACTION_KEYS,
+    ADDRESS_KEYS,
     LOGIN_KEYS,
     PASSWORD_KEYS,
+    PLUG_KEYS,
     TIMEOUT_SUFFIXES,
     normalize_option_name,
 )
 from standfast.conf.fencing.self_fencing import is_self_fencing
-from standfast.conf.model import ClusterNode, FenceStep
+from standfast.conf.model import ClusterNode, FenceMethod, FenceStep
 from standfast.conf.redact import redact_arguments
 from standfast.fencing.metadata import AgentMetadata
 from standfast.ids import NodeId
 
 _ACCESS_KEYS = ACTION_KEYS | LOGIN_KEYS | PASSWORD_KEYS
+_SCOPE_KEYS = """crn instance managed namespace project region region_name resourcegroup suborg subscriptionid switch
+systems_uri target vmware_datacenter zone"""  # they select a machine together with the address and the plug
+_OUTLET_KEYS = {
+    **dict.fromkeys(
+        (
+            *ADDRESS_KEYS,
+            "address",
+            "auth_url",
+            "host",
+            "hostname",
+            "multicast_address",
+            "server",
+            "session_url",
+            "url",
+        ),
+        "address",
+    ),
+    **dict.fromkeys((*PLUG_KEYS, "domain", "outlet", "vm"), "plug"),
+    **dict.fromkeys(("ipport", "telnet_port", "udpport"), "ipport"),
+    **{name: name for name in _SCOPE_KEYS.split()},
+}
+_STANDARD_PORTS = frozenset({"22", "23", "80", "161", "443", "623"})  # they select a protocol, not a machine
 
 
 class EvidenceKind(StrEnum):
@@ -33,7 +57,7 @@ class EvidenceKind(StrEnum):
     REPORTS_OFF = "reports-off"  # its status was "off" while the node ran
     REPORTS_ON = "reports-on"  # ends REPORTS_OFF
     WRONG_MACHINE = "wrong-machine"  # switching showed that it does not control the node
-    RIGHT_MACHINE = "right-machine"  # a drill has powered the node off; ends WRONG_MACHINE
+    RIGHT_MACHINE = "right-machine"  # a requested fencing has powered the node off; ends WRONG_MACHINE
 
 
 class DeviceEvidence(Struct, frozen=True, kw_only=True):
@@ -54,13 +78,29 @@ def build_evidence(nodeid: NodeId, step: FenceStep, kind: EvidenceKind, text: st
 
 
 def compute_target_digest(step: FenceStep) -> str:
-    """Return a digest of what a device switches. Its name, action, credentials and timeouts do not affect that."""
+    """Return the key under which evidence about a device's settings is sent and stored. It must never change."""
     settings = sorted(
         (name, value)
         for key, value in redact_arguments(step.arguments, "device")
         if (name := normalize_option_name(key)) not in _ACCESS_KEYS and not name.endswith(TIMEOUT_SUFFIXES)
     )
     return compute_checksum(json.encode((step.agent, settings)), size=8)
+
+
+def compute_outlet_digest(step: FenceStep) -> str:
+    """Return a digest of what a device switches: its plug and its address, or its agent if it has no address."""
+    outlet = {"address": agent_name(step.agent)}
+    for key, value in redact_arguments(step.arguments, "device"):
+        if (name := _OUTLET_KEYS.get(normalize_option_name(key))) and value.strip():
+            outlet[name] = value.strip()
+    if outlet.get("ipport") in _STANDARD_PORTS:
+        del outlet["ipport"]
+    return compute_checksum(json.encode(sorted(outlet.items())), size=8)
+
+
+def list_power_agents(node: ClusterNode) -> set[str]:
+    """Return the agents of a node's power devices. Plugs or addresses can be swapped among the users of one agent."""
+    return {step.agent for method in node.methods for step in method.steps if is_power_device(step)}
 
 
 def is_power_device(step: FenceStep, metadata: AgentMetadata | None = None) -> bool:
@@ -98,6 +138,21 @@ def explain_distrusted_method(distrusted: Collection[DeviceEvidence], steps: Ite
     found = [find_distrust(distrusted, step) for step in steps if is_power_device(step)]
     first = found[0] if found and all(found) else None
     return "" if first is None else f'device "{first.device}" is not trusted: {first.text}'
+
+
+def select_retested(distrusted: Iterable[DeviceEvidence]) -> list[DeviceEvidence]:
+    """Return the evidence that only a requested fencing of the running node can refute."""
+    return [one for one in distrusted if one.kind is EvidenceKind.WRONG_MACHINE]
+
+
+def order_methods(
+    methods: Iterable[FenceMethod], retested: Collection[DeviceEvidence], *, is_drill: bool
+) -> list[tuple[int, FenceMethod]]:
+    """Return the methods with their indexes. Those that are retested come first in a drill, and otherwise last."""
+    return sorted(
+        enumerate(methods),
+        key=lambda pair: any(find_distrust(retested, step) for step in pair[1].steps) != is_drill,
+    )
 
 
 def describe_false_off(name: str) -> str:

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from standfast.conf.model import ClusterNode, FenceDaemon
 from standfast.fencing.device_checks import CheckReport, DeviceChange
 from standfast.fencing.device_failures import DeviceFailure
+from standfast.fencing.device_trust import list_power_agents
 from standfast.fencing.record import Fencing
 from standfast.fencing.requested_fencing import Cut, drop_requests_started_by, find_running_fence_request
 from standfast.ids import BootId, Incarnation, NodeId
@@ -271,7 +272,7 @@ def propose_fencing(
         if victim.hold_until_ms is None or victim.hold_until_ms > now_ms:
             continue
         devices = _list_device_names(nodes, victim.nodeid)
-        if devices & busy:
+        if devices & busy or _awaits_verification(domain, nodes, victim.nodeid):
             continue
         busy |= devices
         proposals.append(
@@ -284,6 +285,15 @@ def propose_fencing(
             )
         )
     return tuple(proposals)
+
+
+def _awaits_verification(domain: FenceDomain, nodes: tuple[ClusterNode, ...], victim: NodeId) -> bool:
+    """Return True if a running request to fence a member may have switched this victim off by mistake."""
+    targets = {
+        cut.nodeid for cut in domain.cuts if cut.until_ms is None and domain.victim(cut.nodeid) is None
+    }
+    agents = {agent for node in nodes if node.nodeid in targets for agent in list_power_agents(node)}
+    return bool(agents) and any(agents & list_power_agents(node) for node in nodes if node.nodeid == victim)
 
 
 def find_busy_devices(domain: FenceDomain, nodes: tuple[ClusterNode, ...]) -> set[str]:

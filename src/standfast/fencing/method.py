@@ -3,6 +3,9 @@
 Redundant power supplies must be off at the same time, which rebooting one device after the other never achieves. A
 reboot is therefore split into off, status and on if the agent supports them. Fabric fencing only blocks access: the
 node keeps running and is unfenced after it reboots (node/fencing/unfencing.py).
+
+An unknown agent may be of either kind, so it gets its own `reboot` in place of `on`. That starts a machine which is
+off, and cannot undo a fencing.
 """
 
 from collections.abc import Mapping
@@ -22,7 +25,7 @@ class DeviceTask(Struct, frozen=True, kw_only=True):
 
     `step` is the device's index in the method. An empty `action` selects the agent's default. `confirm` means that
     the agent can verify afterwards that the node is off, and `names_plugs` that it can list its plug names
-    beforehand.
+    beforehand. `starts_by_reboot` means that the action "on" is sent to the agent as "reboot".
     """
 
     step: int
@@ -30,6 +33,12 @@ class DeviceTask(Struct, frozen=True, kw_only=True):
     action: str
     confirm: bool = False
     names_plugs: bool = False
+    starts_by_reboot: bool = False
+
+    @property
+    def agent_action(self) -> str:
+        """The action that the agent receives."""
+        return "reboot" if self.starts_by_reboot else self.action
 
 
 class MethodTasks(Struct, frozen=True, kw_only=True):
@@ -90,7 +99,18 @@ def _split_reboot(
     if not off or not has_status or (whole and "on" not in metadata.actions):
         return task, None
     cut = replace(task, action=off, confirm=True)
-    return cut, DeviceTask(step=task.step, device=task.device, action="on") if whole else None
+    by_reboot = not _is_known_to_switch_power(task.device, metadata)
+    restore = DeviceTask(step=task.step, device=task.device, action="on", starts_by_reboot=by_reboot)
+    return cut, restore if whole else None
+
+
+def _is_known_to_switch_power(device: FenceStep, metadata: AgentMetadata) -> bool:
+    """Return True if an agent that need not stay off is listed, wraps a listed BMC or PDU agent, or cycles power."""
+    return (
+        get_fence_effect(device).is_known
+        or get_fence_effect(replace(device, agent=metadata.name)).is_off_final
+        or has_native_power_cycle(device.arguments, metadata)
+    )
 
 
 def _must_stay_off(device: FenceStep, metadata: AgentMetadata | None) -> bool:

@@ -105,7 +105,7 @@ def execute_fence_method(
         off()
     late: list[str] = []
     for task in restores:
-        answer = yield DeviceCommand(task=task, action=task.action)
+        answer = yield DeviceCommand(task=task, action=task.agent_action)
         tell(task, answer)
         late.append(answer.reason)
     return MethodOutcome(

@@ -67,6 +67,9 @@ UNPROVEN_SINCE = (
     5  # a changed follower moves no leader until it has started, and a timeout resets no failures
 )
 ROLLBACK_SINCE = 6  # a rollback restores decisions, and spares the instances that never applied the change
+OUTLET_TRUST_SINCE = (
+    6  # distrust belongs to a plug and address, and covers a requester that switched itself off
+)
 
 # What commands and consoles may ask of a node.
 PERMANENT_SINCE = 3  # decisions can be permanent

@@ -187,7 +187,8 @@ def test_device_is_distrusted_when_a_node_survives_its_manual_fencing() -> None:
     with rig() as cluster:
         cluster.start(with_plugs(cluster, "", f'passwd="{SECRET}"')[1])
         first, second = cluster.nodes
-        first.ask(FenceNode(nodename="vapp2"))
+        assert first.ask(FenceNode(nodename="vapp2")).result == "failed"
         eventually(lambda: "vapp2 kept running" in " ".join(report(first).alarms))
         second.power_off()
         eventually(lambda: "is not trusted" in " ".join(one.text for one in report(first).victims))
+        assert "is not trusted" in first.ask(FenceNode(nodename="vapp2")).text  # a lost node allows no retest

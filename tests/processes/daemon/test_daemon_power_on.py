@@ -27,7 +27,7 @@ def test_interrupted_power_on_is_resumed(tmp_path: Path, ending: str) -> None:
         victim.power_off()
         eventually(lambda: not (tmp_path / "fault").exists())
         eventually(lambda: explain().count("switching it on again is not confirmed") == 2)
-        assert plugs.asked.count("on vapp2") == 1
+        assert plugs.asked.count("reboot vapp2") == 1
         if ending == "restart":
             assert run(fencer, "standfast", "daemon", "restart").returncode == 0
         elif ending == "crash":

@@ -10,6 +10,7 @@ from standfast.cluster.config import rollback, staging
 from standfast.cluster.config.plan_staleness import compute_plan_fingerprint
 from standfast.cluster.config.renames import find_renames
 from standfast.cluster.entry import ConfigWritten
+from standfast.cluster.fencing.distrusted_devices import record_distrusted_outlets
 from standfast.cluster.fencing.fence_delays import apply_new_fence_delays
 from standfast.cluster.proposal import ActivateConfig, BeginHalt, FinishDistribution
 from standfast.cluster.replication.feature_level import find_stored_feature_level
@@ -94,7 +95,7 @@ def activate_config(state: ClusterState, proposal: ActivateConfig) -> ClusterSta
     table = replace(build_vote_table(new), leaving=state.ballot.leaving)
     changes = compare_definitions(old, new, state.protocol)
     active = replace(
-        state,
+        record_distrusted_outlets(state),
         config=new,
         ballot=apply_quorum_event(state.ballot, VoteTableChanged(table)),
         document=request.document,
@@ -155,7 +156,7 @@ def begin_full_cluster_stop(state: ClusterState, proposal: BeginHalt) -> Cluster
         return state
     version = request.cluster.config_version
     halting = replace(
-        mark_nodes_for_removal(state, request.cluster),
+        mark_nodes_for_removal(record_distrusted_outlets(state), request.cluster),
         staging=None,
         halt=Halt(version=version, document=request.document, asked_by=request.asked_by),
         requests=tuple(r for r in state.requests if r.id != request.id),

@@ -124,11 +124,15 @@ def get_node_releases(session: Session) -> dict[NodeId, str]:
 def list_device_problems(state: ClusterState, reports: tuple[CheckReport, ...], time_s: int) -> list[Problem]:
     """Return a problem for each fence device that has failed its check or a real fencing, or is distrusted."""
     checks = describe_failing_devices(state.config.nodes, reports).items()
-    shown = {(node, device, said) for (node, _, device, said), _ in checks}
+    distrusted = [
+        (node, one) for node in state.config.nodes for one in list_distrusted_devices(state, node.nodeid)
+    ]
+    shown = {(node.name, one.device, one.text) for node, one in distrusted}
     return [
         *(
             build_device_problem(node, device, "check failed", said, text)
             for (node, _, device, said), text in checks
+            if (node, device, said) not in shown
         ),
         *(
             build_device_problem(
@@ -138,9 +142,7 @@ def list_device_problems(state: ClusterState, reports: tuple[CheckReport, ...], 
                 one.text,
                 f'fence device "{one.device}" is not trusted for {node.name}: {one.text}',
             )
-            for node in state.config.nodes
-            for one in list_distrusted_devices(state, node.nodeid)
-            if (node.name, one.device, one.text) not in shown
+            for node, one in distrusted
         ),
         *_list_failed_fencings(state, time_s),
     ]

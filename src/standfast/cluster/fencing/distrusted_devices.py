@@ -3,7 +3,7 @@
 from collections.abc import Collection, Iterable
 
 from msgspec import json
-from msgspec.structs import replace
+from msgspec.structs import asdict, replace
 
 from standfast.cluster.replication.releases import reset_newer_protocol_fields
 from standfast.cluster.state import ClusterState
@@ -11,15 +11,33 @@ from standfast.cluster.store.durable_store import (
     DISTRUST,
     StoredRecord,
     decode_value,
-    get_record,
     select_kind,
 )
 from standfast.cluster.store.store_replication import write_record_if_changed
+from standfast.conf.fencing.fence_effects import get_fence_effect
+from standfast.conf.model import ClusterNode, FenceStep
 from standfast.fencing.device_checks import CheckReport, filter_current_reports, replace_check_report
-from standfast.fencing.device_trust import DeviceEvidence, compute_target_digest, update_distrust
+from standfast.fencing.device_trust import (
+    DeviceEvidence,
+    build_evidence,
+    compute_outlet_digest,
+    compute_target_digest,
+    explain_distrusted_method,
+    is_power_device,
+    list_wrong_machine_evidence,
+    order_methods,
+    select_retested,
+    update_distrust,
+)
 from standfast.ids import NodeId
 from standfast.wire.control.fencing import Proof
-from standfast.wire.protocol_versions import DEVICE_TRUST_SINCE
+from standfast.wire.protocol_versions import DEVICE_TRUST_SINCE, OUTLET_TRUST_SINCE
+
+
+class _StoredEvidence(DeviceEvidence, frozen=True, kw_only=True):
+    """Evidence with the `compute_outlet_digest` of its device, which protocol 5 neither writes nor reads."""
+
+    outlet: str = ""
 
 
 def apply_check_report(state: ClusterState, report: CheckReport, sender: NodeId) -> ClusterState:
@@ -32,12 +50,57 @@ def apply_check_report(state: ClusterState, report: CheckReport, sender: NodeId)
 def record_device_evidence(state: ClusterState, evidence: Iterable[DeviceEvidence]) -> ClusterState:
     """Distrust devices, or trust them again, according to new observations."""
     for new in evidence if state.protocol >= DEVICE_TRUST_SINCE else ():
-        kept = update_distrust(_read_evidence(state, new.nodeid, new.target), new)
-        value = "" if kept is None else json.encode(kept).decode()
-        state = write_record_if_changed(
-            state, StoredRecord(DISTRUST, f"{new.nodeid} {new.target}", permanent=value)
-        )
+        stored = _find_evidence(state, new.nodeid, new.target)
+        if not stored and update_distrust(None, new):
+            state = _write_evidence(state, new, new)
+        for known in stored:
+            kept = update_distrust(known, new)
+            state = _write_evidence(
+                state, known, kept and replace(known, device=kept.device, kind=kept.kind, text=kept.text)
+            )
+    return record_distrusted_outlets(state)
+
+
+def record_distrusted_outlets(state: ClusterState) -> ClusterState:
+    """Add the plug and address to evidence that lacks them. This must precede a change of the configuration."""
+    for known in _list_stored_evidence(state) if state.protocol >= OUTLET_TRUST_SINCE else ():
+        if not known.outlet and (step := _index_steps(state, known.nodeid).get(known.target)):
+            state = _write_evidence(state, known, replace(known, outlet=compute_outlet_digest(step)))
     return state
+
+
+def distrust_after_requester_loss(
+    state: ClusterState, lost: NodeId, synced: Collection[NodeId]
+) -> ClusterState:
+    """Distrust the devices of a requested fencing whose target is in the new view, while its requester is lost.
+
+    The requester has probably switched itself off. Fencing it through the other swapped plug would switch off the target.
+    """
+    for cut in state.fence.cuts if state.protocol >= OUTLET_TRUST_SINCE else ():
+        node, requester, member = state.node(cut.nodeid), state.node(lost), state.member(cut.nodeid)
+        has_survived = cut.nodeid in synced and member is not None and member.incarnation == cut.incarnation
+        if node and requester and has_survived and cut.by == lost and cut.until_ms is None:
+            steps = _list_switched_steps(state, node, lost, is_drill=cut.drill)
+            state = record_device_evidence(state, list_wrong_machine_evidence(node, steps, (requester,)))
+    return state
+
+
+def _list_switched_steps(
+    state: ClusterState, node: ClusterNode, by: NodeId, *, is_drill: bool
+) -> list[FenceStep]:
+    """Return the power devices that node `by` has presumably used: those up to the first method without a known fault."""
+    known = list_distrusted_devices(state, node.nodeid)
+    retested = select_retested(known)
+    paths = (path for report in state.fence.reports if report.by == by for path in report.paths)
+    failed = {path.method for path in paths if path.victim == node.nodeid and path.proof is Proof.FAILED}
+    fabric = {step.device for step in node.unfence}
+    steps: list[FenceStep] = []
+    for _, method in order_methods(node.methods, retested, is_drill=is_drill):
+        if not explain_distrusted_method([one for one in known if one not in retested], method.steps):
+            steps += (step for step in method.steps if is_power_device(step) and step.device not in fabric)
+            if method.name not in failed:
+                break
+    return steps
 
 
 def list_distrusted_devices(state: ClusterState | None, nodeid: NodeId) -> tuple[DeviceEvidence, ...]:
@@ -47,10 +110,10 @@ def list_distrusted_devices(state: ClusterState | None, nodeid: NodeId) -> tuple
         return ()
     node = state.node(nodeid)
     found = (
-        replace(evidence, device=step.device)
+        build_evidence(nodeid, step, evidence.kind, evidence.text)
         for method in (() if node is None else node.methods)
         for step in method.steps
-        if (evidence := _read_evidence(state, nodeid, compute_target_digest(step)))
+        for evidence in _find_evidence(state, nodeid, compute_target_digest(step))
     )
     return tuple(dict.fromkeys(found))
 
@@ -79,5 +142,43 @@ def list_check_reports(state: ClusterState, present: Collection[NodeId]) -> tupl
     )
 
 
-def _read_evidence(state: ClusterState, nodeid: NodeId, target: str) -> DeviceEvidence | None:
-    return decode_value(get_record(state.store, DISTRUST, f"{nodeid} {target}"), DeviceEvidence)
+def _find_evidence(state: ClusterState, nodeid: NodeId, target: str) -> list[_StoredEvidence]:
+    """Return the evidence against one of a node's devices, also from other settings with the same plug and address.
+
+    An unknown agent may select its outlet by any option, so two of its configured devices share no evidence.
+    """
+    steps = _index_steps(state, nodeid)
+    step = steps.get(target) if state.protocol >= OUTLET_TRUST_SINCE else None
+
+    def is_same_outlet(known: _StoredEvidence) -> bool:
+        return (
+            step is not None
+            and known.outlet == compute_outlet_digest(step)
+            and (known.target not in steps or get_fence_effect(step).is_known)
+        )
+
+    stored = (one for one in _list_stored_evidence(state) if one.nodeid == nodeid)
+    return [one for one in stored if one.target == target or is_same_outlet(one)]
+
+
+def _index_steps(state: ClusterState, nodeid: NodeId) -> dict[str, FenceStep]:
+    node = state.node(nodeid)
+    methods = () if node is None else node.methods
+    return {compute_target_digest(step): step for method in methods for step in method.steps}
+
+
+def _list_stored_evidence(state: ClusterState) -> list[_StoredEvidence]:
+    return [
+        one for record in select_kind(state.store, DISTRUST) if (one := decode_value(record, _StoredEvidence))
+    ]
+
+
+def _write_evidence(state: ClusterState, key: DeviceEvidence, kept: DeviceEvidence | None) -> ClusterState:
+    """Store `kept` under the node and target of `key`, or clear that record."""
+    fields = {} if kept is None else asdict(kept)
+    if state.protocol < OUTLET_TRUST_SINCE:
+        fields.pop("outlet", None)
+    value = json.encode(fields).decode() if fields else ""
+    return write_record_if_changed(
+        state, StoredRecord(DISTRUST, f"{key.nodeid} {key.target}", permanent=value)
+    )

@@ -1,6 +1,7 @@
 """The table of fence agents: what proves that an agent has fenced a node, and whether `on` may follow.
 
-An agent that is not listed switches power, and its `status` is the proof. Source: fence-agents 4.12.1.
+An agent that is not listed may cut either power or access, because metadata do not always tell them apart.
+Source: fence-agents 4.12.1, and commit 08047403 for the agents that were added later.
 """
 
 from enum import Enum, auto
@@ -31,19 +32,28 @@ class FenceEffect(Struct, frozen=True, kw_only=True):
     has_checked_cycle: bool = (
         True  # False if method="cycle" succeeds although the device refuses, or is missing
     )
+    is_known: bool = True  # False if the agent is not in the table
     # Its status "off" cannot stand for suspended, migrated, or an answer that the agent does not know.
     is_off_final: bool = False
     may_resume: bool = False  # it reports a suspended guest as "off", and its `on` resumes that guest
 
 
-_POWER = FenceEffect()
+_UNKNOWN = FenceEffect(is_known=False)
 _FABRIC = FenceEffect(needs_unfencing=True, may_power_on=False)
 _UNCHECKED_CYCLE = FenceEffect(has_checked_cycle=False)
 _FINAL_OFF_AGENTS = """apc bladecenter cyberpower_ssh drac drac5 eaton_snmp hpblade idrac ilo ilo2 ilo3 ilo4 ilo5 imm
 ipmilan ipmilanplus lab lindypdu redfish rsa rsb wti"""
-_RESUMING_AGENTS = "aws azure_arm vbox virsh vmrun vmware vmware_rest vmware_soap vmware_vcloud"
+_RESUMING_AGENTS = """aws azure_arm nutanix_ahv ovm skalar vbox virsh vmrun vmware vmware_rest vmware_soap
+vmware_vcloud"""
+_OTHER_POWER_AGENTS = """aliyun alom amt amt_ws apc_snmp cdu cisco_ucs eaton_ssh ecloud emerson eps epsr2 esxi gce hds_cb
+hetzner_cloud ibm_powervs ibm_vpc ibmblade ibmz ilo_moonshot ilo_mp intelmodular ipdu ironic kubevirt ldom lpar netio
+openstack ovh powerman raritan raritan_px3 rcd_serial rhevm shelly_gen2 tripplite_snmp virt vmware_vi vmware_vmrun
+xenapi xvm zvm"""
 
 _EFFECTS = {
+    **{f"fence_{name}": FenceEffect() for name in _OTHER_POWER_AGENTS.split()},
+    # It declares the actions of a power switch, but its `on` restores the network of a running machine.
+    "fence_aws_vpc_net": FenceEffect(may_power_on=False),
     **{f"fence_{name}": FenceEffect(is_off_final=True) for name in _FINAL_OFF_AGENTS.split()},
     **dict.fromkeys(
         ("fence_brocade", "fence_cisco_mds", "fence_compute", "fence_ifmib", "fence_sanbox2"), _FABRIC
@@ -78,7 +88,7 @@ def get_fence_effect(step: FenceStep) -> FenceEffect:
         effect = _EFFECTS_OF_FLAGS.get((agent, normalize_option_name(option)))
         if effect is not None and read_flag(value.strip()) is not False:
             return effect
-    return _EFFECTS.get(agent, _POWER)
+    return _EFFECTS.get(agent, _UNKNOWN)
 
 
 def needs_sbd_daemon(cluster: Cluster, nodeid: int) -> bool:

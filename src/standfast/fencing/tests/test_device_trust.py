@@ -104,3 +104,29 @@ def test_timeouts_and_credentials_do_not_correct_a_device():
         build_step("a", delay="5", power_timeout="9", passwd="x")
     ) == compute_target_digest(A)
     assert compute_target_digest(build_step("a", ip="10.1.4.9")) != compute_target_digest(A)
+
+
+@pytest.mark.parametrize(
+    ("agent", "commands"),
+    [
+        ("fence_apc_snmp", ["off a", "on a"]),
+        ("fence_aws_vpc_net", ["off a"]),
+        ("fence_site", ["off a", "reboot a"]),
+    ],
+)
+def test_on_is_sent_only_to_a_known_power_agent(agent, commands) -> None:
+    assert run_method((build_step("a", agent),), on="a") == (MethodOutcome(), commands)
+
+
+def test_configured_on_is_sent_to_an_unknown_agent() -> None:
+    steps = tuple(build_step("a", "fence_site", action=action) for action in ("off", "on"))
+    assert run_method(steps, on="a")[1] == ["off a", "on a"]
+
+
+@pytest.mark.parametrize("agent", ["fence_ovm", "fence_skalar", "fence_nutanix_ahv"])
+def test_agent_that_reports_a_suspended_guest_as_off_does_not_start_it(agent) -> None:
+    assert run_method((build_step("a", agent),), on="") == (MethodOutcome(extra=MAY_BE_SUSPENDED), ["off a"])
+
+
+def test_stored_key_is_that_of_earlier_releases() -> None:
+    assert compute_target_digest(build_step("a", lanplus="1")) == "105871f24c6474de"

@@ -10,7 +10,7 @@ from standfast.fencing.method import plan_method_tasks
 from standfast.fencing.method_execution import DeviceResponse, MethodOutcome, execute_fence_method
 
 FULL = AgentMetadata(
-    name="fence_x",
+    name="fence_apc",
     parameters=(AgentParameter(name="action", default="reboot"),),
     actions=frozenset({"on", "off", "reboot", "status", "list"}),
 )
@@ -23,8 +23,8 @@ def carried_out(
     devices: str, answers: Sequence[DeviceResponse]
 ) -> tuple[list[str], MethodOutcome, list[str]]:
     """Return what was asked with these answers, the end, and what was told of the devices."""
-    steps = tuple(FenceStep(device=d, agent="fence_x", arguments=(("port", "2"),)) for d in devices)
-    tasks = plan_method_tasks(FenceMethod(name="m", steps=steps), {"fence_x": FULL})
+    steps = tuple(FenceStep(device=d, agent="fence_apc", arguments=(("port", "2"),)) for d in devices)
+    tasks = plan_method_tasks(FenceMethod(name="m", steps=steps), {"fence_apc": FULL})
     told: list[str] = []
     asked: list[str] = []
     talk = execute_fence_method(

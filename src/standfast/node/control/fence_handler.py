@@ -8,6 +8,7 @@ from contextlib import suppress
 from msgspec.structs import replace
 
 from standfast.cluster.explanation.fence_status import build_fence_report
+from standfast.cluster.fencing.distrusted_devices import list_distrusted_devices
 from standfast.cluster.membership import get_incarnation
 from standfast.cluster.participant import Participant, compute_permission
 from standfast.cluster.state import (
@@ -23,7 +24,14 @@ from standfast.cluster.state import (
 from standfast.cluster.storage.dlm_use import describe_recovery_obstacle
 from standfast.conf.fencing.self_fencing import is_self_fencing
 from standfast.conf.model import ClusterNode
-from standfast.fencing.device_trust import EvidenceKind, build_evidence, list_wrong_machine_evidence
+from standfast.fencing.device_trust import (
+    DeviceEvidence,
+    EvidenceKind,
+    build_evidence,
+    explain_distrusted_method,
+    list_wrong_machine_evidence,
+    select_retested,
+)
 from standfast.fencing.watchdog_wait import add_watchdog_arguments, is_being_fenced
 from standfast.ids import Incarnation, NodeId
 from standfast.node.control.control_socket import ReplyCallback
@@ -150,33 +158,33 @@ class FenceHandler:
         submit: SubmitRequest,
         cause: Reason | None,
     ) -> None:
-        """Fence a node, and verify that it goes down. Only a drill delays the failover until then."""
+        """Fence a node, and verify that it goes down. The cluster learns the result only then."""
         never: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         state = self._get_participant().session.state
         member = None if state is None else state.member(node.nodeid)
         incarnation = None if state is None else get_incarnation(state, node.nodeid)
+        retested = [] if cause else select_retested(list_distrusted_devices(state, node.nodeid))
+        if retested and (member is None or not await self._is_running(member, 0)):
+            retested = []  # the loss of a node that is already silent proves nothing about its device
         because = cause or self._build_manual_fence_reason(call)
         if objection := await self._announce_manual_fencing(call, node, incarnation, because, submit):
             reply(Failure(code="fence-refused", text=objection))
             return
         self._history.add("fence.by-hand", node.name, str(cause or _REQUESTED))
         watchdog_ms = 0 if member is None else member.watchdog_ms
-        done = await self._run_fence_methods(node, watchdog_ms, never, is_drill=call.drill)
-        if call.drill and done.ok:
+        done = await self._run_fence_methods(node, watchdog_ms, never, retested, is_drill=call.drill)
+        if done.ok:
             done = await self._compare_with_membership(node, state, done, never)
+        if (
+            done.ok
+            and not done.evidence
+            and (text := explain_distrusted_method(retested, node.methods[done.runs[-1].method].steps))
+        ):
+            done = replace(done, ok=False, text=text)
         answer = self._log_result("fence", node, done)
         reporting = self._tasks.create_task(self._report_result(node, incarnation, done, because, submit))
         await asyncio.wait((reporting,), timeout=REPORT_S_MAX)
-        if not call.verify:
-            reply(answer)
-        if done.ok and not call.drill:
-            done = await self._compare_with_membership(node, state, done, never)
-            if not done.ok:
-                answer = self._log_result("fence", node, done)
-                await reporting
-                await self._report_result(node, incarnation, done, because, submit)
-        if call.verify:
-            reply(answer)
+        reply(answer)
 
     def _log_result(self, action: str, node: ClusterNode, done: FenceOperationResult) -> fencing.Fenced:
         """Add the result of a manual fencing or unfencing to the history, and return the answer to its call."""
@@ -229,7 +237,13 @@ class FenceHandler:
         return [node for node in before.config.nodes if node.nodeid in lost]
 
     async def _run_fence_methods(
-        self, node: ClusterNode, watchdog_ms: int, cancel: asyncio.Future[None], *, is_drill: bool
+        self,
+        node: ClusterNode,
+        watchdog_ms: int,
+        cancel: asyncio.Future[None],
+        retested: list[DeviceEvidence],
+        *,
+        is_drill: bool,
     ) -> FenceOperationResult:
         """Fence a node. Self-fencing counts only if the cluster has withheld the node's lease throughout."""
         participant = self._get_participant()
@@ -241,7 +255,9 @@ class FenceHandler:
             session.config, node, watchdog_ms, sender=session.me.name if is_revoked else ""
         )
         self._kept_quorum[cancel] = True
-        done = await self._devices.fence(armed, self._list_other_node_names(node), cancel, is_drill=is_drill)
+        done = await self._devices.fence(
+            armed, self._list_other_node_names(node), cancel, retested=retested, is_drill=is_drill
+        )
         has_kept_quorum = self._kept_quorum.pop(cancel)
         has_waited = done.ok and any(map(is_self_fencing, node.methods[done.runs[-1].method].steps))
         if has_waited and not has_kept_quorum:

@@ -27,7 +27,7 @@ from standfast.fencing.device_trust import (
 from standfast.fencing.domain import find_busy_devices
 from standfast.fencing.metadata import AgentMetadata
 from standfast.fencing.method import DeviceTask
-from standfast.fencing.method_execution import IS_OFF, describe_plug_mismatch
+from standfast.fencing.method_execution import IS_OFF, IS_ON, STATUS, describe_plug_mismatch
 from standfast.fencing.plug_identity import PlugMatch, get_configured_plugs, identify_plug_owner
 from standfast.fencing.unverified import explain_unverified
 from standfast.fencing.watchdog_wait import add_watchdog_arguments
@@ -175,7 +175,12 @@ class FenceDeviceChecker:
             or not await self._is_running(member, POWER_DOWN_S)
         ):
             return True
-        if is_power_device(step, metadata) and not self._cancel.done():
+        # A BMC can give one wrong answer, and distrust would block a failover.
+        task = DeviceTask(step=0, device=step, action="")
+        second = await self._devices.run_action(task, STATUS, node.name, self._cancel, ASK_MS_MAX)
+        if second.exit_code == IS_ON or not await self._is_running(member, 0):
+            return True
+        if second.exit_code == IS_OFF and is_power_device(step, metadata) and not self._cancel.done():
             text = describe_false_off(node.name)
             self._evidence.append(build_evidence(node.nodeid, step, EvidenceKind.REPORTS_OFF, text))
         return False

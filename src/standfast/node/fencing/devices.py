@@ -15,10 +15,9 @@ from standfast.errors import RefusedError
 from standfast.fencing.arguments import compute_agent_timeout_ms, get_configured_action, translate_arguments
 from standfast.fencing.device_trust import (
     DeviceEvidence,
-    EvidenceKind,
     explain_distrusted_method,
-    find_distrust,
     is_power_device,
+    order_methods,
 )
 from standfast.fencing.metadata import AgentMetadata
 from standfast.fencing.method import DeviceTask, MethodTasks, plan_method_tasks
@@ -94,13 +93,14 @@ class FenceDeviceController:
         off: Callable[[FenceOperationResult], None] = lambda _: None,
         listen: WaitForPeer | None = None,
         logged: LoggedDeviceResults | None = None,
+        retested: Collection[DeviceEvidence] = (),
         is_drill: bool = False,
     ) -> FenceOperationResult:
         """Try the victim's fence methods in order until one succeeds completely. `others` names the other nodes.
 
         `off` is called when the victim is off and has yet to be powered on. `listen` is awaited before a method
         switches anything, and may return an unresponsive device. Results in `logged` are not logged again; the caller
-        keeps it between attempts. A drill begins with the devices that once switched the wrong machine, to retest them.
+        keeps it between attempts. The evidence in `retested` is disregarded, so the caller must verify the result.
         """
         logged = {} if logged is None else logged
         reasons: list[str] = []
@@ -110,16 +110,10 @@ class FenceDeviceController:
             runs.append(run)
             on_run(run)
 
-        known = self._list_distrusted(victim.nodeid)
-        retested = [one for one in known if is_drill and one.kind is EvidenceKind.WRONG_MACHINE]
-
         def list_distrusted() -> list[DeviceEvidence]:
             return [one for one in self._list_distrusted(victim.nodeid) if one not in retested]
 
-        for number, method in sorted(
-            enumerate(victim.methods[:METHODS_MAX]),
-            key=lambda pair: not any(find_distrust(retested, step) for step in pair[1].steps),
-        ):
+        for number, method in order_methods(victim.methods[:METHODS_MAX], retested, is_drill=is_drill):
             if cancel.done():
                 return FenceOperationResult(ok=False, text="cancelled", runs=tuple(runs))
             agents = ", ".join(dict.fromkeys(step.agent for step in method.steps))
@@ -164,13 +158,21 @@ class FenceDeviceController:
                 ok=False, text="its fence method has changed, or its agent is unavailable"
             )
         runs = [
-            _build_agent_run(
-                cuts[-1].method, task, await self.run_action(task, task.action, node.name, cancel)
-            )
+            _build_agent_run(cuts[-1].method, task, await self._resume_restore(task, node.name, cancel))
             for task in select_restores(tasks, self._list_distrusted(node.nodeid))
         ]
         reasons = [run.said for run in runs if run.result is not Result.SUCCESS]
         return FenceOperationResult(ok=not reasons, text="; ".join(reasons), runs=tuple(runs))
+
+    async def _resume_restore(
+        self, task: DeviceTask, nodename: str, cancel: asyncio.Future[None]
+    ) -> DeviceResponse:
+        """Switch a device on, without rebooting a node that the interrupted attempt has already started."""
+        if task.starts_by_reboot:
+            answer = await self.run_action(task, STATUS, nodename, cancel)
+            if answer.exit_code != IS_OFF:
+                return answer
+        return await self.run_action(task, task.agent_action, nodename, cancel)
 
     def find_sbd_disks(
         self, step: FenceStep, metadata: AgentMetadata | None, nodename: str

@@ -74,10 +74,13 @@ def plugs(tmp_path: Path) -> Plugs:
     return Plugs(tmp_path / "plugs", "1", "2", "3", names="1,vapp1\n2,vapp2\n3,\n")
 
 
-def test_reboot_is_off_confirmed_then_on(plugs: Plugs, tmp_path: Path) -> None:
+def test_unknown_agent_is_confirmed_off_and_then_starts_its_node_by_reboot(
+    plugs: Plugs, tmp_path: Path
+) -> None:
     done = fence(tmp_path, victim(plugs.folder, one()))
     assert done.ok, done
-    assert plugs.asked == ["list 2", "off 2", "status 2", "on 2"]
+    assert plugs.asked == ["list 2", "off 2", "status 2", "reboot 2"]
+    assert plugs.is_on("2")
 
 
 def test_node_stays_off_where_the_configuration_says_off_by_any_name(plugs: Plugs, tmp_path: Path) -> None:
@@ -89,7 +92,7 @@ def test_two_supplies_are_both_off_at_one_moment(plugs: Plugs, tmp_path: Path) -
     done = fence(tmp_path, victim(plugs.folder, TWO))
     assert done.ok, done
     switched = [line for line in plugs.asked if not line.startswith("list")]
-    assert switched == ["off 2", "status 2", "off 3", "status 3", "status 2", "on 2", "on 3"]
+    assert switched == ["off 2", "status 2", "off 3", "status 3", "status 2", "reboot 2", "reboot 3"]
 
 
 def test_supply_that_came_back_before_the_other_was_off_fails_the_method(
@@ -224,3 +227,10 @@ def test_agent_gets_the_variables_of_the_node(tmp_path: Path) -> None:
     file.chmod(0o600)
     fence(tmp_path, victim(tmp_path, one()))
     assert (tmp_path / "proxy").read_text() == "http://proxy:3128\n"
+
+
+def test_resumed_power_on_does_not_reboot_a_node_that_is_on(plugs: Plugs, tmp_path: Path) -> None:
+    node = victim(plugs.folder, one())
+    cuts = fence(tmp_path, node).runs[:1]
+    assert work(tmp_path, lambda devices, cancel: devices.restore_power(node, cuts, cancel)).ok
+    assert plugs.asked.count("reboot 2") == 1

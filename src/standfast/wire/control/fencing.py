@@ -80,7 +80,7 @@ class FenceNode(Struct, frozen=True, tag="fence-node", kw_only=True):
     """Fence or unfence a node immediately (fence_node). None selects the local node, for `unfence` only.
 
     `drill` requires an idle member. `ask_only` only reports whether the request would be refused.
-    `verify` delays the answer, but not the failover, until the node is seen to go down or to keep running.
+    The answer waits until the node is seen to go down or to keep running; a daemon of protocol 5 needs `verify` for that.
     """
 
     nodename: str | None

@@ -12,7 +12,7 @@ from standfast.conf.model import FenceMethod, FenceStep
 from standfast.fencing.metadata import AgentMetadata, AgentParameter
 from standfast.ids import NodeId
 
-AGENT = "fence_sim"
+AGENT = "fence_apc_snmp"  # the name of a known power agent; the program is never run
 STORAGE_AGENT = "fence_sim_storage"
 KNOWN = {
     STORAGE_AGENT: AgentMetadata(

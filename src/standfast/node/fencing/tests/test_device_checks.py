@@ -190,3 +190,9 @@ def test_off_is_evidence_only_if_the_node_responds_afterwards(tmp_path: Path, is
     (Plugs(tmp_path, "2", "3").folder / "3").write_text("off\n")
     report = check(tmp_path, state_with(tmp_path, MemberStatus.ONLINE), is_running=is_running)
     assert [one.kind for one in report.evidence] == ["reports-off"] * is_running
+
+
+def test_single_wrong_answer_is_neither_evidence_nor_a_failure(tmp_path: Path) -> None:
+    Plugs(tmp_path, "2", "3").has_fault("off-once")
+    report = check(tmp_path, state_with(tmp_path, MemberStatus.ONLINE))
+    assert (report.evidence, {path.proof for path in report.paths}) == ((), {Proof.UNPROVEN})
