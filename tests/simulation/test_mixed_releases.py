@@ -118,7 +118,7 @@ def test_entry_in_flight_during_a_downgrade_is_discarded_by_all(cores: Cores, ol
     world.network.form_views()
     world.feed(cluster.machines[3], ReadinessChecked(results=(ServiceResult(name="service:web"),)))
     cluster.tell("time 20000")
-    assert joiner.skipped == (1 if cores else 0)
+    assert joiner.skipped == (1 if cores and old < 5 else 0)  # protocol 5 can read the entry
     assert len({state_of(machine).index for machine in cluster.machines.values()}) == 1
     assert (cluster.owners(), cluster.protocols()) == (before, {old if cores else CURRENT})
 

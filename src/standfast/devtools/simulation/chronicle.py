@@ -12,6 +12,7 @@ from standfast.cluster.locks.table import Claim
 from standfast.conf.model import Cluster
 from standfast.ids import NodeId, ServiceName
 from standfast.resources.agent_call import AgentOperation
+from standfast.wire.health import Problem
 from standfast.wire.operations import Code
 
 Point = tuple[int, int, int]
@@ -131,11 +132,10 @@ class DaemonRejected(Struct, frozen=True):
 
 
 class LinksChanged(Struct, frozen=True):
-    """Some links between these nodes were cut or restored."""
+    """Links were cut or restored. `cuts` are all that are down now."""
 
     at_ms: int
-    nodes: tuple[NodeId, ...] = ()
-    is_any_cut: bool = False
+    cuts: tuple[tuple[NodeId, NodeId], ...] = ()
 
 
 class ClientReachability(Struct, frozen=True):
@@ -257,10 +257,11 @@ class Notified(Struct, frozen=True):
 
 
 class AttributeChanged(Struct, frozen=True):
-    """A node's health, promotion score or durable attribute changed. For a ban, `service` is what it bans."""
+    """A node's health, promotion score or durable attribute changed."""
 
     at_ms: int
-    service: str = ""
+    service: str = ""  # that a ban concerns
+    name: str = ""  # of an attribute other than a ban or a promotion score
 
 
 class StartDecided(Struct, frozen=True):
@@ -549,6 +550,15 @@ class BecameIdle(Struct, frozen=True):
     deferred: tuple[ServiceName, ...] = ()
 
 
+class ProblemsShown(Struct, frozen=True):
+    """A node's status lists these problems."""
+
+    at_ms: int
+    nodeid: NodeId
+    problems: tuple[Problem, ...]
+    unfit: frozenset[str] = frozenset()  # faulty fence devices, and each "SERVICE on NODE" found not ready
+
+
 class StateCorrupted(Struct, frozen=True):
     """A node's state was deliberately corrupted."""
 
@@ -639,6 +649,7 @@ Step = (
     | OperationsEnded
     | PlanShown
     | BecameIdle
+    | ProblemsShown
     | NodeCameOnline
     | StorageAccessLost
     | StorageAccessRestored

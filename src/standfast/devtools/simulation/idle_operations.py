@@ -133,6 +133,10 @@ class IdleOperations:
                 self._work_during_freeze(operation)
             case faults.Suspend():
                 self._work_during_maintenance(operation)
+            case faults.MaintainNode():
+                self._maintain_node(operation, state)
+            case faults.RollBack():
+                self._roll_back(operation, state.config)
             case faults.ConfirmStop():
                 for record in state.services:
                     if record.failed_stop and not record.frozen and not is_primary(record.name):
@@ -142,6 +146,43 @@ class IdleOperations:
                 self._restore_without(operation, state.config)
             case faults.ReplaceNode():
                 self._remove_and_add(world.machines[operation.nodeid], state.config)
+
+    def _maintain_node(self, operation: faults.MaintainNode, before: ClusterState) -> None:
+        """Inject a fault during a node's maintenance or standby. The end of maintenance must end its freezes."""
+        world = self._world
+        self._switch_node(operation, is_on=True)
+        inject_fault(world, operation.fault)
+        world.idleness.postpone(operation.fault.ms if isinstance(operation.fault, faults.Cut) else 0)
+        self._await_idle(may_repair=True)
+        after = self._switch_node(operation, is_on=False)
+        if kept := _list_frozen(after) - _list_frozen(before):
+            raise UnsettledError(
+                f"O3 at {world.time.now_ms} ms: {min(kept)} stays frozen after the maintenance of its node"
+            )
+
+    def _switch_node(self, operation: faults.MaintainNode, *, is_on: bool) -> ClusterState:
+        world, machine = self._world, self._world.machines[operation.nodeid]
+        if operation.is_standby:
+            inject_fault(world, faults.Drain(operation.nodeid, operation.target, drained=is_on))
+        else:
+            request = world.operators.node_maintenance_request(machine, operation.target, is_on=is_on)
+            world.send_operator_request(machine, request)
+        return self._await_idle(may_repair=True)
+
+    def _roll_back(self, operation: faults.RollBack, config: Cluster) -> None:
+        world, machine = self._world, self._world.machines[operation.nodeid]
+        inject_fault(
+            world, faults.EditService(operation.nodeid, operation.service, faults.Edit.BAD_CHANGE, 0)
+        )
+        self._await_idle(may_repair=True)
+        self._propose_again(machine, config)
+
+    def _propose_again(self, machine: Machine, config: Cluster) -> None:
+        """Propose an earlier configuration as the next version."""
+        request = self._world.operators.config_request(
+            machine, lambda active: replace(config, config_version=active.config_version + 1)
+        )
+        self._world.send_operator_request(machine, request)
 
     def _work_during_freeze(self, operation: faults.Suspend) -> None:
         world = self._world
@@ -262,11 +303,7 @@ class IdleOperations:
         self._wait(RESTART_MS)
         if not world.operators.has_last_request_succeeded():
             return
-
-        def add(active: Cluster) -> Cluster:
-            return replace(config, config_version=active.config_version + 1)
-
-        world.send_operator_request(other, world.operators.config_request(other, add))
+        self._propose_again(other, config)
         self._wait(RESTART_MS)
         world.disks.replace_config_manually(removed, other.disk)
         state = self._await_idle(may_repair=True)
@@ -280,6 +317,10 @@ class IdleOperations:
             raise UnsettledError(
                 f"O3 at {world.time.now_ms} ms: {removed.name} was removed, and has kept {kept[0]}"
             )
+
+
+def _list_frozen(state: ClusterState) -> set[ServiceName]:
+    return {get_configured_name(record.name) for record in state.services if record.frozen}
 
 
 def _list_decisions(state: ClusterState, name: ServiceName) -> set[str]:

@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Mapping
 
 from standfast.cluster.attributes.values import list_attributes
+from standfast.cluster.services.failback_delay import find_next_failback_ms
 from standfast.cluster.state import ClusterState, MemberStatus
 from standfast.conf.instances import get_configured_name, make_primary_name
 from standfast.devtools.simulation import chronicle as steps
@@ -23,6 +24,7 @@ _BACKGROUND = (
     steps.LockReleased,
     steps.DiskClaimWritten,
     steps.BecameIdle,
+    steps.ProblemsShown,
     steps.OperationBegan,  # otherwise the cluster would never be idle when an operation shows its plan
 )
 
@@ -75,12 +77,14 @@ class IdleObserver:
         return state
 
     def _find_settled_state(self) -> ClusterState | None:
-        """Return the state if all configured nodes are members, and no action or request is in progress."""
+        """Return the state if all configured nodes are members, and no action, request or failback delay is in progress."""
         sessions = {
             n: m.daemon.participant.session for n, m in self._machines.items() if m.daemon is not None
         }
         state = next((one.state for one in sessions.values() if one.quorate and one.state), None)
         if state is None or state.requests or state.fence.victims or state.distribution or state.halt:
+            return None
+        if find_next_failback_ms(state, state.now_ms) is not None:
             return None
         roles = (state.service(make_primary_name(name)) for name in state.replicas)
         if any(role is not None and role.state is ServiceState.STOPPING for role in roles):

@@ -36,13 +36,13 @@ class Links:
         for pair in broken:
             self._cuts.add(pair)
             self._network.cut(*pair)
-        self._chronicle.append(LinksChanged(self._time.now_ms, tuple(self._votes), bool(self._cuts)))
+        self._record_cuts()
 
         def heal() -> None:
             for pair in broken:
                 self._cuts.discard(pair)
                 self._network.heal(*pair)
-            self._chronicle.append(LinksChanged(self._time.now_ms, tuple(self._votes), bool(self._cuts)))
+            self._record_cuts()
             changed()
 
         self._time.call_in(ms, heal)
@@ -54,8 +54,14 @@ class Links:
 
     def heal_all(self) -> None:
         """Restore every link."""
-        self._cuts.clear()
+        if self._cuts:
+            self._cuts.clear()
+            self._record_cuts()
         self._network.heal_all()
+
+    def _record_cuts(self) -> None:
+        cuts = (pair for pair in sorted(self._cuts) if self._votes.keys() >= set(pair))
+        self._chronicle.append(LinksChanged(self._time.now_ms, tuple(cuts)))
 
     def record_quorum_reachability(self, machines: Iterable[Machine]) -> None:
         """Record for each machine whether the machines that it can reach have a majority of the votes."""

@@ -18,6 +18,7 @@ from standfast.cluster.state import (
     LeaveRequest,
     MaintenanceRequest,
     MemberStatus,
+    NodeMaintenanceRequest,
     OperatorRequest,
     Outcome,
     OverrideRequest,
@@ -103,6 +104,13 @@ class Operators:
         request_id = self._next_id(machine, "drain" if drain.drained else "undrain", f"node{drain.target}")
         return self._register_request(
             DrainRequest(id=request_id, asked_by=machine.nodeid, nodeid=drain.target, drained=drain.drained)
+        )
+
+    def node_maintenance_request(self, machine: Machine, target: NodeId, *, is_on: bool) -> OperatorRequest:
+        """Begin or end the maintenance of a node."""
+        request_id = self._next_id(machine, f"node maintenance {'on' if is_on else 'off'}", f"node{target}")
+        return self._register_request(
+            NodeMaintenanceRequest(id=request_id, asked_by=machine.nodeid, nodeid=target, is_on=is_on)
         )
 
     def maintenance_request(self, machine: Machine, action: MaintenanceAction) -> OperatorRequest:
@@ -203,8 +211,9 @@ class Operators:
             and len(_list_active_members(machine)) == len(machine.disk.nodes)
         ):
             self._set_maintenance(is_on=True)
-        if isinstance(request, ServiceRequest | DrainRequest) and _is_durable_success(machine, outcome):
-            is_permanent = isinstance(request, DrainRequest) or request.permanent
+        is_decision = isinstance(request, ServiceRequest | DrainRequest | NodeMaintenanceRequest)
+        if request is not None and is_decision and _is_durable_success(machine, outcome):
+            is_permanent = not isinstance(request, ServiceRequest) or request.permanent
             self._chronicle.append(
                 steps.DecisionAcknowledged(at_ms, request.id, is_permanent, _list_active_members(machine))
             )

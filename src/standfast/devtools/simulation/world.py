@@ -9,7 +9,7 @@ from contextlib import ExitStack
 from functools import cache, lru_cache, partial
 from typing import Self, assert_never
 
-from standfast.cluster import participant_effects
+from standfast.cluster import participant, participant_effects
 from standfast.cluster import participant_events as events
 from standfast.cluster.entry import Entry, decode, encode
 from standfast.cluster.fencing.fence_race_history import update_fence_race_history
@@ -58,6 +58,7 @@ from standfast.devtools.simulation.quorum_disk import SimulatedQuorumDisk
 from standfast.devtools.simulation.readiness_checks import start_readiness_checks
 from standfast.devtools.simulation.replicated_data import ReplicatedDatabase
 from standfast.devtools.simulation.scenario import Scenario
+from standfast.devtools.simulation.status_observer import StatusObserver
 from standfast.devtools.simulation.timeline import Timeline, derive_rng
 from standfast.engine.contract import EngineEvent, Message, Notice, Quorum
 from standfast.errors import EngineError, RefusedError
@@ -194,6 +195,7 @@ class World:
             has_health_checks=scenario.policy is not None,
         )
         self.policy = PolicyObserver(self.time, self.chronicle, has_health_checks=scenario.policy is not None)
+        self._status = StatusObserver(self.time, self.chronicle, scenario)
         self.idleness = IdleObserver(self.time, self.chronicle, self.machines)
         self.plans = Plans(self.time, self.chronicle, self.counts, self.idleness)
         self.locks = LockClients(*told, scenario=scenario, feed=self.deliver_event)
@@ -449,6 +451,8 @@ class World:
             machine.memory = update_fence_race_history(machine.memory, state, machine.nodeid)
         if machine.belongs:
             self.policy.observe_step(machine.nodeid, daemon, effects)
+        if machine.has_true_identity and machine.core is participant:
+            self._status.observe_step(node, wall_ms // 1000)
         daemon.services.handle_core_step()
         if self.self_fencing is not None:
             self.self_fencing.handle_step(machine, daemon, event)

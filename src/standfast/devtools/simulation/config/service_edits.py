@@ -11,6 +11,8 @@ from standfast.devtools.simulation.faults.fault import Edit
 from standfast.devtools.simulation.trees import BAD_SUFFIX, PART, STATEFUL, TYPO_SUFFIX
 from standfast.ids import ServiceName
 
+FAILBACK_DELAY_S = 15
+
 
 def edit_service(cluster: Cluster, *, name: ServiceName, edit: Edit, seed: int) -> Cluster:
     """Return the next version of the configuration. An edit that does not apply or is contradictory changes nothing."""
@@ -24,6 +26,10 @@ def edit_service(cluster: Cluster, *, name: ServiceName, edit: Edit, seed: int) 
         domain = FailoverDomain(
             name=tag, restricted=True, members=tuple(DomainMember(name=n.name, priority=1) for n in members)
         )
+        edited = replace(cluster, rm=replace(cluster.rm, domains=(*cluster.rm.domains, domain)))
+    elif edit is Edit.FAILBACK_DELAY:
+        preferred = DomainMember(name=cluster.nodes[seed % len(cluster.nodes)].name, priority=1)
+        domain = FailoverDomain(name=tag, ordered=True, members=(preferred,))
         edited = replace(cluster, rm=replace(cluster.rm, domains=(*cluster.rm.domains, domain)))
     changed = _change_service(service, edit, rng, tag)
     services = [
@@ -42,6 +48,8 @@ def _change_service(service: Service, edit: Edit, rng: Random, tag: str) -> Serv
             return replace(service, clone=replace(clone, primaries=rng.choice(numbers)))
         case Edit.DOMAIN if not is_replicated:
             return replace(service, domain=tag)
+        case Edit.FAILBACK_DELAY if not is_replicated:
+            return replace(service, domain=tag, failback_delay_s=FAILBACK_DELAY_S)
         case Edit.ON_FAIL:
             return replace(service, on_fail=rng.choice([one for one in OnFail if one is not service.on_fail]))
         case Edit.HARD_RECOVERY:

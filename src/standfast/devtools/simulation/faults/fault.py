@@ -267,6 +267,7 @@ class Edit(StrEnum):
     RENAME = "rename"
     BAD_CHANGE = "bad change"  # a resource gets a value with which no start succeeds
     TYPO = "typo"  # a new resource, whose agent rejects every action
+    FAILBACK_DELAY = "failback_delay"  # with a new failover domain that prefers one node
 
 
 class EditService(Struct, frozen=True, tag=True):
@@ -576,6 +577,22 @@ class Suspend(Struct, frozen=True, tag=True):
     work: ManualWork
 
 
+class MaintainNode(Struct, frozen=True, tag=True):
+    """An operator puts `target` into maintenance or standby, and ends that after a fault."""
+
+    nodeid: NodeId
+    target: NodeId
+    is_standby: bool
+    fault: Crash | Cut | KillAllDaemons | LeaveOrderly
+
+
+class RollBack(Struct, frozen=True, tag=True):
+    """An operator gives a service a value with which no start succeeds, and then restores the previous file."""
+
+    nodeid: NodeId
+    service: int
+
+
 class ConfirmStop(Struct, frozen=True, tag=True):
     """An operator stops by hand what the cluster has failed to stop, and confirms that."""
 
@@ -592,5 +609,5 @@ class ReplaceNode(Struct, frozen=True, tag=True):
     )
 
 
-IdleOperation = Fault | RestartDaemons | Suspend | ConfirmStop | ReplaceNode
+IdleOperation = Fault | RestartDaemons | Suspend | MaintainNode | RollBack | ConfirmStop | ReplaceNode
 """What may happen to an idle cluster."""

@@ -324,7 +324,8 @@ def write_ban(world: World, machine: Machine, ban: Ban, *, is_cleared: bool) -> 
 
 
 def _set_attribute(world: World, machine: Machine, fault: faults.SetAttribute | faults.SetScore) -> None:
-    world.chronicle.append(steps.AttributeChanged(world.time.now_ms))
+    name = "" if isinstance(fault, faults.SetScore) else fault.name
+    world.chronicle.append(steps.AttributeChanged(world.time.now_ms, name=name))
     if isinstance(fault, faults.SetScore):
         machine.score = fault.value
     elif fault.name == HEALTH:

@@ -16,6 +16,7 @@ from standfast.conf.model import Cluster, Service
 from standfast.conf.policy_model import AttributeRule, Comparison, Constraint, Relation, Role
 from standfast.devtools.simulation import chronicle as steps
 from standfast.devtools.simulation.chronicle import ActualState, Step
+from standfast.devtools.simulation.rules.node_faults import NodeFaults
 from standfast.devtools.simulation.rules.verdict import Verdict, make_broken_verdict, make_held_verdict
 from standfast.ids import NodeId, ServiceName
 from standfast.resources.agent_call import AgentOperation
@@ -123,6 +124,7 @@ class Instances:
 
     def __init__(self) -> None:
         self.now_ms = 0
+        self.faults = NodeFaults()  # unlike the rest, it includes the step that is being checked
         self.present: dict[Key, Instance] = {}
         self.assigned: dict[Key, Instance] = {}  # the latest decision to start each
         self.lives: defaultdict[ServiceName, list[Instance]] = defaultdict(list)  # by configured service
@@ -231,10 +233,8 @@ class Instances:
             case steps.MachineResumed():
                 self._set_trouble(step.nodeid, "suspended", step.at_ms + DETECTION_MS)
             case steps.LinksChanged():
-                for nodeid in step.nodes:
-                    self._set_trouble(
-                        nodeid, "partitioned", inf if step.is_any_cut else step.at_ms + DETECTION_MS
-                    )
+                for nodeid, _ in self.faults.setup.disks:
+                    self._set_trouble(nodeid, "partitioned", inf if step.cuts else step.at_ms + DETECTION_MS)
             case steps.PowerOff():
                 self._troubles[step.nodeid].pop("suspended", None)
                 for key in [key for key in self.present if key[1] == step.nodeid]:
@@ -310,6 +310,7 @@ def evaluate_instance_rules(
     rules, broken = [kind(instances) for kind in kinds], dict[str, Verdict]()
     for step in history if any(isinstance(step, steps.PolicyActivated) for step in history) else ():
         instances.now_ms = step.at_ms
+        instances.faults.process_step(step)
         checks = [(rule, rule.check_step(step)) for rule in rules]
         if isinstance(step, steps.AgentCalled):
             one = instances.find_subject(step)

@@ -9,39 +9,33 @@ Pure.
 # typing.override needs Python 3.12.
 
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from math import inf
 
-from standfast.conf.instances import get_configured_name, get_copy_node, is_primary, make_primary_name
-from standfast.conf.model import Cluster, Service
+from msgspec.structs import replace
+
+from standfast.conf.instances import (
+    get_configured_name,
+    get_copy_node,
+    is_copy,
+    is_primary,
+    make_primary_name,
+)
+from standfast.conf.model import Cluster, Recovery, Service
 from standfast.conf.policy_model import AttributeRule, Constraint, OnFail, Relation, Role
 from standfast.devtools.simulation import chronicle as steps
 from standfast.devtools.simulation.chronicle import ActualState, Step
 from standfast.devtools.simulation.rules.instances import Instance, InstanceRule, Instances, Key, make_key
-from standfast.devtools.simulation.rules.relations import find_dependents, find_leaders, find_related
+from standfast.devtools.simulation.rules.relations import (
+    find_affected,
+    find_dependents,
+    find_leaders,
+    find_related,
+)
 from standfast.ids import NodeId, ServiceName
 
 AGAIN_MS = 30_000  # an interruption this long after another one is not part of the same reaction
 REACTIONS_MAX = 3  # interruptions of an instance on one node within one reaction
-
-_NODE_EVENTS = (
-    steps.PowerOff,
-    steps.DaemonUp,
-    steps.DaemonDown,
-    steps.MachineSuspended,
-    steps.MachineResumed,
-    steps.MembershipChanged,
-    steps.ClockChanged,
-    steps.StateCorrupted,
-    steps.StorageAccessLost,
-)
-
-
-def list_disturbed_nodes(step: Step) -> tuple[NodeId, ...]:
-    """Return the nodes whose membership or ability to run services a step may change."""
-    if isinstance(step, steps.LinksChanged | steps.ConditionsChanged):
-        return step.nodes
-    return (step.nodeid,) if isinstance(step, _NODE_EVENTS) else ()
 
 
 def find_failure(step: Step) -> Key | None:
@@ -81,11 +75,10 @@ class NeedlessInterruption(InstanceRule):
 
     def check_stop(self, one: Instance) -> Iterator[str]:
         """Look for the cause, the plan, and earlier interruptions."""
-        role = self.instances.present.get((make_primary_name(one.service), one.nodeid), one)
-        if one.truth is not ActualState.WHOLE or one.is_leftover or min(one.failed_ms, role.failed_ms) < inf:
+        if not _is_healthy(one, self.instances):
             return
         key, now_ms = (one.name, one.nodeid), self.instances.now_ms
-        if one.nodeid not in self._nodes and one.service not in find_related(self._services, self._configs):
+        if one.nodeid not in self._nodes and one.service not in find_affected(self._services, self._configs):
             yield f"{one} is interrupted without a cause"
         if key in self._spared and one.service not in find_related(self._waiting, self._configs):
             yield f"{one} is interrupted, which the plan did not say"
@@ -105,7 +98,7 @@ class NeedlessInterruption(InstanceRule):
             self._repaired = {name for name, _ in self._failed}
         if (key := find_failure(step)) is not None:
             self._add_failure(key, step)
-        elif nodes := list_disturbed_nodes(step):
+        elif nodes := self.instances.faults.disturbed:
             known = set(self._known)
             self._add_nodes(nodes)
             if isinstance(step, steps.DaemonDown | steps.DaemonUp | steps.MembershipChanged):
@@ -127,7 +120,10 @@ class NeedlessInterruption(InstanceRule):
                 self._spared = self.instances.present.keys() - {make_key(*key) for key in step.interrupted}
             case steps.PolicyActivated() if self._configs[-1:] != [step.config]:
                 changed = _list_changed(self._configs[-1], step.config) if self._configs else set()
-                self._services |= changed
+                if self._configs:
+                    self._services |= _list_changed(
+                        *map(_omit_failure_policies, (self._configs[-1], step.config))
+                    )
                 self._redefined = _list_redefined(self._configs[-1], step.config) if self._configs else set()
                 removed = changed - {service.name for service in step.config.rm.services}
                 # A renamed service keeps its pending retry.
@@ -137,9 +133,11 @@ class NeedlessInterruption(InstanceRule):
                 self._configs.append(step.config)
                 self._promoted_by_hand.clear()
                 self._forget_interruptions()
-            case steps.OperatorRequestSent(operation="drain" | "undrain"):
+            case steps.OperatorRequestSent(operation="freeze" | "node maintenance on"):
+                self._add_event()
+            case steps.OperatorRequestSent(operation="drain" | "undrain" | "node maintenance off"):
                 self._add_nodes((NodeId(int(step.service.removeprefix("node"))),))
-                self._services.update(s.name for s in self._list_services() if step.operation == "undrain")
+                self._services.update(s.name for s in self._list_services() if step.operation != "drain")
             case steps.OperatorRequestSent() if step.service:
                 self._add_event(get_configured_name(ServiceName(step.service)))
             case steps.OperatorRequestSent(operation="leave" | "remove"):
@@ -149,7 +147,7 @@ class NeedlessInterruption(InstanceRule):
             case steps.AttributeChanged() if step.service:
                 self._add_event(ServiceName(step.service))
             case steps.AttributeChanged():
-                self._add_event(*(s.name for s in self._list_services() if _reads_attributes(s)))
+                self._add_event(*(s.name for s in self._list_services() if _reads_attribute(s, step.name)))
             case steps.OperatorRequestSent() | steps.ConditionsChanged():
                 self._add_event()
             case steps.ManagementSwitched(is_suspended=False, scope=None):
@@ -206,7 +204,7 @@ class NeedlessInterruption(InstanceRule):
             self._known.add((key, step.start))
             self._interrupted.clear()
 
-    def _add_nodes(self, nodes: tuple[NodeId, ...]) -> None:
+    def _add_nodes(self, nodes: Collection[NodeId]) -> None:
         """Count what is on the nodes, and whatever may prefer or need one of them."""
         self._nodes.update(nodes)
         self._add_event(
@@ -279,7 +277,7 @@ class RestartInPlace(InstanceRule):
                 | steps.RoleChanged()
             ):
                 self._before = None
-            case _ if find_failure(step) or list_disturbed_nodes(step):
+            case _ if find_failure(step) or self.instances.faults.disturbed:
                 self._before = None
             case _:
                 pass
@@ -304,15 +302,118 @@ def _reads_from(one: Instance, restarted: ServiceName, config: Cluster) -> bool:
     )
 
 
-class NeedlessFencing(InstanceRule):
-    """S8: a node is fenced only after a fault of a node or link, or as a service's policy says, which it may do once."""
+class NeedlessCopyInterruption(InstanceRule):
+    """S8: a copy without constraints, of a clone that runs on all nodes, is interrupted only for a cause of its own.
+
+    A fault of another copy or node is no such cause, nor is a change that was reverted before it reached this copy.
+    """
 
     name = "S8"
 
     def __init__(self, instances: Instances) -> None:
         super().__init__(instances)
         self._config: Cluster | None = None
-        self._is_disturbed = False
+        self._subjects: set[str] = set()  # nodes and services with a cause since the cluster was idle
+        self._changed: set[Instance] = set()  # whose turn came while their definition was outdated
+
+    def check_stop(self, one: Instance) -> Iterator[str]:
+        """Look for a cause on the copy's node, a request, or a changed definition."""
+        if (
+            is_copy(one.name)
+            and _is_healthy(one, self.instances)
+            and self._subjects.isdisjoint((f"node{one.nodeid}", one.service, "cluster"))
+            and all(_runs_everywhere(one.service, config) for config in one.configs)
+            and one not in self._changed
+            and not self._is_outdated(one)
+        ):
+            yield f"{one} is interrupted, although it is up to date and nothing has happened to it"
+
+    def check_step(self, step: Step) -> Iterator[str]:
+        """Collect the causes."""
+        self._subjects.update(f"node{nodeid}" for nodeid in self.instances.faults.disturbed)
+        match step:
+            case steps.BecameIdle():
+                self._subjects.clear()
+            case steps.PolicyActivated():
+                self._config = step.config
+            case steps.StopDecided() | steps.ServiceReconfigBegan():
+                one = self.instances.present.get((step.service, step.nodeid))
+                if one is not None and self._is_outdated(one):
+                    self._changed.add(one)
+            case steps.OperatorRequestSent() | steps.AttributeChanged() if step.service:
+                self._subjects.add(get_configured_name(ServiceName(step.service)))
+            case steps.OperatorRequestSent(operation="leave" | "remove"):
+                self._subjects.add(f"node{step.nodeid}")
+            case steps.OperatorRequestSent(operation="full stop") | steps.ManagementSwitched():
+                self._subjects.add("cluster")
+            case _ if key := find_failure(step):
+                self._subjects.add(f"node{key[1]}")
+            case _:
+                pass
+        yield from ()
+
+    def _is_outdated(self, one: Instance) -> bool:
+        configs = one.decision.config, self._config or one.decision.config
+        return one.service in _list_changed(*map(_omit_failure_policies, configs))
+
+
+def _runs_everywhere(name: ServiceName, config: Cluster) -> bool:
+    """Return True if the service is a clone with a copy for each node, which no rule or other service can displace."""
+    others = (service.name for service in config.rm.services if service.name != name)
+    return name not in find_affected(others, (config,)) and any(
+        s.name == name and s.clone and s.clone.copies >= len(config.nodes) and not (s.rules or s.demand)
+        for s in config.rm.services
+    )
+
+
+def _is_healthy(one: Instance, instances: Instances) -> bool:
+    role = instances.present.get((make_primary_name(one.service), one.nodeid), one)
+    return one.truth is ActualState.WHOLE and not one.is_leftover and one.failed_ms == role.failed_ms == inf
+
+
+class EarlyFailback(InstanceRule):
+    """S8: a service does not fail back to a node that booted less than its `failback_delay` ago."""
+
+    name = "S8"
+
+    def __init__(self, instances: Instances) -> None:
+        super().__init__(instances)
+        self._booted_ms: dict[NodeId, int] = {}
+        self._stopped_ms: dict[
+            ServiceName, int
+        ] = {}  # for a failback, whose target cannot have been lost since
+        self._are_clocks_exact = True
+
+    def check_step(self, step: Step) -> Iterator[str]:
+        """Compare the time of each failback with the boot of its target."""
+        match step:
+            case steps.DaemonDown() | steps.MachineSuspended() | steps.LinksChanged():
+                self._stopped_ms.clear()
+            case steps.ClockChanged():
+                self._are_clocks_exact = False
+            case steps.PowerOn():
+                self._booted_ms[step.nodeid] = step.at_ms
+            case steps.StopDecided(goal="failback") if self._are_clocks_exact:
+                self._stopped_ms[step.service] = step.at_ms
+            case steps.StartDecided() if step.service in self._stopped_ms:
+                up_ms = self._stopped_ms.pop(step.service) - self._booted_ms[step.nodeid]
+                if any(
+                    s.name == step.service and 0 <= up_ms < 1_000 * s.failback_delay_s
+                    for s in step.config.rm.services
+                ):
+                    yield f"{step.service} fails back to node {step.nodeid} only {up_ms} ms after its boot"
+            case _:
+                pass
+
+
+class NeedlessFencing(InstanceRule):
+    """S8: a node is fenced only after a fault of its own or its links, or once as a service's policy says."""
+
+    name = "S8"
+
+    def __init__(self, instances: Instances) -> None:
+        super().__init__(instances)
+        self._config: Cluster | None = None
         self._failed: set[Key] = set()  # since their node booted
         self._plan: steps.PlanShown | None = None
         self._expelled: dict[ServiceName, NodeId] = {}  # the node that each service has had fenced
@@ -320,13 +421,12 @@ class NeedlessFencing(InstanceRule):
 
     def check_step(self, step: Step) -> Iterator[str]:
         """Check each fencing, and each decision to fence a member."""
-        self._is_disturbed |= bool(list_disturbed_nodes(step))
         if (key := find_failure(step)) is not None:
             self._failed.add((get_configured_name(key[0]), key[1]))
             self._plan = None
         match step:
             case steps.BecameIdle():
-                self._is_disturbed, self._plan = False, None
+                self._plan = None
             case steps.PlanShown():
                 self._plan = step
             case steps.PowerOff():
@@ -340,7 +440,7 @@ class NeedlessFencing(InstanceRule):
                 for name in _list_changed(self._config, step.config) if self._config else ():
                     self._allow_fencing(name)
                 self._config = step.config
-            case steps.FenceBegan() if not self._is_disturbed:
+            case steps.FenceBegan() if not self.instances.faults.is_faulty(step.victim, step.at_ms):
                 yield f"node {step.victim} is fenced without a cause"
             case steps.NodeExpelled():
                 yield from self._check_expulsion(get_configured_name(step.service), step.nodeid)
@@ -373,7 +473,11 @@ def _list_changed(old: Cluster, new: Cluster) -> set[ServiceName]:
     changed.update(
         s
         for s in new.rm.services
-        if s.domain in domains or (has_other_nodes and (s.clone or s.demand or _reads_attributes(s)))
+        if s.domain in domains
+        or (
+            has_other_nodes
+            and (s.clone or s.demand or any(isinstance(rule, AttributeRule) for rule in s.rules))
+        )
     )
     return {service.name for service in changed}
 
@@ -386,9 +490,30 @@ def _list_redefined(old: Cluster, new: Cluster) -> set[ServiceName]:
     }
 
 
-def _reads_attributes(service: Service) -> bool:
-    is_promotable = service.clone is not None and service.clone.primaries > 0
-    return is_promotable or any(isinstance(rule, AttributeRule) for rule in service.rules)
+def _omit_failure_policies(config: Cluster) -> Cluster:
+    """Return the configuration without the settings that matter only to an instance that fails."""
+    return replace(
+        config, rm=replace(config.rm, services=tuple(map(_omit_failure_policy, config.rm.services)))
+    )
+
+
+def _omit_failure_policy(service: Service) -> Service:
+    attributes = tuple(one for one in service.element.attributes if one[0] != "hardrecovery")
+    return replace(
+        service,
+        element=replace(service.element, attributes=attributes),
+        on_fail=OnFail.RECOVER,
+        recovery=Recovery.RESTART,
+        max_restarts=0,
+        restart_expire_time_s=0,
+    )
+
+
+def _reads_attribute(service: Service, name: str) -> bool:
+    """Return True if the service's placement depends on this attribute; "" stands for a promotion score."""
+    if not name:
+        return service.clone is not None and service.clone.primaries > 0
+    return any(isinstance(rule, AttributeRule) and rule.attribute == name for rule in service.rules)
 
 
 def _may_fence(service: Service) -> bool:

@@ -13,9 +13,18 @@ from standfast.ids import ServiceName
 
 def find_related(names: Iterable[ServiceName], configs: Iterable[Cluster]) -> set[ServiceName]:
     """Return the services and all that are connected to them by constraints, dependencies, capacity or `exclusive`."""
-    groups = [group for config in configs for group in _iter_groups(config.rm.services)]
+    groups = [a | b for config in configs for a, b in _iter_influences(config.rm.services)]
     found = set(names)
     while reached := [group for group in groups if group & found and group - found]:
+        found.update(*reached)
+    return found
+
+
+def find_affected(names: Iterable[ServiceName], configs: Iterable[Cluster]) -> set[ServiceName]:
+    """Like `find_related`, but a dependent does not affect what it only has to start after."""
+    influences = [one for config in configs for one in _iter_influences(config.rm.services)]
+    found = set(names)
+    while reached := [targets for sources, targets in influences if sources & found and targets - found]:
         found.update(*reached)
     return found
 
@@ -49,9 +58,12 @@ def _iter_dependencies(service: Service) -> Iterator[ServiceName]:
                 yield rule.service
 
 
-def _iter_groups(services: tuple[Service, ...]) -> Iterator[set[ServiceName]]:
+def _iter_influences(services: tuple[Service, ...]) -> Iterator[tuple[set[ServiceName], set[ServiceName]]]:
+    """Yield pairs of sets in which each service of the first can stop or move each of the second."""
     has_exclusive = any(service.exclusive for service in services)
-    yield {service.name for service in services if service.demand or has_exclusive}
+    rivals = {service.name for service in services if service.demand or has_exclusive}
+    yield rivals, rivals
     for service in services:
-        targets = (rule.service for rule in service.rules if isinstance(rule, Constraint))
-        yield {service.name, service.depend or service.name, *targets}
+        rules = [rule for rule in service.rules if isinstance(rule, Constraint)]
+        yield {service.depend or service.name, *(rule.service for rule in rules)}, {service.name}
+        yield {service.name}, {rule.service for rule in rules if rule.relation is not Relation.AFTER}

@@ -14,7 +14,9 @@ from standfast.devtools.simulation.rules import (
     constraints,
     daemon_restarts,
     decisions,
+    false_alarms,
     fencing,
+    fencing_purpose,
     foreign_nodes,
     interruptions,
     lineage,
@@ -77,7 +79,11 @@ INSTANCE_RULES = (
     constraints.FailurePolicy,
     interruptions.NeedlessInterruption,
     interruptions.RestartInPlace,
+    interruptions.NeedlessCopyInterruption,
+    interruptions.EarlyFailback,
     interruptions.NeedlessFencing,
+    fencing_purpose.FencingPurpose,
+    false_alarms.FalseAlarm,
 )
 NEED_LOG_POSITIONS = (
     quorate.check_inquorate_node_stops,

@@ -32,6 +32,7 @@ _WEIGHTS = _AMID_FAULTS | {
     faults.ReplaceNode: 3,
     faults.ConfirmStop: 2,
 }
+_EDITS = tuple(edit for edit in Edit if edit is not Edit.FAILBACK_DELAY)
 _REQUESTS = (
     *3 * (Operation.RELOCATE,),
     Operation.RESTART,
@@ -59,7 +60,7 @@ def draw_operations_scenario(seed: int) -> Scenario:
     restart = faults.RestartDaemons(
         tuple(NodeId(n + 1) for n in range(nodes)), tuple(rng.choices(AWAY_MS, k=nodes))
     )
-    return replace(scenario, operations=(*operations, restart))
+    return replace(scenario, operations=(*operations, restart, *_draw_procedure(rng, scenario)))
 
 
 def add_operations(scenario: Scenario) -> Scenario:
@@ -87,8 +88,32 @@ def add_operations(scenario: Scenario) -> Scenario:
     return replace(
         scenario,
         schedule=tuple(sorted(schedule, key=lambda one: one.at_ms)),
-        operations=_draw_operations(rng, scenario, _WEIGHTS, rng.randint(2, 5)),
+        operations=(
+            *_draw_operations(rng, scenario, _WEIGHTS, rng.randint(2, 5)),
+            *_draw_procedure(rng, scenario),
+        ),
     )
+
+
+def _draw_procedure(rng: Random, scenario: Scenario) -> tuple[IdleOperation, ...]:
+    """Draw a delayed failback, a rollback, or a fault while a node is in maintenance or standby."""
+    ids = [NodeId(n) for n in range(1, scenario.nodes + 1)]
+    node, target = rng.choice(ids), rng.choice(ids)
+    service = rng.randrange(scenario.services) + FIRST_GUEST * scenario.guests
+    match rng.choice(("failback", "rollback", "maintenance", "standby")):
+        case "failback":
+            edit = faults.EditService(node, service, Edit.FAILBACK_DELAY, ids.index(target))
+            return edit, faults.Crash(target, 3_000)
+        case "rollback":
+            return (faults.RollBack(node, service),)
+        case mode:
+            choices: list[faults.Crash | faults.Cut | faults.KillAllDaemons | faults.LeaveOrderly] = [
+                faults.Crash(rng.choice(ids), 3_000),
+                faults.Cut((target,), 20_000),
+                faults.KillAllDaemons(tuple(AWAY_MS[0] for _ in ids)),
+                faults.LeaveOrderly(target, 5_000),
+            ]
+            return (faults.MaintainNode(node, target, mode == "standby", rng.choice(choices)),)
 
 
 def _draw_operations(
@@ -115,7 +140,7 @@ def _draw_operation(
                 service, tuple(sorted(nodes)), rng.choice(("start", "start", "start", "stop", "promote"))
             )
         case faults.EditService:
-            edits = [edit for edit in Edit if scenario.structural or edit is not Edit.RENAME]
+            edits = [edit for edit in _EDITS if scenario.structural or edit is not Edit.RENAME]
             return faults.EditService(node, service, rng.choice(edits), number)
         case faults.BanService:
             return faults.BanService(node, service, target, is_for_primary=rng.random() < 0.5)

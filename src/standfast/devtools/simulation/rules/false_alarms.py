@@ -1,0 +1,148 @@
+"""A1: each problem in a node's status has a cause that concerns its subject.
+
+Pure.
+"""
+
+# mypy: disable-error-code="explicit-override"
+# typing.override needs Python 3.12.
+
+from collections import defaultdict
+from collections.abc import Iterator
+from itertools import product
+from math import inf
+
+from standfast.conf.instances import get_configured_name
+from standfast.conf.model import Cluster, walk_resources
+from standfast.devtools.simulation import chronicle as steps
+from standfast.devtools.simulation.config.structural_edits import MISSING_TYPE
+from standfast.devtools.simulation.rules.instances import InstanceRule, Instances
+from standfast.devtools.simulation.rules.interruptions import find_failure
+from standfast.devtools.simulation.rules.node_faults import RECOVERY_MS
+from standfast.ids import NodeId, ServiceName
+from standfast.wire.health import Problem, ProblemKind
+
+_REQUESTS: dict[str, tuple[str, ...]] = {
+    ProblemKind.MAINTENANCE: ("maintenance on",),
+    ProblemKind.FULL_STOP: ("full stop",),
+    ProblemKind.NODE_STANDBY: ("drain",),
+    ProblemKind.NODE_MAINTENANCE: ("node maintenance on",),
+}
+
+
+class FalseAlarm(InstanceRule):
+    """A1: the status shows no problem without a cause. A problem that this rule does not know has none."""
+
+    name = "A1"
+
+    def __init__(self, instances: Instances) -> None:
+        super().__init__(instances)
+        self._config: Cluster | None = None
+        self._unfit: frozenset[str] = frozenset()
+        self._nodes: dict[str, NodeId] = {}
+        self._events: defaultdict[str, set[str]] = defaultdict(set)  # by service or node; "" for the cluster
+
+    def check_step(self, step: steps.Step) -> Iterator[str]:
+        """Collect the causes, and check each status. That of a faulty node may be out of date."""
+        match step:
+            case steps.ProblemsShown() if self._config and not self._is_faulty(step.nodeid):
+                self._unfit = step.unfit
+                for problem in step.problems:
+                    if not all(
+                        self._has_cause(problem, one, self._config) for one in problem.subjects or ("",)
+                    ):
+                        yield f"node {step.nodeid} reports {problem.kind} without a cause: {problem.text}"
+            case steps.PolicyActivated():
+                self._activate_config(step.config)
+            case steps.OperatorRequestSent():
+                self._events[get_configured_name(ServiceName(step.service))].add(step.operation)
+            case steps.ConditionsChanged():
+                for nodeid in step.nodes:
+                    self._events[f"node{nodeid}"].add("impairment")
+            case steps.AttributeChanged(name="", service=""):
+                self._events[""].add("score")
+            case steps.ServiceActionBegan() if "impairment" in self._events[f"node{step.nodeid}"]:
+                self._events[get_configured_name(step.service)].add("failure")  # its agent may be missing
+            case _ if key := find_failure(step):
+                self._events[get_configured_name(key[0])].add("failure")
+            case _:
+                pass
+
+    def _activate_config(self, config: Cluster) -> None:
+        """Let the services that an update adds inherit the events of those that it removes, as in a rename."""
+        old, new = ({s.name for s in one.rm.services} for one in (self._config or config, config))
+        for removed, added in product(old - new, new - old):
+            self._events[added] |= self._events[removed]
+        for service in config.rm.services:
+            if not service.autostart:
+                self._events[service.name].add("disable")
+            if any(one.type == MISSING_TYPE for one in walk_resources(service.element.children)):
+                self._events[service.name].add("failure")
+        self._nodes.update((node.name, node.nodeid) for node in config.nodes)
+        self._config = config
+
+    def _has_cause(self, problem: Problem, subject: str, config: Cluster) -> bool:
+        service = get_configured_name(ServiceName(subject))
+        events = self._events[service]
+        topic = problem.key.partition(":")[0] if problem.kind == ProblemKind.WARNING else problem.kind
+        match topic:
+            case ProblemKind.NODE_LOST | ProblemKind.NODE_OFFLINE | ProblemKind.FENCING_FAILED:
+                return self._is_faulty(self._nodes[subject])
+            case ProblemKind.NO_QUORUM:
+                return self._may_lack_quorum(config, failures=0)
+            case ProblemKind.QUORUM_AT_RISK:
+                return self._may_lack_quorum(config, failures=1)
+            case ProblemKind.SERVICE_STOPPED | ProblemKind.SERVICE_WAITING:
+                return not self._runs_steadily(service, config)
+            case ProblemKind.SERVICE_DEGRADED:
+                return "failure" in events or not self._runs_steadily(service, config)
+            case ProblemKind.REPLICATION:  # a simulated standby may lag at any time
+                is_replicated = any(
+                    s.name == service and s.clone and s.clone.replication for s in config.rm.services
+                )
+                return is_replicated or "failure" in events
+            case ProblemKind.SERVICE_RECOVERING:
+                return "failure" in events and not self._runs_steadily(service, config)
+            case ProblemKind.SERVICE_FAILED | ProblemKind.SERVICE_UNSTABLE | "fencing limit":
+                return "failure" in events
+            case ProblemKind.SERVICE_DISABLED:
+                return ("disable" if problem.planned else "failure") in events
+            case ProblemKind.SERVICE_FROZEN:
+                return "freeze" in events or any(
+                    "node maintenance on" in self._events[n] for n in self._nodes
+                )
+            case ProblemKind.SERVICE_NOT_READY:
+                return f"{service} on {problem.node}" in self._unfit
+            case ProblemKind.FENCE_DEVICE_FAILED:
+                return problem.about in self._unfit
+            case "handover":
+                return "update" in self._events[""]
+            case "store" | "health":
+                return "impairment" in events
+            case "promotion":
+                return "score" in self._events[""]
+            case _:
+                return not events.isdisjoint(_REQUESTS.get(topic, ()))
+
+    def _is_faulty(self, nodeid: NodeId) -> bool:
+        return self.instances.faults.is_faulty(nodeid, self.instances.now_ms)
+
+    def _may_lack_quorum(self, config: Cluster, *, failures: int) -> bool:
+        """Return True unless the healthy nodes keep a majority after this many more failures."""
+        votes = [node.votes for node in config.nodes if not self._is_faulty(node.nodeid)]
+        has_other_votes = (
+            config.messaging.device or config.messaging.disk or self.instances.faults.setup.revoted
+        )
+        return bool(has_other_votes) or 2 * sum(sorted(votes, reverse=True)[failures:]) <= sum(
+            n.votes for n in config.nodes
+        )
+
+    def _runs_steadily(self, name: ServiceName, config: Cluster) -> bool:
+        """Return True if all instances of the service have been running for a while, on healthy nodes."""
+        clone = next((service.clone for service in config.rm.services if service.name == name), None)
+        present = [one for one in self.instances.present.values() if one.service == name]
+        return len(present) == (clone.copies + clone.primaries if clone else 1) and all(
+            one.started_ms + RECOVERY_MS < self.instances.now_ms
+            and one.failed_ms == one.stop_began_ms == inf
+            and not (one.stop_goal or self._is_faulty(one.nodeid))
+            for one in present
+        )

@@ -1,0 +1,100 @@
+"""Tracks which nodes a fault of a machine, daemon, disk or link can cost their membership, and for how long.
+
+Pure.
+"""
+
+from math import inf
+
+from standfast.devtools.simulation import chronicle as steps
+from standfast.ids import NodeId
+
+RECOVERY_MS = 5_000  # after a fault has ended and its node is a member, until every node knows that
+
+
+class NodeFaults:
+    """The faults of nodes at one point of a history."""
+
+    def __init__(self) -> None:
+        self.setup = steps.InitialSetup(0, two_node=False, disks=())
+        self.disturbed: set[NodeId] = set()  # whose ability to run services the last step may change
+        self.powered: set[NodeId] = set()
+        self._cuts: set[frozenset[NodeId]] = set()
+        self._majority_since_ms: dict[NodeId, int] = {}
+        self._members: set[NodeId] = set()
+        self._isolated: set[NodeId] = set()
+        self._suspended: set[NodeId] = set()
+        self._impaired: set[NodeId] = set()  # by a fault of agents or disks, since the cluster was idle
+        self._faulty_until_ms: dict[NodeId, float] = {}
+
+    def is_faulty(self, nodeid: NodeId, at_ms: int) -> bool:
+        """Return True if the node has a fault, or has not been a member for long enough since its last one."""
+        return at_ms < self._faulty_until_ms.get(nodeid, inf)
+
+    def process_step(self, step: steps.Step) -> None:
+        """Advance past a step."""
+        touched = self.disturbed = self._apply_fault(step)
+        if isinstance(step, steps.MembershipChanged):
+            (self._members.add if step.is_active else self._members.discard)(step.nodeid)
+            self.disturbed = {step.nodeid}
+            # A loss of membership prolongs a fault, but is one only if the node has lost the majority.
+            if self.is_faulty(step.nodeid, step.at_ms) or self._has_lacked_majority(step.nodeid, step.at_ms):
+                touched = self.disturbed
+        elif isinstance(step, steps.BecameIdle):
+            self._impaired.clear()
+            self._faulty_until_ms.update(dict.fromkeys(self._members - self._isolated, 0))
+        for nodeid in touched:
+            has_ended = nodeid in self._members - self._isolated - self._suspended - self._impaired
+            self._faulty_until_ms[nodeid] = step.at_ms + RECOVERY_MS if has_ended else inf
+
+    def _has_lacked_majority(self, nodeid: NodeId, at_ms: int) -> bool:
+        is_recent = at_ms < self._majority_since_ms.get(nodeid, inf) + RECOVERY_MS
+        return self.setup.revoted or (is_recent and not self.setup.two_node)
+
+    def _apply_fault(self, step: steps.Step) -> set[NodeId]:
+        """Record the beginning or end of a fault, and return its nodes."""
+        match step:
+            case steps.InitialSetup():
+                self.setup = step
+            case steps.PowerOn():
+                self.powered.add(step.nodeid)
+            case steps.LinksChanged():
+                self._cuts = set(map(frozenset, step.cuts))
+                return self._update_isolation() | self._isolated
+            case steps.QuorumReachability():
+                self._majority_since_ms.pop(step.nodeid, None)
+                if step.quorate:
+                    self._majority_since_ms[step.nodeid] = step.at_ms
+                return self._update_isolation()
+            case steps.ConditionsChanged():
+                self._impaired.update(step.nodes)
+                return set(step.nodes)
+            case steps.PowerOff():
+                for nodes in (self.powered, self._members, self._suspended):
+                    nodes.discard(step.nodeid)
+                return {step.nodeid}
+            case steps.DaemonDown() | steps.DaemonUp():
+                self._members.discard(step.nodeid)
+                return {step.nodeid}
+            case steps.MachineSuspended() | steps.MachineResumed():
+                self._suspended ^= {step.nodeid}
+                return {step.nodeid}
+            case steps.ClockChanged() | steps.StateCorrupted() | steps.StorageAccessLost():
+                return {step.nodeid}
+            case _:
+                pass
+        return set()
+
+    def _update_isolation(self) -> set[NodeId]:
+        """Find the nodes that a cut link can exclude, and return those for which that has changed.
+
+        They are its two ends, except for one on the majority's side of a complete partition.
+        """
+        before, self._isolated = self._isolated, set()
+        for cut in self._cuts:
+            is_partial = any(
+                all({other, end} not in self._cuts for end in cut) for other, _ in self.setup.disks
+            )
+            self._isolated |= (
+                cut if is_partial or self.setup.revoted else cut.difference(self._majority_since_ms)
+            )
+        return before ^ self._isolated
