@@ -18,7 +18,7 @@ from standfast.services.state.record import ServiceRecord, ServiceState
 from standfast.wire.health import Problem, ProblemKind
 
 _INTERRUPTS_SERVICE = {"crash", "move-by-hand", "disable", "stop", "relocate", "restart", "confirm-stopped"}
-_VACATES_NODE = {"standby", "node-stop", "node-remove"}
+_VACATES_NODE = {"node-stop", "node-remove"}
 _PROMISES_START = {"standby", "unstandby", "relocate", "restart", "resource-move"}
 
 
@@ -56,7 +56,14 @@ def _list_causes(before: ExploredWorld, step: str, after: ExploredWorld) -> set[
     groups = before.disturbed | ({get_group(service)} if verb in _INTERRUPTS_SERVICE else set())
     for name, host in before.locate_services().items():
         is_lost = host and (host.nodeid in after.inquorate or not after.machines[host.nodeid].daemon)
-        if not host or is_lost or (host is named and verb in _VACATES_NODE):
+        # A node that joins can bring a standby that was decided in the host's absence.
+        state = host and after.machines[host.nodeid].state
+        if (
+            not host
+            or is_lost
+            or (state and _is_in_standby(state, host))
+            or (host is named and verb in _VACATES_NODE)
+        ):
             groups.add(get_group(name))
     if verb == "unstandby":  # the services return
         standbys = (standby for standby in before.console.state.drained if standby.nodeid == named.nodeid)

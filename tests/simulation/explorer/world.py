@@ -34,7 +34,7 @@ from standfast.wire.health import Check, OverdueAction, Problem, ProblemKind, Wa
 from standfast.wire.replica_agent import ReplicaOrder
 
 ROUNDS_MAX = 200  # of monitors, reports and fencing at one instant
-STEP_MS = 12_000  # the time after each step; longer than post_join_delay and a daemon's grace period
+STEP_MS = 12_000  # the time after each step; longer than a daemon's grace period
 _CHECKS = {Fault.CANNOT_FORK: Check.AGENTS, Fault.DISK_FAILS: Check.DISK_FAILURE}
 
 
@@ -81,6 +81,9 @@ class ExploredWorld(StoryWorld):
         """Let the cluster react, and let short timers expire."""
         self.settle()
         self.let_pass(STEP_MS)
+        states = filter(None, (machine.state for machine in self.machines.values()))
+        if any(not victim.attempts for state in states for victim in state.fence.victims):
+            self.let_pass(self.cluster.fence_daemon.post_join_delay_s * 1000)
         if self.database:
             self.database.write()
             self.settle()
