@@ -13,7 +13,7 @@ from standfast.fencing.metadata import AgentMetadata, AgentParameter
 from standfast.ids import NodeId
 
 AGENT = "fence_apc_snmp"  # the name of a known power agent; the program is never run
-STORAGE_AGENT = "fence_sim_storage"
+STORAGE_AGENT = "fence_brocade"
 KNOWN = {
     STORAGE_AGENT: AgentMetadata(
         name=STORAGE_AGENT,
