@@ -51,6 +51,7 @@ case $action in
     [ "$fault" = silent ] && exec tail -f /dev/null
     [ "$(cat "$plug")" = on ] && { echo "Status: ON"; exit 0; }; echo "Status: OFF"; exit 2 ;;
   on|reboot) [ "$fault" = stays-off ] && { echo "the outlet is locked" >&2; exit 1; }
+    [ "$fault $action" = "resets-only reboot" ] && { echo "the machine is off" >&2; exit 1; }
     [ "$fault" = late ] && { rm fault; exec tail -f /dev/null; }
     [ "$fault" = slow ] && { asked=$(cat asked); sleep 1; [ "$asked" = "$(cat asked)" ] || touch disturbed; }
     echo on >"$plug"; exit 0 ;;

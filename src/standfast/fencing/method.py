@@ -25,7 +25,7 @@ class DeviceTask(Struct, frozen=True, kw_only=True):
 
     `step` is the device's index in the method. An empty `action` selects the agent's default. `confirm` means that
     the agent can verify afterwards that the node is off, and `names_plugs` that it can list its plug names
-    beforehand. `starts_by_reboot` means that the action "on" is sent to the agent as "reboot".
+    beforehand. `starts_by_reboot` means that the action "on" begins with the agent's "reboot".
     """
 
     step: int
@@ -34,11 +34,6 @@ class DeviceTask(Struct, frozen=True, kw_only=True):
     confirm: bool = False
     names_plugs: bool = False
     starts_by_reboot: bool = False
-
-    @property
-    def agent_action(self) -> str:
-        """The action that the agent receives."""
-        return "reboot" if self.starts_by_reboot else self.action
 
 
 class MethodTasks(Struct, frozen=True, kw_only=True):

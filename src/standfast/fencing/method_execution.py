@@ -105,12 +105,30 @@ def execute_fence_method(
         off()
     late: list[str] = []
     for task in restores:
-        answer = yield DeviceCommand(task=task, action=task.agent_action)
+        answer = yield from restore_device(task)
         tell(task, answer)
         late.append(answer.reason)
     return MethodOutcome(
         extra="".join(f"; but it could not be powered on again: {reason}" for reason in late if reason)
     )
+
+
+def restore_device(task: DeviceTask) -> Generator[DeviceCommand, DeviceResponse, DeviceResponse]:
+    """Switch a device on again, and return the last response.
+
+    An unknown agent gets `on` only if it refuses `reboot` twice and accepts `off` in between. Its reboot is then a
+    reset that needs a running machine, not another name for `off`.
+    """
+    if task.starts_by_reboot:
+        answer = yield DeviceCommand(task=task, action="reboot")
+        if not answer.exit_code or (yield DeviceCommand(task=task, action=STATUS)).exit_code != IS_OFF:
+            return answer
+        if (yield DeviceCommand(task=task, action="off")).exit_code != 0:
+            return answer
+        answer = yield DeviceCommand(task=task, action="reboot")
+        if not answer.exit_code:  # None is a timeout or a signal, not a refusal
+            return answer
+    return (yield DeviceCommand(task=task, action=task.action))
 
 
 def select_restores(tasks: MethodTasks, distrusted: Collection[DeviceEvidence]) -> list[DeviceTask]:

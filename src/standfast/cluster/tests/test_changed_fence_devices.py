@@ -181,3 +181,11 @@ def test_loss_of_the_requester_is_no_evidence_with_protocol_5() -> None:
 @pytest.mark.parametrize(("commands", "attempts"), [([], 0), (["dies 3"], 1), (["fence_node 3 by=2"], 1)])
 def test_other_lost_node_is_fenced_only_after_the_requested_fencing_is_verified(commands, attempts) -> None:
     assert run_during_requested_fencing("dies 4", "time 5000", *commands).fence.victim(4).attempts == attempts
+
+
+def test_drill_ends_distrust_after_the_correction_of_an_unknown_option() -> None:
+    cluster = ConstrainedCluster()
+    report_evidence(cluster, EvidenceKind.WRONG_MACHINE)
+    change_device_of_node3(cluster, port="3", bank="2")
+    assert list_distrusted_devices(cluster.state, 3)
+    assert not report_evidence(cluster, EvidenceKind.RIGHT_MACHINE)

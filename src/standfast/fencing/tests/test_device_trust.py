@@ -5,12 +5,13 @@ import pytest
 from standfast.conf.model import FenceMethod, FenceStep
 from standfast.fencing.device_trust import EvidenceKind, build_evidence, compute_target_digest
 from standfast.fencing.metadata import AgentMetadata, AgentParameter
-from standfast.fencing.method import plan_method_tasks
+from standfast.fencing.method import DeviceTask, plan_method_tasks
 from standfast.fencing.method_execution import (
     MAY_BE_SUSPENDED,
     DeviceResponse,
     MethodOutcome,
     execute_fence_method,
+    restore_device,
 )
 
 METADATA = AgentMetadata(
@@ -130,3 +131,16 @@ def test_agent_that_reports_a_suspended_guest_as_off_does_not_start_it(agent) ->
 
 def test_stored_key_is_that_of_earlier_releases() -> None:
     assert compute_target_digest(build_step("a", lanplus="1")) == "105871f24c6474de"
+
+
+@pytest.mark.parametrize(
+    "exit_codes",
+    [(None,), (1, 0), (1, 1), (1, 2, 1), (1, 2, 0, 0), (1, 2, 0, None)],
+    ids=["timeout", "started", "outage", "off fails too", "one failure", "second timeout"],
+)
+def test_failed_reboot_alone_does_not_justify_on(exit_codes) -> None:
+    procedure = restore_device(DeviceTask(step=0, device=A, action="on", starts_by_reboot=True))
+    *answers, last = (DeviceResponse(exit_code=code) for code in exit_codes)
+    assert "on" not in [procedure.send(answer).action for answer in (None, *answers)]
+    with pytest.raises(StopIteration):
+        procedure.send(last)

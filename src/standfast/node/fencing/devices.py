@@ -28,6 +28,7 @@ from standfast.fencing.method_execution import (
     DeviceResponse,
     MethodOutcome,
     execute_fence_method,
+    restore_device,
     select_restores,
 )
 from standfast.fencing.record import shorten_agent_output
@@ -172,7 +173,14 @@ class FenceDeviceController:
             answer = await self.run_action(task, STATUS, nodename, cancel)
             if answer.exit_code != IS_OFF:
                 return answer
-        return await self.run_action(task, task.agent_action, nodename, cancel)
+        procedure = restore_device(task)
+        command = next(procedure)
+        try:
+            while True:
+                command = procedure.send(await self.run_action(task, command.action, nodename, cancel))
+        except StopIteration as end:
+            result: DeviceResponse = end.value
+            return result
 
     def find_sbd_disks(
         self, step: FenceStep, metadata: AgentMetadata | None, nodename: str
