@@ -40,7 +40,7 @@ def is_planned(record: ServiceRecord, state: ClusterState, context: SchedulerCon
         record = state.service(name) or state.service(make_primary_name(name)) or record
     intent = record.intent
     if intent is None:
-        return record.interrupted
+        return record.interrupted or (record.removed and record.state is ServiceState.STOPPED)
     if intent.tried or intent.goal is Goal.RECOVER:
         return False
     if intent.request is not None or intent.goal in _PLANNED_GOALS:
