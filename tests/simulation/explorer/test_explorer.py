@@ -33,6 +33,12 @@ SEARCHES = [
 LONG_SEARCHES = [
     "two clone all 2",
 ]
+REGRESSIONS = [
+    ("two", "replicated", "disk-fails 1; relocate db"),
+    ("qdevice", "replicated", "disk-fails 1; crash db; wait"),
+    ("two", "clone", "node-maintenance-on 1; maintenance-on; move-by-hand web 2"),
+    ("three", "follower", "disk-fails 1; node-stop 2; node-stop 1"),
+]
 LONG = [pytest.mark.long, pytest.mark.timeout(3600)]
 
 
@@ -56,6 +62,11 @@ def run_on_tree(tree, arguments):
 )
 def test_no_sequence_violates_a_rule(search):
     assert main(build_arguments(*search.split())) == 0
+
+
+@pytest.mark.parametrize(("layout", "workload", "steps"), REGRESSIONS)
+def test_sequence_that_exposed_a_bug_violates_no_rule(layout, workload, steps):
+    assert main(["--layout", layout, "--workload", workload, "--replay", steps]) == 0
 
 
 @pytest.mark.parametrize("breakage", BREAKAGES, ids=lambda breakage: breakage["name"])

@@ -99,7 +99,8 @@ def list_status_warnings(
         *list_fencing_limit_problems(state),
         *_list_conflict_warnings(state.config),
         *_list_suspended_guest_warnings(state),
-        *_list_store_and_peer_warnings(state, session.me.nodeid),
+        # Without quorum, no report reaches the state, so these would outlast their causes.
+        *(() if session.quorate is False else _list_store_and_peer_warnings(state, session.me.nodeid)),
         *(
             build_warning("", warning, topic="disks", page="storage", kind=ProblemKind.STORAGE)
             for warning in list_disk_mismatches(group_storage_items(reports))
