@@ -13,6 +13,7 @@ from tests.simulation.explorer.world import ExploredWorld
 from standfast.cluster.maintenance.node_marks import list_active_marks
 from standfast.cluster.state import ClusterState
 from standfast.cluster.store.fencing_limit import find_caused_fencing
+from standfast.cluster.tests.story_machine import BROKEN
 from standfast.conf.instances import is_copy
 from standfast.services.state.record import ServiceRecord, ServiceState
 from standfast.wire.health import Problem, ProblemKind
@@ -65,7 +66,9 @@ def _list_causes(before: ExploredWorld, step: str, after: ExploredWorld) -> set[
             or (host is named and verb in _VACATES_NODE)
         ):
             groups.add(get_group(name))
-    if verb == "unstandby":  # the services return
+    for machine in before.machines.values():  # a failed stop is repeated
+        groups.update(get_group(name) for name, phase in machine.truth.items() if phase == BROKEN)
+    if verb in ("unstandby", "node-maintenance-off"):  # the services return
         standbys = (standby for standby in before.console.state.drained if standby.nodeid == named.nodeid)
         groups.update(
             get_group(name) for standby in standbys for name in standby.services if not is_copy(name)
