@@ -15,8 +15,8 @@ import pytest
 from tests.corosync.storm_lab import need_corosync
 from tests.torture.postgresql.trial import DatabaseTrial, await_recovery
 from tests.torture.postgresql.workload import ADDRESS, HOME
-from tests.torture.recovery import RECOVERY_TIMEOUT_S
 from tests.torture.seeds import open_trial
+from tests.torture.trial import RECOVERY_TIMEOUT_S
 
 from standfast.wire.replica_agent import ReplicaState
 

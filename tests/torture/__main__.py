@@ -21,17 +21,18 @@ from tests.simulation.breakages import SOURCE, Breakage, breakages, broken_tree
 from tests.torture.breakages import TORTURE_BREAKAGES
 from tests.torture.commands.strikes import STRIKES
 from tests.torture.commands.trial import PARTS
-from tests.torture.hosts.operations import FAULTS
+from tests.torture.hosts.impairment import FAULTS
 from tests.torture.judge import Violation
 from tests.torture.postgresql.workload import find_bindir
 from tests.torture.seeds import open_trial, run_rounds
 from tests.torture.trial import Interrupted
-from tests.torture.workload import DATABASE_KINDS, OCF_PROVIDERS, PROGRAMS, Variant
+from tests.torture.workload import DATABASE_KINDS, OCF_PROVIDERS, PROGRAMS, Variant, list_combinations
 
 from standfast.linux import kernel_calls
 
 PROGRESS_S = 15
-KINDS = {
+MODES = {
+    "services": "use scripts and processes; this is the default workload",
     "clones": "use clones, primaries, constraints and node attributes",
     "commands": "run the administration commands, compare their plans with what happens, and disturb them",
     "disks": "use fence disks and a quorum disk, and make them fail or hang",
@@ -64,8 +65,8 @@ class Campaign:
             except Violation as violation:
                 self.violations.append(f"seed {seed}: {violation}")
                 again = f"./run torture --seed {seed} --seeds 1 --rounds {self._options.rounds}"
-                again += f" --{self._options.kind}" if self._options.kind else ""
-                again += f" --only {self._options.only}" if self._options.only else ""
+                again += "".join(f" --{one}" for one in self._options.modes)
+                again += "".join(f" --only {one}" for one in self._options.only)
                 again += f' --plant "{self._options.plant.name}"' if self._options.plant else ""
                 _print_lines(f"seed {seed}: FAILED", *violation.__notes__, f"To repeat: {again}")
             except Interrupted:
@@ -83,35 +84,38 @@ class Campaign:
             if self._options.verbose:
                 _print_lines(f"seed {seed}: {line}")
 
-        kind = self._options.kind
-        _print_lines(f"seed {seed}: {Variant.from_seed(seed, kind)}")
-        console = kind not in ("commands", "endpoints", "hosts")  # the commands unpair and remove nodes
+        modes = self._options.modes
+        variant = Variant.from_seed(seed, *modes)
+        _print_lines(f"seed {seed}: {variant}")
+        console = not (
+            variant.commands or variant.endpoints or variant.hosts
+        )  # the commands unpair and remove nodes
         with open_trial(
-            seed, self._counts, self.interrupt, echo, kind, parent=parent, console=console
+            seed, self._counts, self.interrupt, echo, *modes, parent=parent, console=console
         ) as trial:
-            if self._options.only:
-                trial.parts = (self._options.only,)
+            trial.parts = self._options.only
             run_rounds(trial, seed, self._options.rounds, self._counts, self._deadline)
         _print_lines(f"seed {seed}: passed")
 
     def describe_progress(self) -> str:
-        counts = self._counts
-        if self._options.kind in DATABASE_KINDS:
-            results = (
-                f"{counts['failover']} failovers ({counts['failover on 2 nodes']} on two nodes),"
+        counts, modes = self._counts, self._options.modes
+        results = (
+            f"{counts['acknowledged']} acknowledged commands ({counts['update']} updates),"
+            f" {counts['launch'] + counts['begin-start']} server starts"
+        )
+        if "hosts" in modes:
+            results += f", {counts['impairment']} impairments, {counts['fence']} fencings"
+        if _find_mode(modes, DATABASE_KINDS):
+            results += (
+                f", {counts['failover']} failovers ({counts['failover on 2 nodes']} on two nodes),"
                 f" {counts['called-safe']} faults called safe, {counts['switchover']} switchovers"
                 f" ({counts['switchover on 2 nodes']} on two nodes), {counts['forced promotion']} forced promotions,"
                 f" {counts['row']} acknowledged rows, {counts['kept slot']} kept slots,"
                 f" {counts['wrong edit']} wrong edits, {counts['restore']} restores"
             )
-        else:
-            results = (
-                f"{counts['acknowledged']} acknowledged commands ({counts['update']} updates),"
-                f" {counts['launch'] + counts['begin-start']} server starts"
-            )
-        if self._options.kind == "postgresql-hangs":
+        if "postgresql-hangs" in modes:
             results += f", {counts['hung disk']} hung disks, {counts['hung process']} hung processes"
-        if self._options.kind == "commands":
+        if "commands" in modes and "hosts" not in modes:
             strikes = ", ".join(f"{one}: {counts[one]}" for one in STRIKES)
             results += (
                 f", {sum(counts[one] for one in STRIKES)} strikes ({strikes}), {counts['wrong port']} wrong ports,"
@@ -129,31 +133,36 @@ def main() -> int:
     if reason := booted.reason_against() or lone_node.reason_against("corosync"):
         print(f"torture: {reason}; run ./run torture as root", file=sys.stderr)
         return 2
-    if options.kind in OCF_KINDS and not OCF_PROVIDERS.is_dir():
-        print(f"torture: --{options.kind} needs {OCF_PROVIDERS}; install resource-agents", file=sys.stderr)
+    ocf, database = (_find_mode(options.modes, kinds) for kinds in (OCF_KINDS, DATABASE_KINDS))
+    if ocf and not OCF_PROVIDERS.is_dir():
+        print(f"torture: --{ocf} needs {OCF_PROVIDERS}; install resource-agents", file=sys.stderr)
         return 2
-    if options.kind in DATABASE_KINDS and not find_bindir():
+    if database and not find_bindir():
         print(
-            f"torture: --{options.kind} needs a PostgreSQL server; install one, or set POSTGRESQL_BINDIR",
+            f"torture: --{database} needs a PostgreSQL server; install one, or set POSTGRESQL_BINDIR",
             file=sys.stderr,
         )
         return 2
-    if options.plant or options.kind in (*OCF_KINDS, *DATABASE_KINDS):
+    if options.plant or ocf or database:
         kernel_calls.unshare(kernel_calls.NEW_MOUNTS)
         kernel_calls.make_mounts_private()
-    if options.kind in OCF_KINDS:
+    if ocf:
         kernel_calls.bind_mount(PROGRAMS / "ocf", OCF_PROVIDERS)
     if options.plant:
         _plant_bug(options.plant)
     campaign = Campaign(options)
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, lambda *_: campaign.interrupt.set())
-    with _open_parent(options.kind) as parent, ThreadPoolExecutor(options.jobs) as executor:
+    with _open_parent(database) as parent, ThreadPoolExecutor(options.jobs) as executor:
         jobs = [executor.submit(campaign.run_job, parent) for _ in range(options.jobs)]
         while wait(jobs, PROGRESS_S).not_done:
             _print_lines(campaign.describe_progress())
     _print_lines(*campaign.violations, *campaign.errors, campaign.describe_progress())
     return 1 if campaign.violations else 2 if campaign.errors else 130 if campaign.interrupt.is_set() else 0
+
+
+def _find_mode(modes: list[str], kinds: tuple[str, ...]) -> str:
+    return next((one for one in modes if one in kinds), "")
 
 
 @contextmanager
@@ -197,17 +206,25 @@ def _parse_options() -> argparse.Namespace:
     add("--seeds", type=count, help="stop after this many seeds; each has a cluster of its own")
     add("--rounds", type=count, default=5, help="rounds of faults and recovery for each seed (5)")
     add("--jobs", type=count, default=1, help="seeds that run side by side (1)")
-    add_kind = parser.add_mutually_exclusive_group().add_argument
-    for kind, text in KINDS.items():
-        add_kind(f"--{kind}", action="store_const", dest="kind", const=kind, default="", help=text)
+    for mode, text in MODES.items():
+        add(f"--{mode}", action="append_const", dest="modes", const=mode, default=[], help=text)
     add(
-        "--only", choices=(*PARTS, *FAULTS), help="run only this part of --commands, or this fault of --hosts"
+        "--only",
+        action="append",
+        default=[],
+        choices=(*PARTS, *FAULTS),
+        help="run only this part of --commands, or this fault of --hosts; can be repeated",
     )
     add("--plant", type=_find_breakage, metavar="NAME", help="run with this bug of breakages.toml")
     add("--verbose", action="store_true", help="print the sequence as it happens")
     options = parser.parse_args()
-    if options.only and options.kind != (needed := "commands" if options.only in PARTS else "hosts"):
-        parser.error(f"--only {options.only} needs --{needed}")
+    for part in options.only:
+        if (needed := "commands" if part in PARTS else "hosts") not in options.modes:
+            parser.error(f"--only {part} needs --{needed}")
+        if part in PARTS and "hosts" in options.modes:
+            parser.error(f"--only {part} does not apply to the rounds of --hosts")
+    if "disks" in options.modes and all(one != "disks" for _, one in list_combinations(options.modes)):
+        parser.error("--commands needs power fencing; add another workload for --disks")
     options.minutes = options.minutes or (math.inf if options.seeds else 10)
     return options
 

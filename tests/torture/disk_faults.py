@@ -5,8 +5,7 @@ from random import Random
 
 from tests.torture.expectations import DRAINED
 from tests.torture.judge import Violation
-from tests.torture.recovery import RECOVERY_TIMEOUT_S
-from tests.torture.trial import Trial
+from tests.torture.trial import RECOVERY_TIMEOUT_S, Trial
 from tests.torture.workload import MARKER, WATCHDOG_S
 
 from standfast.conf.fencing.self_fencing import DISK_LEASE_MS
@@ -20,6 +19,11 @@ def begin_round(trial: Trial, rng: Random) -> None:
     trial.is_idle = False
     restore_disks(trial, rng)
     trial.nodes.restore_links()
+
+
+def interrupt_disks(trial: Trial, rng: Random) -> None:
+    survive_disk_outage(trial, rng)
+    restore_disks(trial, rng)
 
 
 def survive_disk_outage(trial: Trial, rng: Random) -> None:
@@ -73,10 +77,13 @@ def restore_disks(trial: Trial, rng: Random) -> None:
     """End all disk faults. Hung writes now reach the disks, however outdated they are."""
     trial.log("restore all disks")
     for node in rng.sample(trial.names, len(trial.names)):
-        trial.nodes.set_disk_state(node, DiskState.HEALTHY, None)
+        for disk in trial.workload.variant.disks:
+            trial.nodes.set_disk_state(node, DiskState.HEALTHY, disk)
 
 
 def _break_paths(trial: Trial, rng: Random, node: str, disks: Iterable[int]) -> None:
+    trial.causes.diskless.add(node)
+    trial.causes.allow_warnings(("quorum-device",), trial.names)
     for disk in disks:
         state = rng.choice((DiskState.HUNG, DiskState.FAILED))
         trial.log(f"disk {disk} of {node}: {state}")

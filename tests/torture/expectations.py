@@ -1,6 +1,6 @@
 """What the cluster has acknowledged, and which servers must or must not run as a result."""
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 from itertools import pairwise
 
@@ -70,6 +70,18 @@ class Expectations:
             if applies and decision.value and decision.forbids_launch and decision.witnesses:
                 return f"{subject} is {flag}"
         return ""
+
+    def list_affected_servers(self, named: Collection[str], failed: Collection[str]) -> set[str]:
+        """Return the servers of the services that were changed or `named` in a command, or have a `failed` server."""
+        return {
+            server
+            for services in self.versions.values()
+            for service in services
+            if service.get("name") in named
+            or not map_servers((service,)).keys().isdisjoint(failed)
+            or any(service not in others for others in self.versions.values())
+            for server in map_servers((service,))
+        }
 
     def find_active_version(self, running: Mapping[str, str]) -> int | None:
         """Return the version whose marker server runs, unless it is older than the acknowledged one."""

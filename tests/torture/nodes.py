@@ -19,6 +19,7 @@ from tests.corosync.booted import BootedMachine, some_machines
 from tests.corosync.power_strip import power_strip
 from tests.corosync.storm_lab import ask_power_switch
 from tests.support.daemon_calls import status_at
+from tests.torture.causes import Causes
 from tests.torture.workload import OCF_PROVIDERS, PROGRAMS, Variant, Workload
 
 from standfast.devtools.simulation.config.structural_edits import Services
@@ -36,6 +37,7 @@ class Nodes(ABC):
     """The machines of one cluster. Fencing can switch any of them off at any moment."""
 
     power: Path
+    causes: Causes  # each fault is recorded there
     console: Browser | None = None  # signed in to a console that is paired with every node
 
     @abstractmethod
@@ -43,11 +45,10 @@ class Nodes(ABC):
         """Raises OSError, StandfastError or TimeoutExpired if the command has no exit status."""
 
     @abstractmethod
-    def cut_link(self, one: str, other: str) -> None:
-        """Drop all traffic between two nodes, also after they have rebooted."""
+    def _cut_link(self, one: str, other: str) -> None: ...
 
     @abstractmethod
-    def restore_links(self) -> None: ...
+    def _restore_links(self) -> None: ...
 
     @abstractmethod
     def read_log(self, node: str) -> str: ...
@@ -61,8 +62,20 @@ class Nodes(ABC):
     def set_disk_state(self, node: str, state: DiskState, disk: int | None) -> None:
         raise NotImplementedError("only the lab has shared disks")
 
+    def cut_link(self, one: str, other: str) -> None:
+        """Drop all traffic between two nodes, also after they have rebooted."""
+        self.causes.links.add(frozenset((one, other)))
+        self._cut_link(one, other)
+
+    def restore_links(self) -> None:
+        self.causes.links.clear()
+        self._restore_links()
+
     def switch_power(self, node: str, action: str) -> bool:
         """Perform on, off, reboot or status, and return whether the node is on."""
+        if action != "status":
+            self.causes.faulty.add(node)
+            self.causes.unpowered.add(node)
         return ask_power_switch(self.power, action, node) == "ok on"
 
     def read_boot_id(self, node: str) -> str:
@@ -86,23 +99,25 @@ class Nodes(ABC):
         return None
 
     def kill_daemon(self, node: str, number: int = signal.SIGKILL) -> None:
+        self.causes.faulty.add(node)
         if pid := self.find_daemon(node):
             with suppress(ProcessLookupError):
                 os.kill(pid, number)
 
 
 class LabNodes(Nodes):
-    def __init__(self, lab: Lab) -> None:
+    def __init__(self, lab: Lab, names: tuple[str, ...]) -> None:
+        self.causes = Causes(names)
         self.lab = lab
         self.power = lab.place.power_socket
 
     def run_command(self, node: str, *words: str) -> CompletedProcess[str]:
         return self.lab.node(node).run(words, timeout_s=COMMAND_TIMEOUT_S)
 
-    def cut_link(self, one: str, other: str) -> None:
+    def _cut_link(self, one: str, other: str) -> None:
         self.lab.cut(one, other)
 
-    def restore_links(self) -> None:
+    def _restore_links(self) -> None:
         self.lab.heal()
 
     def set_disk_state(self, node: str, state: DiskState, disk: int | None) -> None:
@@ -137,6 +152,7 @@ class SystemdNodes(Nodes):
         self._machines = {machine.name: machine for machine in machines}
         self._switch = machines[0].switch
         self.power = power
+        self.causes = Causes(self._machines)
         self._run_nft(
             "add table bridge cuts; add chain bridge cuts links { type filter hook forward priority 0; }"
         )
@@ -144,11 +160,11 @@ class SystemdNodes(Nodes):
     def run_command(self, node: str, *words: str) -> CompletedProcess[str]:
         return self._pin_boot(node).run(*words, timeout_s=COMMAND_TIMEOUT_S)
 
-    def cut_link(self, one: str, other: str) -> None:
+    def _cut_link(self, one: str, other: str) -> None:
         for source, target in ((one, other), (other, one)):
             self._run_nft(f'add rule bridge cuts links iifname "{source}-*" oifname "{target}-*" drop')
 
-    def restore_links(self) -> None:
+    def _restore_links(self) -> None:
         self._run_nft("flush chain bridge cuts links")
 
     def read_log(self, node: str) -> str:
@@ -182,16 +198,17 @@ def boot_nodes(
     if not workload.variant.systemd:
         directory = workload.directory.with_name("lab")
         config = workload.write_configuration(1, services, directory / "power.sock")
-        disks = len(workload.variant.disks)
+        disks = len(workload.variant.disks) + len(workload.variant.own_disks)
         options = LabOptions(directory=directory, config=config, corosync=True, disks=disks, agents=console)
+        daemon = (sys.executable, *COROSYNC_DAEMON)
         if workload.variant.hosts:
             daemon = (sys.executable, "-P", f"{workload.directory}/impairable-daemon", *COROSYNC_DAEMON[2:])
-            options = replace(options, daemon=daemon, disks=len(workload.variant.nodes))
+            options = replace(options, daemon=daemon)
         if workload.variant.hangs:
-            daemon = (f"{workload.directory}/mount-database", sys.executable, *COROSYNC_DAEMON)
-            options = replace(options, daemon=daemon, disks=len(workload.variant.nodes))
+            daemon = (f"{workload.directory}/mount-database", *daemon)
+            options = replace(options, daemon=daemon)
         with Lab.up(options) as lab:
-            nodes = LabNodes(lab)
+            nodes = LabNodes(lab, workload.variant.nodes)
             nodes.initialize_disks(workload.variant)
             if console:
                 nodes.console = signed_in(directory / "console", [start_console(lab)])

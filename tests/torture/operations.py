@@ -6,7 +6,7 @@ from random import Random
 
 from tests.torture.expectations import DISABLED, DRAINED, FROZEN
 from tests.torture.trial import Trial
-from tests.torture.workload import TYPOS, map_servers, set_typos
+from tests.torture.workload import TYPOS, correct_services, map_servers, set_typos
 
 from standfast.devtools.simulation.config.structural_edits import apply_random_service_edits
 
@@ -37,9 +37,9 @@ def slow_down_servers(trial: Trial, rng: Random) -> None:
 
 
 def choose_node(trial: Trial, rng: Random) -> str:
-    """Prefer a node whose daemon runs."""
+    """Prefer a node whose daemon runs and that is not impaired."""
     nodes = rng.sample(trial.names, len(trial.names))
-    return next(filter(trial.nodes.find_daemon, nodes), nodes[0])
+    return next((one for one in nodes if one != trial.impaired and trial.nodes.find_daemon(one)), nodes[0])
 
 
 def _choose_service(trial: Trial, rng: Random) -> str:
@@ -57,11 +57,14 @@ def edit_structure(trial: Trial, rng: Random) -> None:
     edited = apply_random_service_edits(
         trial.expected.services, rng, tag, partial(trial.workload.create_resource, rng)
     )
+    if correct_services(edited.services) != edited.services:
+        trial.causes.allow_warnings(("programs",), trial.names)
     trial.update_services(choose_node(trial, rng), edited.services, "; ".join(edited.edits))
 
 
 def mistype_parameter(trial: Trial, rng: Random) -> None:
     typo = rng.choice(TYPOS)
+    trial.causes.allow_warnings(("programs",), trial.names)
     trial.update_services(choose_node(trial, rng), set_typos(trial.expected.services, typo), "=".join(typo))
 
 

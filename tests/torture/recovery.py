@@ -9,13 +9,12 @@ from subprocess import TimeoutExpired
 
 from tests.torture.expectations import DISABLED, DRAINED, FROZEN
 from tests.torture.judge import Violation
-from tests.torture.trial import Trial
+from tests.torture.trial import RECOVERY_TIMEOUT_S, Trial
 from tests.torture.workload import correct_services, map_servers
 
 from standfast.errors import StandfastError
 from standfast.wire.control.protocol import Status
 
-RECOVERY_TIMEOUT_S = 180  # ample for a heavily loaded machine; longer than any command's timeout
 NODE_RETRY_S = 10
 
 

@@ -23,6 +23,7 @@ from tests.torture.commands.trial import CommandTrial
 from tests.torture.endpoints import operations as endpoint_operations
 from tests.torture.endpoints.trial import EndpointTrial, EndpointWorkload
 from tests.torture.hosts import operations as host_operations
+from tests.torture.hosts import operators
 from tests.torture.hosts.trial import HostTrial, HostWorkload
 from tests.torture.judge import Violation
 from tests.torture.nodes import boot_nodes
@@ -35,6 +36,7 @@ from tests.torture.postgresql.workload import DatabaseWorkload
 from tests.torture.recovery import await_recovery
 from tests.torture.report.isolated_faults import check_isolated_faults
 from tests.torture.report.judge import check_report
+from tests.torture.standby import boot_isolated_standby
 from tests.torture.statements.judge import check_statements
 from tests.torture.statements.lost_node import check_statements_before_fencing
 from tests.torture.trial import Transcript, Trial
@@ -43,6 +45,7 @@ from tests.torture.workload import Variant, Workload
 COMMANDS_MAX = 32  # running at the same time
 LOST_NODE_INTERVAL = 2  # in rounds
 ISOLATED_FAULT_INTERVAL = 3
+STANDBY_INTERVAL = 4
 
 
 class Kind(NamedTuple):
@@ -51,7 +54,8 @@ class Kind(NamedTuple):
     workload: type[Workload]
     trial: type[Trial]
     await_start: Callable[[Trial], None]
-    run_round: Callable[[Trial, int, int], None]
+    run_round: Callable[[Trial, int, int], None] | None
+    operator: type[operators.Operator] | None  # for the rounds with an impaired node
     await_recovery: Callable[[Trial], None] | None = None  # if a node can be held lost but not fenced
 
 
@@ -61,8 +65,7 @@ def open_trial(
     counts: Counter[str],
     interrupt: Event,
     echo: Callable[[str], None],
-    kind: str = "",
-    *,
+    *modes: str,
     parent: str = "/tmp",
     console: bool = False,
 ) -> Iterator[Trial]:
@@ -72,8 +75,8 @@ def open_trial(
     """
     transcript = Transcript(echo)
     with tempfile.TemporaryDirectory(prefix="sf-torture-", dir=parent) as directory:
-        variant = Variant.from_seed(seed, kind)
-        parts = _get_kind(variant)
+        variant = Variant.from_seed(seed, *modes)
+        parts = get_kind(variant)
         workload = parts.workload(Path(directory, "shared"), variant)
         services = workload.create_services(Random(seed))
         transcript.add_line(f"{workload.variant}; {workload.describe_services(services)}")
@@ -103,30 +106,44 @@ def open_trial(
                 raise
 
 
-def _get_kind(variant: Variant) -> Kind:
+def get_kind(variant: Variant) -> Kind:
     if variant.replication:
         return Kind(
             DatabaseWorkload,
             DatabaseTrial,
             create_database,
             hangs.run_round if variant.hangs else database_operations.run_round,
+            operators.DatabaseOperator,
             database_trial.await_recovery,
         )
     if variant.endpoints:
-        return Kind(EndpointWorkload, EndpointTrial, EndpointTrial.await_start, endpoint_operations.run_round)
-    if variant.hosts:
-        return Kind(HostWorkload, HostTrial, HostTrial.await_start, host_operations.run_round)
+        return Kind(
+            EndpointWorkload,
+            EndpointTrial,
+            EndpointTrial.await_start,
+            endpoint_operations.run_round,
+            operators.EndpointOperator,
+        )
     if variant.commands:
-        return Kind(CommandWorkload, CommandTrial, CommandTrial.await_start, command_rounds.run_round)
+        return Kind(
+            CommandWorkload,
+            CommandTrial,
+            CommandTrial.await_start,
+            command_rounds.run_round,
+            operators.CommandOperator,
+        )
     if variant.clones:
         return Kind(
             CloneWorkload,
             clone_trial.CloneTrial,
             clone_trial.await_recovery,
             clone_operations.run_round,
+            operators.CloneOperator,
             clone_trial.await_recovery,
         )
-    return Kind(Workload, Trial, await_recovery, _run_round, None if variant.disks else await_recovery)
+    if variant.hosts:
+        return Kind(HostWorkload, HostTrial, HostTrial.await_start, None, operators.ServiceOperator)
+    return Kind(Workload, Trial, await_recovery, _run_round, None, await_recovery)
 
 
 def _keep_evidence(trial: Trial, transcript: Transcript, directory: Path) -> None:
@@ -146,20 +163,39 @@ def run_rounds(
 
     Each step has its own generator, so a command that is refused in one run does not change later kinds of operations.
     """
-    kind = _get_kind(trial.workload.variant)
+    variant = trial.workload.variant
+    kind = get_kind(variant)
     for number in range(1, rounds + 1):
         trial.log(f"round {number}")
-        kind.run_round(trial, seed, number)
+        if variant.power_probe:
+            trial.nodes.run_command(trial.names[0], "standfast", "fence", "check")  # proves the device
+        trial.causes.begin_round(time.monotonic())
+        if variant.hosts:
+            host_operations.run_round(kind.operator, trial, seed, number)
+        else:
+            kind.run_round(trial, seed, number)
         if not isinstance(trial, EndpointTrial | HostTrial):  # their rounds check the status themselves
             check_statements(trial)
-        if number % LOST_NODE_INTERVAL == 0 and kind.await_recovery:
-            check_statements_before_fencing(trial, Random(f"{seed}/{number}/lost"))
-            kind.await_recovery(trial)
-        if number % ISOLATED_FAULT_INTERVAL == 0 and kind.await_recovery is await_recovery:
-            check_isolated_faults(trial, Random(f"{seed}/{number}/isolated"))
+        if kind.await_recovery and not variant.hosts:
+            _run_fixed_scenarios(trial, kind.await_recovery, seed, number)
         counts["round"] += 1
         if time.monotonic() > deadline:
             return
+
+
+def _run_fixed_scenarios(trial: Trial, recover: Callable[[Trial], None], seed: int, number: int) -> None:
+    """Run the scenarios that are due after this round, each on a recovered cluster."""
+    has_disks, is_default = bool(trial.workload.variant.disks), recover is await_recovery
+    for name, scenario, interval, applies in (
+        ("lost", check_statements_before_fencing, LOST_NODE_INTERVAL, not has_disks),
+        ("outage", disk_faults.interrupt_disks, LOST_NODE_INTERVAL, has_disks and not is_default),
+        ("isolated", check_isolated_faults, ISOLATED_FAULT_INTERVAL, is_default and not has_disks),
+        ("standby", boot_isolated_standby, STANDBY_INTERVAL, len(trial.names) == 2 and not has_disks),
+    ):
+        if applies and number % interval == 0:
+            trial.causes.begin_round(time.monotonic())
+            scenario(trial, Random(f"{seed}/{number}/{name}"))
+            recover(trial)
 
 
 def _run_round(trial: Trial, seed: int, number: int) -> None:
@@ -172,7 +208,6 @@ def _run_round(trial: Trial, seed: int, number: int) -> None:
         disk_faults.begin_round(trial, Random(f"{seed}/{number}/disks"))
     if trial.workload.variant.power_probe:
         weights[cut_power] = 12
-        trial.nodes.run_command(trial.names[0], "standfast", "fence", "check")  # proves the device
     for step in range(steps):
         apply_operation(trial, Random(f"{seed}/{number}/{step}"), weights)
     if trial.workload.variant.disks:

@@ -43,18 +43,30 @@ def test_round_passes_and_a_wrong_statement_and_a_second_server_are_detected(see
             trial.watch(WAIT_S_MAX)
 
 
-def test_commands_do_what_their_plans_say() -> None:
-    """The seed changes a constraint and a resource, passes through maintenance mode, and restarts all daemons."""
+def run_torture(*options: str) -> str:
+    """Return the output of one round, which must pass. The test agent's private mount needs a process of its own."""
     need_corosync()
     if not OCF_PROVIDERS.is_dir():
         pytest.skip("the package resource-agents is not installed")
-    # The test agent is mounted in a private namespace, which needs a process of its own.
-    command = (sys.executable, "-m", "tests.torture", "--commands", "--seed=2510", "--seeds=1", "--rounds=1")
+    command = (sys.executable, "-m", "tests.torture", "--seeds=1", "--rounds=1", *options)
     result = subprocess.run(
-        (*command, "--only=plans"), cwd=Path(__file__).parents[2], capture_output=True, text=True, check=False
+        command, cwd=Path(__file__).parents[2], capture_output=True, text=True, check=False
     )
     assert result.returncode == 0, result.stdout + result.stderr
-    assert "1 rounds, 6 operations" in result.stdout
+    return result.stdout
+
+
+def test_commands_do_what_their_plans_say() -> None:
+    """The seed changes a constraint and a resource, passes through maintenance mode, and restarts all daemons."""
+    assert "1 rounds, 6 operations" in run_torture("--commands", "--seed=2510", "--only=plans")
+
+
+# Clones on two nodes, commands on three of which one is stopped, and PostgreSQL on two.
+@pytest.mark.long
+@pytest.mark.parametrize(("seed", "fault"), [(0, "no-fork"), (3, "read-only-disk"), (4, "full-disk")])
+def test_primary_stays_available_with_an_impaired_node(seed: int, fault: str) -> None:
+    modes = ("--hosts", "--clones", "--commands", "--postgresql")
+    assert " 1 impairments" in run_torture(*modes, f"--seed={seed}", f"--only={fault}")
 
 
 def test_postgresql_fails_over_and_a_second_writable_server_is_detected() -> None:

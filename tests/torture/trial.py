@@ -3,21 +3,29 @@
 import subprocess
 import time
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from concurrent.futures import Executor, Future
+from contextlib import suppress
 from pathlib import Path
 from threading import Event
 from typing import NamedTuple
 
 from tests.torture.expectations import DISABLED, DRAINED, FROZEN, Decision, Expectations
-from tests.torture.judge import Judge
+from tests.torture.judge import Event as JournalEvent
+from tests.torture.judge import Judge, Violation
 from tests.torture.nodes import Nodes
-from tests.torture.workload import Workload
+from tests.torture.workload import MARKER, Workload
 
 from standfast.devtools.simulation.config.structural_edits import Services
 from standfast.errors import StandfastError
+from standfast.lab.client_protocol import DaemonAction
+from standfast.wire.control.protocol import Status
+from standfast.wire.health import Check
 
 POLL_S = 0.25
+STATUS_INTERVAL_S = 2
+FENCING_KINDS = ("fence", "revoke")  # these lines name the victim, and then the node that fences it
+RECOVERY_TIMEOUT_S = 180  # ample for a heavily loaded machine; longer than any command's timeout
 COMMANDS = {  # by flag and permanence: the commands that clear it and set it
     (DISABLED, False): ("clusvcadm -e", "clusvcadm -d"),
     (DISABLED, True): ("standfast service enable", "standfast service disable"),
@@ -83,7 +91,13 @@ class Trial:
         self.crashed: set[str] = set()  # servers, since the last recovery
         self.boot_ids: dict[str, str] = {}  # of the nodes that are on, and neither stopped nor fenced
         self.injections: list[Injection] = []
+        self.causes = nodes.causes
+        self.parts: Collection[str] = ()  # of the rounds, or the faults of impaired nodes; all if it is empty
+        self.impaired = ""  # the node that the operator avoids
+        self.timers: list[tuple[float, Callable[[], None]]] = []  # each is called once, at its monotonic time
         self.counts = counts
+        self._statuses: dict[str, Future[Status | None]] = {}
+        self._statuses_due_s = 0.0
         self._executor = executor
         self._interrupt = interrupt
 
@@ -103,15 +117,68 @@ class Trial:
             if node not in absent and (boot := self.nodes.read_boot_id(node))
         }
         self.expected.expire_decisions(self.boot_ids)
+        self.causes.note_partition()
         for event in events:
             if event.kind not in self.judge.QUIET_KINDS:
-                self.log(f"      {event.node}: {event.kind} {event.server}", float(event.time))
+                by = "by " * (event.kind in FENCING_KINDS)
+                self.log(f"      {event.node}: {event.kind} {by}{event.server}", float(event.time))
                 self.counts[event.kind] += 1
             if event.kind == "crash":
                 self.crashed.add(event.server)
+            if event.kind in FENCING_KINDS:
+                self.check_fencing(event.node, event.server)
+            else:
+                self.check_interruption(event)
             self.judge.check_event(event)
         for subject in finished:
             self._finish_command(self.pending.pop(subject))
+        if time.monotonic() > self._statuses_due_s:
+            self._check_warnings()
+        while self.timers and time.monotonic() > self.timers[0][0]:
+            self.timers.pop(0)[1]()
+
+    def check_fencing(self, victim: str, fencer: str) -> None:
+        self.causes.check_fencing(victim, fencer)
+
+    def check_interruption(self, event: JournalEvent) -> None:
+        """Raise Violation if this line, which the judge has not seen yet, shows an interruption without a cause."""
+        if event.kind == "exit" and not event.server.startswith(MARKER):
+            failed = self.crashed | {server for server, _ in self.judge.unfinished_starts}
+            affected = self.expected.list_affected_servers(self.causes.services, failed)
+            self.causes.check_interruption(event.server, event.node, affected)
+
+    def allow_lasting_warnings(self) -> None:
+        """Excuse the warnings whose causes this workload keeps from one round to the next."""
+
+    def _check_warnings(self) -> None:
+        """Judge the statuses that have arrived, and ask for new ones in the background, because a node may hang."""
+        self._statuses_due_s = time.monotonic() + STATUS_INTERVAL_S
+        self.allow_lasting_warnings()
+        if not self.workload.variant.hosts:  # the nodes use the disk of this machine
+            self.causes.allow_warnings((Check.DISK_SLOW, Check.DISK_SPACE), self.names)
+        if self.workload.variant.quorum_disk:
+            self.causes.allow_warnings((Check.QUORUM_DEVICE,), self.causes.lost)
+        for node in self.names:
+            request = self._statuses.get(node)
+            if request is None or request.done():
+                status = request and request.result()
+                for warning in status.health if status else ():
+                    self.causes.check_warning(warning, time.monotonic())
+                self._statuses[node] = self._executor.submit(self.nodes.read_status, node)
+
+    def await_absence(
+        self, violation: str, find: Callable[[], str], within_s: float = RECOVERY_TIMEOUT_S
+    ) -> None:
+        """Keep judging until `find` describes no more problem; raises Violation."""
+        deadline = time.monotonic() + within_s
+        self.observe()
+        while problem := find():
+            if time.monotonic() > deadline:
+                raise Violation(f"{violation}: after {within_s} s, {problem}")
+            self.watch(1)
+
+    def await_answers(self) -> None:
+        self.await_absence("no answer", lambda: ", ".join(one.text for one in self.pending.values()))
 
     def watch(self, seconds: float, until: Callable[[], object] = lambda: False) -> None:
         """Keep judging for this long, or until the condition holds."""
@@ -140,6 +207,7 @@ class Trial:
         if subject not in self.pending:
             self.log(f"{node}# {text}")
             self.note_injection(text, node)
+            self.causes.note_command(node, text)
             result = self._executor.submit(self.nodes.run_command, node, *text.split())
             self.pending[subject] = Command(f"{node}# {text}", result, on_success)
 
@@ -156,6 +224,7 @@ class Trial:
         assert result.returncode != 127, output  # a missing program must not pass for a refusal
         if result.returncode == 0 and "may not hold" not in output:
             self.counts["acknowledged"] += 1
+            self.causes.note_success(command.text.partition("# ")[2])
             command.on_success()
 
     def set_flag(self, node: str, flag: str, subject: str, *, value: bool, permanent: bool) -> None:
@@ -197,6 +266,10 @@ class Trial:
         """Switch the node on, or start its daemon, if that is needed."""
         if not self.nodes.switch_power(node, "status"):
             self.switch_power(node, "on")
+        elif self.workload.variant.hosts:  # only the lab starts the daemon that can be impaired
+            if node in self.causes.lost and not self.nodes.find_daemon(node):
+                with suppress(StandfastError):  # it is already starting
+                    self.nodes.lab.operate_daemon(node, DaemonAction.START)
         elif f"daemon {node}" not in self.pending and not self.nodes.find_daemon(node):
             self.workload.record_event("new-daemon", node)
             self.start_command(f"daemon {node}", node, "standfast up --no-wait")

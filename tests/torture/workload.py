@@ -4,6 +4,7 @@ import os
 import shutil
 import sys
 import time
+from collections.abc import Collection
 from pathlib import Path
 from random import Random
 from typing import NamedTuple
@@ -17,6 +18,8 @@ from standfast.devtools.simulation.config.structural_edits import Services, drop
 from standfast.resources.special_attributes import INDEPENDENT
 
 DATABASE_KINDS = ("postgresql", "postgresql-hangs")
+WORKLOADS = ("services", "clones", "commands", "endpoints", *DATABASE_KINDS)
+FENCINGS = ("disks", "probe")
 OCF_PROVIDERS = Path("/usr/lib/ocf/resource.d")
 PROGRAMS = Path(__file__).with_name("programs")
 MARKER = "version-"  # with a number: the server that shows which configuration is active
@@ -26,7 +29,7 @@ TYPOS = (("stop_signal", "TREM"), ("shutdown_wait", "1O"))
 
 
 class Variant(NamedTuple):
-    """The kind of cluster. Any eight consecutive seeds cover all kinds."""
+    """The kind of cluster."""
 
     nodes: tuple[str, ...]
     systemd: bool
@@ -42,29 +45,47 @@ class Variant(NamedTuple):
     hosts: bool = False
     endpoints: bool = False
     recover: bool = False  # a lasting failure of the endpoint is a failure of its service
+    serial: int = 0  # rises by one from each seed to the next with the same combination and size
 
     @classmethod
-    def from_seed(cls, seed: int, kind: str = "") -> "Variant":
-        """`kind` is "", or the name of the option that selects a kind of cluster."""
-        nodes = ("vapp1", "vapp2", "vapp3")[: 2 + seed % 2]
-        if kind in DATABASE_KINDS:
-            policy, action = "strict" if seed & 2 else "degrade", "reboot" if seed & 4 else "off"
-            return cls(
-                nodes, False, False, replication=policy, fence_action=action, hangs=kind != "postgresql"
-            )
-        if kind == "clones":
-            return cls(nodes, bool(seed & 2), False, clones=True)
-        if kind == "commands":
-            return cls(nodes, False, False, clones=True, commands=True)
-        if kind == "endpoints":
-            return cls(nodes, False, False, endpoints=True, recover=bool(seed & 2))
-        if kind == "hosts":
-            return cls(("vapp1", "vapp2", "vapp3"), False, False, hosts=True)
-        if kind == "probe":
-            return cls(nodes, False, False, fence_action="off" if seed & 2 else "reboot", power_probe=True)
-        if kind == "disks":
-            return cls(nodes, False, False, fence_disks=3 if seed & 2 else 1, quorum_disk=not seed & 4)
-        return cls(nodes, bool(seed & 2), bool(seed & 4), fence_action="off" if seed & 4 else "reboot")
+    def from_seed(cls, seed: int, *modes: str) -> "Variant":
+        """`modes` are names of options. Consecutive seeds run each of their combinations on two nodes and on three."""
+        combinations = list_combinations(modes)
+        cycle, position = divmod(seed, 2 * len(combinations))
+        workload, fencing = combinations[position // 2]
+        first, second, hosts = bool(cycle & 1), bool(cycle & 2), "hosts" in modes
+        is_database, hangs = workload in DATABASE_KINDS, workload == "postgresql-hangs"
+        needs_lab = hosts or bool(fencing)
+        storage_fencing = workload == "services" and second and not needs_lab
+        if is_database:
+            stays_off = not second
+        else:
+            stays_off = storage_fencing or (first and (workload, fencing) == ("services", "probe"))
+        fence_disks = 3 if first and not (hosts and hangs) else 1  # a lab has at most eight disks
+        return cls(
+            nodes=("vapp1", "vapp2", "vapp3")[: 2 + seed % 2],
+            systemd=workload in ("services", "clones") and first and not needs_lab,
+            storage_fencing=storage_fencing,
+            fence_disks=fence_disks if fencing == "disks" else 0,
+            quorum_disk=fencing == "disks" and not second,
+            clones=workload in ("clones", "commands"),
+            commands=workload == "commands",
+            replication=("strict" if first else "degrade") if is_database else "",
+            hangs=hangs,
+            fence_action="off" if (stays_off or hosts) and fencing != "disks" else "reboot",
+            power_probe=fencing == "probe",
+            hosts=hosts,
+            endpoints=workload == "endpoints",
+            recover=workload == "endpoints" and first,
+            serial=cycle + position,
+        )
+
+    @property
+    def own_disks(self) -> dict[tuple[str, str], int]:
+        """The numbers of the lab disks that only one node uses, by their content and that node."""
+        contents = ["state"] * self.hosts + ["database"] * self.hangs
+        keys = ((content, node) for content in contents for node in self.nodes)
+        return {key: number for number, key in enumerate(keys, len(self.disks) + 1)}
 
     @property
     def disks(self) -> range:
@@ -76,18 +97,31 @@ class Variant(NamedTuple):
         return {f"/dev/shared{number}": str(UUID(int=number)) for number in self.disks[: self.fence_disks]}
 
     def __str__(self) -> str:
-        if self.replication:
-            return f"{len(self.nodes)} nodes, policy {self.replication}, fence action {self.fence_action}"
-        if self.disks:
-            return f"{len(self.nodes)} nodes, fence disks: {self.fence_disks}, quorum disks: {self.quorum_disk:d}"
-        if self.endpoints:
-            return f"{len(self.nodes)} nodes, an endpoint with recover={self.recover:d}"
-        if self.hosts:
-            return "3 nodes, of which one at a time is impaired"
-        if self.power_probe:
-            return f"{len(self.nodes)} nodes, power probe, fence action {self.fence_action}"
-        init = "systemd and cgroup v2" if self.systemd else "no systemd or cgroups"
-        return f"{len(self.nodes)} nodes, {init}, {'storage' if self.storage_fencing else 'power'} fencing"
+        features = {
+            f"{len(self.nodes)} nodes": True,
+            "one at a time impaired": self.hosts,
+            "systemd and cgroup v2": self.systemd,
+            "commands" if self.commands else "clones": self.clones,
+            f"PostgreSQL with policy {self.replication}": self.replication,
+            "hangs": self.hangs,
+            f"an endpoint with recover={self.recover:d}": self.endpoints,
+            f"fence disks: {self.fence_disks}, quorum disks: {self.quorum_disk:d}": self.disks,
+            "storage fencing"
+            if self.storage_fencing
+            else f"fence action {self.fence_action}": not self.disks,
+            "power probe": self.power_probe,
+        }
+        return ", ".join(text for text, is_present in features.items() if is_present)
+
+
+def list_combinations(modes: Collection[str]) -> list[tuple[str, str]]:
+    """Return each chosen workload with each chosen kind of fencing, or with "". The commands need power ports."""
+    return [
+        (workload, fencing)
+        for workload in [one for one in WORKLOADS if one in modes] or ["services"]
+        for fencing in [one for one in FENCINGS if one in modes and (workload, one) != ("commands", "disks")]
+        or [""]
+    ]
 
 
 class Workload:
@@ -107,6 +141,11 @@ class Workload:
         (directory / "journal").touch()
         (directory / "fence_lab").symlink_to(Path(sys.prefix, "bin/fence_lab"))
         os.mkfifo(directory / "idle")
+        for (content, node), number in variant.own_disks.items():
+            (directory / f"{content}-disk-{node}").symlink_to(f"/dev/shared{number}")
+        if variant.hosts or variant.commands or variant.endpoints:
+            # A node that is merely slow must not be lost, because its fencing would be a violation.
+            self.POST_JOIN_DELAY_S, self.TOKEN_MS = 120, 10_000
 
     def read_events(self) -> list[Event]:
         """Return the complete journal lines that were added since the last call."""

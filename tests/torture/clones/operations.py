@@ -75,6 +75,8 @@ def toggle_attribute(trial: CloneTrial, rng: Random) -> None:
     if attribute in trial.pending:
         return
     trial.lacking ^= {(attribute, node)}
+    trial.causes.services.add(service)
+    trial.allow_lasting_warnings()
     trial.judge.lacking.discard((attribute, node))
     trial.log(f"{attribute} of {node} becomes {node in lacking:d}")
     file = trial.workload.directory / f"no-uplink-{node}"

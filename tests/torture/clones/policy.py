@@ -1,5 +1,6 @@
 """Random configurations with clones and constraints, in a model that shares no code with the product."""
 
+from collections.abc import Collection
 from pathlib import Path
 from random import Random
 from typing import NamedTuple
@@ -72,6 +73,37 @@ def edit_policy(old: Policy, rng: Random, nodes: int) -> Policy:
         elif name != PRIMARY:
             services[name] = services[name]._replace(edition=edition + 1)
     return Policy(new.capacity if kind == "rules" else old.capacity, services)
+
+
+def list_affected(services: Collection[str], policies: Collection[Policy]) -> set[str]:
+    """Return the services that may have to stop or move because these ones stop, start or move.
+
+    A given service is included only if the rules lead back to it, as when its copies compete for capacity.
+    """
+    found: set[str] = set()
+    causes = list(services)
+    while causes:
+        cause = causes.pop()
+        for policy in policies:
+            own = policy.services.get(cause, Rules())
+            for name, rules in policy.services.items():
+                competes = own.demand and rules.demand
+                follows = cause in (rules.after, rules.colocate, rules.separate)
+                if name not in found and (follows or competes or name == own.colocate):
+                    found.add(name)
+                    causes.append(name)
+    return found
+
+
+def list_changed(policies: Collection[Policy]) -> set[str]:
+    """Return the services whose rules differ among the policies, or for which the capacity does."""
+    return {
+        name
+        for one in policies
+        for other in policies
+        for name, rules in one.services.items()
+        if rules != other.services.get(name) or (rules.demand and one.capacity != other.capacity)
+    }
 
 
 class CloneWorkload(Workload):

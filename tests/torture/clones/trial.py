@@ -1,12 +1,14 @@
 """A cluster with clones and constraints under torture, and the end of its rounds."""
 
 import time
+from collections.abc import Collection
 
-from tests.torture.clones.judge import CloneJudge, list_differences
-from tests.torture.clones.policy import LICENSED, PRIMARY, Policy
-from tests.torture.judge import Violation
-from tests.torture.recovery import NODE_RETRY_S, RECOVERY_TIMEOUT_S
-from tests.torture.trial import Trial
+from tests.torture.causes import Causes
+from tests.torture.clones.judge import CloneJudge, list_differences, list_nodes
+from tests.torture.clones.policy import LICENSED, PRIMARY, UPLINK, Policy, list_affected, list_changed
+from tests.torture.judge import Event, Violation
+from tests.torture.recovery import NODE_RETRY_S
+from tests.torture.trial import RECOVERY_TIMEOUT_S, Trial
 
 from standfast.conf.instances import get_configured_name
 from standfast.wire.control.protocol import Status
@@ -23,10 +25,31 @@ class CloneTrial(Trial):
         self.may_be_disabled: set[str] = set()
         self.may_fail: set[str] = set()  # by on_fail="block" or a failed stop
 
+    def check_interruption(self, event: Event) -> None:
+        causes, policies = self.causes, self.judge.policies
+        service = PRIMARY if event.kind == "begin-demote" else event.server
+        if event.kind.startswith(("crash", "failed-")):
+            causes.services.add(service)
+            causes.blocking |= {event.node} if (event.kind, service) == ("failed-stop", "db") else set()
+        elif event.kind in ("begin-stop", "begin-demote") and (service, event.node) in self.judge.up:
+            causes.check_interruption(service, event.node, list_interruptible(causes, policies))
+
+    def allow_lasting_warnings(self) -> None:
+        self.causes.allow_warnings(("healthcheck",), list_nodes(UPLINK, self.lacking))
+
     def write_license(self, asked: str, node: str) -> None:
         self.unconfirmed.add(node)
         command = f"standfast attribute set {LICENSED} {(LICENSED, node) not in self.lacking:d} --node {node}"
         self.start_command(LICENSED, asked, command, lambda: self.unconfirmed.discard(node))
+
+
+def list_interruptible(causes: Causes, policies: Collection[Policy]) -> set[str]:
+    """Return the services that may stop even on a node without a fault."""
+    origins = {*map(get_service, causes.services), *list_changed(policies)}
+    if causes.lost or causes.vacated:  # what does not run on every node may have to move
+        rules = (pair for one in policies for pair in one.services.items())
+        origins |= {name for name, its in rules if its.limit < len(causes.nodes) or name == PRIMARY}
+    return origins | list_affected(origins, policies)
 
 
 def await_recovery(trial: CloneTrial) -> None:

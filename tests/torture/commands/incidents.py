@@ -30,8 +30,13 @@ UNUSED_OUTLET = 9
 def clear_problems(trial: CommandTrial) -> None:
     """Run the remedies for what earlier operations have left, which ends all disables and standbys."""
     with run_incident(trial, "the earlier operations"):
-        allow_any_action(trial)
-        trial.revoke_decisions(lambda one: one.kind in (DISABLED, DRAINED))
+        expect_remedies(trial)
+
+
+def expect_remedies(trial: CommandTrial) -> None:
+    """Let the remedies of this step end all disables and standbys."""
+    allow_any_action(trial)
+    trial.revoke_decisions(lambda one: one.kind in (DISABLED, DRAINED))
 
 
 def _build_stop(trial: CommandTrial, rng: Random) -> Target:
@@ -94,7 +99,11 @@ def strike_node_stop(trial: CommandTrial, rng: Random) -> None:
 
 def strike_switchover(trial: CommandTrial, rng: Random) -> None:
     text = f"standfast service move {trial.configuration.get_name(PRIMARY)} --yes"
-    _strike_after(trial, rng, Target(text, rng.choice(trial.members), ("demote", "promote")))
+    _strike_after(
+        trial,
+        rng,
+        Target(text, rng.choice(trial.members), ("demote", "promote"), moves=False, names=(PRIMARY,)),
+    )
 
 
 def strike_key_rotation(trial: CommandTrial, rng: Random) -> None:
@@ -228,6 +237,21 @@ def isolate_with_wrong_port(trial: CommandTrial, rng: Random) -> None:
         # Of two nodes, the one that cannot be fenced wins.
         _set_ports(trial, {subject: subject}, others[0] if len(others) > 1 else subject)
         trial.counts["wrong port"] += 1
+
+
+def has_secondary(trial: CommandTrial) -> bool:
+    return set() < list_nodes(PRIMARY, trial.judge.up) < list_nodes("db", trial.judge.up)
+
+
+def roll_back_bad_edit(trial: CommandTrial, rng: Random) -> None:
+    """Give the database a definition that starts nowhere. It fails on a secondary, so no primary may stop."""
+    name = trial.configuration.get_name("db")
+    text = f"standfast resource set {name} db edition={UNSTARTABLE} --rollback-on-failure --yes"
+    trial.judge.pinned = {PRIMARY, "vip"}
+    with run_incident(trial, text):
+        start_command(trial, Target(text, rng.choice(trial.members), moves=False, names=("db",))).await_exit()
+    trial.judge.pinned = set()
+    trial.counts["bad definition"] += 1
 
 
 def list_running_followers(trial: CommandTrial) -> list[str]:

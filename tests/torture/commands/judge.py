@@ -9,8 +9,7 @@ from collections.abc import Collection
 from dataclasses import dataclass, field
 
 from tests.torture.clones.judge import CloneJudge, Instance, check_room, has_dependency, list_nodes
-from tests.torture.clones.policy import PRIMARY, Policy
-from tests.torture.commands.model import list_affected
+from tests.torture.clones.policy import PRIMARY, Policy, list_affected
 from tests.torture.commands.plans import FENCE, START, STOP, Planned
 from tests.torture.judge import Event, Violation
 

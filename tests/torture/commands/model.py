@@ -73,31 +73,7 @@ def create_policy(rng: Random, nodes: int) -> Policy:
     return Policy(2, services)
 
 
-def list_affected(services: Collection[str], policies: Collection[Policy]) -> set[str]:
-    """Return the services that may have to stop or move because these ones stop, start or move.
-
-    A given service is included only if the rules lead back to it, as when its copies compete for capacity.
-    """
-    found: set[str] = set()
-    causes = list(services)
-    while causes:
-        cause = causes.pop()
-        for policy in policies:
-            own = policy.services.get(cause, Rules())
-            for name, rules in policy.services.items():
-                competes = own.demand and rules.demand
-                follows = cause in (rules.after, rules.colocate, rules.separate)
-                if name not in found and (follows or competes or name == own.colocate):
-                    found.add(name)
-                    causes.append(name)
-    return found
-
-
 class CommandWorkload(CloneWorkload):
-    # A node that is merely slow must not be lost, because its fencing would be a violation.
-    POST_JOIN_DELAY_S = 120
-    TOKEN_MS = 10_000
-
     def __init__(self, directory: Path, variant: Variant) -> None:
         super().__init__(directory, variant)
         (directory / "static-scores").touch()

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 from tests.torture.commands.terminal import Terminal
 from tests.torture.commands.trial import CommandTrial
 from tests.torture.judge import Violation
-from tests.torture.recovery import RECOVERY_TIMEOUT_S
+from tests.torture.trial import RECOVERY_TIMEOUT_S
 
 from standfast.wire.health import Problem, ProblemKind, Remedy, RemedyOperation
 

@@ -7,7 +7,7 @@ from random import Random
 from tests.torture.clones.policy import PRIMARY
 from tests.torture.commands import cluster, faults, incidents, services
 from tests.torture.commands.model import FROZEN
-from tests.torture.commands.trial import INCIDENTS, PLANS, CommandTrial
+from tests.torture.commands.trial import INCIDENTS, PARTS, PLANS, CommandTrial
 
 INCIDENTS_PER_ROUND = 5
 
@@ -15,15 +15,16 @@ Weights = dict[Callable[[CommandTrial, Random], None], int]
 
 
 def run_round(trial: CommandTrial, seed: int, number: int) -> None:
-    if PLANS in trial.parts:
+    parts = trial.parts or PARTS
+    if PLANS in parts:
         _run_planned_operations(trial, seed, number)
-    if INCIDENTS in trial.parts:
+    if INCIDENTS in parts:
         incidents.clear_problems(trial)
         for step in range(INCIDENTS_PER_ROUND):
-            _run_operation(trial, Random(f"{seed}/{number}/incident/{step}"), _list_incidents(trial))
+            run_operation(trial, Random(f"{seed}/{number}/incident/{step}"), _list_incidents(trial))
 
 
-def _run_operation(trial: CommandTrial, rng: Random, weights: Weights) -> None:
+def run_operation(trial: CommandTrial, rng: Random, weights: Weights) -> None:
     (operation,) = rng.choices(list(weights), list(weights.values()))
     trial.log(f"operation: {operation.__name__}")
     operation(trial, rng)
@@ -35,7 +36,7 @@ def _run_planned_operations(trial: CommandTrial, seed: int, number: int) -> None
     rng = Random(f"{seed}/{number}")
     steps = rng.randint(6, 12)
     for step in takewhile(lambda step: step < steps or not trial.is_managed, count()):
-        _run_operation(trial, Random(f"{seed}/{number}/{step}"), _list_possible(trial))
+        run_operation(trial, Random(f"{seed}/{number}/{step}"), _list_possible(trial))
     trial.log("end of the planned operations")
     services.unfreeze_services(trial, rng)
     faults.repair_services(trial, rng)
@@ -56,6 +57,7 @@ def _list_incidents(trial: CommandTrial) -> Weights:
         incidents.strike_membership_change: (4 if trial.members == trial.names else 20)
         * (len(trial.names) > 2),
         incidents.strike_drill: 1,
+        incidents.roll_back_bad_edit: 2 * incidents.has_secondary(trial),
         incidents.drill_wrong_port: 1,
         incidents.isolate_with_wrong_port: 2,
         incidents.misconfigure_follower: 2 * bool(incidents.list_running_followers(trial)),

@@ -11,7 +11,7 @@ from tests.torture.commands.remedies import restore_health
 from tests.torture.commands.terminal import Terminal
 from tests.torture.commands.trial import CommandTrial
 from tests.torture.operations import inject_fault
-from tests.torture.recovery import RECOVERY_TIMEOUT_S
+from tests.torture.trial import RECOVERY_TIMEOUT_S
 
 FAILING, SLOW, INTERRUPT, SECOND, LOSS = (
     "failing agent",
@@ -32,6 +32,7 @@ class Target(NamedTuple):
     actions: tuple[str, ...] = ()  # that it asks of agents
     vacates: tuple[str, ...] = ()  # the nodes whose copies of the database it may stop or start
     moves: bool = True  # it may stop and start the other services
+    names: tuple[str, ...] = ()  # the services that it may stop and start even without `moves`
     rival: "Target | None" = None  # the command that is most likely to conflict with it
     is_resumable: bool = False  # the manual says to repeat it after a failure
 
@@ -39,11 +40,11 @@ class Target(NamedTuple):
 @contextmanager
 def run_incident(trial: CommandTrial, text: str) -> Iterator[list[Terminal]]:
     """Run a block as one step that must end with a healthy cluster. Yields the list of commands to repeat."""
-    with trial.run_step(text) as step:
+    with trial.run_step(text):
         unfinished: list[Terminal] = []
         yield unfinished
         restore_health(trial, unfinished)
-        step.planned.clear()
+        trial.judge.step.planned.clear()
 
 
 def allow_any_action(trial: CommandTrial) -> None:
@@ -54,6 +55,7 @@ def allow_any_action(trial: CommandTrial) -> None:
 def start_command(trial: CommandTrial, target: Target) -> Terminal:
     trial.judge.forget_repeats()
     trial.judge.step.lost |= set(target.vacates)
+    trial.judge.step.disturbed |= set(target.names)
     if target.moves:
         trial.judge.step.disturbed |= trial.configuration.policy.services.keys() - {"db"}
     return Terminal(trial, target.text, target.node)
@@ -105,8 +107,13 @@ def _impair_agent(trial: CommandTrial, rng: Random, target: Target, fault: str) 
     if action == "monitor" and not trial.list_absences():  # only a probe checks a frozen service
         concerned |= {get_service(one.name) for one in trial.status.services if one.frozen} - {PRIMARY}
     service = "db" if action in ("promote", "demote") else rng.choice(sorted(concerned) or trial.services)
-    if fault == "broken":
+    if fault == "broken" and service in (
+        "db",
+        "report",
+    ):  # their failures cause fencing, which may cost quorum
         allow_any_action(trial)
+    elif fault == "broken":
+        trial.judge.step.disturbed.add(service)
     inject_fault(trial, service, "crash" if (fault, action) == ("broken", "monitor") else f"{fault}-{action}")
 
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from tests.torture.commands.trial import CommandTrial
 from tests.torture.judge import Violation
-from tests.torture.recovery import RECOVERY_TIMEOUT_S
+from tests.torture.trial import RECOVERY_TIMEOUT_S
 
 from standfast.errors import StandfastError
 from standfast.lab.remote_command import LOST_POWER
@@ -24,6 +24,7 @@ class Terminal:
         descriptor, name = tempfile.mkstemp(prefix="output-", dir=shared)
         self._file = Path(name)
         trial.log(f"{node}# {text}")
+        trial.causes.note_command(node, text)
         words = ("sh", "-c", f"PATH={shared}:$PATH PYTHONUNBUFFERED=1 exec {text} </dev/null")
         try:
             machine = trial.nodes.lab.node(node)

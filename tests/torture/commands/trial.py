@@ -21,9 +21,8 @@ from tests.torture.commands.model import (
     Decision,
 )
 from tests.torture.commands.plans import get_service, read_plan
-from tests.torture.judge import Violation
-from tests.torture.recovery import RECOVERY_TIMEOUT_S
-from tests.torture.trial import Trial
+from tests.torture.judge import Event, Violation
+from tests.torture.trial import RECOVERY_TIMEOUT_S, Trial
 
 from standfast.wire.bans import list_bans
 from standfast.wire.control.protocol import Status
@@ -54,7 +53,6 @@ class CommandTrial(Trial):
         self.restored: set[Decision] | None = None  # those of a backup that was restored since the last start
         self.omitted: set[str] = set()  # nodes that a restore has dropped without reaching them
         self.in_maintenance = False
-        self.parts: Collection[str] = PARTS  # of each round
         self.status: Status | None = None  # of the settled cluster
         self.answer = ""  # the output of the last command
 
@@ -71,6 +69,39 @@ class CommandTrial(Trial):
     def is_managed(self) -> bool:
         """Whether the cluster is running and outside maintenance mode."""
         return not self.in_maintenance and len(self.away) < len(self.members)
+
+    def check_fencing(self, victim: str, fencer: str) -> None:
+        """The judge decides by the step, which knows nothing of impaired nodes."""
+        if self.workload.variant.hosts:
+            super().check_fencing(victim, fencer)
+            self.judge.step.may_fence.add(victim)
+
+    def check_interruption(self, event: Event) -> None:
+        """The judge decides at the end of the step."""
+
+    def start_command(
+        self, subject: str, node: str, text: str, on_success: Callable[[], None] = lambda: None
+    ) -> None:
+        """Run a command without its plan. It explains what happens to the node or the service that it names."""
+        self.judge.forget_repeats()
+        match text.split()[1:]:
+            case ["node", "standby" | "unstandby", named, *_]:
+                self.judge.note_lost_node(named)
+            case ["node", "stop", *_]:
+                self.judge.note_lost_node(node)
+            case ["service", "move", "db", *_]:
+                self.judge.step.disturbed.add(PRIMARY)
+        super().start_command(subject, node, text, on_success)
+
+    def switch_power(self, node: str, action: str) -> None:
+        has_quorum = len(self.members) == 2 or len(set(self.list_members()) - {node}) > 1
+        for lost in (node,) if has_quorum or action == "on" else self.members:
+            self.judge.note_lost_node(lost)
+        super().switch_power(node, action)
+
+    def allow_lasting_warnings(self) -> None:
+        if self.list_mistyped() or "edition=" in self.judge.step.text:
+            self.causes.allow_warnings(("programs",), self.names)
 
     def list_decided(self, kind: str) -> list[Decision]:
         return sorted(one for one in self.decisions if one.kind == kind)
@@ -120,7 +151,7 @@ class CommandTrial(Trial):
         self.unequipped = (self.unequipped | changed) & set(members)
 
     def await_start(self) -> None:
-        self._end_step()
+        self.end_step()
 
     def check_recovered(self) -> None:
         """Raise Violation if the operator's repairs have left the cluster suspended or with a failed service."""
@@ -133,12 +164,15 @@ class CommandTrial(Trial):
     def run_step(self, text: str) -> Iterator[Step]:
         """Attribute all that happens to this step, until the cluster has settled after the block."""
         yield self.judge.begin_step(text)
-        self._end_step()
+        self.end_step()
 
     def run_command(self, text: str, node: str = "") -> bool:
         """Run a command line, add the plan that it prints to the step, and return whether it succeeded."""
-        node = node or next((one for one in self.members if one not in self.away), self.members[0])
+        node = node or next(
+            (one for one in self.members if one not in {*self.away, self.impaired}), self.members[0]
+        )
         self.log(f"{node}# {text}")
+        self.causes.note_command(node, text)
         words = ("sh", "-c", f"PATH={self.workload.directory}:$PATH; {text}")
         future = self._executor.submit(self.nodes.lab.node(node).run, words, timeout_s=COMMAND_TIMEOUT_S)
         while not future.done():
@@ -210,7 +244,8 @@ class CommandTrial(Trial):
         if not condition():
             raise Violation(f"no recovery within {RECOVERY_TIMEOUT_S} s: {description}")
 
-    def _end_step(self) -> None:
+    def end_step(self) -> None:
+        """Wait until the cluster has settled, and judge the step."""
         judge = self.judge
         judge.persistent = {name for name, _ in self.broken} | set(self.list_mistyped())
         judge.preferring = self.configuration.preferring

@@ -24,7 +24,6 @@ def run_round(trial: EndpointTrial, seed: int, number: int) -> None:
     trial.log("end all faults")
     trial.workload.clear_faults()
     trial.await_health()
-    trial.judge.may_fence = ""
 
 
 def _refuse_clients(trial: EndpointTrial, rng: Random) -> None:
@@ -32,6 +31,7 @@ def _refuse_clients(trial: EndpointTrial, rng: Random) -> None:
     judge, fault = trial.judge, rng.choice(FAULTS)
     nodes = rng.choice(((judge.owner,), trial.names))
     allowed = judge.launches + LAUNCHES_MAX * len(trial.names) * trial.workload.variant.recover
+    trial.causes.services |= {"web"} if trial.workload.variant.recover else set()
     with _drop_packets(trial, nodes if fault == "firewall" else (), "input"):
         for node in () if fault == "firewall" else nodes:
             inject_fault(trial, "web", f"{fault}-{node}")
@@ -58,7 +58,6 @@ def _disturb_cluster(trial: EndpointTrial, rng: Random) -> int:
             trial.start_command("web", node, f"standfast service {command} web --yes")
             return 1
         case "reset":
-            trial.judge.may_fence = node
             trial.switch_power(node, "reboot")
             return 1
     return 0

@@ -5,8 +5,7 @@ import time
 from random import Random
 
 from tests.torture.judge import Event, Judge, Violation
-from tests.torture.recovery import RECOVERY_TIMEOUT_S
-from tests.torture.trial import Trial
+from tests.torture.trial import RECOVERY_TIMEOUT_S, Trial
 from tests.torture.workload import Workload
 
 from standfast.errors import StandfastError
@@ -18,10 +17,6 @@ REPORT_S = 20  # after clients have been refused for this long, no node may say 
 
 class EndpointWorkload(Workload):
     """Its "services" are the attributes of the one service, whose policies vary."""
-
-    # A node that is merely slow must not be lost, because its fencing would be a violation.
-    POST_JOIN_DELAY_S = 120
-    TOKEN_MS = 10_000
 
     def create_services(self, rng: Random) -> str:
         return rng.choice(('recovery="restart"', 'recovery="relocate"', 'on_fail="fence"'))
@@ -47,7 +42,6 @@ class ClientJudge(Judge):
         self.launches = 0
         self.is_served = False
         self.since_s = time.time()  # of the last change of `is_served`
-        self.may_fence = ""
 
     def check_event(self, event: Event) -> None:
         if event.kind in ("served", "refused") and self.is_served != (event.kind == "served"):
@@ -55,8 +49,6 @@ class ClientJudge(Judge):
         elif (event.kind, event.server) == ("launch", "web"):
             self.owner = event.node
             self.launches += 1
-        elif event.kind == "fence" and event.node != self.may_fence:
-            raise Violation(f"needless fencing: {event.node} was fenced")
         super().check_event(event)
 
 
@@ -64,6 +56,16 @@ class EndpointTrial(Trial):
     def __init__(self, **arguments) -> None:
         super().__init__(**arguments)
         self.judge = ClientJudge()
+
+    def check_interruption(self, event: Event) -> None:
+        if (event.kind, event.server) == ("launch", "web") and self.judge.owner:
+            self.causes.check_interruption("web", self.judge.owner, self.causes.services)
+
+    def check_fencing(self, victim: str, fencer: str) -> None:
+        """A daemon that is restarted here returns within its grace period, so that excuses no fencing."""
+        if victim not in self.causes.unpowered | self.causes.blocking:
+            raise Violation(f"needless fencing: {fencer} fenced {victim}, which was not reset")
+        super().check_fencing(victim, fencer)
 
     def run_shell(self, node: str, script: str) -> None:
         """Run a command that has no reason to fail."""

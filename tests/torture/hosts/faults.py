@@ -12,6 +12,7 @@ from typing import NamedTuple
 from standfast.errors import StandfastError
 from standfast.lab.client_protocol import DiskState
 from standfast.lab.cluster import Lab
+from standfast.lab.remote_command import LOST_POWER
 from standfast.linux.process_table import list_other_pids, read_proc_file
 
 CGROUPS = Path("/sys/fs/cgroup")
@@ -25,12 +26,24 @@ class Host(NamedTuple):
     name: str
     state_dir: str
     is_daemon: Callable[[str], bool]
+    disk: int | None = None  # the number of that disk, if the node uses others too
 
     def run_shell(self, script: str) -> str:
         """Run a script that must succeed, and return its output."""
         result = self.lab.node(self.name).run(("sh", "-ec", script), timeout_s=120)
         assert result.returncode == 0, result
         return result.stdout
+
+    @contextmanager
+    def undo_with(self, script: str) -> Iterator[None]:
+        """Run a script after the block, unless the node has lost power meanwhile."""
+        self.run_shell("touch /run/impaired")
+        yield
+        with suppress(StandfastError):  # it is off
+            result = self.lab.node(self.name).run(
+                ("sh", "-ec", f"rm /run/impaired || exit 0; {script}"), timeout_s=120
+            )
+            assert result.returncode in (0, LOST_POWER), result
 
     def find_processes(self, matches: Callable[[str], bool]) -> list[int]:
         """Return the PIDs, as seen outside the lab, of this node's processes with a matching command line."""
@@ -40,7 +53,6 @@ class Host(NamedTuple):
                 if str(Path(f"/proc/{pid}/ns/pid").readlink()) == namespace:
                     line = read_proc_file(pid, "cmdline").decode().replace("\0", " ")
                     pids += [pid] if line and matches(line) else []
-        assert pids, f"no matching process on {self.name}"
         return pids
 
     def list_nodes(self) -> list["Host"]:
@@ -51,11 +63,11 @@ class Host(NamedTuple):
 @contextmanager
 def break_disk(host: Host, state: DiskState = DiskState.HUNG) -> Iterator[None]:
     """Make the disk hang, fail or be slow."""
-    host.lab.set_disk_state(host.name, state)
+    host.lab.set_disk_state(host.name, state, host.disk)
     try:
         yield
     finally:
-        host.lab.set_disk_state(host.name, DiskState.HEALTHY)
+        host.lab.set_disk_state(host.name, DiskState.HEALTHY, host.disk)
 
 
 @contextmanager
@@ -64,33 +76,34 @@ def fill_disk(host: Host) -> Iterator[None]:
     assert host.run_shell(f"df --output=source {host.state_dir}").split()[-1].startswith("/dev/loop")
     file = f"{host.state_dir}/ballast"
     host.run_shell(f"fallocate -l 1G {file} || head -c 16M /dev/zero >>{file} || true")
-    yield
-    host.run_shell(f"rm {file}")
+    with host.undo_with(f"rm {file}"):
+        yield
 
 
 @contextmanager
 def make_disk_read_only(host: Host) -> Iterator[None]:
     """Cover the state directory with a read-only mount. Files that are already open stay writable."""
     host.run_shell(f"mount --bind -o ro {host.state_dir} {host.state_dir}")
-    yield
-    host.run_shell(f"umount --lazy {host.state_dir}")
+    with host.undo_with(f"umount --lazy {host.state_dir}"):
+        yield
 
 
 @contextmanager
 def block_stderr(host: Host) -> Iterator[None]:
     """Stop the log reader of `impairable-daemon`, and fill its pipe."""
     host.run_shell("kill -STOP $(cat /run/stderr.pid); yes '' | dd of=/run/stderr oflag=nonblock || true")
-    yield
-    host.run_shell("dd if=/run/stderr of=/dev/null bs=64k count=1 iflag=nonblock")
-    host.run_shell("kill -CONT $(cat /run/stderr.pid)")
+    with host.undo_with(
+        "dd if=/run/stderr of=/dev/null bs=64k count=1 iflag=nonblock; kill -CONT $(cat /run/stderr.pid)"
+    ):
+        yield
 
 
 @contextmanager
 def shift_clock(host: Host, offset_s: int) -> Iterator[None]:
     """Change the wall clock that `impairable-daemon` sees."""
     host.run_shell(f"ln -s -- {offset_s} /run/clock-offset")
-    yield
-    host.run_shell("rm -f /run/clock-offset")
+    with host.undo_with("rm -f /run/clock-offset"):
+        yield
 
 
 @contextmanager
@@ -148,6 +161,7 @@ def _throttle_corosync(nodes: Sequence[Host]) -> Iterator[None]:
 @contextmanager
 def _confine_processes(controller: str, pids: Sequence[int]) -> Iterator[Path]:
     """Yield a new control group with these processes, and afterwards return them to the group of this process."""
+    assert pids
     hierarchy = controller if (CGROUPS / controller).is_dir() else ""  # cgroup v2 has only one
     rows = (line.split(":", 2) for line in Path("/proc/self/cgroup").read_text().splitlines())
     own = next(path for _, names, path in rows if hierarchy in names.split(","))

@@ -1,151 +1,116 @@
-"""A round in which one node is impaired while an operator works on the other two."""
+"""A round in which one node is impaired while an operator works on the others."""
 
-import time
-from collections.abc import Iterator
-from contextlib import AbstractContextManager, contextmanager
-from pathlib import Path
 from random import Random
 
-from tests.torture.hosts import faults
-from tests.torture.hosts.trial import ROAMER, HostTrial
-from tests.torture.operations import inject_fault
+from tests.torture.hosts.impairment import FAULTS, Impairment
+from tests.torture.hosts.operators import ANSWER_S, Operator
+from tests.torture.trial import Trial
 
-from standfast.lab.client_protocol import DaemonAction, DiskState
+from standfast.conf.instances import get_configured_name
 
-FAULTS = {  # and the checks of which one must name the node
-    "stalled-disk": ("disk-failure",),
-    "no-fork": ("agents",),
-    "large-packets": ("network", "network-path"),
-    "full-disk": ("disk-failure", "disk-space"),
-    "killed-monitor": (),
-    "no-descriptors": ("agents",),
-    "wrong-clock": ("clock",),
-    "slow-disk": ("disk-slow", "disk-failure"),
-    "damaged-file": ("damaged-file",),
-    "blocked-stderr": (),
-    "packet-loss": ("network", "network-path"),
-    "read-only-disk": ("disk-failure",),
-    "no-threads": (),
-    "failed-disk": ("disk-failure",),
-}
-SEED_STRIDE = 5  # the default number of rounds, so that consecutive seeds continue the list
-FAULT_S_MIN = 20  # longer than the token timeout and the interval of the monitors
-REPORT_S = 60
-ANSWER_S = 8  # then the operator goes on
-PROGRESS_S = 60
-YEAR_S = 365 * 86400
+SEED_STRIDE = 5  # the default number of rounds, so that the seeds of one combination continue the list
+BLOCKED_STOP_S = 150  # until a node that cannot run a stop is fenced
+SETTLE_S = 3  # an outage that a command has caused shows by then
 
 
-def run_round(trial: HostTrial, seed: int, number: int) -> None:
-    rng = Random(f"{seed}/{number}")
-    names = trial.parts or list(FAULTS)
-    fault = names[(seed * SEED_STRIDE + number - 1) % len(names)]
-    impaired, *healthy = rng.sample(trial.names, len(trial.names))
-    trial.log(f"impair {impaired}: {fault}")
-    with _impair_node(trial, rng, fault, trial.get_host(impaired)):
-        end_s = time.monotonic() + FAULT_S_MIN
-        trial.watch(rng.choice((0, 2, 8)))
-        for operation in rng.sample(("update", "update", "restart", "move", "crash"), 4):
-            _apply_operation(trial, rng, operation, healthy)
-        if FAULTS[fault]:
-            trial.await_absence(
-                "not reported", lambda: _find_omission(trial, fault, impaired, healthy), REPORT_S
-            )
-            trial.counts["statement"] += 1
-        trial.watch(end_s - time.monotonic())
-        trial.log("end the fault")
-    trial.await_recovery()
+def run_round(create_operator: type[Operator], trial: Trial, seed: int, number: int) -> None:
+    """Either apply the workload's random operations, or check that its service stays available."""
+    rng, variant = Random(f"{seed}/{number}"), trial.workload.variant
+    has_test_agent = not (variant.replication or variant.endpoints)
+    names = [one for one in FAULTS if has_test_agent or one != "killed-monitor"]
+    names = [one for one in trial.parts if one in names] or names
+    impairment = Impairment(trial, names[(variant.serial * SEED_STRIDE + number - 1) % len(names)])
+    operator = create_operator(trial, impairment)
+    trial.observe()
+    owner = operator.locate_service()
+    is_random = rng.random() < 0.35 or not owner
+    impairment.node = rng.choice(trial.names)
+    if rng.random() < 0.4 and len(trial.names) > 2 and not is_random and impairment.fault != "damaged-file":
+        impairment.absent = rng.choice([one for one in impairment.healthy if one != owner])
+    with operator.attend_round(is_random=is_random):
+        with impairment.apply(rng):
+            if is_random:
+                trial.watch(rng.choice((0, 2, 8)))
+                operator.apply_random_operations(rng)
+            else:
+                _check_availability(operator, rng)
+        if not is_random:
+            _end_standby(trial)
+        if impairment.node in trial.causes.blocking & trial.causes.unpowered:
+            _reset_fencing_limits(trial)
+    trial.await_absence("no recovery", impairment.find_remaining_warning)
 
 
-def _impair_node(trial: HostTrial, rng: Random, fault: str, host: faults.Host) -> AbstractContextManager:
-    return {
-        "stalled-disk": faults.break_disk(host),
-        "slow-disk": faults.break_disk(host, DiskState.SLOW),
-        "full-disk": faults.fill_disk(host),
-        "read-only-disk": faults.make_disk_read_only(host),
-        "failed-disk": _fail_disk(trial, host),
-        "blocked-stderr": faults.block_stderr(host),
-        "no-fork": faults.forbid_new_tasks(host),
-        "no-threads": faults.forbid_new_tasks(host._replace(is_daemon=lambda line: "impairable" in line)),
-        "no-descriptors": faults.exhaust_descriptors(host, limit=4),
-        "killed-monitor": _kill_monitor(trial, host),
-        "packet-loss": faults.drop_packets(host, f"numgen random mod 100 < {rng.choice((5, 15))}"),
-        "large-packets": faults.drop_packets(host, f"meta length > {rng.choice((1000, 1400))}"),
-        "wrong-clock": faults.shift_clock(host, rng.choice((-YEAR_S, -3600, 3600, YEAR_S))),
-        "damaged-file": _damage_file(trial, rng, host),
-    }[fault]
+def _check_availability(operator: Operator, rng: Random) -> None:
+    """Crash or move the service, and put a node in standby. A command may be refused, but must cause no outage."""
+    trial, impairment = operator.trial, operator.impairment
+    impairment.await_report()
+    if impairment.absent and impairment.blocks_store and trial.workload.variant.replication:
+        trial.watch(SETTLE_S)
+        if not operator.locate_service():  # commits wait for the stopped node, and no record can replace it
+            return
+    for operation in (rng.choice(("crash", "crash", "move")), "standby"):
+        owner = await_service(operator, impairment.fault, impairment.progress_s)
+        present = [one for one in trial.boot_ids if one != impairment.absent]
+        vacated = rng.choice((owner, *present)) if operation == "standby" else ""
+        is_stuck = impairment.blocks_agents and owner == impairment.node
+        if is_stuck and operation == "crash":  # nothing would notice it
+            continue
+        needs_stop = is_stuck or operator.has_dependents(impairment.node)
+        impairment.allow_fencing(needs_stop=needs_stop or bool(vacated))
+        trial.counts["operation"] += 1
+        if operation == "crash":
+            operator.crash_service(owner)
+        else:
+            words = f"node standby {vacated}" if vacated else f"service move {operator.SERVICE}"
+            operator.start_command(rng.choice(impairment.healthy), f"standfast {words} --yes")
+            trial.watch(impairment.progress_s / 2, until=lambda: not trial.pending)
+            trial.watch(SETTLE_S)
+        is_blocked = impairment.blocks_agents and needs_stop
+        may_drop_out = impairment.blocks_agents or impairment.node in trial.causes.blocking
+        vacated = vacated if vacated in _list_standby(trial, impairment.healthy[0]) else ""
+        working = set(present) - {vacated, impairment.node if may_drop_out else ""}
+        # Without the absent node, the impaired one cannot be fenced, and no promotion can be stored.
+        must_wait = impairment.absent and (is_blocked or (impairment.blocks_store and operation == "crash"))
+        if must_wait or (operator.needs_secondary() and len(working) < 2):
+            trial.watch(ANSWER_S)
+            return
+        await_service(
+            operator, f"the {operation}", impairment.progress_s + BLOCKED_STOP_S * is_blocked, vacated
+        )
+        if impairment.node not in trial.boot_ids:
+            return
 
 
-@contextmanager
-def _fail_disk(trial: HostTrial, host: faults.Host) -> Iterator[None]:
-    """Fail all I/O. The file system then stays unusable until the node is reset."""
-    with faults.break_disk(host, DiskState.FAILED):
-        yield
-    trial.judge.protected.remove(host.name)
-    trial.switch_power(host.name, "reboot")
+def await_service(operator: Operator, event: str, within_s: float, vacated: str = "") -> str:
+    """Return the node that serves the clients, once there is one other than `vacated`; raises Violation."""
+    node = ""
+
+    def find_outage() -> str:
+        nonlocal node
+        node = operator.locate_service()
+        return f"{operator.SERVICE} is served by {node or 'no node'} after {event}" * (node in ("", vacated))
+
+    operator.trial.await_absence("held up", find_outage, within_s)
+    operator.trial.log(f"served by {node}")
+    return node
 
 
-@contextmanager
-def _kill_monitor(trial: HostTrial, host: faults.Host) -> Iterator[None]:
-    inject_fault(trial, f"script-{host.name}", "killed-monitor")
-    yield
-    pending = trial.workload.directory / "faults"
-    trial.await_absence("no recovery", lambda: "no monitor has run" if any(pending.iterdir()) else "")
+def _list_standby(trial: Trial, asked: str) -> list[str]:
+    status = trial.nodes.read_status(asked)
+    return [one.name for one in status.nodes if one.drained] if status else []
 
 
-@contextmanager
-def _damage_file(trial: HostTrial, rng: Random, host: faults.Host) -> Iterator[None]:
-    """Stop the node, flip a bit in one of its state files or truncate it, and start the node again."""
-    trial.judge.protected.remove(host.name)
-    host.run_shell("standfast node stop --yes")
-    init = host.find_processes(lambda line: "machine_init" in line)[0]
-    file = Path(f"/proc/{init}/root{host.state_dir}", rng.choice(("store.json", "store.json", "epoch")))
-    content = bytearray(file.read_bytes())
-    position = rng.randrange(1, len(content) // 2)
-    content[position] ^= 1
-    file.write_bytes(rng.choice((content, content[:position])))
-    trial.log(f"damage {file.name} at byte {position}")
-    host.lab.operate_daemon(host.name, DaemonAction.START)
-    yield
-    host.run_shell(f"rm {host.state_dir}/*.damaged")
+def _end_standby(trial: Trial) -> None:
+    trial.await_answers()
+    for node in _list_standby(trial, trial.names[0]):
+        trial.start_command(node, node, f"standfast node unstandby {node} --yes")
+    trial.await_answers()
 
 
-def _apply_operation(trial: HostTrial, rng: Random, operation: str, healthy: list[str]) -> None:
-    """Work on a healthy node. A restart, move or recovery that involves only healthy nodes must complete."""
-    node, last = rng.choice(healthy), trial.judge.last_writes[ROAMER]
-    target = rng.choice([one for one in trial.names if one != last.node])
-    if operation == "update":
-        trial.update_services(node, trial.expected.services, "a new version server")
-    elif ROAMER in trial.pending or not _is_roamer_started(trial, node):
-        return
-    elif operation == "crash":
-        inject_fault(trial, ROAMER, "crash")
-    else:
-        words = f"move {ROAMER} {target}" if operation == "move" else f"restart {ROAMER}"
-        trial.start_command(ROAMER, node, f"standfast service {words} --yes")
-    trial.counts["operation"] += 1
-
-    def find_delay() -> str:
-        is_new = trial.judge.last_writes[ROAMER].instance != last.instance
-        return "" if is_new else f"{ROAMER} has not started again after its {operation} on {last.node}"
-
-    if operation != "update" and last.node in healthy and (operation != "move" or target in healthy):
-        trial.await_absence("held up", find_delay, PROGRESS_S)
-    trial.watch(ANSWER_S, until=lambda: not trial.pending)
-
-
-def _is_roamer_started(trial: HostTrial, node: str) -> bool:
-    status, owner = trial.nodes.read_status(node), trial.list_running().get(ROAMER)
-    rows = (status and status.services) or ()
-    return (f"service:{ROAMER}", "started", owner) in ((one.name, one.state, one.owner) for one in rows)
-
-
-def _find_omission(trial: HostTrial, fault: str, impaired: str, healthy: list[str]) -> str:
-    for node in healthy:
-        status = trial.nodes.read_status(node)
-        warnings = status.health if status else ()
-        lines = [one.line for one in warnings if one.check in FAULTS[fault] and impaired in one.line]
-        if not lines:
-            return f"{node} does not report {fault} on {impaired}, but {[one.line for one in warnings]}"
-    trial.log(f"reported: {lines[0]}")
-    return ""
+def _reset_fencing_limits(trial: Trial) -> None:
+    """Clean up the services, because each has at most one node fenced until then."""
+    node = trial.names[0]
+    for name in sorted({get_configured_name(one.name) for one in trial.nodes.read_status(node).services}):
+        trial.start_command(f"cleanup {name}", node, f"standfast service cleanup {name}")
+    trial.await_answers()

@@ -8,6 +8,7 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from tests.torture.judge import Event, Judge, Violation
+from tests.torture.postgresql.workload import ADDRESS
 
 SEGMENT_BYTES = 2**20  # of the WAL; see create-database
 
@@ -28,6 +29,7 @@ class DatabaseJudge(Judge):
     def __init__(self, on_new_primary: Callable[[str, str], None]) -> None:
         super().__init__(lambda _server, _node: "")
         self.acknowledged: list[int] = []  # in the order of the journal
+        self.served_s = 0.0  # when a write through the virtual IP was last acknowledged
         self.primary = ""  # the node of the last acknowledgement
         self.writable = ""  # the node of the last server that was found writable
         self.last_acknowledged: dict[str, int] = {}  # by address: an index into `acknowledged`
@@ -53,6 +55,7 @@ class DatabaseJudge(Judge):
         match event.kind:
             case "acknowledged":
                 self._note_acknowledgement(event.node, int(event.server))
+                self.served_s = float(event.time) if event.node == ADDRESS else self.served_s
             case "writable":
                 self._check_writable(event.node, event.server, *map(int, event.instance.split("-")))
             case "reading":

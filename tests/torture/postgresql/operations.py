@@ -15,7 +15,7 @@ from tests.torture.operations import FENCING_WAIT_S, inject_fault
 from tests.torture.postgresql.edits import EDITS, renew_slots
 from tests.torture.postgresql.trial import DatabaseTrial, await_recovery, verify_archive
 from tests.torture.postgresql.workload import HOME
-from tests.torture.recovery import RECOVERY_TIMEOUT_S
+from tests.torture.trial import RECOVERY_TIMEOUT_S
 
 from standfast.errors import StandfastError
 from standfast.wire.control.replicas import FailoverRisk
@@ -45,6 +45,7 @@ def apply_operation(
     if node:
         trial.record_protected_slots()
         trial.is_planned = False
+        trial.causes.vacated.update(node)
     trial.log(operation.__name__.replace("_", " ") + "".join(f": {one}" for one in node))
     trial.counts["operation"] += 1
     operation(trial, rng, *node)
@@ -101,6 +102,7 @@ def reboot_node(trial: DatabaseTrial, rng: Random, node: str) -> None:
 
 def hang_node(trial: DatabaseTrial, rng: Random, node: str) -> None:
     trial.hung.add(node)
+    trial.causes.faulty.add(node)
     with suppress(StandfastError):  # it is off
         trial.lab.freeze(node)
 
@@ -133,6 +135,7 @@ def block_replication(trial: DatabaseTrial, rng: Random, node: str) -> None:
 def lose_record(trial: DatabaseTrial, rng: Random, node: str) -> None:
     """Cut a node's power and delete its replication record."""
     trial.may_diverge = True
+    trial.causes.standby.discard(node)
     trial.switch_power(node, "off")
     trial.locate_file(node, STORE).unlink(missing_ok=True)
 
@@ -284,6 +287,7 @@ def run_planned_operation(trial: DatabaseTrial, rng: Random) -> None:
         case "down":
             trial.start_command(f"daemon {primary}", primary, "standfast down")
         case "edit":
+            trial.causes.services.add("db")
             trial.update_services(asked, trial.expected.services.edit(rng, len(trial.names)), "edit")
     if rng.random() < 0.5:
         trial.watch(rng.uniform(0.5, 4))

@@ -11,11 +11,11 @@ from contextlib import suppress
 from pathlib import Path
 from subprocess import TimeoutExpired
 
-from tests.torture.judge import Violation
+from tests.torture.judge import Event, Violation
 from tests.torture.postgresql.judge import DatabaseJudge
 from tests.torture.postgresql.workload import ADDRESS, HOME, SERVER_LOG, Settings
-from tests.torture.recovery import NODE_RETRY_S, RECOVERY_TIMEOUT_S
-from tests.torture.trial import Trial
+from tests.torture.recovery import NODE_RETRY_S
+from tests.torture.trial import RECOVERY_TIMEOUT_S, Trial
 
 from standfast.errors import StandfastError
 from standfast.lab.client_protocol import DiskState
@@ -46,6 +46,20 @@ class DatabaseTrial(Trial):
         self.counts[kind] += 1
         self.counts[f"{kind} on {len(self.names)} nodes"] += 1
         self.counts["kept slot"] += len(self.judge.protected)
+
+    def check_interruption(self, event: Event) -> None:
+        """The first new primary of a round needs a cause. An edit of the server's files can make further ones fail."""
+        if (
+            event.kind == "writable"
+            and self.judge.spans
+            and (event.node, event.server) not in self.judge.spans
+        ):
+            self.causes.check_interruption("db", self.judge.writable, self.causes.services)
+            self.causes.services.add("db")
+
+    def allow_lasting_warnings(self) -> None:
+        if self.mistaken:
+            self.causes.allow_warnings(("programs",), self.names)
 
     def record_protected_slots(self) -> ReplicaStatus | None:
         """Bind the cluster to what its primary says about the slots, and return that status.
@@ -103,19 +117,25 @@ class DatabaseTrial(Trial):
 
     def hang_disk(self, node: str) -> None:
         self._stalled.add(node)
+        self.causes.blocking.add(node)
         self.counts["hung disk"] += 1
-        self.nodes.set_disk_state(node, DiskState.HUNG, None)
+        self.nodes.set_disk_state(node, DiskState.HUNG, self.workload.variant.own_disks["database", node])
+        self.causes.allow_warnings(("disk-failure", "disk-slow"), (node,))
 
     def suspend_processes(self, node: str, pattern: str) -> None:
         """Stop the processes of the database's user whose command lines match. A node sees only its own."""
         self._stalled.add(node)
+        self.causes.blocking.add(node)
         self.counts["hung process"] += 1
         self.run_shell(node, f"kill -STOP $(pgrep -u postgres -f '{pattern}' | tee -a /run/suspended)")
 
     def end_hangs(self) -> None:
         """Let the hung writes reach the disks, and the suspended processes continue."""
         while self._stalled:
-            self.nodes.set_disk_state(node := self._stalled.pop(), DiskState.HEALTHY, None)
+            node = self._stalled.pop()
+            self.nodes.set_disk_state(
+                node, DiskState.HEALTHY, self.workload.variant.own_disks["database", node]
+            )
             self.run_shell(node, "xargs -r kill -CONT 2>/dev/null </run/suspended; rm -f /run/suspended")
 
     def locate_file(self, node: str, path: Path) -> Path:

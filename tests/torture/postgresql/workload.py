@@ -68,7 +68,7 @@ class DatabaseWorkload(Workload):
     def render_services(self, services: Settings | None) -> str:
         if services is None:
             return ""
-        limit = f' stall_timeout="{STALL_TIMEOUT_S}"' if self.variant.hangs else ""
+        limit = f' stall_timeout="{STALL_TIMEOUT_S}"' if self.variant.own_disks else ""
         return f"""<clone primaries="1" replication="{services.policy}" sync_standbys="{services.sync_standbys}">
 <service name="db" recovery="{services.recovery}">
 <postgresql-replica name="db" directory="{HOME}/data" password="torture-test-password"

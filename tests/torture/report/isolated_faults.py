@@ -5,7 +5,7 @@ import signal
 import time
 from random import Random
 
-from tests.torture.expectations import FROZEN
+from tests.torture.expectations import DRAINED, FROZEN
 from tests.torture.judge import Violation
 from tests.torture.operations import FENCING_WAIT_S, inject_fault
 from tests.torture.recovery import await_recovery
@@ -37,6 +37,8 @@ def check_isolated_faults(trial: Trial, rng: Random) -> None:
     inject_fault(trial, server, "crash")
     trial.watch(CHECK_INTERVAL_S, until=lambda: trial.judge.last_writes[server].instance != instance)
     _check_incident(trial, since_s, f"service:{services[server]}")
+    if len(trial.names) == 2 and trial.expected.list_subjects(DRAINED):  # that node would not fence its peer
+        return
     for fault in rng.sample(NODE_FAULTS, len(NODE_FAULTS)):
         trial.watch(CALM_S)
         _check_node_fault(trial, server, fault)
@@ -45,6 +47,7 @@ def check_isolated_faults(trial: Trial, rng: Random) -> None:
 def _check_node_fault(trial: Trial, server: str, fault: str) -> None:
     since_s, node = time.time(), trial.judge.last_writes[server].node
     trial.is_idle = False
+    trial.causes.begin_round(time.monotonic())
     boot_ids = dict(trial.boot_ids)
     others = [one for one in trial.names if one != node]
     trial.log(f"isolated fault of {node}: {fault}")

@@ -1,0 +1,22 @@
+"""Consecutive seeds cover the combinations of the chosen modes."""
+
+import pytest
+from tests.torture.workload import FENCINGS, WORKLOADS, Variant
+
+from standfast.lab.layout import DISKS_MAX
+
+
+@pytest.mark.parametrize("first", [0, 1003])
+def test_impaired_node_meets_each_workload_on_two_nodes_and_on_three(first: int) -> None:
+    modes = ("hosts", "clones", "postgresql", "commands")
+    variants = [Variant.from_seed(seed, *modes) for seed in range(first, first + 6)]
+    assert len({(one.nodes, one.clones, one.commands, bool(one.replication)) for one in variants}) == 6
+    assert all(one.hosts and not one.systemd for one in variants)
+
+
+def test_each_lab_disk_has_one_use() -> None:
+    for seed in range(100):
+        variant = Variant.from_seed(seed, "hosts", *WORKLOADS, *FENCINGS)
+        numbers = [*variant.disks, *variant.own_disks.values()]
+        assert numbers == list(range(1, DISKS_MAX + 1))[: len(numbers)]
+        assert not (variant.commands and variant.disks)
