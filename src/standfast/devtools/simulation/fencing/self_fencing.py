@@ -283,7 +283,7 @@ class SimulatedSelfFencing:
     def _record_reset(self, machine: Machine, cause: str) -> None:
         self._world.counts[f"self-fencing: {cause}"] += 1
         self._time.log_line(f"{machine.name} fences itself: {cause}")
-        if self._has_only_disk_faults:
+        if self._has_only_disk_faults and steps.OperationBegan not in map(type, self._world.chronicle):
             text = f"{machine.name} fences itself although only disks have failed"
             self._world.chronicle.append(steps.InvalidAction(self._time.now_ms, text))
 
