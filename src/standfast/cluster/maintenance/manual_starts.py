@@ -35,6 +35,12 @@ def find_due_search(state: ClusterState, nodeid: NodeId) -> tuple[str, tuple[Ser
     return "", ()
 
 
+def is_searched_for_departure(state: ClusterState, nodeid: NodeId) -> bool:
+    """Return True if a pending leave or removal needs a survey from this node."""
+    departures = (r for r in state.requests if isinstance(r, LeaveRequest | RemovalRequest))
+    return any(_index_searched(state, request, nodeid) for request in departures)
+
+
 def list_unsearched_nodes(state: ClusterState, request: OperatorRequest) -> list[NodeId]:
     """Return the members for whose survey a request is waiting."""
     key = _make_key(state, request)

@@ -12,7 +12,11 @@ from standfast.cluster.maintenance.freeze_requests import (
     iter_current_scopes,
 )
 from standfast.cluster.maintenance.freezing import finish_freeze_request
-from standfast.cluster.maintenance.manual_starts import find_due_search, list_unsearched_nodes
+from standfast.cluster.maintenance.manual_starts import (
+    find_due_search,
+    is_searched_for_departure,
+    list_unsearched_nodes,
+)
 from standfast.cluster.maintenance.node_requests import (
     defer_standby_change,
     finish_node_request,
@@ -112,9 +116,16 @@ def find_due_survey(state: ClusterState) -> tuple[str, tuple[ServiceName, ...]]:
 
 
 def find_node_survey(state: ClusterState, nodeid: NodeId) -> tuple[str, tuple[ServiceName, ...]]:
-    """Return the key and the scope of a node's due survey. One that all members take part in comes first."""
+    """Return the key and the scope of a node's due survey.
+
+    One that all members take part in comes first, unless the node is to leave, which must wait for no other node.
+    """
     key, scope = find_due_survey(state)
-    return (key, scope) if key else find_due_search(state, nodeid)
+    return (
+        (key, scope)
+        if key and not is_searched_for_departure(state, nodeid)
+        else find_due_search(state, nodeid)
+    )
 
 
 def _find_surveying_request(state: ClusterState) -> tuple[str, tuple[ServiceRecord, ...]]:
@@ -167,7 +178,10 @@ def describe_wait(state: ClusterState) -> str:
 
 
 def _are_surveys_complete(state: ClusterState) -> bool:
-    return not _list_unsurveyed_nodes(state)
+    # A node that probes for its departure has discarded the survey that it reported earlier.
+    return not _list_unsurveyed_nodes(state) and not any(
+        is_searched_for_departure(state, member.nodeid) for member in state.members
+    )
 
 
 def _list_unsurveyed_nodes(state: ClusterState) -> list[NodeId]:

@@ -1,4 +1,4 @@
-"""Ends a request to suspend or resume management when no command waits for its answer any more."""
+"""Ends a removal, or a request to suspend or resume management, when no command waits for its answer any more."""
 
 from collections.abc import Collection, Iterator
 
@@ -11,12 +11,13 @@ from standfast.cluster.state import (
     MemberStatus,
     NodeMaintenanceRequest,
     OperatorRequest,
+    RemovalRequest,
     finish_request,
 )
 from standfast.ids import NodeId
 from standfast.services.state.proposal import ServiceRequest
 from standfast.wire.operations import Code
-from standfast.wire.protocol_versions import SUSPENSION_SINCE
+from standfast.wire.protocol_versions import MANUAL_STARTS_SINCE, SUSPENSION_SINCE
 from standfast.wire.reasons import ReasonCode
 
 # These begin the IDs of requests that the cluster makes itself, and that therefore have no command.
@@ -31,12 +32,12 @@ class RequestWithdrawn(Struct, frozen=True, tag=True, kw_only=True):
 
 
 def ends_with_command(request: OperatorRequest) -> bool:
-    """Return True for an operator's request that suspends or resumes management, and has changed no service yet."""
+    """Return True for an operator's removal, suspension or resumption that has changed no service yet."""
     if request.id.startswith((RESTORE_REQUEST_PREFIX, RENAME_REQUEST_PREFIX)):
         return False
     if isinstance(request, ServiceRequest):
         return request.operation in FREEZE_OPERATIONS and not request.parent and not request.results
-    return isinstance(request, MaintenanceRequest | NodeMaintenanceRequest)
+    return isinstance(request, MaintenanceRequest | NodeMaintenanceRequest | RemovalRequest)
 
 
 def iter_withdrawals(
@@ -53,7 +54,9 @@ def find_orphaned_request(state: ClusterState) -> OperatorRequest | None:
     if state.protocol < SUSPENSION_SINCE:
         return None
     present = {member.nodeid for member in state.members if member.status is not MemberStatus.AWAY}
-    return next((r for r in state.requests if r.asked_by not in present and ends_with_command(r)), None)
+    orphans = (r for r in state.requests if r.asked_by not in present and ends_with_command(r))
+    ends_removals = state.protocol >= MANUAL_STARTS_SINCE
+    return next((r for r in orphans if ends_removals or not isinstance(r, RemovalRequest)), None)
 
 
 def withdraw_request(state: ClusterState, request_id: str) -> ClusterState:

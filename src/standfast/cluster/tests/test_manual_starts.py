@@ -139,3 +139,29 @@ def test_each_loss_of_quorum_stops_what_was_started_by_hand():
         cluster.tell("dies 2")
         assert cluster.placed == {}
         cluster.tell("boots 1", "boots 2")
+
+
+@DEPARTURES
+def test_departure_does_not_wait_for_an_unfreeze_that_another_node_delays(command):
+    cluster = start_frozen()
+    cluster.world.agents.slow_survey.add(2)
+    cluster.tell("ask -U service:a by=1", command)
+    assert cluster.state.member(3) is None
+
+
+def test_unfreeze_continues_after_a_refused_departure():
+    cluster = start_frozen()
+    move_by_hand(cluster)
+    cluster.world.agents.slow_survey.add(2)
+    assert "running on node3" in cluster.tell("ask -U service:a by=1", "leave 3")
+    cluster.world.feed(cluster.world.machines[2], cluster.world.agents.surveys[2])
+    cluster.tell("settle")
+    record = cluster.state.service("service:a")
+    assert (record.frozen, record.owner) == (False, 3)
+
+
+def test_removal_that_waits_for_a_probe_ends_with_its_command():
+    cluster = start_frozen()
+    cluster.world.agents.slow_survey.add(3)
+    cluster.tell("remove 3 by=2", "daemon 2 dies")
+    assert (cluster.state.requests, cluster.state.member(3).leaving) == ((), False)
