@@ -98,3 +98,9 @@ def test_dependent_restarts_in_place_during_the_delay(service):
     assert cluster.placed["web"] == node != 3
     cluster.tell("time 61000")
     assert cluster.placed["web"] == 3
+
+
+def test_service_does_not_start_on_a_last_node_that_has_joined_even_later():
+    cluster = reboot_preferred_node(WEB.replace("/>", ' depend="service:db"/>'), '<service name="db"/>')
+    cluster.tell("ask -d service:db by=1", "time 30000", "dies 2", "boots 2", "ask -e service:db by=1")
+    assert cluster.placed["web"] == 3

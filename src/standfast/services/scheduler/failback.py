@@ -65,6 +65,8 @@ def choose_start_node(
     best, last = ranked[0], record.last_owner
     if last is None or last not in ranked[1:] or best not in find_delayed_nodes(service, placement):
         return best
+    if placement.membership_times_ms[last] <= placement.membership_times_ms[best]:
+        return best  # the last node has been stable for no longer
     here, there = evaluate_nodes(service, record, placement, (last, best))
     is_unfit = here.is_last_resort or here.fit.displaces or here.fit.loses_follower(there.fit)
     return best if is_unfit or last in record.failed_on or is_primary(record.name) else last
