@@ -8,6 +8,7 @@ from standfast.cluster.health_entries import Remark
 from standfast.cluster.participant_events import HealthChecked
 from standfast.cluster.state import DrainRequest
 from standfast.cluster.tests.constrained_cluster import ConstrainedCluster
+from standfast.cluster.tests.test_constraints import CPU, define, list_nodes
 from standfast.cluster.tests.test_readiness import FOLLOWER, WEB, make_result, read_status, report
 from standfast.cluster.tests.test_roles import Database
 from standfast.wire.control.quorum_loss import describe_quorum_loss
@@ -281,3 +282,20 @@ def test_failed_service_restarts_in_place_rather_than_on_a_node_that_cannot_run_
         warn(cluster, node, Check.AGENTS)
     cluster.tell("check service:web failed")
     assert cluster.placed == {"web": expected}
+
+
+def test_restart_is_refused_if_the_owner_cannot_run_agents():
+    cluster = ConstrainedCluster(WEB, '<service name="app"><after service="web"/></service>')
+    warn(cluster, 3, Check.AGENTS)
+    told = cluster.tell("ask -R service:web by=1")
+    assert ("node3 cannot run agents" in told, "stops service:app" in told) == (True, False)
+
+
+@pytest.mark.parametrize("rule", [CPU, '<separate service="db"/>'])
+def test_service_makes_room_for_a_failover_although_its_next_node_cannot_run_agents(rule):
+    db, job = define("db", CPU.replace('"1"', '"2"')), define("job", rule, options='priority="1"')
+    cluster = ConstrainedCluster(db, job, nodes=list_nodes(1, 2, 2))
+    cluster.tell("ask -r service:job by=1 on=3")
+    warn(cluster, 1, Check.AGENTS)
+    cluster.tell("dies 2")
+    assert cluster.placed.get("db") == 3

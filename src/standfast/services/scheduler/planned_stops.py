@@ -5,6 +5,7 @@ from collections.abc import Container
 from standfast.conf.instances import get_configured_name
 from standfast.ids import NodeId
 from standfast.services.scheduler.placement import (
+    build_constraints,
     explain_refusal,
     find_unmet_dependency,
     rank_candidate_nodes,
@@ -46,6 +47,8 @@ def review_planned_stop(
     elif record.owner in context.drained and intent.request is None:
         # All instances wait together, or a follower would stop while its leader stays.
         obstacle = find_departure_obstacle(record.owner, context)
+    elif _is_displaced(record, record.owner, context):
+        obstacle = _find_stop_obstacle(record, context)  # a more important service waits for its node
     else:
         target = proposal.target if isinstance(proposal, Migrate) else intent.target
         obstacle = _find_move_obstacle(record, target, context)
@@ -80,6 +83,13 @@ def find_departure_obstacle(
 
 
 def find_restart_obstacle(record: ServiceRecord, context: SchedulerContext) -> Reason:
+    """Return why a started instance would not serve again after a restart on its node, or NO_REASON."""
+    if record.owner is not None and record.owner in context.node_obstacles:
+        return context.node_obstacles[record.owner]
+    return _find_stop_obstacle(record, context)
+
+
+def _find_stop_obstacle(record: ServiceRecord, context: SchedulerContext) -> Reason:
     """Return why a started instance would not serve again after a stop, whichever node it starts on, or NO_REASON."""
     return context.start_obstacle or context.stop_obstacles.get(record.name, NO_REASON)
 
@@ -87,7 +97,7 @@ def find_restart_obstacle(record: ServiceRecord, context: SchedulerContext) -> R
 def _find_move_obstacle(record: ServiceRecord, target: NodeId | None, context: SchedulerContext) -> Reason:
     """Return why the instance would not start on the target or, if that is not eligible, on the best other node."""
     service = context.placement.services.get(record.name)
-    if (obstacle := find_restart_obstacle(record, context)) or service is None:
+    if (obstacle := _find_stop_obstacle(record, context)) or service is None:
         return obstacle
     nodes = rank_candidate_nodes(service, record, context.placement, excluding=record.may_run_on)
     chosen = target if target in nodes else next(iter(nodes), None)
@@ -103,3 +113,12 @@ def _must_stop(record: ServiceRecord, owner: NodeId, context: SchedulerContext) 
         return True
     refusal = explain_refusal(record.name, owner, placement, is_running=True)
     return refusal is not None and refusal.code in _VITAL_REQUIREMENTS
+
+
+def _is_displaced(record: ServiceRecord, owner: NodeId, context: SchedulerContext) -> bool:
+    """Return True if a separation rule or the node's capacity makes the instance give way to another."""
+    if (constraints := build_constraints(record.name, context.placement)) is None:
+        return False
+    refusal = constraints.find_refusals(record.name, (owner,), is_running=True).get(owner)
+    is_separated = refusal is not None and refusal.code is ReasonCode.NEEDS_SEPARATION
+    return is_separated or record.name in constraints.find_overflow(owner)
