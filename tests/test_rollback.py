@@ -7,12 +7,15 @@ from standfast.cli.services.wait import assess_progress
 from standfast.cluster.participant_events import RequestSubmitted
 from standfast.cluster.state import ConfigRequest
 from standfast.cluster.tests.constrained_cluster import load_config
+from standfast.cluster.tests.test_bans import change_ban
 from standfast.cluster.tests.test_daemon_restarts import NODES, Cluster, make_service
+from standfast.cluster.tests.test_impairment import warn
 from standfast.cluster.tests.test_renamed_services import cold_start, list_running
 from standfast.errors import ConfError
 from standfast.operations.config.rollback import refuse_new_starts
 from standfast.services.work.tasks import StartService
 from standfast.wire.control.config_plan import Plan, ServicePlan
+from standfast.wire.health import Check
 
 DISABLES = 'recovery="disable"'
 VIP = make_service("vip", rules='<colocate service="db" role="primary"/><after service="db" role="primary"/>')
@@ -137,3 +140,45 @@ def test_rollback_without_decisions_starts_no_other_service():
         refuse_new_starts(
             Plan(id="", old=1, new=2, services=(web,)), Plan(id="", old=2, new=3, services=(web, job))
         )
+
+
+def test_wait_ends_when_an_impaired_node_pauses_the_change():
+    app = make_service("app", rules='<after service="db" role="primary"/>')
+    cluster = Cluster(make_clone(), app)
+    cluster.tell("ask -d copy:db@node3 by=1", "ask -r service:app by=1 on=3")
+    warn(cluster, 3, Check.AGENTS)
+    cluster.update(make_clone("other"), app)
+    outcome = assess_progress(get_status(cluster), ["service:db"], needs_all_nodes=False)
+    assert outcome.pending == ()
+    assert "paused, because service:app must stop first" in outcome.problems[-1]
+
+
+def test_wait_ends_for_all_copies_when_the_next_one_cannot_restart():
+    cluster = Cluster(make_clone())
+    warn(cluster, 3, Check.AGENTS)
+    cluster.update(make_clone("other"))
+    outcome = assess_progress(get_status(cluster), ["service:db"], needs_all_nodes=False)
+    assert outcome.pending == ()
+    assert "paused, because node3 cannot run agents" in outcome.problems[-1]
+
+
+def test_removed_service_is_banned_again():
+    cluster = Cluster(make_service())
+    change_ban(cluster.world, "service:web", "node1")
+    cluster.update()
+    roll_back(cluster, make_service())
+    assert cluster.placed == {"web": 2}
+    assert cluster.explain_nodes("service:web")[0] == "service:web is banned from the node"
+
+
+@pytest.mark.parametrize("removed", [make_service("db"), make_clone()], ids=["service", "clone"])
+@pytest.mark.parametrize("commands", [[], ["ask -U service:db by=1"]])
+def test_removed_service_is_frozen_again_unless_it_was_unfrozen(removed, commands):
+    cluster = Cluster(removed)
+    cluster.tell("ask -Z service:db by=1 how=permanent")
+    cluster.update()
+    cluster.tell(*commands)
+    roll_back(cluster, removed)
+    assert cluster.placed
+    cold_start(cluster)
+    assert {record.frozen for record in cluster.state.services} == {not commands}

@@ -69,10 +69,10 @@ def find_slow_switchover(status: Status, replica: ReplicaStatus) -> Iterator[Pro
 
 
 def find_paused_changes(rows: Iterable[ServiceStatus]) -> Iterator[Problem]:
-    """Yield a problem for each clone in which a failed or stalled copy holds up a configuration change."""
+    """Yield a problem for each clone in which a copy or an impaired node holds up a configuration change."""
     warning = WarningFields(
-        "a configuration change is paused, because a copy has failed or does not catch up",
-        "fix that copy, or undo the change with: standfast config rollback",
+        "a configuration change is paused, because a copy has failed, does not catch up or cannot restart",
+        "fix that copy or the impaired node, or undo the change with: standfast config rollback",
     )
     for service in sorted({row.service for row in rows if row.change_obstacle}):
         yield build_warning(service, warning, topic="change", page="services", kind=ProblemKind.REPLICATION)

@@ -48,6 +48,11 @@ def record_request(state: ClusterState, request: ServiceRequest) -> ClusterState
     if request.id.startswith(RESTORE_REQUEST_PREFIX) or request.results:  # the steps have been recorded
         return state
     is_permanent = request.permanent and state.protocol >= STORE_SINCE
+    if request.operation is Operation.UNFREEZE and (point := state.rollback_point) is not None:
+        # A removed service can still be unfrozen, which a rollback must not undo.
+        names = (request.service, get_configured_name(request.service))
+        decisions = tuple(r for r in point.decisions if r.kind != FREEZE or r.name not in names)
+        state = replace(state, rollback_point=replace(point, decisions=decisions))
     if request.for_whole_clone:  # for the instances that are added later
         clone = get_configured_name(request.service)
         state = write_record(state, _build_record(state, clone, request.operation, is_permanent=is_permanent))

@@ -49,10 +49,14 @@ def _is_next(record: ServiceRecord, copies: CopySet, decide: Decide) -> bool:
     if any(copy.failed_change and copies.is_in_transition(copy, decide) for copy in copies.records):
         return False  # the copy that failed with the previous definition tries this one first
     operation = next((r.operation for r in copies.context.requests if r.service == copies.name), None)
+    is_first = record is _find_next_copy(copies)
+    return is_first and operation is not Operation.RESTART and copies.is_settled(decide)
+
+
+def _find_next_copy(copies: CopySet) -> ServiceRecord | None:
     # A stalled secondary goes first: the cluster loses nothing without it, and the change may be its fix.
     pending = filter(is_change_pending, copies.started)
-    is_first = record is min(pending, key=lambda copy: not copies.describe_stall(copy), default=None)
-    return is_first and operation is not Operation.RESTART and copies.is_settled(decide)
+    return min(pending, key=lambda copy: not copies.describe_stall(copy), default=None)
 
 
 def _holds_removed_role(copy: ServiceRecord, copies: CopySet) -> bool:
@@ -83,10 +87,17 @@ def explain_pending_change(record: ServiceRecord, copies: CopySet) -> str:
 
 
 def explain_change_obstacle(record: ServiceRecord, copies: CopySet) -> str:
-    """Return which failed or stalled copy keeps this one from applying the current definition, or ""."""
+    """Return which other copy or impaired node keeps this copy from applying the current definition, or ""."""
     failed = _find_failed_copy(copies)
     if failed and failed.intent is None:  # its recovery has ended
         return f"{failed.name} failed with the new definition"
+    first = (
+        None
+        if _find_changing_copy(copies) or any(copy.intent for copy in copies.records)
+        else _find_next_copy(copies)
+    )
+    if first and first.change_interrupts and (obstacle := find_restart_obstacle(first, copies.context)):
+        return str(obstacle)
     return _explain_stalled_change(record, copies)
 
 
