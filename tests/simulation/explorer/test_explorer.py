@@ -29,9 +29,22 @@ CLUSTERS = [" ".join(cluster) for cluster in product(LAYOUTS, WORKLOADS)]
 SEARCHES = [
     *(f"{cluster} all 1" for cluster in CLUSTERS),
     "two follower all 2",
+    "two clone freezes 3",
+    "two clone full-stops 4",
+    "two clone maintenance 3",
+    "two replicated impairments 2",
+    "three clone impairments 2",
+    "qdevice replicated partitions 3",
 ]
 LONG_SEARCHES = [
+    *(f"two follower {theme} 6" for theme in ("partitions", "freezes", "maintenance", "full-stops")),
     "two clone all 2",
+    "two clone impairments 3",
+    "two clone maintenance 4",
+    "two replicated all 2",
+    "three follower impairments 3",
+    *(f"three replicated {theme} 3" for theme in ("maintenance", "full-stops")),
+    "qdevice replicated impairments 3",
 ]
 REGRESSIONS = [
     ("two", "replicated", "disk-fails 1; relocate db"),
