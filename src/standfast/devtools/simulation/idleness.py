@@ -40,6 +40,7 @@ class IdleObserver:
         self._machines = machines
         self._seen = 0  # steps of the chronicle
         self._busy_until_ms = 0
+        self._had_delay = False  # a failback delay was running at the last look
         self._is_recorded = False
 
     def postpone(self, ms: int) -> None:
@@ -62,6 +63,14 @@ class IdleObserver:
         if (self._time.now_ms - self._busy_until_ms) * per_mille < IDLE_MS * 1_000:
             return None
         state = self._find_settled_state()
+        if state is not None and find_next_failback_ms(state, state.now_ms) is not None:
+            self._had_delay = True
+            self._is_recorded = False
+            return None
+        if state is not None and self._had_delay:  # its failback may be about to begin
+            self._had_delay = False
+            self.postpone(0)
+            return None
         if state is not None and not self._is_recorded:
             running = ((name, n) for n, machine in self._machines.items() for name in machine.services)
             deferred = (r.name for r in state.services if r.owner and r.definition != r.running_definition)
@@ -77,14 +86,12 @@ class IdleObserver:
         return state
 
     def _find_settled_state(self) -> ClusterState | None:
-        """Return the state if all configured nodes are members, and no action, request or failback delay is in progress."""
+        """Return the state if all configured nodes are members, and no action or request is in progress."""
         sessions = {
             n: m.daemon.participant.session for n, m in self._machines.items() if m.daemon is not None
         }
         state = next((one.state for one in sessions.values() if one.quorate and one.state), None)
         if state is None or state.requests or state.fence.victims or state.distribution or state.halt:
-            return None
-        if find_next_failback_ms(state, state.now_ms) is not None:
             return None
         roles = (state.service(make_primary_name(name)) for name in state.replicas)
         if any(role is not None and role.state is ServiceState.STOPPING for role in roles):

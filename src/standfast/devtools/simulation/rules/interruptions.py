@@ -393,7 +393,9 @@ class EarlyFailback(InstanceRule):
                 self._are_clocks_exact = False
             case steps.PowerOn():
                 self._booted_ms[step.nodeid] = step.at_ms
-            case steps.StopDecided(goal="failback") if self._are_clocks_exact:
+            case steps.StopDecided(goal="failback") if self._are_clocks_exact and not self._lacks_follower(
+                step
+            ):
                 self._stopped_ms[step.service] = step.at_ms
             case steps.StartDecided() if step.service in self._stopped_ms:
                 up_ms = self._stopped_ms.pop(step.service) - self._booted_ms[step.nodeid]
@@ -404,6 +406,19 @@ class EarlyFailback(InstanceRule):
                     yield f"{step.service} fails back to node {step.nodeid} only {up_ms} ms after its boot"
             case _:
                 pass
+
+    def _lacks_follower(self, step: steps.StopDecided) -> bool:
+        """Return True if a follower of the service is down. A move that lets it start is not delayed."""
+        present = self.instances.present
+        if (leader := present.get((step.service, step.nodeid))) is None:
+            return False
+        config = leader.configs[-1]
+        healthy = {one.service for one in present.values() if one.is_serving and one.failed_ms == inf}
+        return any(
+            leader.service in find_leaders(s.name, config)
+            for s in config.rm.services
+            if s.name not in healthy
+        )
 
 
 class NeedlessFencing(InstanceRule):
