@@ -89,13 +89,16 @@ def compute_target_digest(step: FenceStep) -> str:
 
 def compute_outlet_digest(step: FenceStep) -> str:
     """Return a digest of what a device switches: its plug and its address, or its agent if it has no address."""
-    outlet = {"address": agent_name(step.agent)}
+    options: dict[str, tuple[str, str]] = {}
     for key, value in redact_arguments(step.arguments, "device"):
-        if (name := _OUTLET_KEYS.get(normalize_option_name(key))) and value.strip():
-            outlet[name] = value.strip()
-    if outlet.get("ipport") in _STANDARD_PORTS:
-        del outlet["ipport"]
-    return compute_checksum(json.encode(sorted(outlet.items())), size=8)
+        name = normalize_option_name(key)
+        if (kind := _OUTLET_KEYS.get(name)) and value.strip():
+            # Only synonyms override each other. An agent may have both an `outlet` and a TCP `port`.
+            options[kind if name in PLUG_KEYS | ADDRESS_KEYS else f"--{name}"] = kind, value.strip()
+    outlet = set(options.values()) - {("ipport", port) for port in _STANDARD_PORTS}
+    if all(kind != "address" for kind, _ in outlet):
+        outlet.add(("address", agent_name(step.agent)))
+    return compute_checksum(json.encode(sorted(outlet)), size=8)
 
 
 def list_power_agents(node: ClusterNode) -> set[str]:

@@ -3,7 +3,12 @@
 import pytest
 
 from standfast.conf.model import FenceMethod, FenceStep
-from standfast.fencing.device_trust import EvidenceKind, build_evidence, compute_target_digest
+from standfast.fencing.device_trust import (
+    EvidenceKind,
+    build_evidence,
+    compute_outlet_digest,
+    compute_target_digest,
+)
 from standfast.fencing.metadata import AgentMetadata, AgentParameter
 from standfast.fencing.method import DeviceTask, plan_method_tasks
 from standfast.fencing.method_execution import (
@@ -144,3 +149,9 @@ def test_failed_reboot_alone_does_not_justify_on(exit_codes) -> None:
     assert "on" not in [procedure.send(answer).action for answer in (None, *answers)]
     with pytest.raises(StopIteration):
         procedure.send(last)
+
+
+@pytest.mark.parametrize(("first", "last"), [("outlet", "port"), ("ip", "host"), ("port", "domain")])
+def test_later_option_does_not_hide_a_corrected_plug_or_address(first, last) -> None:
+    wrong, right = (build_step("a", "fence_site", **{first: value, last: "8080"}) for value in "12")
+    assert compute_outlet_digest(wrong) != compute_outlet_digest(right)
