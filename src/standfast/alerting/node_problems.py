@@ -261,7 +261,7 @@ def _describe_victim(node: NodeStatus, fencing: FencingProgress, base: Problem) 
             advice = (
                 f"if {node.name} stays off, run standfast fence confirm {node.name}; otherwise start all nodes"
                 if fencing.remedy.operation == RemedyOperation.START_CLUSTER
-                else f"reconnect or start {node.name}, or let this node fence it and take over"
+                else f"reconnect or start {node.name}, or let this node fence it"
             )
             return replace(lost, state="lost, not fenced automatically", advice=advice, remedy=fencing.remedy)
         case FencingPhase.MANUAL:

@@ -243,6 +243,7 @@ class RemedyOperation(StrEnum):
     UNFREEZE = "service unfreeze"
     UNLOCK = "service unlock"
     CONFIRM_FENCING = "fence confirm"
+    FENCE_NODE = "fence node"
     CHECK_FENCING = "fence check"
     DRILL_FENCING = "fence drill"
     START_CLUSTER = "cluster start"

@@ -336,4 +336,6 @@ class ReasonCode(Enum):
 DAEMON_HUNG = ReasonCode.TEXT(text="its daemon does not answer, although its corosync does")
 EXPULSIONS = frozenset({ReasonCode.KILLED, ReasonCode.FENCED_ON_FAIL, ReasonCode.HARD_RECOVERY})
 """The reasons for a node's loss after which its daemon kills its services and exits."""
+LAST_SEEN_STOPPING = ReasonCode.TEXT(text="it was last seen during a full stop")
+"""The last report of a node that is absent when one that went down during a full stop starts alone."""
 NO_REASON = ReasonCode.TEXT(text="")

@@ -1,6 +1,6 @@
 """Describes a victim for operators: the progress of fencing, the services that wait for it, and the remedy."""
 
-from standfast.cluster.fencing.fence_deferral import find_reported_deferral
+from standfast.cluster.fencing.fence_deferral import find_reported_deferral, has_fencing_failed
 from standfast.cluster.fencing.fence_delays import compute_startup_grace_s
 from standfast.cluster.membership import list_services_awaiting_fencing
 from standfast.cluster.state import ClusterState
@@ -9,7 +9,7 @@ from standfast.fencing.requested_fencing import find_running_fence_request
 from standfast.ids import NodeId
 from standfast.wire.control.maintenance import NOT_FENCED, describe_omitted_node
 from standfast.wire.health import FencingPhase, FencingProgress
-from standfast.wire.reasons import EXPULSIONS
+from standfast.wire.reasons import EXPULSIONS, LAST_SEEN_STOPPING
 from standfast.wire.remedy_names import rename_commands
 
 SERVICES_MAX = 4  # more waiting services are counted instead of named
@@ -30,11 +30,12 @@ def describe_victim(victim: Victim, state: ClusterState, time_s: int, *, is_deci
     if cut is not None:
         return f"{name} is being fenced manually from {state.name_of(cut.by)}: {why}"
     if deferral := find_reported_deferral(state, victim):
+        cause = deferral.describe_deferral(state.name_of(state.members[0].nodeid), name)
         return (
-            f"{name} will not be fenced automatically: {victim.last_failure}{waits}; reconnect or start {name}, "
+            f"{name} will not be fenced automatically: {cause}{waits}; reconnect or start {name}, "
             f"or run: {deferral.command}; if {name} is off, run: standfast fence confirm {name}"
         )
-    if victim.last_failure:
+    if has_fencing_failed(state, victim):
         failures = _count_failures(victim)
         counted = "1 attempt" if failures == 1 else f"{failures} attempts"
         return f"{name} could not be fenced in {counted}: {victim.last_failure}{waits}; {describe_fencing_remedy(name)}"
@@ -55,7 +56,10 @@ def describe_victim(victim: Victim, state: ClusterState, time_s: int, *, is_deci
 
 def build_fencing_progress(victim: Victim, state: ClusterState, *, is_decided: bool) -> FencingProgress:
     """Return as fields what `describe_victim` says."""
-    phase, cause = FencingPhase.PENDING, str(victim.reason)
+    phase, cause = (
+        FencingPhase.PENDING,
+        str(victim.told if victim.told == LAST_SEEN_STOPPING else victim.reason),
+    )
     if state.node(victim.nodeid) is None and victim.incarnation is None:
         phase, cause = (
             FencingPhase.MANUAL,
@@ -66,10 +70,11 @@ def build_fencing_progress(victim: Victim, state: ClusterState, *, is_decided: b
     elif not is_decided:
         phase = FencingPhase.PENDING
     elif deferral := find_reported_deferral(state, victim):
-        return FencingProgress(
-            phase=FencingPhase.MANUAL.value, cause=victim.last_failure, remedy=deferral.remedy
+        cause = deferral.describe_deferral(
+            state.name_of(state.members[0].nodeid), state.name_of(victim.nodeid)
         )
-    elif victim.last_failure:
+        return FencingProgress(phase=FencingPhase.MANUAL.value, cause=cause, remedy=deferral.remedy)
+    elif has_fencing_failed(state, victim):
         own = (one for one in state.fence.device_failures if one.nodeid == victim.nodeid)
         last = max((one for one in own if one.at_s >= victim.since_s), key=lambda one: one.at_s, default=None)
         return FencingProgress(

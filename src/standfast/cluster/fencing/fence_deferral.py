@@ -3,15 +3,31 @@
 This check precedes the fence race, and also applies with a quorum device. See docs/operate/fencing.md.
 """
 
+from enum import StrEnum
+
 from standfast.cluster.maintenance.node_marks import list_active_marks
 from standfast.cluster.rollout.rollout_drain import find_node_drained_by_rollout
+from standfast.cluster.services.scheduler_input import build_scheduler_context
 from standfast.cluster.state import ClusterState
 from standfast.conf.instances import is_copy
 from standfast.fencing.domain import Victim
 from standfast.fencing.two_node_race import RaceAction, RaceDecision, RaceHistory
 from standfast.ids import NodeId
+from standfast.services.scheduler.bans import find_ban
+from standfast.services.state.record import ServiceRecord, ServiceState
 from standfast.wire.health import Remedy, RemedyOperation
 from standfast.wire.reasons import EXPULSIONS
+
+
+class _Cause(StrEnum):
+    """Why a node defers fencing, phrased to follow its name."""
+
+    FULL_STOP = "went down during a full stop"
+    MAINTENANCE = "is in maintenance"
+    STANDBY = "is in standby"
+    LOCKED = "can start nothing while services are locked"
+    MANAGER_STOPPED = "can start nothing while rgmanager is stopped"
+    EXCLUDED = "can start nothing because of failover domains, bans or freezes"
 
 
 def find_fence_deferral(
@@ -26,23 +42,34 @@ def find_fence_deferral(
     if victim is None or len(state.members) > 1:
         return None
     if history.is_stopping and state.halt is None:
-        return _defer("went down during a full stop", RemedyOperation.START_CLUSTER)
+        return _defer(_Cause.FULL_STOP, RemedyOperation.START_CLUSTER)
     if is_off or len(state.config.nodes) != 2 or _is_fencing_needed(state, me, victim):
         return None
     return _explain_inability_to_serve(state, me)
 
 
 def find_reported_deferral(state: ClusterState, victim: Victim) -> RaceDecision | None:
-    """Return the deferral that ended the last attempt on a victim, if it still applies.
+    """Return the deferral that applies now, if the last attempt on a victim was deferred.
 
-    Only the attempt knows the node's history and the victim's power status, so its result selects among the candidates.
+    Only an attempt knows the node's history and the victim's power status.
     """
-    for member in state.members[:1]:
+    if (cause := _find_reported_cause(state, victim)) is None:
+        return None
+    history = RaceHistory(is_stopping=cause is _Cause.FULL_STOP)
+    return find_fence_deferral(state, state.members[0].nodeid, victim.nodeid, history, is_off=False)
+
+
+def has_fencing_failed(state: ClusterState, victim: Victim) -> bool:
+    """Return True if the last attempt on a victim failed, as opposed to being deferred by this module."""
+    return bool(victim.last_failure) and _find_reported_cause(state, victim) is None
+
+
+def _find_reported_cause(state: ClusterState, victim: Victim) -> _Cause | None:
+    for member in state.members:
         names = state.name_of(member.nodeid), state.name_of(victim.nodeid)
-        for history in (RaceHistory(), RaceHistory(is_stopping=True)):
-            deferral = find_fence_deferral(state, member.nodeid, victim.nodeid, history, is_off=False)
-            if deferral is not None and deferral.describe_deferral(*names) == victim.last_failure:
-                return deferral
+        for cause in _Cause:
+            if RaceDecision(RaceAction.STAND_BACK, cause).describe_deferral(*names) == victim.last_failure:
+                return cause
     return None
 
 
@@ -58,9 +85,7 @@ def _is_fencing_needed(state: ClusterState, me: NodeId, victim: Victim) -> bool:
     """
     if (state.halt is not None and state.halt.begun) or victim.reason.code in EXPULSIONS:
         return True
-    member = state.member(me)
-    has_locks = member is not None and bool(member.uses_dlm or member.uses_locks)
-    return has_locks and not any(
+    return _has_locks(state, me) and not any(
         victim.incarnation is None or r.owner == victim.nodeid for r in state.services
     )
 
@@ -69,14 +94,47 @@ def _explain_inability_to_serve(state: ClusterState, me: NodeId) -> RaceDecision
     """Return a deferral if this node would run no managed service after the fencing."""
     name = state.name_of(me)
     if me in list_active_marks(state):
-        return _defer("is in maintenance", RemedyOperation.END_NODE_MAINTENANCE, name)
+        return _defer(_Cause.MAINTENANCE, RemedyOperation.END_NODE_MAINTENANCE, name)
     # The standby of a rollout ends by itself when a service has no other node.
     if any(one.nodeid == me for one in state.drained) and find_node_drained_by_rollout(state) != me:
-        return _defer("is in standby", RemedyOperation.UNSTANDBY, name)
-    if state.locked and not any(r.owner == me and not is_copy(r.name) for r in state.services):
-        return _defer("can start nothing while services are locked", RemedyOperation.UNLOCK)
-    return None
+        return _defer(_Cause.STANDBY, RemedyOperation.UNSTANDBY, name)
+    # A copy needs the fencing only if it may be waiting for a lock of the peer.
+    has_locks = _has_locks(state, me)
+    if state.locked and not any(r.owner == me and (has_locks or not is_copy(r.name)) for r in state.services):
+        return _defer(_Cause.LOCKED, RemedyOperation.UNLOCK)
+    # A node without services may be a member only to use shared storage or locks.
+    return None if has_locks or state.config.dlm is not None else _explain_exclusion(state, me)
 
 
-def _defer(because: str, operation: RemedyOperation, *nodes: str) -> RaceDecision:
-    return RaceDecision(RaceAction.STAND_BACK, because, remedy=Remedy(operation.value, nodes))
+def _explain_exclusion(state: ClusterState, me: NodeId) -> RaceDecision | None:
+    """Return a deferral if the peer may be serving, and an operator keeps every service off this node."""
+    enabled = [r for r in state.services if r.state is not ServiceState.DISABLED]
+    peer = next((nodeid for r in enabled for nodeid in r.may_run_on if nodeid != me), None)
+    member, name = state.member(me), state.name_of(me)
+    if peer is None or member is None or any(r.owner == me for r in enabled):
+        return None
+    if member.manager_stopped:
+        # At startup no owner is known, and `service cman start` must fence before rgmanager starts.
+        is_serving = any(r.owner == peer for r in enabled)
+        return _defer(_Cause.MANAGER_STOPPED, RemedyOperation.START_NODE, name) if is_serving else None
+    placement = build_scheduler_context(state, state.now_ms).placement
+
+    def may_start(record: ServiceRecord) -> bool:
+        service = placement.services.get(record.name)
+        if service is None or record.frozen or not record.is_allowed_on(me):
+            return False
+        domain = placement.domains.get(service.domain or "")
+        return (domain is None or domain.allows(name)) and not find_ban(record.name, me, placement.attributes)
+
+    if any(map(may_start, enabled)):
+        return None
+    return _defer(_Cause.EXCLUDED, RemedyOperation.FENCE_NODE, state.name_of(peer))
+
+
+def _has_locks(state: ClusterState, me: NodeId) -> bool:
+    member = state.member(me)
+    return member is not None and bool(member.uses_dlm or member.uses_locks)
+
+
+def _defer(cause: _Cause, operation: RemedyOperation, *nodes: str) -> RaceDecision:
+    return RaceDecision(RaceAction.STAND_BACK, cause.value, remedy=Remedy(operation.value, nodes))

@@ -81,6 +81,11 @@ def _record_full_stop(memory: FenceRaceHistories, state: ClusterState) -> FenceR
         len(state.members) <= 1 and any(victim.incarnation is None for victim in state.fence.victims)
     ):
         return memory
+    return set_stopping(memory, is_stopping=is_stopping)
+
+
+def set_stopping(memory: FenceRaceHistories, *, is_stopping: bool) -> FenceRaceHistories:
+    """Return the history with or without the record of an unfinished full stop."""
     return FenceRaceHistories(
         replace(memory.now, is_stopping=is_stopping), replace(memory.before, is_stopping=is_stopping)
     )

@@ -13,7 +13,7 @@ from standfast.services.instance_index import (
 )
 from standfast.services.state.handover import EARLIEST_VERSION
 from standfast.services.state.record import ServiceRecord, ServiceState
-from standfast.wire.reasons import ReasonCode
+from standfast.wire.reasons import LAST_SEEN_STOPPING, NO_REASON, ReasonCode
 
 
 def create_initial_state(
@@ -29,12 +29,14 @@ def create_initial_state(
     clean: frozenset[NodeId] = frozenset(),
     omitted: tuple[tuple[NodeId, str], ...] = (),
     may_run_services: bool = False,
+    was_stopping: bool = False,
 ) -> ClusterState:
     """Return the initial state of a newly formed cluster.
 
     Any service may be running on any node, so each service waits until every configured node has reported its inventory
     or has been fenced. `clean` lists absent nodes that are known to run nothing. `omitted` lists nodes that are no
     longer configured but may still run services; having no fence method, they wait for an operator.
+    `was_stopping` means that the only node present went down during a full stop.
     """
     settings = cluster.fence_daemon
     if may_run_services:  # they have outlived their daemons, so no absent node can be presumed clean
@@ -51,6 +53,7 @@ def create_initial_state(
             domain,
             nodeid,
             reason=ReasonCode.ABSENT_AT_STARTUP(),
+            told=LAST_SEEN_STOPPING if was_stopping else NO_REASON,
             now_ms=0,
             hold_until_ms=hold_until_ms,
             incarnation=None,

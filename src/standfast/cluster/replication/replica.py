@@ -42,6 +42,7 @@ class Identity(Struct, frozen=True, kw_only=True):
     release: str = ""  # the package release that this daemon runs
     inherits: bool = False  # an earlier daemon of this boot has left services that may run
     manager_stopped: bool = False  # its service manager was stopped when this daemon started
+    was_stopping: bool = False  # an earlier daemon took part in a full stop, and did not see its end
     config_edited: bool = False  # it started with other content than it had archived under that version
     attributes: tuple[
         NodeAttribute, ...

@@ -136,6 +136,7 @@ def create_founding_snapshot(session: Session, wall_s: int) -> Snapshot | None:
         wall_s=wall_s,
         clean=find_cleanly_stopped_nodes(session.config, get_quorum_votes(session), own) - set(view.members),
         omitted=find_omitted_nodes(session.config, own),
+        was_stopping=session.me.was_stopping and len(own) == 1,
         may_run_services=is_daemon_restart(stores)
         or read_stored_maintenance(merge_stores(stores)) is not None,
     )

@@ -40,6 +40,7 @@ from standfast.services.state.sorted_records import find_incremental_changes
 from standfast.wire.attributes import NodeAttribute
 from standfast.wire.bans import BAN_PREFIX
 from standfast.wire.protocol_versions import IMPAIRMENT_SINCE, UNIT_PLACEMENT_SINCE
+from standfast.wire.reasons import LAST_SEEN_STOPPING
 
 _nodeid = attrgetter("nodeid")
 
@@ -175,6 +176,8 @@ def _build_base_context(state: ClusterState, now_ms: int, context: PlacementCont
         drained=frozenset(drained.intersection(online)),
         locked=state.locked,
         returning=returning,
+        is_cluster_stopped=len(state.members) == 1
+        and any(v.told == LAST_SEEN_STOPPING for v in state.fence.victims),
         replica_obstacles={name: one.obstacle for name, one in state.replicas.items()},
         start_obstacle=find_epoch_obstacle(state),
         stop_obstacles=index_stop_obstacles(state),

@@ -75,6 +75,7 @@ class Machine:
         self.wall_off_s = 0
         self.boots = 0
         self.lives = 0
+        self.was_stopping = False
         self.truth: dict[ServiceName, str] = {}
         self.daemon: core.Participant | None = None
         self.ballot = quorum.Ballot(table=build_vote_table(disk))
@@ -100,6 +101,7 @@ class Machine:
             boot_id=BootId(f"boot-{self.nodeid}-{self.boots}"),
             epoch_seen=self.epoch_kept,
             store=merge_stores([self.disk_store, self.boot_store]),
+            was_stopping=self.was_stopping,
             inherits=bool(self.truth),
         )
         document = f"version {self.disk.config_version}"

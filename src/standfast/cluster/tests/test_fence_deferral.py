@@ -11,23 +11,28 @@ from standfast.cluster.fencing.fence_race_history import (
     record_clean_shutdown,
     update_fence_race_history,
 )
-from standfast.cluster.participant_events import FenceAttemptEnded, RequestSubmitted
+from standfast.cluster.participant_events import FenceAttemptEnded, ManagerSwitched, RequestSubmitted
 from standfast.cluster.state import NodeMaintenanceRequest
 from standfast.cluster.tests.constrained_cluster import ConstrainedCluster
 from standfast.cluster.tests.test_constraints import define
 from standfast.cluster.tests.test_failure_forecast import of_kind
 from standfast.fencing.two_node_race import RaceHistory
+from standfast.wire.bans import make_ban_name
 from standfast.wire.control.forecast import FailureKind
 
 EMPTY = FenceRaceHistories(RaceHistory(), RaceHistory())
 UNSTANDBY = "standfast node unstandby node1"
+CLONE = f'<clone copies="all">{define("a")}</clone>'
+DOMAIN = """<failoverdomains><failoverdomain name="second" restricted="1">
+<failoverdomainnode name="node2"/></failoverdomain></failoverdomains>"""
+FENCE = "standfast fence node node2"
 SPLIT = ("cut 1 2",)
 REBOOT_ALONE = ("leave 1", "dies 1", "cut 1 2", "boots 1")
 
 
-def start_pair(*commands):
-    """Return two nodes that ran a on node 1 and b on node 2 before the commands."""
-    cluster = ConstrainedCluster(define("a"), define("b"), nodes=("", ""), setup=("two_node",))
+def start_pair(*commands, services=()):
+    """Return two nodes that ran a on node 1 and b on node 2 before the commands, or else `services`."""
+    cluster = ConstrainedCluster(*(services or map(define, "ab")), nodes=("", ""), setup=("two_node",))
     cluster.tell("fencing by hand", *commands)
     return cluster
 
@@ -151,3 +156,64 @@ def test_forecast_says_that_the_node_in_maintenance_loses_a_split():
 def test_forecast_says_that_two_nodes_in_standby_do_not_fence():
     state = start_pair("drain 1 by=1", "drain 2 by=1").state
     assert "neither would fence" in of_kind(state, FailureKind.LINK)[0].text
+
+
+def use_dlm(state):
+    return replace(state, members=(replace(state.member(1), uses_dlm=True),))
+
+
+def test_locked_node_recovers_the_locks_that_its_copies_may_need():
+    state = start_pair("lock by=1", *SPLIT, services=[CLONE]).state
+    assert (find_remedy(state), find_remedy(use_dlm(state))) == ("standfast service unlock", None)
+
+
+@pytest.mark.parametrize("loss", [SPLIT, REBOOT_ALONE])
+@pytest.mark.parametrize(("other", "remedy"), [("", FENCE), (define("a"), None), (CLONE, None)])
+def test_node_outside_all_restricted_domains_defers(loss, other, remedy):
+    state = start_pair(*loss, services=[DOMAIN, define("b", options='domain="second"'), other]).state
+    assert find_remedy(state) == remedy
+    assert (find_remedy(state, is_off=True), find_remedy(use_dlm(state))) == (None, None)
+
+
+def test_node_defers_once_all_services_are_banned_from_it():
+    cluster = start_pair("ask -d service:a by=1", *SPLIT)
+    assert find_remedy(cluster.state) is None
+    cluster.write(1, make_ban_name("service:b"), "0")
+    assert find_remedy(cluster.state) == FENCE
+
+
+@pytest.mark.parametrize(("operation", "remedy"), [("-d", FENCE), ("-Z", None)])
+def test_idle_node_spares_a_peer_whose_services_are_frozen(operation, remedy):
+    cluster = start_pair(f"ask {operation} service:a by=1", "ask -Z service:b by=1", *SPLIT)
+    assert find_remedy(cluster.state) == remedy
+
+
+@pytest.mark.parametrize(("loss", "remedy"), [(SPLIT, "standfast node start node1"), (REBOOT_ALONE, None)])
+def test_node_without_rgmanager_defers_except_at_startup(loss, remedy):
+    cluster = start_pair("ask -d service:a by=1", *loss)
+    cluster.world.feed(cluster.world.machines[1], ManagerSwitched(stopped=True))
+    cluster.tell("settle")
+    assert find_remedy(cluster.state) == remedy
+
+
+def test_status_follows_the_remedies_before_the_next_attempt():
+    cluster = start_pair("drain 1 by=1", "lock by=1", *SPLIT)
+    machine, cause = cluster.world.machines[1], "node1 is in standby, and does not fence node2"
+    cluster.world.feed(machine, FenceAttemptEnded(machine.attempts[0], False, cause))
+    for command, text in (("undrain 1 by=1", "standfast service unlock"), ("unlock by=1", "will be fenced")):
+        cluster.tell("settle", command)
+        (line,) = build_cluster_status(machine.daemon, cluster.state.wall_s, addresses={}, clients=0).fencing
+        assert (text in line, "standby" in line) == (True, False), line
+
+
+@pytest.mark.parametrize("end", [("boots 2",), ("override 2 by=1",), ("fenced 2 ok by=1",)])
+def test_lone_node_starts_no_copy_after_an_interrupted_full_stop(end):
+    cluster = start_pair("stop_fails copy:a@node1 1", "stop by=2", services=[CLONE])
+    cluster.tell("dies 1", "dies 2", "works copy:a@node1")
+    machine = cluster.world.machines[1]
+    machine.was_stopping = True
+    cluster.tell("boots 1", "time 50000")
+    assert not machine.truth
+    assert "standfast cluster start" in cluster.explain("copy:a@node1")
+    cluster.tell(*end)
+    assert list(machine.truth) == ["copy:a@node1"]

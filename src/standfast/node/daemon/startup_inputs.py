@@ -25,6 +25,7 @@ from standfast.node.agents.metadata_query import create_startup_query
 from standfast.node.control.config_handler import check_config_size
 from standfast.node.daemon.sd_notify import NotifySettings, read_notify_settings
 from standfast.node.daemon.start_signals import EarlySignalHandlers
+from standfast.node.fencing.race import read_race_history
 from standfast.node.files import conf_versions, node_paths
 from standfast.node.files.attribute_file import read_saved_attributes
 from standfast.node.files.boot_and_epoch import read_boot_id, read_epoch, reserve_epoch_space
@@ -150,6 +151,7 @@ def restore_stored_node_state(paths: node_paths.NodePaths, me: Identity) -> Iden
         me,
         epoch_seen=read_epoch(paths.epoch),
         manager_stopped=paths.manager_stopped.exists(),
+        was_stopping=read_race_history(paths.race_history).is_stopping,
         attributes=read_saved_attributes(paths, me.boot_id).values,
         store=read_store(paths, me.boot_id),
         inherits=any(True for _ in store.load())

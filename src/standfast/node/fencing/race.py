@@ -23,6 +23,7 @@ from standfast.cluster.fencing.fence_race_history import (
     record_clean_shutdown,
     record_responding_router,
     record_startup_fence_attempt,
+    set_stopping,
     update_fence_race_history,
 )
 from standfast.cluster.state import ClusterState
@@ -99,6 +100,10 @@ class FenceRaceArbiter:
                 self._changed.set()  # probe the router now, before a partition can occur
             if self._memory.now.tries and self._tried_at is None and not state.fence.victims:
                 self._tried_at = self._loop.time()  # an operator has confirmed that the peer is off
+
+    def forget_full_stop(self) -> None:
+        """Allow fencing again on a node that went down during a full stop."""
+        self._update_history(set_stopping(self._memory, is_stopping=False))
 
     async def run(self) -> None:
         """Save changes of the race history and probe the router periodically, until cancelled."""

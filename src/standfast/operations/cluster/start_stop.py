@@ -15,9 +15,10 @@ from standfast.operations.cluster import preflight, provisioning
 from standfast.operations.cluster.context import ClusterContext, ClusterPlan, ClusterResult, describe_action
 from standfast.wire.control.full_stop import CancelFullStop, FullStop, StopPhase
 from standfast.wire.control.protocol import Failure, Status
+from standfast.wire.health import RemedyOperation
 from standfast.wire.node_maintenance import list_nodes_in_maintenance
 from standfast.wire.protocol_versions import FULL_STOP_SINCE
-from standfast.wire.reasons import ReasonCode
+from standfast.wire.reasons import LAST_SEEN_STOPPING, ReasonCode
 from standfast.wire.steps.node_steps import AskDaemon, StopAllMembers
 
 
@@ -61,6 +62,8 @@ class StartCluster(Struct, frozen=True, kw_only=True):
                 changes = ["cancel the stop of the cluster"]
             else:
                 stopped, changes = list(facts), ["wait for the stop of the cluster"]
+        elif any(found.status and _awaits_cluster_start(found.status) for found in facts.values()):
+            changes = ["cancel the stop of the cluster"]
         return StartPlan(
             summary=f"Cluster {cluster.name} is running on {', '.join(facts)}",
             changes=(*changes, *describe_action("start", stopped)),
@@ -72,6 +75,8 @@ class StartCluster(Struct, frozen=True, kw_only=True):
     def execute(self, context: ClusterContext, plan: StartPlan) -> ClusterResult:
         """End a full stop that is under way, start the nodes, and wait until they have joined."""
         provisioning.start_nodes(context, _end_full_stop(context, plan.facts))
+        if self.without and len(plan.facts) == 1:
+            _end_interrupted_stop(context, *plan.facts)
         return ClusterResult(plan.summary)
 
 
@@ -129,6 +134,31 @@ def _end_full_stop(context: ClusterContext, facts: preflight.Facts) -> preflight
     return facts
 
 
+def _end_interrupted_stop(context: ClusterContext, node: str) -> None:
+    """Let a lone node fence the absent ones, although it went down during a full stop. Raises StandfastError."""
+    status = preflight.inspect_nodes(context, [node])[node].status
+    if status is not None and _awaits_cluster_start(status):
+        _cancel_full_stop(context, node)
+
+
+def _awaits_cluster_start(status: Status) -> bool:
+    """Return True if a node went down during a full stop, and has started alone."""
+    return any(
+        fencing.cause == str(LAST_SEEN_STOPPING)
+        or (fencing.remedy is not None and fencing.remedy.operation == RemedyOperation.START_CLUSTER)
+        for one in status.nodes
+        if (fencing := one.fencing)
+    )
+
+
+def _is_idle_and_deferring(status: Status) -> bool:
+    """Return True if a lone node runs nothing and defers fencing. It refuses a full stop, but can leave."""
+    local = {one.name for one in status.nodes if one.local}
+    return not any(one.owner in local for one in status.services or ()) and (
+        _awaits_cluster_start(status) or any(one.fencing and one.fencing.remedy for one in status.nodes)
+    )
+
+
 def _cancel_full_stop(context: ClusterContext, node: str) -> None:
     """Cancel the full stop, unless the nodes have begun to leave meanwhile. Raises StandfastError."""
     context.reporter.report("Cancelling the stop: probing the stopped services on all nodes")
@@ -184,7 +214,11 @@ def plan_stop(context: ClusterContext, cluster: str, facts: preflight.Facts) -> 
         for node, found in facts.items()
         if found.is_running and found.status is None
     )
-    quorate = {node: found.status for node, found in facts.items() if found.status and found.status.quorate}
+    quorate = {
+        node: found.status
+        for node, found in facts.items()
+        if found.status and found.status.quorate and not _is_idle_and_deferring(found.status)
+    }
     leader = min(
         quorate, key=lambda node: (not quorate[node].synced, not context.access.is_local(node)), default=""
     )

@@ -75,6 +75,10 @@ class SetStandby(Struct, frozen=True, kw_only=True):
                 "a node runs an earlier release, which cannot store a reason; see: standfast cluster version"
             )
             raise StandfastError(text, code="upgrade-needed")
+        for peer in () if self.standby else _list_spared_peers(status, names):
+            context.reporter.warn(
+                f"{peer} is lost, and may be fenced once this standby ends; its services then fail over"
+            )
         is_new_reason = any(
             self.reason not in ("", one.standby_reason) for one in status.nodes if one.name in names
         )
@@ -103,6 +107,14 @@ class SetStandby(Struct, frozen=True, kw_only=True):
         if not isinstance(answer, Moves):
             raise StandfastError(describe_unexpected_response(answer), code="request-failed")
         return answer
+
+
+def _list_spared_peers(status: Status, names: Sequence[str]) -> list[str]:
+    """Return the lost node of a pair whose other node is among `names` and in standby, and so defers its fencing."""
+    is_deferring = len(status.nodes) == 2 and any(
+        one.local and one.drained and one.name in names for one in status.nodes
+    )
+    return [one.name for one in status.nodes if one.victim and is_deferring]
 
 
 def list_standby_nodes(ask: DaemonRequestSender) -> list[str]:

@@ -103,6 +103,8 @@ def _find_start_obstacle(record: ServiceRecord, copies: CopySet) -> Reason:
         return ReasonCode.OWNER_DRAINED()
     if record.pinned_to not in placement.online:
         return ReasonCode.COPY_NODE_OFFLINE()
+    if copies.context.is_cluster_stopped:
+        return ReasonCode.TEXT(text="its node went down during a full stop; run: standfast cluster start")
     if not copies.is_full_without(record):
         return NO_REASON
     names = (
@@ -199,6 +201,8 @@ def _decide_stopped(
 
 def _is_wanted(record: ServiceRecord, copies: CopySet, decide: Decide) -> bool:
     """Return True if a copy that can start is among the best spares for the free places."""
+    if copies.context.is_cluster_stopped:
+        return False
     if not copies.has_spares:
         return True
     free = copies.clone.copies - len(copies.list_counted(record))

@@ -41,6 +41,9 @@ class SchedulerContext(Struct, frozen=True, kw_only=True):
     locked: bool = False  # services may start only on the node where they ran
     going: frozenset[NodeId] = frozenset()  # leaving nodes that can still stop services
     returning: bool = False  # a node's daemon is restarting and briefly cannot accept services
+    is_cluster_stopped: bool = (
+        False  # the only member went down during a full stop, and has fenced nobody since
+    )
     replica_obstacles: Mapping[
         ServiceName, Reason
     ] = {}  # why no copy of a replicated clone is safe to promote

@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 
 from standfast.cluster.fencing.distrusted_devices import list_distrusted_devices
-from standfast.cluster.state import ClusterState
+from standfast.cluster.state import CancelHaltRequest, ClusterState
 from standfast.conf.model import ClusterNode
 from standfast.fencing.two_node_race import PEER_IS_OFF, RaceDecision
 from standfast.ids import NodeId
@@ -126,6 +126,8 @@ class FenceSubsystem(Subsystem):
         self._power_on.handle_state_change(self._get_active_state())
         self.handler.handle_state_change()
         self._device_checker.handle_state_change(state)
+        if any(isinstance(one, CancelHaltRequest) for one in self._get_participant().own_work.asked):
+            self._race.forget_full_stop()  # the next call records a stop that is still under way
         self._race.handle_state_change(state)
         self._probe.handle_state_change()
 
