@@ -105,7 +105,7 @@ class FalseAlarm(InstanceRule):
             case ProblemKind.SERVICE_FAILED | ProblemKind.SERVICE_UNSTABLE | "fencing limit":
                 return "failure" in events
             case ProblemKind.SERVICE_DISABLED:
-                return ("disable" if problem.planned else "failure") in events
+                return "failure" in events or (problem.planned and "disable" in events)
             case ProblemKind.SERVICE_FROZEN:
                 return "freeze" in events or any(
                     "node maintenance on" in self._events[n] for n in self._nodes
