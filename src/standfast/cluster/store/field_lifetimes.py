@@ -56,6 +56,7 @@ STORED = Stored()
 _CONFIG = Rebuilt("cluster.conf")
 _HELLO = Rebuilt("each node's Hello")
 _INVENTORY = Rebuilt("each node's inventory")
+_ROLLBACK = Lost("the plan of a rollback then shows the services that would start")
 _REPORT = Rebuilt("reports that each daemon repeats when it has joined")
 _LOG = Rebuilt("the new log, to which alone it refers")
 _DISPLAY = Lost("it is only displayed, and the event log has the past")
@@ -116,7 +117,7 @@ LIFETIMES: Mapping[str, Mapping[str, Lifetime]] = {
         **_declare(_HELLO, "protocol members boots"),
         "fence": Rebuilt("the nodes that are absent"),
         "services": Rebuilt("cluster.conf, the stored fields and the inventories"),
-        "rollback_point": Lost("the plan of a rollback then shows the services that would start"),
+        "rollback_point": _ROLLBACK,
         **_declare(STORED, "store locked drained rollout maintenance removed_edges"),
         "attributes": Rebuilt("each node's Hello; durable attributes are records of the store"),
         "tokens": Rebuilt("a new block, above the stored number of the last one"),
@@ -154,6 +155,7 @@ LIFETIMES: Mapping[str, Mapping[str, Lifetime]] = {
     "ResourceState": _declare(_REPORT, "summary parts problem remedy is_outage is_pending service resource"),
     "ResourcePart": _declare(_REPORT, "name state detail has_failed"),
     "Remark": _declare(_REPORT, "service text check fields"),
+    "RollbackPoint": _declare(_ROLLBACK, "version decisions disabled"),
     "WarningFields": _declare(_REPORT, "problem remedy link peers storage_kind storage_name blocks_store"),
     "StorageItem": {
         **_declare(_REPORT, "kind name condition detail remedy waits_for devices identity size_bytes"),
