@@ -52,7 +52,11 @@ def list_lasting_causes(before: ExploredWorld, step: str, after: ExploredWorld) 
 def _list_causes(before: ExploredWorld, step: str, after: ExploredWorld) -> set[str]:
     """Return the groups of related services that this step, or an unfinished earlier one, may interrupt."""
     verb, service, named = parse_step(before, step)
-    if verb in ("cluster-stop", "resource-move"):
+    # A node that joins can bring a configuration that was activated in the others' absence.
+    is_updated = any(
+        machine.disk != before.machines[n].disk for n, machine in after.machines.items() if machine.active
+    )
+    if is_updated or verb in ("cluster-stop", "resource-move"):
         return {DB, WEB}
     groups = before.disturbed | ({get_group(service)} if verb in _INTERRUPTS_SERVICE else set())
     for name, host in before.locate_services().items():
