@@ -35,6 +35,7 @@ from standfast.services.state.sorted_records import find_changed_records, upsert
 from standfast.wire.health import AgentFailure
 from standfast.wire.protocol_versions import (
     DESCRIPTION_SINCE,
+    DISABLE_REASON_SINCE,
     ROLLBACK_SINCE,
     STORED_RECORDS_SINCE,
     UNPROVEN_SINCE,
@@ -58,8 +59,12 @@ def record_changed_fields(before: ClusterState, state: ClusterState) -> ClusterS
         completed = _mark_departure(_keep_restart_counts(old, service))
         if completed is not service:
             state = replace(state, services=upsert_record(state.services, completed))
-        values = _select_values(completed, state.config)
-        if old is None or old.is_new != completed.is_new or values != _select_values(old, before.config):
+        values = _select_values(completed, state.config, state.protocol)
+        if (
+            old is None
+            or old.is_new != completed.is_new
+            or values != _select_values(old, before.config, state.protocol)
+        ):
             state = _write_values(state, completed, values)
     if len(before.services) != len(state.services) or before.config is not state.config:
         for record in select_kind(state.store, FIELDS):
@@ -73,7 +78,7 @@ def record_all_fields(state: ClusterState) -> ClusterState:
     services = tuple(map(_mark_departure, state.services))
     state = replace(state, services=services)
     for service in services:
-        state = _write_values(state, service, _select_values(service, state.config))
+        state = _write_values(state, service, _select_values(service, state.config, state.protocol))
     return state
 
 
@@ -85,12 +90,12 @@ def restore_fields(state: ClusterState, record: StoredRecord) -> ClusterState:
     stored = _decode_record(state, service, record)
     if stored is not None and (service.is_new or _is_unreported_failure(service, stored)):
         return replace(state, services=upsert_record(state.services, _merge_records(state, service, stored)))
-    return _write_values(state, service, _select_values(service, state.config))
+    return _write_values(state, service, _select_values(service, state.config, state.protocol))
 
 
 def encode_fields(state: ClusterState, service: ServiceRecord) -> StoredRecord:
     """Return the store record for a service record."""
-    return _encode_values(state, service, _select_values(service, state.config))
+    return _encode_values(state, service, _select_values(service, state.config, state.protocol))
 
 
 def add_failure(
@@ -110,7 +115,7 @@ def add_failure(
     return store if record.value == old.value else put_record(store, record, RecordVersion())
 
 
-def _select_values(service: ServiceRecord, config: Cluster) -> dict[str, Any]:
+def _select_values(service: ServiceRecord, config: Cluster, protocol: int) -> dict[str, Any]:
     """Return the values to store, by field. This runs for every service at each membership change."""
     values = {}
     for name, select, default in _SELECTORS:
@@ -118,6 +123,8 @@ def _select_values(service: ServiceRecord, config: Cluster) -> dict[str, Any]:
         if value is not None and value != default:
             is_earlier = _STORED[name].unit is Unit.DEFINITION and value != service.definition
             values[name] = _EARLIER_DEFINITION if is_earlier else value
+    if protocol >= DISABLE_REASON_SINCE and service.is_disabled_by_failure:
+        values["because"] = service.because
     return values
 
 

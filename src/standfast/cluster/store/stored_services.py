@@ -35,7 +35,7 @@ from standfast.services.state.record import Flag, Goal, ServiceRecord, ServiceSt
 from standfast.services.state.sorted_records import find_changed_records, upsert_record
 from standfast.wire.control.protocol import PERMANENT, UNTIL_FULL_STOP
 from standfast.wire.operations import Operation
-from standfast.wire.protocol_versions import STORE_SINCE
+from standfast.wire.protocol_versions import DISABLE_REASON_SINCE, STORE_SINCE
 from standfast.wire.reasons import ReasonCode
 
 STORED_OPERATIONS = frozenset({Operation.ENABLE, Operation.DISABLE, Operation.FREEZE, Operation.UNFREEZE})
@@ -264,7 +264,10 @@ def _enforce_stored_decision(state: ClusterState, service: ServiceRecord) -> Clu
     record = get_record(state.store, SERVICE, service.name)
     if record.value == DISABLED:
         if service.state is ServiceState.STOPPED:
-            service = _set_state(service, ServiceState.DISABLED, record)
+            disabled = _set_state(service, ServiceState.DISABLED, record)
+            explained = replace(disabled, because=service.because)  # a new record has its stored reason
+            is_restored = state.protocol >= DISABLE_REASON_SINCE and service.is_new
+            service = explained if is_restored and explained.is_disabled_by_failure else disabled
             state = _upsert_service_state(state, service)
         elif service.owner is not None and not service.frozen:
             if _list_requests(state, service.name):
