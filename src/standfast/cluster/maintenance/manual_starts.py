@@ -53,7 +53,7 @@ def list_unsearched_nodes(state: ClusterState, request: OperatorRequest) -> list
 
 
 def describe_manual_start(state: ClusterState, request: OperatorRequest) -> Reason:
-    """Return which frozen service the surveys for a request have found on an unexpected node, if any."""
+    """Return which frozen service a request would put out of reach on an unexpected node, if any."""
     for member in state.members:
         if (survey := member.survey) is None or survey.key != _make_key(state, request):
             continue
@@ -64,7 +64,11 @@ def describe_manual_start(state: ClusterState, request: OperatorRequest) -> Reas
                     text=f"{service} is frozen and {verb} running on {state.name_of(member.nodeid)}; "
                     f"unfreeze it first with: standfast service unfreeze {service}"
                 )
-    return NO_REASON
+    match request:
+        case LeaveRequest(asked_by=nodeid) | RemovalRequest(nodeid=nodeid) if state.maintenance is None:
+            return _describe_waiting_recipient(state, nodeid)
+        case _:
+            return NO_REASON
 
 
 def list_possible_manual_starts(state: ClusterState | None, nodeid: NodeId) -> list[ServiceName]:
@@ -79,6 +83,22 @@ def list_recipients(state: ClusterState, record: ServiceRecord) -> list[ServiceR
     if state.protocol < MANUAL_STARTS_SINCE or not (record.frozen and record.leftovers):
         return []
     return [other for other in state.services if record.name in other.takes_from and not other.removed]
+
+
+def _describe_waiting_recipient(state: ClusterState, nodeid: NodeId) -> Reason:
+    """Return which instance on a node waits for a resource of a frozen one.
+
+    Its probe and its stop use the definition that it runs, and so miss that resource. Nor could it start elsewhere.
+    """
+    for frozen in state.services:
+        for recipient in list_recipients(state, frozen):
+            if recipient.owner == nodeid:
+                service = get_configured_name(frozen.name)
+                return ReasonCode.TEXT(
+                    text=f"{recipient.name} waits for a resource of {service}, which is frozen; "
+                    f"unfreeze it first with: standfast service unfreeze {service}"
+                )
+    return NO_REASON
 
 
 def _make_key(state: ClusterState, request: OperatorRequest) -> str:

@@ -123,6 +123,16 @@ def test_resource_that_is_moved_by_hand_after_the_change_stops_before_its_new_se
     assert told.index("node 3 stops service:b") < told.index("node 2 changes service:b")
 
 
+@pytest.mark.parametrize("command", ["leave 2", "remove 2 by=1"])
+def test_node_whose_service_waits_for_a_frozen_resource_leaves_only_after_the_unfreeze(command):
+    cluster = start_frozen()
+    cluster.update(define(a="", b=IP))
+    assert "standfast service unfreeze service:a" in cluster.tell(command)
+    assert cluster.placed == {"a": 1, "b": 2}
+    cluster.tell("ask -U service:a by=1", command)
+    assert cluster.placed == {"a": 1, "b": 3}
+
+
 def test_resource_of_a_frozen_service_waits_for_the_fencing_of_any_member():
     cluster = start_frozen()
     cluster.tell("fencing by hand", "dies 3")
