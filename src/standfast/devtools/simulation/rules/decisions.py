@@ -43,6 +43,9 @@ def check_decisions_persist(history: Sequence[chronicle.Step]) -> Verdict:
                 two_node = step.two_node
             case chronicle.OperatorRequestSent(operation="force" | "reseed" | "declare"):
                 pass  # these concern the data, and revoke no decision
+            case chronicle.OperatorRequestSent(operation="node maintenance off"):
+                # It also ends the freezes that preceded the maintenance.
+                promises = {name: kept for name, kept in promises.items() if kept.asked.operation != "freeze"}
             case chronicle.OperatorRequestSent() if step.service:
                 if rivals := [
                     name for name, other in unanswered.items() if _overlap(other.service, step.service)
