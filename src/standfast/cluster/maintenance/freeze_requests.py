@@ -76,6 +76,9 @@ def _find_clone_scope(
     former = [own] if own is not None and own.frozen else []
     is_probed = not is_freeze and not (former and former[0].removed)
     probed = tuple(r for r in instances + former if is_probed and needs_survey(state, r))
+    if not is_freeze:
+        recipients = {other.name: other for r in instances + former for other in list_recipients(state, r)}
+        probed += tuple(r for r in recipients.values() if not r.frozen and r not in instances)
     return FreezeScope(request=request, records=(*instances, *former), is_whole_clone=True, probed=probed)
 
 

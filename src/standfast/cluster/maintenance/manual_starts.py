@@ -8,6 +8,7 @@ for a survey, and are refused if it finds the service on a node where the cluste
 from collections.abc import Iterator
 from itertools import chain
 
+from standfast.cluster.impairment import index_agent_shortages
 from standfast.cluster.state import (
     ClusterState,
     ConfigRequest,
@@ -42,7 +43,12 @@ def is_searched_for_departure(state: ClusterState, nodeid: NodeId) -> bool:
 
 
 def list_unsearched_nodes(state: ClusterState, request: OperatorRequest) -> list[NodeId]:
-    """Return the members for whose survey a request is waiting."""
+    """Return the members for whose survey a request is waiting. It is refused instead if one cannot run agents."""
+    nodes = _list_nodes_without_survey(state, request)
+    return nodes if index_agent_shortages(state).keys().isdisjoint(nodes) else []
+
+
+def _list_nodes_without_survey(state: ClusterState, request: OperatorRequest) -> list[NodeId]:
     key = _make_key(state, request)
     return [
         member.nodeid
@@ -53,7 +59,7 @@ def list_unsearched_nodes(state: ClusterState, request: OperatorRequest) -> list
 
 
 def describe_manual_start(state: ClusterState, request: OperatorRequest) -> Reason:
-    """Return which frozen service a request would put out of reach on an unexpected node, if any."""
+    """Return which frozen service a request would put out of reach on an unexpected node, or which node cannot probe."""
     for member in state.members:
         if (survey := member.survey) is None or survey.key != _make_key(state, request):
             continue
@@ -64,6 +70,9 @@ def describe_manual_start(state: ClusterState, request: OperatorRequest) -> Reas
                     text=f"{service} is frozen and {verb} running on {state.name_of(member.nodeid)}; "
                     f"unfreeze it first with: standfast service unfreeze {service}"
                 )
+    for nodeid, shortage in index_agent_shortages(state).items():
+        if nodeid in _list_nodes_without_survey(state, request):
+            return ReasonCode.TEXT(text=f"a frozen service must be probed, but {shortage}")
     match request:
         case LeaveRequest(asked_by=nodeid) | RemovalRequest(nodeid=nodeid) if state.maintenance is None:
             return _describe_waiting_recipient(state, nodeid)

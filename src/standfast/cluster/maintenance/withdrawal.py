@@ -5,8 +5,10 @@ from collections.abc import Collection, Iterator
 from msgspec import Struct
 
 from standfast.cluster.maintenance.freeze_requests import FREEZE_OPERATIONS
+from standfast.cluster.maintenance.manual_starts import list_unsearched_nodes
 from standfast.cluster.state import (
     ClusterState,
+    LeaveRequest,
     MaintenanceRequest,
     MemberStatus,
     NodeMaintenanceRequest,
@@ -50,11 +52,16 @@ def iter_withdrawals(
 
 
 def find_orphaned_request(state: ClusterState) -> OperatorRequest | None:
-    """Return a request whose daemon is gone, and so cannot withdraw it."""
+    """Return a request whose daemon is gone, and so cannot withdraw it. A leave counts while it waits for a probe."""
     if state.protocol < SUSPENSION_SINCE:
         return None
     present = {member.nodeid for member in state.members if member.status is not MemberStatus.AWAY}
-    orphans = (r for r in state.requests if r.asked_by not in present and ends_with_command(r))
+    orphans = (
+        r
+        for r in state.requests
+        if r.asked_by not in present
+        and (ends_with_command(r) or (isinstance(r, LeaveRequest) and list_unsearched_nodes(state, r)))
+    )
     ends_removals = state.protocol >= MANUAL_STARTS_SINCE
     return next((r for r in orphans if ends_removals or not isinstance(r, RemovalRequest)), None)
 

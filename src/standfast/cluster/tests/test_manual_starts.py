@@ -7,6 +7,8 @@ from standfast.cluster.maintenance.manual_starts import list_unsearched_nodes
 from standfast.cluster.state import LeaveRequest
 from standfast.cluster.tests.constrained_cluster import ConstrainedCluster
 from standfast.cluster.tests.story_machine import HALF, RUNNING
+from standfast.cluster.tests.test_impairment import recover, warn
+from standfast.wire.health import Check
 
 IP, OTHER_IP = '<ip address="10.0.0.1"/>', '<ip address="10.0.0.2"/>'
 DEPARTURES = pytest.mark.parametrize("command", ["leave 3", "remove 3 by=1"])
@@ -175,3 +177,44 @@ def test_removal_that_waits_for_a_probe_ends_with_its_command():
     cluster.world.agents.slow_survey.add(3)
     cluster.tell("remove 3 by=2", "daemon 2 dies")
     assert (cluster.state.requests, cluster.state.member(3).leaving) == ((), False)
+
+
+def test_leave_that_waits_for_a_probe_ends_with_its_daemon():
+    cluster = start_frozen()
+    cluster.world.agents.slow_survey.add(3)
+    cluster.tell("leave 3", "daemon 3 dies")
+    cluster.world.agents.slow_survey.clear()
+    assert "node 3 leaves" not in cluster.tell("daemon 3 starts")
+
+
+@DEPARTURES
+def test_departure_is_refused_while_its_node_cannot_probe(command):
+    cluster = start_frozen()
+    cluster.world.agents.slow_survey.add(3)
+    cluster.tell(command)
+    warn(cluster, 3, Check.AGENTS)
+    assert "node3 cannot run agents" in get_answer(cluster)
+    cluster.world.agents.slow_survey.clear()
+    cluster.world.feed(cluster.world.machines[3], cluster.world.agents.surveys[3])
+    recover(cluster, 3)
+    assert "node 3 leaves" in cluster.tell(command)
+
+
+def test_change_is_refused_while_a_node_cannot_probe():
+    cluster = start_frozen()
+    cluster.world.agents.slow_survey.add(3)
+    warn(cluster, 3, Check.AGENTS)
+    cluster.update(define(a="", b=IP))
+    assert "node3 cannot run agents" in get_answer(cluster)
+
+
+@pytest.mark.parametrize("rest", ["", f'<clone copies="1">{define(a="")}</clone>'])
+def test_unfreeze_of_a_clone_stops_the_resources_that_it_gives_away(rest):
+    script = '<script name="server" file="/server"/>'
+    cluster = ConstrainedCluster(f'<clone copies="1">{define(a=script)}</clone>', define(b=""))
+    cluster.tell("ask -Z service:a by=1")
+    cluster.update(rest, define(b=script))
+    cluster.world.machines[3].truth["service:b"] = HALF
+    cluster.world.may_overlap.add("service:b")
+    told = cluster.tell("ask -U service:a by=1")
+    assert told.index("node 3 stops service:b") < told.index("node 2 changes service:b")
