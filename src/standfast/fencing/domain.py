@@ -290,7 +290,9 @@ def propose_fencing(
 def _awaits_verification(domain: FenceDomain, nodes: tuple[ClusterNode, ...], victim: NodeId) -> bool:
     """Return True if a running request to fence a member may have switched this victim off by mistake."""
     targets = {
-        cut.nodeid for cut in domain.cuts if cut.until_ms is None and domain.victim(cut.nodeid) is None
+        cut.nodeid
+        for cut in domain.cuts
+        if cut.until_ms is None and cut.incarnation is not None and domain.victim(cut.nodeid) is None
     }
     agents = {agent for node in nodes if node.nodeid in targets for agent in list_power_agents(node)}
     return bool(agents) and any(agents & list_power_agents(node) for node in nodes if node.nodeid == victim)

@@ -189,3 +189,8 @@ def test_drill_ends_distrust_after_the_correction_of_an_unknown_option() -> None
     change_device_of_node3(cluster, port="3", bank="2")
     assert list_distrusted_devices(cluster.state, 3)
     assert not report_evidence(cluster, EvidenceKind.RIGHT_MACHINE)
+
+
+def test_requested_fencing_of_a_stopped_node_delays_no_other() -> None:
+    commands = ("fence_node 3 fails by=2", "leave 3", "fence_node 3 begins by=2", "dies 4", "time 5000")
+    assert run_during_requested_fencing(*commands).fence.victim(4).attempts == 1
