@@ -19,14 +19,17 @@ from standfast.cluster.services.stop_obstacles import list_stopping_dependents
 from standfast.cluster.state import ClusterState, Member
 from standfast.cluster.store.fencing_limit import find_caused_fencing
 from standfast.cluster.store.store_replication import is_store_durable
+from standfast.conf.instances import get_configured_name, make_primary_name
 from standfast.conf.model import Recovery
 from standfast.conf.policy_model import ReplicationPolicy
+from standfast.services.clones.primaries import find_promotion_obstacle
 from standfast.services.scheduler.placement import (
     PlacementContext,
     evaluate_nodes,
     get_counts,
     make_constraints,
 )
+from standfast.services.scheduler.scheduler_context import SchedulerContext
 from standfast.services.state.record import Goal, ServiceRecord, ServiceState
 from standfast.wire.health import OverdueAction
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
@@ -42,7 +45,8 @@ def _find_blocked_move(state: ClusterState, member: Member) -> Reason:
     """Look for a stop that the member cannot run, of a service that a healthy and ready node would then start."""
     if not (blocked := _list_blocked_moves(state, member)):
         return NO_REASON
-    placement = build_scheduler_context(state, state.now_ms).placement
+    context = build_scheduler_context(state, state.now_ms)
+    placement = context.placement
     for record in blocked:
         service = placement.services.get(record.name)
         if (
@@ -55,7 +59,7 @@ def _find_blocked_move(state: ClusterState, member: Member) -> Reason:
             record.intent is None or record.intent.goal is Goal.RECOVER
         ):
             continue
-        if _would_start_elsewhere(record, placement):
+        if _would_start_elsewhere(record, placement) or _blocks_promotion(state, record, context):
             return describe_blocked_move(record.name)
     return NO_REASON
 
@@ -93,6 +97,22 @@ def _would_start_elsewhere(record: ServiceRecord, placement: PlacementContext) -
         verdict.score and not verdict.is_last_resort and record.name not in verdict.fit.stranded
         for first in (record, *leaders)
         for verdict in evaluate_nodes(placement.services[first.name], first, placement, nodes)
+    )
+
+
+def _blocks_promotion(state: ClusterState, copy: ServiceRecord, context: SchedulerContext) -> bool:
+    """Return True if a clone's recovery waits for this failed copy, and a healthy node could then be promoted."""
+    if copy.pinned_to is None or copy.state is not ServiceState.RECOVERABLE:
+        return False
+    clone = get_configured_name(copy.name)
+    role = state.service(make_primary_name(clone))
+    if role is None or role.state is not ServiceState.RECOVERING or role.frozen or role.removed:
+        return False
+    awaited = ReasonCode.PROMOTION_AWAITS_COPY(node=state.name_of(copy.pinned_to))
+    return (
+        find_promotion_obstacle(role, context) == awaited
+        and not context.replica_obstacles.get(clone)  # the other copies have every acknowledged write
+        and _would_start_elsewhere(role, context.placement)
     )
 
 

@@ -299,3 +299,26 @@ def test_service_makes_room_for_a_failover_although_its_next_node_cannot_run_age
     warn(cluster, 1, Check.AGENTS)
     cluster.tell("dies 2")
     assert cluster.placed.get("db") == 3
+
+
+@pytest.mark.parametrize(("score", "owner"), [(5, 2), (-1, None)])
+def test_failed_copy_that_cannot_stop_is_fenced_if_another_could_be_promoted(score, owner):
+    db = Database(10, score)
+    db.run("agents by hand", "check copy:db@node1 failed", "ended 1 service:vip ok")
+    warn(db, 1, Check.AGENTS)
+    assert db.run("ended 1 primary:db ok").endswith("stop 1")
+    warn(db, 1, OverdueAction.STOP, "copy:db@node1")
+    assert (bool(db.state.fence.history), db.state.service("primary:db").owner) == (bool(owner), owner)
+
+
+def test_failed_secondary_that_cannot_stop_is_fenced_only_when_the_primary_fails():
+    db = Database(10, 5, 1)
+    warn(db, 3, Check.AGENTS)
+    db.run("agents by hand", "check copy:db@node3 failed")
+    overdue = Remark("copy:db@node3", "overdue", OverdueAction.STOP.value)
+    db.world.feed(db.world.machines[3], HealthChecked(remarks=(*db.state.member(3).remarks, overdue)))
+    db.run("settle")
+    assert not db.state.fence.history
+    db.world.agents.by_hand = False
+    db.run("check copy:db@node1 failed")
+    assert (len(db.state.fence.history), db.state.service("primary:db").state) == (1, "started")

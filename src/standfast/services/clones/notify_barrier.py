@@ -146,11 +146,18 @@ def _skip_bypassed_nodes(barrier: NotifyBarrier, clone: CloneSnapshot) -> Notify
 
 
 def _is_bypassed_stop(record: ServiceRecord, clone: CloneSnapshot) -> bool:
-    """Return True for the stop of a copy that its node cannot run, and that would delay a change of the primary."""
+    """Return True for the stop of a copy that its node cannot run, and that would delay a change of the primary.
+
+    A vacant role waits for a failed copy in any case. That stop must begin, so that it can become overdue.
+    """
+    has_failed = record.state is ServiceState.RECOVERABLE
     return (
         get_due_action(record) is CloneAction.STOP
         and not clone.name_nodes([record.owner]).isdisjoint(clone.bypassed)
-        and any(primary.state is not ServiceState.STARTED for primary in clone.primaries)
+        and any(
+            primary.state is not ServiceState.STARTED and not (has_failed and primary.owner is None)
+            for primary in clone.primaries
+        )
     )
 
 
