@@ -39,6 +39,7 @@ SIDE_EFFECTS = {  # further checks that may name it
 FAULT_S_MIN = 20  # longer than the token timeout and the interval of the monitors
 REPORT_S = 60
 PROGRESS_S = 60
+NOT_TCP = "meta l4proto != tcp"  # clients and replication keep working, so an outage is the cluster's doing
 YEAR_S = 365 * 86400
 
 
@@ -170,8 +171,10 @@ class Impairment:
             "no-threads": faults.forbid_new_tasks(host._replace(is_daemon=lambda line: "impairable" in line)),
             "no-descriptors": faults.exhaust_descriptors(host, limit=4),
             "killed-monitor": self._kill_monitor(),
-            "packet-loss": faults.drop_packets(host, f"numgen random mod 100 < {rng.choice((5, 15))}"),
-            "large-packets": faults.drop_packets(host, f"meta length > {rng.choice((1000, 1400))}"),
+            "packet-loss": faults.drop_packets(
+                host, f"{NOT_TCP} numgen random mod 100 < {rng.choice((5, 15))}"
+            ),
+            "large-packets": faults.drop_packets(host, f"{NOT_TCP} meta length > {rng.choice((1000, 1400))}"),
             "wrong-clock": faults.shift_clock(host, rng.choice((-YEAR_S, -3600, 3600, YEAR_S))),
             "damaged-file": self._damage_file(rng, host),
         }[self.fault]
