@@ -25,6 +25,7 @@ class Causes:
         self.vacated: set[str] = set()  # nodes whose services may stop, but that must not be fenced
         self.services: set[str] = set()  # that have failed, or were named in a command
         self.standby: set[str] = set()  # nodes that know that they are in standby
+        self.has_ended_standby = False  # so the services that left that node may return
         self.links: set[frozenset[str]] = set()  # that are cut now
         self._cut_off: set[str] = set()  # nodes that the cuts may have left outside the quorum
         self._warnings: dict[tuple[str, str], float] = {}  # by check and node: when the excuse ends
@@ -40,6 +41,7 @@ class Causes:
         for names in (self.faulty, self.unpowered, self.blocking, self.vacated, self.services, self._cut_off):
             names.clear()
         self.diskless.clear()
+        self.has_ended_standby = False
         self._warnings = {key: min(until_s, now_s + LINGER_S) for key, until_s in self._warnings.items()}
 
     def note_partition(self) -> None:
@@ -58,9 +60,10 @@ class Causes:
         elif found := re.match(r"cman_tool kill -n (\S+)", text):
             self.faulty.add(found[1])
             self.blocking.add(found[1])
-        elif found := re.match(r"standfast (?:node )?(?:un)?(?:drain|standby) (\S+)", text):
-            self.vacated.add(found[1])
-            self.standby.discard(found[1])
+        elif found := re.match(r"standfast (?:node )?(un)?(?:drain|standby) (\S+)", text):
+            self.vacated.add(found[2])
+            self.standby.discard(found[2])
+            self.has_ended_standby |= bool(found[1])
         elif found := re.match(r"(?:clusvcadm -\w|standfast move|standfast service \w+) (\S+)", text):
             self.services.add(found[1])
 

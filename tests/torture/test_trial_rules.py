@@ -88,6 +88,15 @@ def test_impairment_excuses_only_the_fencing_of_its_node(tmp_path: Path, mode: s
         judge_lines(trial, "fence vapp2 vapp1")
 
 
+def test_end_of_a_standby_excuses_moves_only_in_its_round(tmp_path: Path) -> None:
+    trial = create_trial(tmp_path)
+    trial.causes.note_command("vapp1", "standfast undrain vapp2")
+    judge_lines(trial, "exit vapp1 script1")
+    trial.causes.begin_round(time.monotonic())
+    with pytest.raises(Violation, match="needless interruption"):
+        judge_lines(trial, "exit vapp1 script1")
+
+
 def test_warning_is_judged_while_a_node_is_away(tmp_path: Path) -> None:
     trial = create_trial(tmp_path)
     trial.causes.note_command("vapp2", "standfast node stop")

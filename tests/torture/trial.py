@@ -142,7 +142,7 @@ class Trial:
 
     def check_interruption(self, event: JournalEvent) -> None:
         """Raise Violation if this line, which the judge has not seen yet, shows an interruption without a cause."""
-        if event.kind == "exit" and not event.server.startswith(MARKER):
+        if event.kind == "exit" and not (event.server.startswith(MARKER) or self.causes.has_ended_standby):
             failed = self.crashed | {server for server, _ in self.judge.unfinished_starts}
             affected = self.expected.list_affected_servers(self.causes.services, failed)
             self.causes.check_interruption(event.server, event.node, affected)

@@ -60,6 +60,8 @@ class EndpointTrial(Trial):
     def check_interruption(self, event: Event) -> None:
         if (event.kind, event.server) == ("launch", "web") and self.judge.owner:
             self.causes.check_interruption("web", self.judge.owner, self.causes.services)
+            if self.judge.owner in self.causes.vacated:  # it returns when the standby ends
+                self.causes.services.add("web")
 
     def check_fencing(self, victim: str, fencer: str) -> None:
         """A daemon that is restarted here returns within its grace period, so that excuses no fencing."""
