@@ -205,7 +205,10 @@ class CommandTrial(Trial):
         if not prints_plan and not self.run_command(f"{text} --json --dry-run"):
             self.judge.step.planned.clear()
             return False
-        is_done = self.run_command(f"{text} --json --yes")
+        # A decision that an impaired disk has not stored fails its command, but is in force.
+        is_done = self.run_command(f"{text} --json --yes") or bool(
+            self.impaired and "may not hold" in self.answer
+        )
         if not (is_done or self.judge.step.seen or self.judge.step.failed):
             self.judge.step.planned.clear()  # it was refused
         return is_done
