@@ -173,6 +173,8 @@ class DatabaseTrial(Trial):
 def create_database(trial: DatabaseTrial) -> None:
     """Create the database on the first node, start the client, and wait until every node has a copy."""
     shared, first = trial.workload.directory, trial.names[0]
+    if trial.workload.variant.hangs:  # a node mounts the disk of its database before it starts its daemon
+        trial.await_condition(lambda: all(map(trial.nodes.find_daemon, trial.names)), "no daemon")
     for node in trial.names:
         arguments = (str(trial.workload.bindir), str(HOME), *(() if node == first else ("empty",)))
         result = trial.nodes.run_command(node, f"{shared}/create-database", *arguments)
