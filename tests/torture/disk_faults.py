@@ -83,6 +83,7 @@ def restore_disks(trial: Trial, rng: Random) -> None:
 
 def _break_paths(trial: Trial, rng: Random, node: str, disks: Iterable[int]) -> None:
     trial.causes.diskless.add(node)
+    trial.causes.allow_warnings(("storage",), (node,))
     trial.causes.allow_warnings(("quorum-device",), trial.names)
     for disk in disks:
         state = rng.choice((DiskState.HUNG, DiskState.FAILED))

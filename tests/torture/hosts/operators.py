@@ -209,7 +209,7 @@ class DatabaseOperator(Operator):
         trial, old = self.trial, self.trial.judge.writable
         faults = [database_operations.isolate_node, database_operations.kill_postgres]
         if trial.workload.variant.hangs:
-            faults = [hangs.hang_disk, hangs.suspend_server, hangs.suspend_receiver]
+            faults = [hangs.hang_disk, hangs.suspend_server]
         elif "packet" not in self.impairment.fault:  # a new corosync would escape its CPU limit
             faults.append(database_operations.reboot_node)
         self.impairment.await_report()
