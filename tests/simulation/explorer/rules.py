@@ -11,6 +11,7 @@ from tests.simulation.explorer.steps import parse_step
 from tests.simulation.explorer.world import ExploredWorld
 
 from standfast.cluster.maintenance.node_marks import list_active_marks
+from standfast.cluster.maintenance.withdrawal import RESTORE_REQUEST_PREFIX
 from standfast.cluster.state import ClusterState
 from standfast.cluster.store.fencing_limit import find_caused_fencing
 from standfast.cluster.tests.story_machine import BROKEN
@@ -47,6 +48,22 @@ def is_serving(world: ExploredWorld) -> bool:
 def list_lasting_causes(before: ExploredWorld, step: str, after: ExploredWorld) -> set[str]:
     """Return the groups with a cause for an interruption on which the cluster could not act yet."""
     return {group for group in _list_causes(before, step, after) if not _is_settled(after, group)}
+
+
+def list_unended_freezes(before: ExploredWorld, step: str, after: ExploredWorld) -> set[str]:
+    """Return the freezes by node maintenance that no state in which one was ended has contained."""
+    verb, _, named = parse_step(before, step)
+    if verb == "node-maintenance-on":
+        return before.unended_freezes | _list_frozen(after)
+    state = after.console and after.console.state
+    if verb == "node-maintenance-off" and state and named.nodeid not in list_active_marks(state):
+        return before.unended_freezes - _list_frozen(before)
+    return set(before.unended_freezes)
+
+
+def _list_frozen(world: ExploredWorld) -> set[str]:
+    state = world.console and world.console.state
+    return {record.name for record in state.services if record.frozen} if state else set()
 
 
 def _list_causes(before: ExploredWorld, step: str, after: ExploredWorld) -> set[str]:
@@ -198,6 +215,15 @@ def _accepts_services(state: ClusterState, machine: ExploredMachine) -> bool:
     )
 
 
+def _has_maintenance_freeze(world: ExploredWorld, state: ClusterState) -> bool:
+    """Return True while a node is in maintenance, or its end has not reached the freezes yet or never knew them."""
+    if _list_frozen(world) <= world.unended_freezes:
+        return True
+    return bool(list_active_marks(state)) or any(
+        request.id.startswith(RESTORE_REQUEST_PREFIX) for request in state.requests
+    )
+
+
 def _has_cause(world: ExploredWorld, problem: Problem) -> bool:
     """Return True if something in the world, or an earlier step, accounts for a problem of this kind."""
     machines, state = world.machines.values(), world.console.state
@@ -219,7 +245,7 @@ def _has_cause(world: ExploredWorld, problem: Problem) -> bool:
         ProblemKind.SERVICES_LOCKED: "lock" in verbs,
         ProblemKind.NODE_STANDBY: "standby" in verbs,
         ProblemKind.NODE_MAINTENANCE: "node-maintenance-on" in verbs,
-        ProblemKind.SERVICE_FROZEN: "freeze" in verbs or (state and list_active_marks(state)),
+        ProblemKind.SERVICE_FROZEN: "freeze" in verbs or (state and _has_maintenance_freeze(world, state)),
         ProblemKind.SERVICE_DISABLED: "disable" in verbs,
         ProblemKind.SERVICE_FAILED: Fault.STOPS_FAIL in verbs,
         ProblemKind.SERVICE_UNSTABLE: has_failed,

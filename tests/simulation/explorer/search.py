@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from msgspec import Struct
 from tests.simulation.explorer.fingerprint import compute_fingerprint
 from tests.simulation.explorer.remedies import list_remedies
-from tests.simulation.explorer.rules import list_lasting_causes, list_violations
+from tests.simulation.explorer.rules import list_lasting_causes, list_unended_freezes, list_violations
 from tests.simulation.explorer.steps import list_steps, perform_step
 from tests.simulation.explorer.world import ExploredWorld
 
@@ -39,6 +39,7 @@ def take_step(before: ExploredWorld, step: str) -> tuple[ExploredWorld, Violatio
     try:
         perform_step(after, step)
         after.disturbed = list_lasting_causes(before, step, after)
+        after.unended_freezes = list_unended_freezes(before, step, after)
         text = next(list_violations(before, step, after), None)
     except AssertionError as error:
         text = str(error) if re.match(r"[A-Z]\d+: ", str(error)) else f"BUG: {error!r}"

@@ -55,6 +55,7 @@ class ExploredWorld(StoryWorld):
         self.failed_devices: set[str] = set()  # "fence", "quorum"
         self.vote_holder = 1  # the quorum device votes for the partition of this node
         self.asked = 0
+        self.unended_freezes: set[str] = set()  # see rules.list_unended_freezes
         self.problems: list[Problem] = []  # in the status after the last step
         self.path: tuple[str, ...] = ()
         self.disturbed: set[str] = set()  # the groups of services that have a cause for an interruption
