@@ -14,7 +14,7 @@ from tests.torture.commands import cluster, incidents, services
 from tests.torture.commands.model import BANNED
 from tests.torture.commands.rounds import run_operation
 from tests.torture.commands.strikes import run_incident
-from tests.torture.hosts.impairment import FAULT_S_MIN, Impairment
+from tests.torture.hosts.impairment import FAULT_S_MIN, PROGRESS_S, Impairment
 from tests.torture.hosts.trial import ROAMER
 from tests.torture.operations import inject_fault
 from tests.torture.postgresql import hangs
@@ -96,7 +96,7 @@ class ServiceOperator(Operator):
             return "" if is_new else f"{ROAMER} has not started again after its {operation} on {last.node}"
 
         if operation != "update" and last.node in healthy and (operation != "move" or target in healthy):
-            trial.await_absence("held up", find_delay, self.impairment.progress_s)
+            trial.await_absence("held up", find_delay, PROGRESS_S)
         trial.watch(ANSWER_S, until=lambda: not trial.pending)
 
     def _is_roamer_started(self, node: str) -> bool:
