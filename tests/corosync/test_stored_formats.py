@@ -69,6 +69,9 @@ STORED_SINCE = {
     "/var/lib/standfast/record/*": 2,
     "/run/standfast/workplaces/*": 2,
     "/var/lib/standfast/store.json": 3,
+    "/run/standfast/script-copies/*": 5,
+    "/var/lib/standfast/.store.json.mirror": 5,
+    "/var/lib/standfast/config-stamp": 5,
 }
 
 QUESTIONS = ("config history", "fence history", "history -n 1000", "status", "why-fenced vapp3")
@@ -174,7 +177,7 @@ def holds(now: Any, before: Any) -> bool:
 def test_cluster_has_stored_one_of_each_format(takeover: Takeover) -> None:
     found = {
         re.sub(
-            r"(/(agents|output|running|versions|scripts|processes|ledger|record|workplaces))/.*",
+            r"(/(agents|output|running|versions|scripts|script-copies|processes|ledger|record|workplaces))/.*",
             r"\1/*",
             path,
         )

@@ -11,6 +11,7 @@ from standfast.cluster.proposal import SetExpected, SetVotes
 from standfast.cluster.replication.replica import Session, cluster_now_ms, get_quorum_votes, has_epoch_begun
 from standfast.cluster.replication.view_opening import choose_founder
 from standfast.cluster.state import ExpectedRequest, Outcome
+from standfast.cluster.store.durable_store import FREEZE, select_kind
 from standfast.cluster.vote_requests import apply_vote_change, decide_vote_request
 from standfast.ids import NodeId
 from standfast.membership.quorum import MembersChanged, apply_quorum_event
@@ -83,7 +84,9 @@ def is_daemon_restart_expected(session: Session) -> bool:
         return False
     without = set(view.hosts) - set(view.members)
     if state is None:
-        return session.me.inherits and bool(without)
+        # A frozen service may have been started here by hand.
+        has_freeze = any(record.value for record in select_kind(session.me.store, FREEZE))
+        return (session.me.inherits or has_freeze) and bool(without)
     return any(m.nodeid in without and not m.leaving and not m.killed for m in state.members)
 
 
