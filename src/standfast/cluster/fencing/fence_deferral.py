@@ -9,7 +9,7 @@ from standfast.cluster.maintenance.node_marks import list_active_marks
 from standfast.cluster.rollout.rollout_drain import find_node_drained_by_rollout
 from standfast.cluster.services.scheduler_input import build_scheduler_context
 from standfast.cluster.state import ClusterState
-from standfast.conf.instances import is_copy
+from standfast.conf.instances import is_copy, is_primary
 from standfast.fencing.domain import Victim
 from standfast.fencing.two_node_race import RaceAction, RaceDecision, RaceHistory
 from standfast.ids import NodeId
@@ -111,7 +111,11 @@ def _explain_exclusion(state: ClusterState, me: NodeId) -> RaceDecision | None:
     enabled = [r for r in state.services if r.state is not ServiceState.DISABLED]
     peer = next((nodeid for r in enabled for nodeid in r.may_run_on if nodeid != me), None)
     member, name = state.member(me), state.name_of(me)
-    if peer is None or member is None or any(r.owner == me for r in enabled):
+    if peer is None or member is None:
+        return None
+    # A frozen copy cannot be promoted, so it is no reason to power off a primary.
+    has_peer_primary = any(r.owner == peer and is_primary(r.name) for r in enabled)
+    if any(r.owner == me and not (has_peer_primary and r.frozen and is_copy(r.name)) for r in enabled):
         return None
     if member.manager_stopped:
         # At startup no owner is known, and `service cman start` must fence before rgmanager starts.

@@ -5,7 +5,7 @@ from msgspec.structs import replace
 
 from standfast.alerting.status_problems import assess_status
 from standfast.cluster.explanation.status import build_cluster_status
-from standfast.cluster.fencing.fence_deferral import find_fence_deferral
+from standfast.cluster.fencing.fence_deferral import find_fence_deferral, would_defer_fencing
 from standfast.cluster.fencing.fence_race_history import (
     FenceRaceHistories,
     record_clean_shutdown,
@@ -217,3 +217,12 @@ def test_lone_node_starts_no_copy_after_an_interrupted_full_stop(end):
     assert "standfast cluster start" in cluster.explain("copy:a@node1")
     cluster.tell(*end)
     assert list(machine.truth) == ["copy:a@node1"]
+
+
+def test_node_with_only_a_frozen_secondary_spares_the_primary():
+    db = define("db", '<ocf.test.server name="pg"/>')
+    cluster = start_pair(services=[f'<clone primaries="1">{db}</clone>'])
+    cluster.write(2, "master-pg", "5")
+    cluster.tell("ask -Z service:db by=1", *SPLIT)
+    assert find_remedy(cluster.state) == FENCE
+    assert not would_defer_fencing(cluster.world.machines[2].daemon.session.state, 2)
