@@ -20,13 +20,27 @@ from standfast.wire.reasons import Reason, ReasonCode
 
 
 def index_stop_obstacles(state: ClusterState) -> dict[ServiceName, Reason]:
-    """Return the reason for each instance whose stop would wait for a replication record or for a dependent."""
+    """Return the reason for each instance whose stop would wait for a replication record or for a dependent.
+
+    A stop that waits for its own node counts if it would keep a dependent on a healthy node stopped meanwhile.
+    """
     obstacles = {record.name: reason for record, reason in iter_record_obstacles(state)}
     if shortages := index_agent_shortages(state):
         for record in state.services:
             for other in list_stopping_dependents(state, record):
                 if other.owner is not None and other.owner != record.owner and other.owner in shortages:
                     text = f"{other.name} must stop first, but {shortages[other.owner]}"
+                    obstacles[record.name] = ReasonCode.TEXT(text=text)
+                elif (
+                    record.owner in shortages
+                    and other.owner != record.owner
+                    and other.state not in STOPPING_STATES
+                ):
+                    node = state.name_of(record.owner)
+                    text = (
+                        f"{other.name} would stay stopped, because {node} cannot run agents; "
+                        f"fix the shortage, or fail over with: standfast fence node {node}"
+                    )
                     obstacles[record.name] = ReasonCode.TEXT(text=text)
     return obstacles
 

@@ -1,11 +1,14 @@
 """Impaired nodes in the status and in placement, on the complete state machine of each node."""
 
 import pytest
+from msgspec.structs import replace
 
 from standfast.cluster.config.staging import describe_config_wait
 from standfast.cluster.forecast.move_plan import forecast_moves
 from standfast.cluster.health_entries import Remark
 from standfast.cluster.participant_events import HealthChecked
+from standfast.cluster.replicas.replica_set import ReplicaSet
+from standfast.cluster.services.blocked_services import find_blocked_service
 from standfast.cluster.state import DrainRequest
 from standfast.cluster.tests.constrained_cluster import ConstrainedCluster
 from standfast.cluster.tests.test_constraints import CPU, define, list_nodes
@@ -13,6 +16,7 @@ from standfast.cluster.tests.test_readiness import FOLLOWER, WEB, make_result, r
 from standfast.cluster.tests.test_roles import Database
 from standfast.wire.control.quorum_loss import describe_quorum_loss
 from standfast.wire.health import Check, OverdueAction, Severity, WarningFields
+from standfast.wire.reasons import NO_REASON, ReasonCode
 
 
 def warn(cluster, node, check=Check.DISK_FAILURE, service=""):
@@ -322,3 +326,71 @@ def test_failed_secondary_that_cannot_stop_is_fenced_only_when_the_primary_fails
     db.world.agents.by_hand = False
     db.run("check copy:db@node1 failed")
     assert (len(db.state.fence.history), db.state.service("primary:db").state) == (1, "started")
+
+
+@pytest.mark.parametrize("obstacle", [NO_REASON, ReasonCode.REPLICA_AWAITS_POSITIONS(nodes="node1")])
+def test_failed_copy_that_cannot_stop_is_spared_if_the_election_needs_its_data(obstacle):
+    db = Database(10, 5)
+    db.run("agents by hand", "check copy:db@node1 failed", "ended 1 service:vip ok", "ended 1 primary:db ok")
+    state = replace(db.state, replicas={"service:db": ReplicaSet(obstacle=obstacle)})
+    member = replace(state.member(1), remarks=(Remark("copy:db@node1", "overdue", OverdueAction.STOP.value),))
+    assert bool(find_blocked_service(state, member)) == (not obstacle)
+
+
+def start_rivals(rule, spare_cpus):
+    """Return a cluster with db on node 2, and on node 1 a less important job that cannot share a node with it."""
+    job = define("job", rule, options='priority="1"')
+    cluster = ConstrainedCluster(define("db", CPU), job, nodes=list_nodes(1, 1, spare_cpus))
+    cluster.tell("ask -d service:job by=1", "ask -r service:db by=1 on=2", "ask -e service:job by=1 on=1")
+    return cluster
+
+
+@pytest.mark.parametrize("rule", [CPU, '<separate service="db"/>'])
+def test_service_is_displaced_only_after_the_blocked_stop_has_ended(rule):
+    cluster = start_rivals(rule, 0)
+    warn(cluster, 2, Check.AGENTS)
+    assert "stops service:job" not in cluster.tell("agents by hand", "drain 2 by=1")
+    cluster.world.agents.by_hand = False
+    warn(cluster, 2, OverdueAction.STOP, "service:db")
+    assert cluster.placed["db"] == 1
+
+
+def test_move_that_cannot_begin_displaces_no_service():
+    cluster = start_rivals(CPU, 0)
+    warn(cluster, 2, Check.AGENTS)
+    assert "node2 cannot run agents" in cluster.tell("ask -r service:db by=1 on=1")
+    assert cluster.placed == {"db": 2, "job": 1}
+
+
+@pytest.mark.parametrize("command", ["drain 3 by=1", "ask -r service:web by=1"])
+def test_move_that_cannot_begin_stops_no_dependent_on_a_healthy_node(command):
+    cluster = ConstrainedCluster(WEB, define("app", '<after service="web"/>'))
+    warn(cluster, 3, Check.AGENTS)
+    told = cluster.tell(command)
+    assert ("standfast fence node node3" in told, "stops service:app" in told) == (True, False)
+    cluster.tell("fence_node 3 begins by=1", "fence_node 3 by=1")
+    assert cluster.placed == {"web": 2, "app": 1}
+
+
+def test_failback_waits_until_the_owner_can_run_agents():
+    cluster = ConstrainedCluster(WEB)
+    cluster.tell("leave 3")
+    warn(cluster, 2, Check.AGENTS)
+    assert "stops service:web" not in cluster.tell("boots 3")
+    recover(cluster, 2)
+    assert cluster.placed == {"web": 3}
+
+
+def test_failover_displaces_a_service_rather_than_wait_for_a_node_that_cannot_run_agents():
+    cluster = start_rivals(CPU, 1)
+    warn(cluster, 3, Check.AGENTS)
+    cluster.tell("dies 2")
+    assert cluster.placed["db"] == 1
+
+
+def test_standby_avoids_a_target_whose_shortage_begins_during_the_stop():
+    cluster = ConstrainedCluster(WEB)
+    cluster.tell("agents by hand", "drain 3 by=1")
+    warn(cluster, 2, Check.AGENTS)
+    cluster.tell("ended 3 service:web ok")
+    assert cluster.placed == {"web": 1}

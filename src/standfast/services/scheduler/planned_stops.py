@@ -2,8 +2,11 @@
 
 from collections.abc import Container
 
+from msgspec.structs import replace
+
 from standfast.conf.instances import get_configured_name
 from standfast.ids import NodeId
+from standfast.services.scheduler.leader_moves import has_stopped_follower
 from standfast.services.scheduler.placement import (
     build_constraints,
     explain_refusal,
@@ -12,7 +15,7 @@ from standfast.services.scheduler.placement import (
 )
 from standfast.services.scheduler.scheduler_context import SchedulerContext
 from standfast.services.state.proposal import Answer, ChangeCopy, Migrate, ServiceProposal, Stop
-from standfast.services.state.record import Goal, ServiceRecord, ServiceState
+from standfast.services.state.record import Goal, Intent, ServiceRecord, ServiceState
 from standfast.wire.operations import Code
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 
@@ -42,15 +45,22 @@ def review_planned_stop(
     intent = proposal.intent
     if record.intent is not None or _must_stop(record, record.owner, context):
         return proposal
+    target = proposal.target if isinstance(proposal, Migrate) else intent.target
+    shortage = context.node_obstacles.get(record.owner, NO_REASON)
+    displaces_early = bool(shortage) and _would_displace(record, target, context)
     if intent.goal is Goal.RESTART:
         obstacle = find_restart_obstacle(record, context)
     elif record.owner in context.drained and intent.request is None:
         # All instances wait together, or a follower would stop while its leader stays.
         obstacle = find_departure_obstacle(record.owner, context)
+        if displaces_early:  # the node is chosen, and cleared, after the stop
+            proposal = replace(proposal, intent=replace(intent, target=None))
+            obstacle = shortage if isinstance(proposal, Migrate) else obstacle
+    elif displaces_early or (shortage and _is_optional_move(record, intent, context)):
+        obstacle = shortage
     elif _is_displaced(record, record.owner, context):
         obstacle = _find_stop_obstacle(record, context)  # a more important service waits for its node
     else:
-        target = proposal.target if isinstance(proposal, Migrate) else intent.target
         obstacle = _find_move_obstacle(record, target, context)
     if not obstacle:
         return proposal
@@ -122,3 +132,15 @@ def _is_displaced(record: ServiceRecord, owner: NodeId, context: SchedulerContex
     refusal = constraints.find_refusals(record.name, (owner,), is_running=True).get(owner)
     is_separated = refusal is not None and refusal.code is ReasonCode.NEEDS_SEPARATION
     return is_separated or record.name in constraints.find_overflow(owner)
+
+
+def _would_displace(record: ServiceRecord, target: NodeId | None, context: SchedulerContext) -> bool:
+    """Return True if another service would have to leave the target for this instance or its followers."""
+    if target is None or (constraints := build_constraints(record.name, context.placement)) is None:
+        return False
+    return constraints.fit_nodes(record.name, (target,))[target].displaces
+
+
+def _is_optional_move(record: ServiceRecord, intent: Intent, context: SchedulerContext) -> bool:
+    """Return True for a move to a preferred node that no stopped follower is waiting for."""
+    return intent.goal is Goal.FAILBACK and not has_stopped_follower(record.name, context.placement)

@@ -143,8 +143,10 @@ def _start_on_best_node(
         avoided.extend(n for n in context.placement.online if n != intent.origin)
     if context.node_obstacles and not is_primary(record.name):  # promotion scores take precedence
         unusable = (*intent.tried, *context.leaving, *context.node_obstacles)
-        if intent.origin in rank_candidate_nodes(service, record, context.placement, excluding=unusable):
-            avoided.extend(context.node_obstacles)  # a return to the origin is better than a wait
+        if not context.locked and rank_candidate_nodes(
+            service, record, context.placement, excluding=unusable
+        ):
+            avoided.extend(context.node_obstacles)  # any other node, even the origin, is better than a wait
     usable = rank_candidate_nodes(service, record, context.placement, excluding=avoided)
     if record.failed_on and record.intent is not None and record.intent.goal is Goal.RECOVER:
         # Try all nodes in turn. By rank alone, the service would alternate between the best two.
