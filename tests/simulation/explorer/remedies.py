@@ -15,6 +15,7 @@ _VERBS = {
     RemedyOperation.UNFREEZE: "unfreeze",
     RemedyOperation.UNLOCK: "unlock",
     RemedyOperation.CONFIRM_FENCING: "fence-confirm",
+    RemedyOperation.FENCE_NODE: "fence",
     RemedyOperation.CHECK_FENCING: "fence-check",
     RemedyOperation.START_CLUSTER: "cluster-start",
     RemedyOperation.START_NODE: "node-start",

@@ -47,6 +47,7 @@ LONG_SEARCHES = [
     "qdevice replicated impairments 3",
 ]
 REGRESSIONS = [
+    ("two", "clone", "disable web; node-maintenance-on 2; isolate 1; fence 2"),
     ("two", "replicated", "disk-fails 1; relocate db"),
     ("qdevice", "replicated", "disk-fails 1; crash db; wait"),
     ("two", "clone", "node-maintenance-on 1; maintenance-on; move-by-hand web 2"),
