@@ -102,6 +102,7 @@ class Node:
         for line in self.machine.must("ps", "-eww", "-o", "pid=,stat=,cgroup:200=,comm=").splitlines():
             pid, state, group, name = line.split(None, 3)
             is_system = "init.scope" in group or "/systemd-" in group or "/dbus." in group
+            is_system |= name.startswith("systemd-")  # such as the generators during a reload
             if not is_system and state[0] not in "ZX" and name not in {"ps", "systemctl"}:
                 found.add(f"{name} (process {pid})")
         return found
