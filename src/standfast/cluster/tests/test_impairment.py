@@ -394,3 +394,18 @@ def test_standby_avoids_a_target_whose_shortage_begins_during_the_stop():
     warn(cluster, 2, Check.AGENTS)
     cluster.tell("ended 3 service:web ok")
     assert cluster.placed == {"web": 1}
+
+
+@pytest.mark.parametrize(
+    ("score", "command", "expected"),
+    [
+        (5, "dies 1", 2),
+        (5, "leave 1", 2),
+        (-1, "dies 1", 3),
+    ],
+)
+def test_promotion_passes_over_a_better_copy_whose_node_cannot_run_agents(score, command, expected):
+    db = Database(10, score, 8)
+    warn(db, 3, Check.AGENTS)
+    db.run(command)
+    assert db.state.service("primary:db").owner == expected

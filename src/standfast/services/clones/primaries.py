@@ -189,6 +189,8 @@ def _choose_copy(
     if context.locked or intent.last_resort:
         return start
     usable = rank_candidate_nodes(service, record, placement, excluding=intent.tried)
+    # A copy whose node cannot run agents is passed over, as it would be if that node were lost.
+    usable = tuple(nodeid for nodeid in usable if nodeid not in context.node_obstacles) or usable
     chosen: NodeId | None = None if head is None else head.target
     if record.intent is not None:
         chosen = None if intent.request is None and intent.goal is not Goal.FAILBACK else intent.target

@@ -11,7 +11,6 @@ from typing import assert_never
 
 from msgspec.structs import replace
 
-from standfast.conf.instances import is_primary
 from standfast.conf.model import Service
 from standfast.ids import NodeId, ServiceName
 from standfast.services.clones.copy_set import CopySet
@@ -531,7 +530,7 @@ def _start_automatically(
         return FinishOperation(service=record.name, generation=record.generation, because=record.because)
     if context.start_obstacle and record.last_owner is not None and record.last_owner in usable:
         usable = (record.last_owner,)  # no other node could start it
-    if context.node_obstacles and not is_primary(record.name):  # promotion scores take precedence
+    if context.node_obstacles:
         usable = tuple(nodeid for nodeid in usable if nodeid not in context.node_obstacles) or usable
     owner = choose_start_node(record, service, usable, context.placement)
     return Start(

@@ -141,7 +141,7 @@ def _start_on_best_node(
         avoided.append(intent.origin)
     if context.locked:
         avoided.extend(n for n in context.placement.online if n != intent.origin)
-    if context.node_obstacles and not is_primary(record.name):  # promotion scores take precedence
+    if context.node_obstacles:
         unusable = (*intent.tried, *context.leaving, *context.node_obstacles)
         if not context.locked and rank_candidate_nodes(
             service, record, context.placement, excluding=unusable
