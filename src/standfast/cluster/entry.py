@@ -70,6 +70,7 @@ class Hello(Struct, frozen=True, tag=True, kw_only=True):
     two_node: bool
     lineage: Lineage | None = None
     serves: bool = False  # this node owns a service
+    serves_alone: bool = False  # it owns a primary or an ordinary service, and not only copies
     restarting: bool = False  # evicted: it stops all services and returns as a new incarnation
     release: str = ""  # the package release that its daemon runs
     store: Store = ()  # its copy of the durable store, unless it has a state

@@ -67,6 +67,7 @@ MANUAL_STARTS_SINCE = 6  # a frozen service counts as possibly running on every 
 UNPROVEN_SINCE = (
     5  # a changed follower moves no leader until it has started, and a timeout resets no failures
 )
+SERVES_ALONE_SINCE = 6  # after a two-node split, a node that runs only copies yields to one that runs more
 ROLLBACK_SINCE = 6  # a rollback restores decisions, and spares the instances that never applied the change
 OUTLET_TRUST_SINCE = (
     6  # distrust belongs to a plug and address, and covers a requester that switched itself off

@@ -165,6 +165,7 @@ FIELDS_SINCE: dict[str, int] = {
     "ServiceRecord.running_digest": 6,
     "ClusterState.rollback_point": 6,
     "ConfigRequest.restores": 6,
+    "Hello.serves_alone": 6,
 }
 """The version that added a field to an existing record, by the encoded names of both. Each such field has a default."""
 

@@ -20,6 +20,7 @@ from standfast.cluster.state import (
     digest_document,
 )
 from standfast.cluster.store.durable_store import Store
+from standfast.conf.instances import is_copy
 from standfast.conf.model import Cluster
 from standfast.ids import BootId, Incarnation, NodeId
 from standfast.membership.quorum import Ballot, count_electorate_votes
@@ -143,6 +144,7 @@ def build_hello(session: Session) -> Hello:
         if state is None
         else find_required_feature_level(state)
     )
+    owned = [] if state is None else [record.name for record in state.services if record.owner == me.nodeid]
     return Hello(
         view_id=session.view.view_id,
         cluster=me.cluster,
@@ -159,7 +161,8 @@ def build_hello(session: Session) -> Hello:
         arbiter=allows_minority_quorum(session.config),
         two_node=session.config.two_node,
         lineage=lineage,
-        serves=state is not None and any(record.owner == me.nodeid for record in state.services),
+        serves=bool(owned),
+        serves_alone=not all(map(is_copy, owned)),
         restarting=bool(session.evicted),
         release=me.release,
         store=session.store if state is None else (),

@@ -17,7 +17,7 @@ from standfast.cluster.store.stored_decisions import find_cleanly_stopped_nodes,
 from standfast.cluster.store.stored_nodes import find_omitted_nodes
 from standfast.ids import NodeId
 from standfast.membership.quorum import is_durable_majority
-from standfast.wire.protocol_versions import CONTENT_SINCE, SERVES_SINCE
+from standfast.wire.protocol_versions import CONTENT_SINCE, SERVES_ALONE_SINCE, SERVES_SINCE
 
 OPEN_WAIT_MS = 3_000  # the timeout for a member's Hello
 
@@ -68,6 +68,7 @@ def open_view(session: Session, nodes: frozenset[NodeId]) -> Session:
         key=lambda pair: (
             _rank_lineage_by_config_version(pair[1], announced),
             _has_services_to_keep(pair[1], announced),
+            _has_more_than_copies(pair[1], announced),
             pair[1].epoch,
             pair[1].index,
             sizes[pair[1]],
@@ -276,6 +277,13 @@ def _has_services_to_keep(lineage: Lineage, announced: list[Hello]) -> bool:
         return False
     newest = max(h.config_version for h in announced)
     return any(h.serves and h.config_version == newest for h in announced if h.lineage == lineage)
+
+
+def _has_more_than_copies(lineage: Lineage, announced: list[Hello]) -> bool:
+    """Return True if, after a two-node split, this lineage's node runs a primary or an ordinary service."""
+    if not all(h.two_node and h.protocol >= SERVES_ALONE_SINCE for h in announced):
+        return False
+    return any(h.serves_alone for h in announced if h.lineage == lineage)
 
 
 def _can_accept_snapshot(hello: Hello) -> bool:

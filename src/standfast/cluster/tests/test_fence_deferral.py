@@ -226,3 +226,12 @@ def test_node_with_only_a_frozen_secondary_spares_the_primary():
     cluster.tell("ask -Z service:db by=1", *SPLIT)
     assert find_remedy(cluster.state) == FENCE
     assert not would_defer_fencing(cluster.world.machines[2].daemon.session.state, 2)
+
+
+@pytest.mark.parametrize("primary", [1, 2])
+def test_node_of_a_frozen_primary_wins_the_merge(primary):
+    db = define("db", '<ocf.test.server name="pg"/>')
+    cluster = start_pair(services=[f'<clone primaries="1">{db}</clone>'])
+    cluster.write(primary, "master-pg", "5")
+    cluster.tell("ask -Z service:db by=1", *SPLIT, "heal")
+    assert "primary:db" in cluster.world.machines[primary].truth
