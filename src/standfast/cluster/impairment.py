@@ -8,8 +8,9 @@ from msgspec.structs import replace
 from standfast.cluster.forecast.fence_forecast import forecast_fencing
 from standfast.cluster.forecast.redundancy import would_keep_quorum
 from standfast.cluster.health_entries import Remark
+from standfast.cluster.replicas.promotion_rule import join_nodes
 from standfast.cluster.state import ClusterState, Member, MemberStatus, is_epoch_durable
-from standfast.conf.instances import is_primary
+from standfast.conf.instances import get_configured_name, is_primary
 from standfast.ids import NodeId, ServiceName
 from standfast.services.state.record import Goal, ServiceRecord, ServiceState
 from standfast.services.work.reconcile import Phase, ServiceWork
@@ -121,6 +122,8 @@ def find_impairment_cause(record: ServiceRecord, state: ClusterState) -> Cause |
         for remark in member.remarks:
             if remark.check == Check.AGENTS and member.nodeid in (record.owner, *record.may_run_on):
                 text = f"it waits for {_describe_member(member, remark, state)}"
+            elif remark.check == Check.AGENTS and _awaits_position(record, state, member.nodeid):
+                text = f"its election waits for {_describe_member(member, remark, state)}"
             elif needs_epoch and remark.check == Check.DISK_FAILURE and not can_store_epoch(state):
                 text = f"it waits for {_describe_member(member, remark, state)}; {_EPOCH_REMEDY}"
             else:
@@ -163,6 +166,17 @@ def _is_recovery_in_place(record: ServiceRecord) -> bool:
         return record.state is ServiceState.STARTED and record.running_definition == record.definition
     is_recovery = intent.goal is Goal.RECOVER and record.restarts > 0 and not intent.tried
     return is_recovery and intent.origin == record.owner
+
+
+def _awaits_position(record: ServiceRecord, state: ClusterState, nodeid: NodeId) -> bool:
+    """Return True if a vacant role lacks only the log position of this node, or of all that cannot run agents."""
+    replicas = state.replicas.get(get_configured_name(record.name))
+    if replicas is None or not is_primary(record.name) or record.owner is not None or record.parked:
+        return False
+    return any(
+        replicas.obstacle == ReasonCode.REPLICA_AWAITS_POSITIONS(nodes=join_nodes(map(state.name_of, nodes)))
+        for nodes in ([nodeid], list(index_agent_shortages(state)))
+    )
 
 
 def _awaits_epoch(record: ServiceRecord, state: ClusterState) -> bool:

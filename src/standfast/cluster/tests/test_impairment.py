@@ -6,6 +6,7 @@ from msgspec.structs import replace
 from standfast.cluster.config.staging import describe_config_wait
 from standfast.cluster.forecast.move_plan import forecast_moves
 from standfast.cluster.health_entries import Remark
+from standfast.cluster.impairment import find_impairment_cause
 from standfast.cluster.participant_events import HealthChecked
 from standfast.cluster.replicas.replica_set import ReplicaSet
 from standfast.cluster.services.blocked_services import find_blocked_service
@@ -409,3 +410,14 @@ def test_promotion_passes_over_a_better_copy_whose_node_cannot_run_agents(score,
     warn(db, 3, Check.AGENTS)
     db.run(command)
     assert db.state.service("primary:db").owner == expected
+
+
+@pytest.mark.parametrize(("awaited", "expected"), [("node3", "node3"), ("node2", None)])
+def test_vacant_role_names_the_impaired_node_that_its_election_needs(awaited, expected):
+    db = Database(10, -1, -1)
+    warn(db, 3, Check.AGENTS)
+    db.run("leave 1")
+    replicas = ReplicaSet(obstacle=ReasonCode.REPLICA_AWAITS_POSITIONS(nodes=awaited))
+    state = replace(db.state, replicas={"service:db": replicas})
+    cause = find_impairment_cause(state.service("primary:db"), state)
+    assert (cause and cause.node) == expected
