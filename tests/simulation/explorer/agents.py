@@ -94,8 +94,16 @@ class ResourceAgents(StoryAgents):
 
     def expire_blocked(self, machine: ExploredMachine) -> None:
         """Let the retries of blocked calls time out. Stops become overdue, and like probes they keep waiting."""
-        machine.overdue = {task.service for task in machine.blocked if isinstance(task, StopService)}
-        self._fail_blocked(machine, lambda task: isinstance(task, StartService | ChangeService | NotifyCopy))
+        stops = [
+            task
+            for task in machine.blocked
+            if isinstance(task, StopService) or (isinstance(task, NotifyCopy) and task.precedes_own_stop)
+        ]
+        machine.overdue = {task.service for task in stops}
+        self._fail_blocked(
+            machine,
+            lambda task: isinstance(task, StartService | ChangeService | NotifyCopy) and task not in stops,
+        )
 
     def resume_blocked(self, machine: ExploredMachine) -> None:
         """Begin the tasks that no longer have to wait."""

@@ -11,7 +11,7 @@ from standfast.cluster.roles.role_state import find_barrier, find_copy
 from standfast.cluster.state import ClusterState, Member
 from standfast.conf.instances import is_primary, make_copy_name
 from standfast.ids import NodeId
-from standfast.services.clones.clone_plan import ClonePlan
+from standfast.services.clones.clone_plan import CloneAction, ClonePlan
 from standfast.services.clones.notify_barrier import BarrierStage, get_due_action
 from standfast.services.state.proposal import ServiceFact, ServiceMissing
 from standfast.services.state.record import ServiceRecord, ServiceState
@@ -101,6 +101,12 @@ def reconcile_notifications(
             yield CopyNotified(service=work.name, key=barrier.key)
         else:
             is_pre = barrier.stage is BarrierStage.PRE
+            ending = {CloneAction.DEMOTE: barrier.plan.demote, CloneAction.STOP: barrier.plan.stop}
             yield NotifyCopy(
-                service=work.name, action=barrier.action, is_pre=is_pre, plan=barrier.plan, key=barrier.key
+                service=work.name,
+                action=barrier.action,
+                is_pre=is_pre,
+                plan=barrier.plan,
+                key=barrier.key,
+                precedes_own_stop=is_pre and node in ending.get(barrier.action, ()),
             )

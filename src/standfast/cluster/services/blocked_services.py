@@ -19,7 +19,7 @@ from standfast.cluster.services.stop_obstacles import list_stopping_dependents
 from standfast.cluster.state import ClusterState, Member
 from standfast.cluster.store.fencing_limit import find_caused_fencing
 from standfast.cluster.store.store_replication import is_store_durable
-from standfast.conf.instances import get_configured_name, make_primary_name
+from standfast.conf.instances import get_configured_name, is_primary, make_copy_name, make_primary_name
 from standfast.conf.model import Recovery
 from standfast.conf.policy_model import ReplicationPolicy
 from standfast.services.clones.primaries import find_promotion_obstacle
@@ -67,6 +67,12 @@ def _find_blocked_move(state: ClusterState, member: Member) -> Reason:
 def _list_blocked_moves(state: ClusterState, member: Member) -> list[ServiceRecord]:
     """Return the member's instances that are to start again, but whose stop, or that of a dependent, is overdue."""
     overdue = {remark.service for remark in member.remarks if remark.check == OverdueAction.STOP}
+    node = state.name_of(member.nodeid)
+    overdue |= {  # a demotion is a call of the copy's agent
+        role.name
+        for role in (state.services if overdue else ())
+        if is_primary(role.name) and make_copy_name(get_configured_name(role.name), node) in overdue
+    }
     return [
         record
         for record in (state.services if overdue else ())

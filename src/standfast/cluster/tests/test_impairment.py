@@ -249,6 +249,16 @@ def test_node_that_cannot_run_agents_learns_of_a_promotion_when_it_recovers():
     ]
 
 
+def test_demotion_awaits_its_own_notification_until_that_is_overdue():
+    db = Database(10, 5, 1)
+    db.world.agents.slow_notify.add(1)
+    warn(db, 1, Check.AGENTS)
+    assert db.run("ask -r service:db by=2").endswith("pre-demote 123")
+    assert [node for node, task in db.world.agents.tasks if getattr(task, "precedes_own_stop", False)] == [1]
+    warn(db, 1, OverdueAction.STOP, "copy:db@node1")
+    assert [fencing.nodeid for fencing in db.state.fence.history] == [1]
+
+
 def test_warning_ends_the_wait_for_a_notification():
     db = Database(10, 5, 1)
     db.world.agents.slow_notify.add(3)

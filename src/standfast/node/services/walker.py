@@ -354,6 +354,7 @@ class ResourceTreeWalker:
         assert node is not None, f"{call.key} is not in the tree"
         until_s = self._loop.time() + self._shortage_s_max
         is_check, is_stop = call.operation is agent_call.AgentOperation.STATUS, call.operation in _STOPPING
+        is_stop |= isinstance(context.change, NotifyCopy) and context.change.precedes_own_stop
         lost = 0
         while (outcome := await self._run_when_permitted(context, node, call)) is not None:
             is_killed = outcome.exit_code is None and not (outcome.timed_out or outcome.cancelled)

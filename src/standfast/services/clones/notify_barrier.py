@@ -119,7 +119,7 @@ def advance_barrier(barrier: NotifyBarrier, clone: CloneSnapshot) -> NotifyBarri
         ),
         waiting=tuple(node for node in barrier.waiting if node in clone.members),
     )
-    while not (barrier := _skip_bypassed_nodes(barrier, clone)).waiting:
+    while not (barrier := _skip_bypassed_nodes(barrier, clone, due)).waiting:
         if barrier.steps:
             if not (
                 all(_is_joining_start(due[s]) for s in barrier.steps) and _is_urgent(barrier, clone, due)
@@ -136,9 +136,15 @@ def advance_barrier(barrier: NotifyBarrier, clone: CloneSnapshot) -> NotifyBarri
     return barrier
 
 
-def _skip_bypassed_nodes(barrier: NotifyBarrier, clone: CloneSnapshot) -> NotifyBarrier:
-    """Stop waiting for notifications that cannot run. One after a promotion is repeated when the node has recovered."""
-    if not (skipped := set(barrier.waiting).intersection(clone.bypassed)):
+def _skip_bypassed_nodes(
+    barrier: NotifyBarrier, clone: CloneSnapshot, due: dict[Step, ServiceRecord]
+) -> NotifyBarrier:
+    """Stop waiting for notifications that cannot run. One after a promotion is repeated when the node has recovered.
+
+    A node that has to run the action itself is awaited, because its agent relies on the notification.
+    """
+    acting = clone.name_nodes(due[step].owner for step in barrier.steps)
+    if not (skipped := set(barrier.waiting).intersection(clone.bypassed) - acting):
         return barrier
     if (barrier.stage, barrier.action) == (BarrierStage.POST, CloneAction.PROMOTE):
         barrier = replace(barrier, late=_sort(skipped.union(barrier.late)))

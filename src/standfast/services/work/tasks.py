@@ -104,6 +104,7 @@ class NotifyCopy(Struct, frozen=True, tag=True, kw_only=True):
     is_pre: bool
     plan: ClonePlan
     key: str  # identifies the notification
+    precedes_own_stop: bool = False  # this copy's stop or demotion waits for it, so it can become overdue
 
 
 ServiceTask = (
