@@ -24,6 +24,7 @@ class NodeFaults:
         self._isolated: set[NodeId] = set()
         self._suspended: set[NodeId] = set()
         self._impaired: set[NodeId] = set()  # by a fault of agents or disks, since the cluster was idle
+        self._expelled: set[NodeId] = set()  # a rejoin ends that only if the failed service can be stopped
         self._faulty_until_ms: dict[NodeId, float] = {}
 
     def is_faulty(self, nodeid: NodeId, at_ms: int) -> bool:
@@ -39,11 +40,16 @@ class NodeFaults:
             # A loss of membership prolongs a fault, but is one only if the node has lost the majority.
             if self.is_faulty(step.nodeid, step.at_ms) or self._has_lacked_majority(step.nodeid, step.at_ms):
                 touched = self.disturbed
+        elif isinstance(step, steps.NodeExpelled):
+            self._expelled.add(step.nodeid)
         elif isinstance(step, steps.BecameIdle):
             self._impaired.clear()
+            self._expelled.clear()
             self._faulty_until_ms.update(dict.fromkeys(self._members - self._isolated, 0))
         for nodeid in touched:
-            has_ended = nodeid in self._members - self._isolated - self._suspended - self._impaired
+            has_ended = (
+                nodeid in self._members - self._isolated - self._suspended - self._impaired - self._expelled
+            )
             self._faulty_until_ms[nodeid] = step.at_ms + RECOVERY_MS if has_ended else inf
 
     def _has_lacked_majority(self, nodeid: NodeId, at_ms: int) -> bool:
@@ -69,7 +75,7 @@ class NodeFaults:
                 self._impaired.update(step.nodes)
                 return set(step.nodes)
             case steps.PowerOff():
-                for nodes in (self.powered, self._members, self._suspended):
+                for nodes in (self.powered, self._members, self._suspended, self._expelled):
                     nodes.discard(step.nodeid)
                 return {step.nodeid}
             case steps.DaemonDown() | steps.DaemonUp():
