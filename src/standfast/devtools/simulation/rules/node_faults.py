@@ -24,7 +24,7 @@ class NodeFaults:
         self._isolated: set[NodeId] = set()
         self._suspended: set[NodeId] = set()
         self._impaired: set[NodeId] = set()  # by a fault of agents or disks, since the cluster was idle
-        self._expelled: set[NodeId] = set()  # a rejoin ends that only if the failed service can be stopped
+        self._unclean: set[NodeId] = set()  # whose rejoin does not avert their fencing
         self._faulty_until_ms: dict[NodeId, float] = {}
 
     def is_faulty(self, nodeid: NodeId, at_ms: int) -> bool:
@@ -40,15 +40,18 @@ class NodeFaults:
             # A loss of membership prolongs a fault, but is one only if the node has lost the majority.
             if self.is_faulty(step.nodeid, step.at_ms) or self._has_lacked_majority(step.nodeid, step.at_ms):
                 touched = self.disturbed
-        elif isinstance(step, steps.NodeExpelled):
-            self._expelled.add(step.nodeid)
+        elif isinstance(step, steps.NodeExpelled) or (
+            isinstance(step, steps.ServiceActionEnded)
+            and not (step.start or step.ok or step.nodeid in self._members)
+        ):
+            self._unclean.add(step.nodeid)
         elif isinstance(step, steps.BecameIdle):
             self._impaired.clear()
-            self._expelled.clear()
+            self._unclean.clear()
             self._faulty_until_ms.update(dict.fromkeys(self._members - self._isolated, 0))
         for nodeid in touched:
             has_ended = (
-                nodeid in self._members - self._isolated - self._suspended - self._impaired - self._expelled
+                nodeid in self._members - self._isolated - self._suspended - self._impaired - self._unclean
             )
             self._faulty_until_ms[nodeid] = step.at_ms + RECOVERY_MS if has_ended else inf
 
@@ -75,7 +78,7 @@ class NodeFaults:
                 self._impaired.update(step.nodes)
                 return set(step.nodes)
             case steps.PowerOff():
-                for nodes in (self.powered, self._members, self._suspended, self._expelled):
+                for nodes in (self.powered, self._members, self._suspended, self._unclean):
                     nodes.discard(step.nodeid)
                 return {step.nodeid}
             case steps.DaemonDown() | steps.DaemonUp():
