@@ -62,6 +62,12 @@ class FalseAlarm(InstanceRule):
                 self._events[""].add("score")
             case steps.ServiceActionBegan() if "impairment" in self._events[f"node{step.nodeid}"]:
                 self._events[get_configured_name(step.service)].add("failure")  # its agent may be missing
+            case steps.DaemonDown() | steps.StorageAccessLost():
+                # The former interrupts a start or stop, and the latter breaks every instance of its node.
+                for one in self.instances.present.values():
+                    is_intact = one.is_serving and isinstance(step, steps.DaemonDown)
+                    if one.nodeid == step.nodeid and not is_intact:
+                        self._events[one.service].add("failure")
             case _ if key := find_failure(step):
                 self._events[get_configured_name(key[0])].add("failure")
             case _:
