@@ -75,6 +75,7 @@ class ServiceRunner:
         self.service = service
         self.tree = RunningTree(service, context, stored)
         self._is_trimmed = False  # a change has stopped resources, and waits to start the new ones
+        self._unstopped_root: ResourceNode | None = None  # what a failed initial stop has left active
         self._is_debugged = False  # `tree` stands for a debug-start, which may have started nothing
         self._may_await_debug = stored is not None  # a debug-start may still be running agents
         self._reload: asyncio.TimerHandle | None = None  # while a change lacks an agent
@@ -293,7 +294,10 @@ class ServiceRunner:
             return runs, ""
         never = self._loop.create_future()
         stopped = await self.walk(root, begin_stop_walk(root), never)
-        return (False, stopped.text) if await self._is_active_after_stop(root, stopped) else (None, "")
+        if not await self._is_active_after_stop(root, stopped):
+            return None, ""
+        self._unstopped_root = root
+        return False, stopped.text
 
     async def _is_active_after_stop(self, root: ResourceNode, stopped: WalkResult) -> bool:
         """Return True if a stop has failed, and the agent or a status check confirms that the resource is active."""
@@ -524,7 +528,7 @@ class ServiceRunner:
             await asyncio.sleep(DEBUG_POLL_S)
         is_debugged, self._is_debugged, self._may_await_debug = self._is_debugged, False, False
         configured = self._get_configured_root()
-        root = self.tree.root or configured
+        root = self.tree.root or configured or self._unstopped_root
         if root is None:
             return True, ""
         walked = await self.walk(root, begin_stop_walk(root, self.tree.started), cancel)
@@ -540,14 +544,19 @@ class ServiceRunner:
         if not walked.ok and (not may_be_idle or await self._is_active_after_stop(root, walked)):
             self.tree.set_phase(TreePhase.CHANGING)
             return False, walked.text
+        if (earlier := self._unstopped_root) is not None and earlier != root:
+            # The stop of a changed definition proves nothing about the resources that were found.
+            stopped = await self.walk(earlier, begin_stop_walk(earlier), cancel)
+            if await self._is_active_after_stop(earlier, stopped):
+                return False, stopped.text
         self.tree.clear()
-        self._is_trimmed = False
+        self._is_trimmed, self._unstopped_root = False, None
         return True, "; ".join(walked.warnings)
 
     async def _accept_confirmed_stop(self) -> tuple[bool, str]:
         self._cancel_definition_retry()
         self.tree.clear()
-        self._is_trimmed = False
+        self._is_trimmed, self._unstopped_root = False, None
         return True, ""
 
     async def _migrate(self, target: str) -> tuple[bool, str]:
