@@ -34,7 +34,6 @@ class CloneJudge(Judge):
         super().__init__(lambda _server, _node: "")
         self.policies = [policy]  # all that may have been active since the last recovery
         self.is_calm = False  # no node, daemon or link has failed since the last recovery
-        self.bypassed = ""  # a node that may report an agent shortage, so that no other waits for it
         self.exempt: set[str] = set()  # frozen, or failed to stop: nothing waits for them
         self.lacking: set[tuple[str, str]] = set()  # attribute and node, unchanged since the last recovery
         self.active: set[Instance] = set()
@@ -99,7 +98,7 @@ class CloneJudge(Judge):
         is_configured = all("db" in policy.services for policy in self.policies)
         if self.is_calm and is_configured and operation in ("promote", "demote"):
             copies = self._list_healthy_copies()
-            for other in (copies - {self.bypassed}) | {node} if node in copies else ():
+            for other in copies if node in copies else ():
                 if self._notifications.get(other) != f"pre-{operation}":
                     raise Violation(f"not notified: {node} began to {operation} before {other} was told")
 

@@ -48,7 +48,11 @@ class Impairment:
 
     def __init__(self, trial: Trial, fault: str) -> None:
         self.fault, self.node, self.absent = fault, "", ""
-        self.blocks_agents = fault in ("no-fork", "no-descriptors")
+        # The daemon starts OCF agents itself, and only built-in ones through its fork server.
+        has_ocf_agents = trial.workload.variant.clones or trial.workload.variant.commands
+        self.blocks_agents = fault in ("no-fork", "no-descriptors") or (
+            fault == "no-threads" and has_ocf_agents
+        )
         self.blocks_store = fault in ("stalled-disk", "full-disk", "read-only-disk", "failed-disk")
         # Every decision waits for a lost token, and each step of a promotion for a slow disk.
         self.progress_s = PROGRESS_S * (4 if fault in ("packet-loss", "slow-disk") else 1)

@@ -127,10 +127,8 @@ class CloneOperator(Operator):
     @contextmanager
     def attend_round(self, *, is_random: bool) -> Iterator[None]:
         self.trial.judge.is_calm = self.impairment.is_mild
-        self.trial.judge.bypassed = self.impairment.node if self.impairment.fault == "no-threads" else ""
         yield
         clone_trial.await_recovery(self.trial)
-        self.trial.judge.bypassed = ""
 
     def apply_random_operations(self, rng: Random) -> None:
         self.impairment.allow_fencing(needs_stop=True)
