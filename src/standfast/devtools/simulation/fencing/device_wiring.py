@@ -77,4 +77,4 @@ def build_fence_methods(devices: tuple[Device, ...], nodeid: NodeId) -> tuple[Fe
 
 def _build_fence_step(device: Device, arguments: tuple[tuple[str, str], ...]) -> FenceStep:
     agent = STORAGE_AGENT if device.storage else AGENT
-    return FenceStep(device=device.name, agent=agent, arguments=arguments)
+    return FenceStep(device=device.name, agent=agent, arguments=(*arguments, ("ip", device.name)))
