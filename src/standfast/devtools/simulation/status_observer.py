@@ -25,9 +25,10 @@ class StatusObserver:
             one.name for one in scenario.devices if one.trouble is not DeviceFault.NONE or one.reached_by
         )
 
-    def observe_step(self, node: Participant, time_s: int) -> None:
+    def observe_step(self, node: Participant, time_s: int, cut_in_vain: set[str]) -> None:
         """Read a node's status, unless one was read with the same log position, members and quorum."""
         session, now_ms = node.session, self._time.now_ms
+        self._unfit |= cut_in_vain  # they rightly report "off" for a running node
         if results := node.own_work.readiness:
             self._unfit |= {f"{one.name} on {session.me.name}" for one in results if one.findings}
         if now_ms < self._due_ms or (state := session.state) is None or session.view is None:

@@ -452,7 +452,7 @@ class World:
         if machine.belongs:
             self.policy.observe_step(machine.nodeid, daemon, effects)
         if machine.has_true_identity and machine.core is participant:
-            self._status.observe_step(node, wall_ms // 1000)
+            self._status.observe_step(node, wall_ms // 1000, self.sockets.cut_in_vain)
         daemon.services.handle_core_step()
         if self.self_fencing is not None:
             self.self_fencing.handle_step(machine, daemon, event)

@@ -46,6 +46,7 @@ class SimulatedFenceDevices:
         self._machines = machines
         self._switch = switch
         self._off: set[tuple[str, NodeId]] = set()
+        self.cut_in_vain: set[str] = set()  # devices that have cut one supply of a machine that ran on
         self._cut_off: set[NodeId] = set()  # running machines without storage access
         self._unused_on: set[tuple[str, NodeId]] = set()  # unused outlets that a fencing has switched on
         self._known_wrong: dict[
@@ -164,6 +165,8 @@ class SimulatedFenceDevices:
             return
         if self._has_power(nodeid) is on:
             self._switch(machine, on)
+        elif not on:
+            self.cut_in_vain.add(device.name)
 
     def _set_storage_access(self, machine: Machine, *, on: bool) -> None:
         """Grant or revoke a machine's storage access. The machine keeps running until it is rebooted."""
