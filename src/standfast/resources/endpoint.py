@@ -38,6 +38,9 @@ from standfast.resources.value_rules import (
 NODE_PLACEHOLDER = "{node}"  # stands for the node that runs the service or the copy
 OBSERVERS_MAX = 2
 VALUE_CHARS_MAX = 4096
+REPLY_TIMEOUT_S = 10  # two checks in a row still report a hung server within 30 s
+CONNECT_TIMEOUT_S = 2  # the kernel accepts a connection even for a busy server
+STALL_S_MAX = 40  # without recover_after, a shorter outage, such as a snapshot's freeze, causes no recovery
 
 _TARGETS = ("url", "tcp", "command")
 _HOST = r"(?P<host>\{node\}|\[[0-9a-f:.]+\]|[\w-]{1,63}(?:\.[\w-]{1,63})*\.?)"
@@ -89,11 +92,13 @@ class Endpoint(Struct, frozen=True, kw_only=True):
     ca_file: str = ""
     user: str = ""
     interval_s: int = 2
-    timeout_s: int = 2
+    timeout_s: int = REPLY_TIMEOUT_S  # for the whole check
+    connect_timeout_s: int = CONNECT_TIMEOUT_S
     startup_wait_s: int = 0
     observers: int = 0
     recover: bool = False
-    recover_after_s: int = 0
+    recover_after_s: int = 0  # from the report of a failure
+    stall_s_max: int = 0  # from the first failed check; a recovery waits for both
 
     @property
     def target(self) -> str:
@@ -153,10 +158,12 @@ def parse_endpoint(attributes: Mapping[str, str]) -> Endpoint:
         user=values["user"],
         interval_s=int(values["interval"]),
         timeout_s=int(values["timeout"]),
+        connect_timeout_s=int(given.get("timeout", CONNECT_TIMEOUT_S)),
         startup_wait_s=int(values["startup_wait"]),
         observers=0 if address and address.is_loopback else int(values["observers"]),
         recover=bool(read_flag(values["recover"])),
         recover_after_s=int(values["recover_after"]),
+        stall_s_max=0 if "recover_after" in given else STALL_S_MAX,
     )
 
 
@@ -245,7 +252,11 @@ ENDPOINT = AgentDeclaration(
         Parameter("ca_file", "File with the trusted certificates (default: the system's)", reconfig=True),
         Parameter("user", "User to run the command as (default: root)", reconfig=True),
         _declare_number("interval", "Seconds between checks", 2),
-        _declare_number("timeout", "Seconds after which a check fails", 2),
+        _declare_number(
+            "timeout",
+            f"Seconds after which a check fails; if unset, connecting may take only {CONNECT_TIMEOUT_S}",
+            REPLY_TIMEOUT_S,
+        ),
         _declare_number("startup_wait", "Seconds that the service may take after its start to answer", 10),
         _declare_number(
             "observers", "Number of nodes besides the owner that check it, 0 to 2", OBSERVERS_MAX

@@ -180,9 +180,11 @@ class EndpointProber(Generic[_Key]):
             )
         deadline_s = time.monotonic() + endpoint.timeout_s
         with ExitStack() as stack:
-            peer = yield from _connect(stack, hosts, address.port, deadline_s)
+            peer = yield from _connect(
+                stack, hosts, address.port, time.monotonic() + endpoint.connect_timeout_s
+            )
             if context is not None:
-                name = endpoint.server_name or address.host
+                name = endpoint.server_name or address.host.removesuffix(".")
                 secured = context.wrap_socket(peer, server_hostname=name, do_handshake_on_connect=False)
                 peer = stack.enter_context(secured)
                 yield from _retry_when_ready(peer, secured.do_handshake, select.POLLIN, deadline_s)
@@ -254,6 +256,7 @@ def _create_tls_context(ca_file: str | None) -> Any:
     import ssl
 
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # a trusted certificate need not be a root
     try:
         if ca_file is None:
             context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
@@ -309,11 +312,11 @@ def _retry_when_ready(
 
 
 def _receive_more(peer: socket.socket, reply: bytearray, deadline_s: float) -> _Steps[bool]:
-    """Append the next bytes to the reply. Return False at its end."""
+    """Append the next bytes to the reply. Return False at its end, or once REPLY_BYTES_MAX have been read."""
+    if len(reply) >= REPLY_BYTES_MAX:
+        return False
     piece = yield from _retry_when_ready(peer, partial(peer.recv, 65536), select.POLLIN, deadline_s)
     reply += piece
-    if len(reply) > REPLY_BYTES_MAX:
-        raise ProbeError(CheckOutcome.FAILED, "the reply is larger than 1 MiB")
     return bool(piece)
 
 
@@ -347,7 +350,7 @@ def _request_page(
 
 def check_http_reply(endpoint: Endpoint, reply: bytes, interruption: OSError | None = None) -> None:
     """Raise ProbeError unless the reply is as expected. If `interruption` has cut it short, raise that instead."""
-    from http.client import HTTPException, HTTPResponse
+    from http.client import HTTPException, HTTPResponse, IncompleteRead
 
     data = _INTERIM_RESPONSES.sub(b"", reply, count=1)
     response = HTTPResponse(cast(Any, _ReceivedReply(data)))
@@ -357,11 +360,17 @@ def check_http_reply(endpoint: Endpoint, reply: bytes, interruption: OSError | N
             raise interruption
         if not any(low <= response.status <= high for low, high in endpoint.statuses):
             raise ProbeError(CheckOutcome.FAILED, f"HTTP status {response.status}")
-        body = response.read()
+        if len(reply) < REPLY_BYTES_MAX:
+            _require_pattern(endpoint.pattern, response.read())
+            return
+        body = bytearray()
+        with suppress(IncompleteRead):  # the probe has stopped reading
+            while piece := response.read1(REPLY_BYTES_MAX):
+                body += piece
+        _require_pattern(endpoint.pattern, bytes(body), "the first 1 MiB of the reply")
     except (HTTPException, ValueError, OverflowError) as error:
         text = "the reply is incomplete or not HTTP" if reply else "the connection was closed without a reply"
         raise interruption or ProbeError(CheckOutcome.FAILED, text) from error
-    _require_pattern(endpoint.pattern, body)
 
 
 def _build_request(address: Address, server_name: str) -> bytes:
@@ -372,9 +381,9 @@ def _build_request(address: Address, server_name: str) -> bytes:
     return f"{head}User-Agent: Standfast\r\nAccept: */*\r\nConnection: close\r\n\r\n".encode()
 
 
-def _require_pattern(pattern: str, reply: bytes) -> None:
+def _require_pattern(pattern: str, reply: bytes, what: str = "the reply") -> None:
     if pattern and not matches_pattern(pattern, reply):
-        raise ProbeError(CheckOutcome.FAILED, "the reply does not contain the pattern")
+        raise ProbeError(CheckOutcome.FAILED, f"{what} does not contain the pattern")
 
 
 def _run_command(endpoint: Endpoint) -> None:

@@ -12,7 +12,7 @@ from standfast.errors import StandfastError
 from standfast.lab.layout import CORE, ISOLATED_NETWORK
 
 ADDRESS, PORT = ISOLATED_NETWORK.service_address, 8080
-REPORT_S = 20  # after clients have been refused for this long, no node may say "healthy"
+REPORT_S = 30  # after clients have been refused for this long, no node may say "healthy"
 
 
 class EndpointWorkload(Workload):

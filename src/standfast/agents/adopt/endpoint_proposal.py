@@ -68,7 +68,7 @@ def choose_check(
             "server_name": "" if ":" in virtual else virtual,
         }
         if probe_endpoint(parse_endpoint(trial | options)).has_passed:
-            return {"url": f"{scheme}://{format_authority(virtual, port)}/", **options, "timeout": "10"}
+            return {"url": f"{scheme}://{format_authority(virtual, port)}/", **options}
     return {"tcp": format_authority(virtual, port)}
 
 

@@ -3,6 +3,7 @@
 import socket
 import ssl
 import threading
+import time
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from itertools import chain, repeat
@@ -62,7 +63,14 @@ def probe(**values: str) -> str:
         ),
         ([b"SSH-2.0\r\n"], {}, "failed the reply is incomplete or not HTTP"),
         ([], {}, "failed the connection was closed without a reply"),
-        (chain([OK, b"\r\n"], repeat(b"x" * 9999)), {}, "failed the reply is larger than 1 MiB"),
+        (chain([OK, b"\r\n"], repeat(b"x" * 9999)), {}, "passed"),
+        ([OK, b"Content-Length: 1500000\r\n\r\n", b"x" * 1500000], {}, "passed"),
+        ([OK, b"Transfer-Encoding: chunked\r\n\r\n200000\r\n", b"ok" * 2**20], {"pattern": "ok"}, "passed"),
+        (
+            [OK, b"\r\n", b"x" * 2**21, b"ok"],
+            {"pattern": "ok"},
+            "failed the first 1 MiB of the reply does not contain the pattern",
+        ),
     ],
 )
 def test_http_reply_is_judged(pieces: Iterable[bytes], values: dict[str, str], expected: str) -> None:
@@ -89,6 +97,34 @@ def test_certificate_is_verified_unless_disabled(tmp_path: Path) -> None:
     assert request(ca_file=trusted, server_name="www") == request(verify="0") == "passed"
     assert request(ca_file=trusted).startswith("failed invalid certificate: IP address mismatch")
     assert request(server_name="www").startswith("failed invalid certificate: self")
+
+
+def test_issuing_ca_and_absolute_host_name_are_accepted(tmp_path: Path, monkeypatch) -> None:
+    for name, issuer in (("root", ""), ("issuer", "root"), ("www", "issuer")):
+        make = f"openssl req -x509 -newkey ed25519 -nodes -subj /CN={name} -keyout {name}.key -out {name}"
+        signing = issuer and f" -CA {issuer} -CAkey {issuer}.key -addext subjectAltName=DNS:{name}"
+        run_program((make + signing).split(), timeout_s=60, cwd=tmp_path).check_returncode()
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls.load_cert_chain(tmp_path / "www", tmp_path / "www.key")
+    loopback = socket.getaddrinfo("127.0.0.1", None)
+    monkeypatch.setattr(socket, "getaddrinfo", lambda *_, **__: loopback)
+    with serve([OK, b"\r\n"], tls) as (port, _):
+        assert probe(url=f"https://www.:{port}/", ca_file=str(tmp_path / "issuer")) == "passed"
+
+
+def test_slow_page_passes_by_default() -> None:
+    def answer_slowly() -> Iterator[bytes]:
+        time.sleep(2.3)
+        yield OK + b"\r\n"
+
+    with serve(answer_slowly()) as (port, _):
+        assert probe(url=f"http://127.0.0.1:{port}/", timeout="") == "passed"
+
+
+@pytest.mark.parametrize(("timeout", "limits_s"), [("", (2, 10)), ("1", (1, 1)), ("10", (10, 10))])
+def test_explicit_timeout_limits_both_connection_and_reply(timeout: str, limits_s: tuple[int, int]) -> None:
+    endpoint = parse_endpoint({"tcp": "a:1", "timeout": timeout})
+    assert (endpoint.connect_timeout_s, endpoint.timeout_s) == limits_s
 
 
 def test_closed_port_is_unreachable() -> None:
