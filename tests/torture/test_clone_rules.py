@@ -62,17 +62,6 @@ def test_some_rules_apply_only_without_node_faults(calls: str, violation: str) -
         judge_calls(calls, is_calm=True)
 
 
-def test_crashed_instance_may_stop_before_its_dependents_only_after_30_s() -> None:
-    calls = "start web a, start app b, crash web a"
-    early, late = (judge_calls(calls, is_calm=True) for _ in range(2))
-    early.check_event(Event("29", "begin-stop", "a", "web", "a/0"))
-    late.check_event(Event("30", "begin-stop", "a", "web", "a/0"))
-    proof = Event("31", "monitor", "b", "app", "b/0")
-    late.check_event(proof)
-    with pytest.raises(Violation, match="wrong order"):
-        early.check_event(proof)
-
-
 def test_instances_end_with_the_boot_of_their_node() -> None:
     assert judge_calls("start web a, start web b, start db a'").up == {("web", "b"), ("db", "a")}
 

@@ -10,8 +10,6 @@ from typing import NamedTuple
 from tests.torture.clones.policy import PRIMARY, Policy, Rules
 from tests.torture.judge import Event, Judge, Violation
 
-STOP_WAIT_S = 30  # how long the stop of a failed instance waits for its dependents
-
 Instance = tuple[str, str]
 """A service and a node."""
 
@@ -45,7 +43,6 @@ class CloneJudge(Judge):
         self.awaiting_notification: set[str] = set()  # nodes whose copy has not heard of the last promotion
         self._boots: dict[str, str] = {}
         self._notifications: dict[str, str] = {}  # the last one of each node
-        self._crashed_s: dict[Instance, float] = {}
         self._suspects: list[Action] = []
 
     def check_event(self, event: Event) -> None:
@@ -65,10 +62,7 @@ class CloneJudge(Judge):
         match phase:
             case "begin":
                 self._check_notified(operation, node)
-                waited_s = float(event.time) - self._crashed_s.get(own, float(event.time))
-                self._begin_action(
-                    instance, is_start=is_start, has_waited=own in self.broken and waited_s >= STOP_WAIT_S
-                )
+                self._begin_action(instance, is_start=is_start)
             case "end" if is_start:
                 self.up.add(instance)
                 self.editions[instance] = int(edition) if instance == own else 0
@@ -81,8 +75,6 @@ class CloneJudge(Judge):
                 if event.kind == "post-promote":
                     self.awaiting_notification.discard(node)
             case "crash" | "failed":
-                if instance not in self.broken:
-                    self._crashed_s[instance] = float(event.time)
                 self.broken.add(instance)
                 if operation in ("stop", "demote"):
                     self.exempt.add(instance[0])
@@ -110,7 +102,7 @@ class CloneJudge(Judge):
                 if self._notifications.get(other) != f"pre-{operation}":
                     raise Violation(f"not notified: {node} began to {operation} before {other} was told")
 
-    def _begin_action(self, instance: Instance, *, is_start: bool, has_waited: bool) -> None:
+    def _begin_action(self, instance: Instance, *, is_start: bool) -> None:
         service, node = instance
         if is_start:
             self.active.add(instance)
@@ -122,8 +114,7 @@ class CloneJudge(Judge):
         elif instance not in self.up:
             return
         self.up.discard(instance)
-        overtaken = {name for name, _ in self.active if has_waited and not is_start} - {PRIMARY}
-        situation = map(frozenset, (self.active, self.up, self.exempt | overtaken))
+        situation = map(frozenset, (self.active, self.up, self.exempt))
         action = Action(
             is_start, *instance, *situation, self.is_calm, tuple(self.policies), {node}, dict(self._boots)
         )

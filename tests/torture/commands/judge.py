@@ -195,10 +195,10 @@ class PlanJudge(CloneJudge):
         step.seen[fencing] += 1
         self.note_lost_node(node)
 
-    def _begin_action(self, instance: Instance, *, is_start: bool, has_waited: bool) -> None:
+    def _begin_action(self, instance: Instance, *, is_start: bool) -> None:
         """Apply the rules for constraints only to the cluster's own actions."""
         if not self.is_manual:
-            super()._begin_action(instance, is_start=is_start, has_waited=has_waited)
+            super()._begin_action(instance, is_start=is_start)
         elif is_start:
             self.active.add(instance)
 

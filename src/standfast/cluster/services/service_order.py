@@ -7,6 +7,7 @@ stop its dependents, and its owner waits for that here.
 from collections.abc import Collection, Container, Iterator
 from functools import cached_property
 
+from standfast.cluster.impairment import index_agent_shortages
 from standfast.cluster.node_work import NodeWork
 from standfast.cluster.roles.role_state import list_primaries
 from standfast.cluster.state import ClusterState, is_vacating
@@ -58,7 +59,7 @@ class ClusterOrder:
             if other is None or other.owner is None or (dependency.is_local and other.owner != record.owner):
                 continue
             if (
-                self._state.fence.victim(other.owner) is None
+                self._can_await(other.owner, record)
                 and name not in self._kept_exports
                 and self._is_going_to_stop(other)
             ):
@@ -71,7 +72,7 @@ class ClusterOrder:
         for primary in list_primaries(self._state, get_configured_name(record.name)):
             if primary.owner is None or primary.owner == record.owner:
                 continue
-            if self._state.fence.victim(primary.owner) is None and self._is_going_to_stop(primary):
+            if self._can_await(primary.owner, record) and self._is_going_to_stop(primary):
                 yield primary
 
     def iter_awaited_followers(self, record: ServiceRecord) -> Iterator[ServiceRecord]:
@@ -119,6 +120,11 @@ class ClusterOrder:
                 return f"{rule.service} has moved to another node"
         return ""
 
+    def _can_await(self, nodeid: NodeId, waiting: ServiceRecord) -> bool:
+        """Return False if the node is lost, or cannot run agents while the node of the waiting instance can."""
+        is_bypassed = nodeid in self._bypassed and waiting.owner not in self._bypassed
+        return not is_bypassed and self._state.fence.victim(nodeid) is None
+
     def _is_going_to_stop(self, record: ServiceRecord) -> bool:
         if record.state in _STOPPING:
             return True
@@ -127,6 +133,10 @@ class ClusterOrder:
         if record.frozen:
             return False
         return record.removed or self.lacks_hard_dependency(record)
+
+    @cached_property
+    def _bypassed(self) -> Container[NodeId | None]:
+        return index_agent_shortages(self._state)
 
     @cached_property
     def _leaving(self) -> Container[NodeId | None]:

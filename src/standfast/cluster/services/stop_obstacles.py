@@ -20,7 +20,7 @@ from standfast.wire.reasons import Reason, ReasonCode
 
 
 def index_stop_obstacles(state: ClusterState) -> dict[ServiceName, Reason]:
-    """Return the reason for each instance whose stop would wait for a replication record or for a dependent.
+    """Return the reason for each instance whose stop would wait for a replication record, or strand a dependent.
 
     A stop that waits for its own node counts if it would keep a dependent on a healthy node stopped meanwhile.
     """

@@ -267,6 +267,18 @@ def test_warning_ends_the_wait_for_a_notification():
     assert (db.state.service("primary:db").state, db.locate("service:vip")) == ("started", [1])
 
 
+@pytest.mark.parametrize("command", ["check service:web failed", "ask -d service:web by=1", "leave 3"])
+def test_warning_ends_the_wait_for_a_dependent_on_that_node_only(command):
+    vip = define("vip", '<colocate service="web"/><after service="web"/>')
+    cluster = ConstrainedCluster(WEB, vip, define("app", '<after service="vip"/>'))
+    assert cluster.placed == {"web": 3, "vip": 3, "app": 1}
+    cluster.tell("agents by hand", command)
+    cluster.world.agents.tasks.clear()
+    warn(cluster, 1, Check.AGENTS)
+    assert [(node, task.service) for node, task in cluster.world.agents.tasks] == [(3, "service:vip")]
+    assert "stops service:web" in cluster.tell("ended 3 service:vip ok")
+
+
 def test_stop_that_a_secondary_cannot_run_does_not_delay_the_primary():
     db = Database(10, 5, 1)
     warn(db, 3, Check.AGENTS)
