@@ -4,6 +4,7 @@ Every call here can block while corosync hangs. Source: cmap_overview(3), corosy
 """
 
 import ctypes
+import threading
 from collections.abc import Iterable
 from contextlib import closing
 from ctypes import byref, c_int, c_size_t, c_uint64
@@ -18,6 +19,8 @@ _TOKEN_KEY = "runtime.config.totem.token"
 _UNTUNED_TOKEN_KEY = "totem.standfast_token"  # conf/corosync/timers.py, tune_timers
 SETTINGS, STATISTICS = 0, 1  # cmap_map_t
 _STRING_MAX = 4096  # longest value of the map that is read
+# libqb 2 allocates a handle without a lock, so two threads that connect at once can get the same one.
+_CONNECTING = threading.Lock()
 
 
 def read_cmap(*keys: str) -> dict[str, str | int]:
@@ -60,7 +63,8 @@ class CmapConnection:
     def __init__(self, which: int) -> None:
         """`which` is SETTINGS or STATISTICS."""
         self._library, self._handle = load_library("libcmap.so.4"), c_uint64()
-        number = self._library.cmap_initialize_map(byref(self._handle), c_int(which))
+        with _CONNECTING:
+            number = self._library.cmap_initialize_map(byref(self._handle), c_int(which))
         check_return_code("cmap_initialize_map", number)
 
     def read(self, keys: Iterable[str]) -> dict[str, str | int]:
@@ -168,7 +172,8 @@ def shut_down() -> None:
 def _call_cfg(function: str, *arguments: c_int) -> None:
     library = load_library("libcfg.so.7")
     handle = c_uint64()
-    check_return_code("corosync_cfg_initialize", library.corosync_cfg_initialize(byref(handle), None))
+    with _CONNECTING:
+        check_return_code("corosync_cfg_initialize", library.corosync_cfg_initialize(byref(handle), None))
     try:
         check_return_code(function, getattr(library, function)(handle, *arguments))
     finally:
