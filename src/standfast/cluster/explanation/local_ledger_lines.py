@@ -181,6 +181,7 @@ class _LocalEvent(Struct, frozen=True):
     at_ms: int
     failure: str = ""
     undetected_ms: int = 0
+    detail: str = ""  # as in `LedgerLine`
 
 
 class UnreplicatedEventTracker:
@@ -204,15 +205,16 @@ class UnreplicatedEventTracker:
             if is_late:
                 event = FAILED_ALONE if news.failure else STARTED_ALONE
                 late = DetectionDelay(now_ms - news.at_ms, news.undetected_ms)
-                lines.append(
-                    _build_line(event, name, news.failure or "the other nodes were notified later", late)
-                )
+                line = _build_line(event, name, news.failure or "the other nodes were notified later", late)
+                lines.append(replace(line, detail=news.detail))
         for work in find_changed_records(old, new) if old is not new else ():
             earlier = before.own_work.get_service(work.name)
             if work.phase is Phase.RUNNING and earlier.phase is Phase.STARTING:
                 self._pending_events[work.name] = _LocalEvent(now_ms)
             elif work.failure and not earlier.failure:
-                self._pending_events[work.name] = _LocalEvent(now_ms, work.failure, work.unseen_ms)
+                call = work.agent_failure
+                detail = extract_agent_message(call) if call and call.text == work.failure else ""
+                self._pending_events[work.name] = _LocalEvent(now_ms, work.failure, work.unseen_ms, detail)
         return tuple(lines)
 
 

@@ -320,13 +320,23 @@ class DaemonServices:
                 world.chronicle.append(DisablePolicyTriggered(world.time.now_ms, event.service))
         world.feed(self._machine, self._daemon.incarnation, event)
 
-    def _log_event(self, event: str, subject: str, text: str, unsure_ms: int = 0, /) -> None:
+    def _log_event(
+        self, event: str, subject: str, text: str, unsure_ms: int = 0, /, *, detail: str = ""
+    ) -> None:
         if not self.loop.is_killed:
             world, me = self._world, self._daemon.participant.session.me
             world.time.log_line(f"{self._machine.name} {event} {subject} {text}")
             world.ledgers.add(
                 me,
-                LedgerLine(id="", at_ms=0, event=event, subject=subject, text=text, unsure_ms=unsure_ms),
+                LedgerLine(
+                    id="",
+                    at_ms=0,
+                    event=event,
+                    subject=subject,
+                    text=text,
+                    unsure_ms=unsure_ms,
+                    detail=detail,
+                ),
                 world.time.now_ms,
             )
 

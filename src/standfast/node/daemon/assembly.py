@@ -168,7 +168,6 @@ class Daemon:
             tasks=tasks,
         )
         self._service_manager, self._discovery = services.service_manager, services.discovery
-        event_log.writer.find_agent_failure = services.service_manager.walker.failed_calls.find_quoted
         self._readiness = ReadinessSubsystem(runtime, services)
         peers = PeerQuestionHandler(
             runtime.get_participant,

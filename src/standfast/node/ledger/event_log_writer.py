@@ -17,11 +17,9 @@ from standfast.conf.edit.change_text import describe_differences
 from standfast.conf.edit.diff import diff_outlines
 from standfast.conf.syntax.parse import read_outline
 from standfast.decoding import collapse_to_line
-from standfast.ids import ServiceName
 from standfast.node.agreed_timers import get_effective_config
 from standfast.node.files.ledger import EventLogFiles
-from standfast.wire.health import AgentFailure
-from standfast.wire.ledger import DAEMON_STARTED, FAILED_ALONE, PART_DOWN, WOKE, LedgerLine
+from standfast.wire.ledger import DAEMON_STARTED, WOKE, LedgerLine
 from standfast.wire.protocol_versions import LEDGER_SINCE
 
 LINKS_LOST = "links.lost"
@@ -48,11 +46,7 @@ class EventLogWriter:
         last_liveness: local_ledger_lines.HeartbeatRecord | None,
         share: Callable[[LedgerLine], None],
     ) -> None:
-        """`last_liveness` is the previous daemon's last heartbeat record. `share` receives each locally observed line.
-
-        If `find_agent_failure` is set, it returns the failed agent call that a text about a service quotes.
-        """
-        self.find_agent_failure: Callable[[ServiceName, str], AgentFailure | None] | None = None
+        """`last_liveness` is the previous daemon's last heartbeat record. `share` receives each locally observed line."""
         self._ledger = ledger
         self._nodename = me.name
         self._incarnation = me.incarnation
@@ -130,9 +124,6 @@ class EventLogWriter:
     def record_local_event(self, line: LedgerLine) -> None:
         """Record a locally observed event and pass it on for sharing."""
         self._count += 1
-        if line.event in (PART_DOWN, FAILED_ALONE) and self.find_agent_failure is not None:
-            failure = self.find_agent_failure(ServiceName(line.subject), line.text)
-            line = replace(line, detail=local_ledger_lines.extract_agent_message(failure))
         line = replace(
             line,
             id=f"{self._incarnation}.{self._count}",

@@ -21,6 +21,7 @@ from standfast.node.event_loop_yielding import TimeSlice
 from standfast.node.files.boot_and_epoch import read_initial_stop_record, write_initial_stop_record
 from standfast.node.services.clone_runners import CopyRunner, PrimaryRunner
 from standfast.node.services.ordered_stop import stop_in_order
+from standfast.node.services.outcome import Outcome
 from standfast.node.services.runner import DELAY_S, ServiceRunner
 from standfast.node.services.runner_context import RecordEventCallback
 from standfast.node.services.survey import ProbeResult
@@ -34,8 +35,8 @@ from standfast.services.instance_index import index_instances
 from standfast.services.work.startup_action import StartupAction, choose_startup_action, find_known_stopped
 from standfast.wire.health import WarningFields
 
-Probe = asyncio.Task[tuple[bool | None, str]]
-"""Finds out whether a service runs here (True), is stopped (None) or cannot be stopped (False, with the reason)."""
+Probe = asyncio.Task[Outcome]
+"""Finds out whether a service runs here, is stopped or cannot be stopped."""
 
 logger = logging.getLogger(__name__)
 
@@ -383,13 +384,13 @@ class LocalServiceManager:
                 probes[primary] = self.tasks.create_task(self._probe_primary(primary, of_copy))
         return probes
 
-    async def _probe_primary(self, primary: ServiceName, of_copy: Probe) -> tuple[bool | None, str]:
+    async def _probe_primary(self, primary: ServiceName, of_copy: Probe) -> Outcome:
         await of_copy
         return await self.get_runner(primary).run_initial_stop()
 
     async def _probe(
         self, service: ServiceName, action: StartupAction, slots: asyncio.Semaphore, is_passive: bool
-    ) -> tuple[bool | None, str]:
+    ) -> Outcome:
         await self.time_slice.acquire()
         runner = self.get_runner(service)
         if action is StartupAction.ADOPT:
@@ -405,7 +406,7 @@ class LocalServiceManager:
         self, unfence: Callable[[], Awaitable[None]], left: Mapping[ServiceName, Probe]
     ) -> None:
         """Restore access to the storage, unless a stale mount or process of this boot could write to it."""
-        remaining = [service for service, probe in left.items() if (await probe)[0] is not None]
+        remaining = [service for service, probe in left.items() if not (await probe).is_stopped]
         for service in remaining:
             text = "it may still be running here, so this node is not unfenced; reboot the node"
             self.record_event("unfence.withheld", service, text)
@@ -424,7 +425,7 @@ class LocalServiceManager:
 
     def _report_probe_results(self, probes: Mapping[ServiceName, Probe], *, is_passive: bool) -> None:
         """Report the results. A probe that is still running reports by itself, and holds up only its own service."""
-        results = {service: probe.result()[0] for service, probe in probes.items() if probe.done()}
+        results = {service: probe.result() for service, probe in probes.items() if probe.done()}
         for service, probe in probes.items():
             if service not in results:
                 self.get_runner(service).track_probe(probe)
@@ -433,16 +434,16 @@ class LocalServiceManager:
             [
                 name
                 for name in self.definitions.services
-                if not is_passive and results.get(name, False) is not False
+                if not is_passive and name in results and results[name].ok
             ]
         )
-        running = tuple(sorted(name for name, runs in results.items() if runs is True))
+        running = tuple(sorted(name for name, probed in results.items() if probed.is_adopted))
         roots = ((service, runner.tree.root) for service, runner in self._runners.items())
         self.dispatch(
             InventoryCompleted(
                 running=running,
                 outdated=tuple(filter(self._is_outdated, running)),
-                broken=tuple(sorted(name for name, runs in results.items() if runs is False)),
+                broken=tuple(sorted(name for name, probed in results.items() if not probed.ok)),
                 found={
                     name: self.definitions.identify_resources(root)
                     for name, root in roots
@@ -501,5 +502,5 @@ async def _await_probes_until_stalled(probes: Collection[Probe]) -> None:
 async def _stop_unprobed_service(runner: ServiceRunner, slots: asyncio.Semaphore) -> bool:
     """Probe and stop a service that was never probed, even a running guest. Return True if it is fully stopped."""
     async with slots:
-        runs, _ = await runner.run_initial_stop()
-    return runs is not False and await runner.stop_without_reporting()
+        probed = await runner.run_initial_stop()
+    return probed.ok and await runner.stop_without_reporting()

@@ -14,6 +14,7 @@ from standfast.conf.resource_identity import Identifier
 from standfast.ids import ServiceName
 from standfast.node.agents.executor import AgentOutcome
 from standfast.node.agents.replica_report import parse_replica_report
+from standfast.node.services.outcome import ADOPTED, SUCCEEDED, Outcome, join_outcomes
 from standfast.node.services.runner import ServiceRunner
 from standfast.node.services.runner_context import RunnerContext
 from standfast.node.services.status_monitor import ROUND_GRACE_S
@@ -45,49 +46,49 @@ class CopyRunner(ServiceRunner):
         self._was_seen_promoted = False  # by a probe, and neither demoted nor stopped since
         self._has_demote_failed = False  # the next stop does not try again
         self._is_initializing = False
-        self._initial_hang = ""  # a call for a promotable resource that was killed during the initial stop
+        self._initial_hang = SUCCEEDED  # or the initial stop's killed call for a promotable resource
 
     async def promote(
         self, primary: ServiceName, plan: ClonePlan | None, cancel: asyncio.Future[None]
-    ) -> tuple[bool, str]:
+    ) -> Outcome:
         """Promote the copy for the instance `primary`. After a failure it counts as promoted until it is demoted."""
         self._cancel_side_calls()
         async with self._lock, self._monitor.pause(CHECK_GRACE_S, cancel):
             root = self.tree.root
             if root is None or self.tree.phase is not TreePhase.STARTED:
-                return False, "the copy on this node is not running"
+                return Outcome(ok=False, text="the copy on this node is not running")
             if not list_promotable(root):
-                return False, "the copy on this node has no resource that can be promoted"
+                return Outcome(ok=False, text="the copy on this node has no resource that can be promoted")
             if self.tree.primary not in (None, primary):
-                return False, f"the copy on this node is already {self.tree.primary}"
+                return Outcome(ok=False, text=f"the copy on this node is already {self.tree.primary}")
             if why := self.tree.set_role(Role.ANY, primary):
-                return False, why
+                return Outcome(ok=False, text=why)
             walked = await self._call_agents(root, AgentOperation.PROMOTE, plan, cancel)
             if walked.ok:
                 self.tree.set_role(Role.PRIMARY, primary)
                 self._check_unless_notified(plan)
-            return walked.ok, walked.text
+            return walked.outcome
 
     async def demote(
         self, primary: ServiceName, plan: ClonePlan | None, cancel: asyncio.Future[None]
-    ) -> tuple[bool, str]:
-        """Demote the copy if it holds this role, and stop it if that fails. Return False if it may still be promoted."""
+    ) -> Outcome:
+        """Demote the copy if it holds this role, and stop it if that fails. Fail if it may still be promoted."""
         if not self._may_hold(primary):
-            return True, ""
+            return SUCCEEDED
         self._cancel_notifications()
         async with self._lock, self._monitor.pause(ROUND_GRACE_S, cancel):
             root = self.tree.root or self._get_configured_root()
             if root is None or not self._may_hold(primary):
-                return True, ""
+                return SUCCEEDED
             walked = await self._demote_resources(root, plan, cancel)
             if walked.ok or walked.cancelled:
-                return walked.ok, walked.text
+                return walked.outcome
             await self._monitor.stop()
-            ok, text = await self._stop_resources(cancel)
-            self._context.dispatch(
-                CheckFailed(self.service, walked.text, agent_failure=self.find_failure(walked.text))
-            )
-            return ok, f"{walked.text}; {'the copy was stopped instead' if ok else text}"
+            stopped, failed = await self._stop_resources(cancel), walked.outcome
+            self._context.dispatch(CheckFailed(self.service, failed.text, agent_failure=failed.agent_failure))
+            if stopped.ok:
+                stopped = Outcome(ok=True, text="the copy was stopped instead")
+            return structs.replace(join_outcomes((failed, stopped)), ok=stopped.ok)
 
     async def forget_role(self, primary: ServiceName) -> None:
         """Count the copy as demoted from this role, because an operator has confirmed that."""
@@ -145,21 +146,21 @@ class CopyRunner(ServiceRunner):
         """Probe the role before the next stop, because an operator may have promoted the copy."""
         self._is_role_known = False
 
-    async def find_role(self, primary: ServiceName) -> tuple[bool | None, str]:
-        """Return True if the copy holds this role, None if it does not, and False with a reason if that is uncertain."""
+    async def find_role(self, primary: ServiceName) -> Outcome:
+        """Adopt this role if the copy holds it. Fail if that is uncertain."""
         async with self._lock:
             if not self._may_hold(primary):
-                return None, ""
+                return SUCCEEDED
             if self.tree.role is Role.PRIMARY:
-                return True, ""
-            return False, "the copy on this node could be neither demoted nor stopped"
+                return ADOPTED
+            return Outcome(ok=False, text="the copy on this node could be neither demoted nor stopped")
 
     def stop(self, plan: ClonePlan | None = None) -> None:
         """Begin to stop the copy, without waiting for notifications in progress."""
         self._cancel_notifications()
         super().stop(plan)
 
-    async def adopt(self, *, is_frozen: bool = False) -> tuple[bool | None, str]:
+    async def adopt(self, *, is_frozen: bool = False) -> Outcome:
         """Take over the copy with its role. It is stopped if a role change was interrupted or is unaccounted for."""
         async with self._lock:
             root, role = self.tree.root, self.tree.role
@@ -173,17 +174,17 @@ class CopyRunner(ServiceRunner):
                 self.tree.phase = TreePhase.CHANGING
             return await super().adopt(is_frozen=is_frozen)
 
-    async def run_initial_stop(self) -> tuple[bool | None, str]:
+    async def run_initial_stop(self) -> Outcome:
         """Demote and stop a copy that no daemon has started during this boot."""
         async with self._lock:
-            self._is_initializing, self._initial_hang = True, ""
-            runs, text = await super().run_initial_stop()
+            self._is_initializing, self._initial_hang = True, SUCCEEDED
+            outcome = await super().run_initial_stop()
             self._is_initializing = False
-            if runs is None and self._initial_hang:  # a server that does not answer may be a primary
-                runs, text = False, self._initial_hang
-            if runs is None:
+            if not outcome.is_stopped:
+                return outcome
+            if self._initial_hang.ok:  # a server that does not answer may be a primary
                 self._clear_role()
-            return runs, text
+            return self._initial_hang
 
     async def walk(
         self,
@@ -205,7 +206,7 @@ class CopyRunner(ServiceRunner):
         return walked
 
     async def _run_operation(
-        self, work: Callable[[], Awaitable[tuple[bool, str]]], is_start: bool, keeps_running: bool
+        self, work: Callable[[], Awaitable[Outcome]], is_start: bool, keeps_running: bool
     ) -> None:
         async with self._lock:
             await super()._run_operation(work, is_start, keeps_running)
@@ -215,25 +216,26 @@ class CopyRunner(ServiceRunner):
         async with self._lock:
             return await super()._stop_if_started()
 
-    async def _leave_old_tree(self, old: ResourceNode, new: ResourceNode, delta: Delta) -> WalkResult:
+    async def leave_old_tree(self, old: ResourceNode, new: ResourceNode, delta: Delta) -> WalkResult:
         """Demote the copy if its clone has lost its primaries, because the new tree has no `demote` action."""
         if (lost := self.tree.primary) is not None and not list_promotable(new):
             demoted = await self._demote_resources(old, None, self._cancel)
             self._context.dispatch(CheckFailed(lost, "it was demoted because its clone has no primaries"))
             if not demoted.ok:
                 return demoted
-        return await super()._leave_old_tree(old, new, delta)
+        return await super().leave_old_tree(old, new, delta)
 
-    async def _accept_confirmed_stop(self) -> tuple[bool, str]:
+    async def _accept_confirmed_stop(self) -> Outcome:
         self._clear_role()
         self._has_demote_failed = False
         return await super()._accept_confirmed_stop()
 
-    async def _start_resources(self, root: ResourceNode, stepped: WalkTransition) -> tuple[bool, str]:
-        ok, text = await super()._start_resources(root, stepped)
-        if ok:
+    async def start_resources(self, root: ResourceNode, stepped: WalkTransition) -> Outcome:
+        """Execute a start walk, and then check the promotable resources."""
+        outcome = await super().start_resources(root, stepped)
+        if outcome.ok:
             self._check_unless_notified(self._plan)
-        return ok, text
+        return outcome
 
     async def _notify(self, task: NotifyCopy, cancel: asyncio.Future[None]) -> None:
         if self.tree.root is not None:
@@ -281,7 +283,7 @@ class CopyRunner(ServiceRunner):
     def _record_initial_hang(self, root: ResourceNode, walked: WalkResult) -> None:
         for failure in walked.failures if self._is_initializing and not walked.ok else ():
             if failure.exit_code is None and any(node.key == failure.key for node in list_promotable(root)):
-                self._initial_hang = failure.text
+                self._initial_hang = walked.failed_calls[failure]
 
     async def _demote_resources(
         self, root: ResourceNode, plan: ClonePlan | None, cancel: asyncio.Future[None]
@@ -336,31 +338,31 @@ class PrimaryRunner(ServiceRunner):
         super().__init__(service, context)
         self._get_copy = get_copy
 
-    async def run_initial_stop(self) -> tuple[bool | None, str]:
+    async def run_initial_stop(self) -> Outcome:
         """Report whether the copy holds this role after its own initial stop or adoption."""
         return await self._get_copy().find_role(self.service)
 
     def _describe_current_agent_call(self) -> str:
         return self._get_copy().tree.describe_current_agent_call()
 
-    async def _start(self, load: LoadTree) -> tuple[bool, str]:  # noqa: ARG002
+    async def _start(self, load: LoadTree) -> Outcome:  # noqa: ARG002
         return await self._get_copy().promote(self.service, self._plan, self._cancel)
 
-    async def _stop(self) -> tuple[bool, str]:
+    async def _stop(self) -> Outcome:
         return await self._get_copy().demote(self.service, self._plan, self._cancel)
 
-    async def _accept_confirmed_stop(self) -> tuple[bool, str]:
+    async def _accept_confirmed_stop(self) -> Outcome:
         await self._get_copy().forget_role(self.service)
-        return True, ""
+        return SUCCEEDED
 
     async def _stop_if_started(self) -> bool:
-        ok, _ = await self._get_copy().demote(self.service, None, self._loop.create_future())
-        return ok
+        demoted = await self._get_copy().demote(self.service, None, self._loop.create_future())
+        return demoted.ok
 
-    async def _apply_definition(self, load: LoadTree, stop_only: frozenset[Identifier]) -> tuple[bool, str]:  # noqa: ARG002
+    async def _apply_definition(self, load: LoadTree, stop_only: frozenset[Identifier]) -> Outcome:  # noqa: ARG002
         tree = self._get_copy().tree
         is_held = (tree.role, tree.primary) == (Role.PRIMARY, self.service)
-        return is_held, "" if is_held else "it was demoted because its resource had to stop"
+        return Outcome(ok=is_held, text="" if is_held else "it was demoted because its resource had to stop")
 
 
 def _count_promotable_stops(root: ResourceNode, walk: Walk) -> int:

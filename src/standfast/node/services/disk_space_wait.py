@@ -10,6 +10,7 @@ from collections.abc import Awaitable, Callable, Collection
 from msgspec.structs import replace
 
 from standfast.ids import ServiceName
+from standfast.node.services.outcome import SUCCEEDED, Outcome
 from standfast.node.services.walker import WalkResult
 from standfast.resources.checks import build_probe_schedule, restrict_schedule
 from standfast.resources.failure_scope import (
@@ -38,8 +39,8 @@ ExecuteWalk = Callable[[ResourceNode, WalkTransition, asyncio.Future[None]], Awa
 class DiskSpaceWait:
     """Tracks the resources of one service that are waiting for disk space.
 
-    `keys` are the waiting resources. `text` describes them and the full disk, and is "" if none is waiting. Methods
-    that run agents return why the service has failed, or "".
+    `keys` are the waiting resources. `cause` describes them and the full disk, and is a success if none is waiting.
+    If a method that runs agents returns a failure, the whole service has failed.
     """
 
     def __init__(
@@ -50,8 +51,8 @@ class DiskSpaceWait:
         record_event: Callable[[str, str, str], None],
     ) -> None:
         """`full_disk` returns the disk-full warning of the last checks. `record_event` adds an event to the history."""
-        self.text = ""
-        self._resource = ""  # the resource that `text` is about
+        self.cause = SUCCEEDED
+        self._resource = ""  # the resource that `cause` is about
         self.keys: frozenset[ResourceKey] = frozenset()
         self._service = service
         self._execute_walk = execute_walk
@@ -61,12 +62,12 @@ class DiskSpaceWait:
 
     def reset(self) -> None:
         """Clear the set of waiting resources."""
-        self.text, self.keys = "", frozenset()
+        self.cause, self.keys = SUCCEEDED, frozenset()
 
     def update_tree(self, root: ResourceNode, starting: Collection[ResourceKey]) -> None:
         """Adapt to a changed tree: resources that were removed or are `starting` no longer wait."""
         self.keys = self.keys.intersection(node.key for node in iter_subtree(root)).difference(starting)
-        self.text = self.text if self.keys else ""
+        self.cause = self.cause if self.keys else SUCCEEDED
 
     def list_needed_disks(self, root: ResourceNode) -> set[ResourceKey]:
         """Return the file systems that the waiting resources may need; empty if no resource is waiting."""
@@ -75,16 +76,16 @@ class DiskSpaceWait:
 
     async def handle_failed_check(
         self, root: ResourceNode, walked: WalkResult, cancel: asyncio.Future[None], now_ms: int
-    ) -> str:
+    ) -> Outcome:
         """Handle a failed check.
 
         If a disk is full, restart the failed resources in place, at most once per TRY_AGAIN_MS.
         """
         started = walked.walk.started
         if not await self._defer_if_disk_full(root, walked, cancel):
-            return walked.text
+            return walked.outcome
         if self._tried_ms is not None and now_ms - self._tried_ms < TRY_AGAIN_MS:
-            return ""
+            return SUCCEEDED
         return await self._restart_waiting(root, started, cancel, now_ms)
 
     async def defer_failed_subtrees(
@@ -98,23 +99,26 @@ class DiskSpaceWait:
                 disk := await self._find_full_disk(root, key, walked.walk.started, cancel)
             ):
                 self._mark_waiting(
-                    root, key, find_resource_and_successors(root, key) & part.keys, f"{disk}; {why}"
+                    root,
+                    key,
+                    find_resource_and_successors(root, key) & part.keys,
+                    why.add_prefix(f"{disk}; "),
                 )
                 failed_subtrees = tuple(other for other in failed_subtrees if other != part.root)
         return replace(walked.walk, failed_subtrees=failed_subtrees)
 
     async def handle_failed_start(
         self, root: ResourceNode, walked: WalkResult, cancel: asyncio.Future[None], now_ms: int
-    ) -> str:
+    ) -> Outcome:
         """Handle a failed start. If a disk is full, leave the resources running that started before the failure."""
         started = walked.walk.maybe_started
         if walked.failures[-1].exit_code in _NAMED_REASONS or not await self._defer_if_disk_full(
             root, walked, cancel
         ):
-            return walked.text
+            return walked.outcome
         self._tried_ms = now_ms
         stop_result = await self._execute_walk(root, begin_stop_walk(root, started, among=self.keys), cancel)
-        return "" if stop_result.ok else stop_result.text
+        return stop_result.outcome
 
     async def restart_if_due(
         self,
@@ -124,19 +128,19 @@ class DiskSpaceWait:
         now_ms: int,
         *,
         is_asked: bool = False,
-    ) -> str:
+    ) -> Outcome:
         """Restart the waiting resources if space is free, a retry is due, or an operator has requested it."""
         if not self.keys:
-            return ""
+            return SUCCEEDED
         first = next(node for node in start_order(root) if node.key in self.keys)
         is_due = is_asked or self._tried_ms is None or now_ms - self._tried_ms >= TRY_AGAIN_MS
         if not is_due and await self._find_full_disk(root, first.key, started, cancel):
-            return ""
+            return SUCCEEDED
         check = restrict_schedule(build_probe_schedule(root), self.keys)
         checked = await self._execute_walk(root, begin_status_walk(root, check, 0, started), cancel)
         if checked.ok and not checked.subtree_failures:
             self.reset()  # the resources kept running; only their checks needed disk space
-            return ""
+            return SUCCEEDED
         return await self._restart_waiting(root, started, cancel, now_ms)
 
     async def _defer_if_disk_full(
@@ -149,17 +153,17 @@ class DiskSpaceWait:
             return False
         # If only a subtree is waiting, the resources after it have kept running.
         more = frozenset() if key in self.keys else find_resource_and_successors(root, key)
-        self._mark_waiting(root, key, more, f"{disk}; {walked.text}")
+        self._mark_waiting(root, key, more, walked.outcome.add_prefix(f"{disk}; "))
         return True
 
     def _mark_waiting(
-        self, root: ResourceNode, key: ResourceKey, keys: frozenset[ResourceKey], why: str
+        self, root: ResourceNode, key: ResourceKey, keys: frozenset[ResourceKey], why: Outcome
     ) -> None:
         node = find_resource(root, key)
         assert node is not None, f"{key} is not in the tree"
         self.keys |= keys
         self._resource = f"{node.type}:{node.name}"
-        self.text = f"{self._resource} is waiting for disk space: {why}"
+        self.cause = why.add_prefix(f"{self._resource} is waiting for disk space: ")
 
     async def _find_full_disk(
         self,
@@ -181,20 +185,20 @@ class DiskSpaceWait:
 
     async def _restart_waiting(
         self, root: ResourceNode, started: tuple[ResourceKey, ...], cancel: asyncio.Future[None], now_ms: int
-    ) -> str:
+    ) -> Outcome:
         """Restart the waiting resources. The service fails if they do not start although there is free space."""
         self._tried_ms = now_ms
-        self._record_event("part.failed", self._service, f"{self.text}; restarting it in place")
+        self._record_event("part.failed", self._service, f"{self.cause.text}; restarting it in place")
         stop_result = await self._execute_walk(root, begin_stop_walk(root, started, among=self.keys), cancel)
         if not stop_result.ok:
-            return stop_result.text
+            return stop_result.outcome
         start_result = await self._execute_walk(
             root, begin_start_walk(root, stop_result.walk.started, among=self.keys), cancel
         )
         if start_result.ok:
             self._record_event("part.restarted", self._service, self._resource)
             self.reset()
-            return ""
+            return SUCCEEDED
         if start_result.cancelled:
-            return start_result.text
+            return start_result.outcome
         return await self.handle_failed_start(root, start_result, cancel, now_ms)

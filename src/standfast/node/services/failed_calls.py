@@ -1,49 +1,33 @@
-"""Remembers each service's latest failed agent calls, so that a report which quotes one can carry its fields."""
+"""Turns a failed agent call into an outcome, with its fields and its line for the log."""
 
-from msgspec.structs import replace
-
-from standfast.cluster.node_work import REASON_CHARS_MAX
-from standfast.conf.instances import get_configured_name
-from standfast.decoding import collapse_to_line
-from standfast.ids import ServiceName
+from standfast.node.agents.executor import AgentOutcome
+from standfast.node.agents.output import extract_last_line
+from standfast.node.services.outcome import Outcome
+from standfast.node.services.process_exit_watch import describe_exit
 from standfast.resources.agent_call import describe_result
 from standfast.resources.walk import Failure, RunAgent
 from standfast.wire.health import AgentFailure
 
-CALLS_MAX = 16  # per service
 
+def build_failed_outcome(
+    call: RunAgent, failure: Failure, answer: AgentOutcome, returncode: int | None
+) -> Outcome:
+    """Return the outcome for a failure that `call` has revealed.
 
-class FailedCalls:
-    """The latest failed agent calls. A copy and its primary share theirs."""
-
-    def __init__(self) -> None:
-        self._calls: dict[str, list[AgentFailure]] = {}  # oldest first; `text` is the call's log message
-
-    def record(self, service: ServiceName, call: RunAgent, failure: Failure, *, timed_out: bool) -> None:
-        """Remember a failed call."""
-        new = AgentFailure(
-            text=collapse_to_line(failure.text, REASON_CHARS_MAX),
-            action=call.operation.value,
-            resource_type=call.agent,
-            resource=call.name,
-            result=describe_result(call.agent, failure.exit_code, call.timeout_s if timed_out else None),
-            agent_message="",
-        )
-        name = get_configured_name(service)
-        self._calls[name] = [*(one for one in self._calls.get(name, ()) if one != new), new][-CALLS_MAX:]
-
-    def find_quoted(self, service: ServiceName, report: str) -> AgentFailure | None:
-        """Return the first call that a report quotes, if any.
-
-        The message is the part of the report that follows the call, so it is masked and truncated as the report is.
-        """
-        calls = self._calls.get(get_configured_name(service), ()) if report else ()
-        text = collapse_to_line(report, REASON_CHARS_MAX) if calls else ""
-        quoted = (one for one in calls if one.text in text)
-        first = min(quoted, key=lambda one: (text.index(one.text), -len(one.text)), default=None)
-        if first is None:
-            return None
-        rest = text.partition(first.text)[2]
-        message = rest.removeprefix(": ") if rest.startswith(": ") else ""
-        message = message.removeprefix(f"{first.resource_type}:{first.resource}: ")
-        return replace(first, text=text, agent_message=message)
+    `returncode` is that of the resource's process, if it is known to have ended.
+    """
+    line = extract_last_line(answer.output)
+    if returncode is not None:
+        line = "; ".join(filter(None, (line, f"its process {describe_exit(returncode)}")))
+    text = f"{failure.text}: {line}" if line else failure.text
+    if (failure.key, failure.operation, failure.exit_code) != (call.key, call.operation, answer.exit_code):
+        return Outcome(ok=False, text=text)
+    fields = AgentFailure(
+        text=text,
+        action=call.operation.value,
+        resource_type=call.agent,
+        resource=call.name,
+        result=describe_result(call.agent, failure.exit_code, call.timeout_s if answer.timed_out else None),
+        agent_message=line.removeprefix(f"{call.agent}:{call.name}: "),
+    )
+    return Outcome(ok=False, text=text, call=fields)

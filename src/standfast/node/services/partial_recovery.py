@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Collection, Iterable
 
 from standfast.ids import ServiceName
+from standfast.node.services.outcome import SUCCEEDED, Outcome, join_outcomes
 from standfast.node.services.walker import WalkResult
 from standfast.resources.failure_scope import (
     SubtreeFailureAction,
@@ -28,12 +29,12 @@ class SubtreeRecovery:
         self._execute_walk = execute_walk
         self._record_event = record_event
         self._restarted_ms: dict[ResourceKey, tuple[int, ...]] = {}
-        self._stopped: dict[ResourceKey, str] = {}
+        self._stopped: dict[ResourceKey, Outcome] = {}
 
     @property
-    def stopped_description(self) -> str:
-        """A message that names the stopped subtrees and the reasons, or "" if none is stopped."""
-        return "; ".join(self._stopped.values())
+    def stop_causes(self) -> Iterable[Outcome]:
+        """Why each stopped subtree is stopped."""
+        return self._stopped.values()
 
     def reset(self) -> None:
         """Clear the restart history and the list of stopped subtrees, for a new start of the service."""
@@ -43,7 +44,7 @@ class SubtreeRecovery:
     def update_tree(self, root: ResourceNode, starting: Collection[ResourceKey]) -> None:
         """Adapt to a changed tree: subtrees that were removed or are `starting` no longer count as stopped."""
         kept = {node.key for node in iter_subtree(root)}.difference(starting)
-        self._stopped = {key: text for key, text in self._stopped.items() if key in kept}
+        self._stopped = {key: why for key, why in self._stopped.items() if key in kept}
         self._restarted_ms.clear()
 
     def get_stopped_keys(self, root: ResourceNode) -> frozenset[ResourceKey]:
@@ -55,8 +56,8 @@ class SubtreeRecovery:
 
     async def recover_subtrees(
         self, root: ResourceNode, checked: WalkResult, cancel: asyncio.Future[None], now_ms: int
-    ) -> str:
-        """Restart or stop the subtrees that failed a status check. Return why the whole service has failed, or ""."""
+    ) -> Outcome:
+        """Restart or stop the subtrees that failed a status check. A failure is that of the whole service."""
         walk, started = checked.walk, checked.walk.started
         for key in find_outermost_roots(walk.subtrees, walk.failed_subtrees):
             node = find_resource(root, key)
@@ -64,20 +65,20 @@ class SubtreeRecovery:
             before = self._restarted_ms.get(key, ())
             remedy, self._restarted_ms[key] = choose_subtree_recovery(node.place, before, now_ms)
             self._record_event("part.failed", self._service, f"{node.type}:{node.name}: {remedy.value}")
-            why = _describe_failure(checked, key)
+            why = _find_subtree_cause(checked, key)
             if remedy is SubtreeFailureAction.FAIL:
-                return f"{node.type}:{node.name} failed too often: {why}"
-            started, text = await self._restart_or_stop(
+                return why.add_prefix(f"{node.type}:{node.name} failed too often: ")
+            started, outcome = await self._restart_or_stop(
                 root, node, started, cancel, why, restart=remedy is SubtreeFailureAction.RESTART
             )
-            if text:
-                return text
-        return ""
+            if not outcome.ok:
+                return outcome
+        return SUCCEEDED
 
     async def start_stopped_subtrees(
         self, root: ResourceNode, started: tuple[ResourceKey, ...], cancel: asyncio.Future[None]
-    ) -> str:
-        """Start the stopped subtrees. Return why one could not be started, or ""."""
+    ) -> Outcome:
+        """Start the stopped subtrees, until one fails."""
         for key in tuple(self._stopped):
             node = find_resource(root, key)
             assert node is not None, f"{key} is not in the tree"
@@ -85,9 +86,9 @@ class SubtreeRecovery:
             started = start_result.walk.maybe_started
             if not start_result.ok:
                 await self._execute_walk(root, begin_stop_walk(node, started), cancel)
-                return start_result.text
+                return start_result.outcome
             del self._stopped[key]
-        return ""
+        return SUCCEEDED
 
     async def start_optional_subtrees(
         self,
@@ -95,8 +96,8 @@ class SubtreeRecovery:
         keys: Iterable[ResourceKey],
         started: tuple[ResourceKey, ...],
         cancel: asyncio.Future[None],
-    ) -> str:
-        """Start the subtrees at `keys`; those that fail stay stopped. Return why the whole service has failed, or ""."""
+    ) -> Outcome:
+        """Start the subtrees at `keys`; those that fail stay stopped. A failure is that of the whole service."""
         for key in keys:
             if key in started or key in self.get_stopped_keys(root):
                 continue
@@ -105,12 +106,12 @@ class SubtreeRecovery:
             result = await self._execute_walk(root, begin_start_walk(node, started), cancel)
             started = result.walk.maybe_started
             if not result.ok:
-                started, text = await self._restart_or_stop(
-                    root, node, started, cancel, result.text, restart=False
+                started, outcome = await self._restart_or_stop(
+                    root, node, started, cancel, result.outcome, restart=False
                 )
-                if text:
-                    return text
-        return ""
+                if not outcome.ok:
+                    return outcome
+        return SUCCEEDED
 
     async def _restart_or_stop(
         self,
@@ -118,38 +119,37 @@ class SubtreeRecovery:
         node: ResourceNode,
         started: tuple[ResourceKey, ...],
         cancel: asyncio.Future[None],
-        cause: str,
+        cause: Outcome,
         *,
         restart: bool,
-    ) -> tuple[tuple[ResourceKey, ...], str]:
+    ) -> tuple[tuple[ResourceKey, ...], Outcome]:
         is_critical = node.place.independence is Independence.INDEPENDENT
         stop_result = await self._execute_walk(root, begin_stop_walk(node, started), cancel)
-        started, text = stop_result.walk.started, stop_result.text
+        started, outcome = stop_result.walk.started, stop_result.outcome
         if stop_result.cancelled or (not stop_result.ok and is_critical):
-            return started, text
+            return started, outcome
         if restart and stop_result.ok:
             start_result = await self._execute_walk(root, begin_start_walk(node, started), cancel)
-            started, text = start_result.walk.maybe_started, start_result.text
+            started, outcome = start_result.walk.maybe_started, start_result.outcome
             if start_result.ok:
                 self._record_event("part.restarted", self._service, f"{node.type}:{node.name}")
-                return started, ""
+                return started, SUCCEEDED
             if start_result.cancelled or is_critical:
-                return started, text
+                return started, outcome
             stop_result = await self._execute_walk(root, begin_stop_walk(node, started), cancel)
             started = stop_result.walk.started
-        why = f"{cause}; {text}" if text else cause
-        self._stopped[node.key] = (
-            f"{node.type}:{node.name} failed and is stopped, the other resources keep running: {why}"
+        self._stopped[node.key] = join_outcomes((cause, outcome)).add_prefix(
+            f"{node.type}:{node.name} failed and is stopped, the other resources keep running: "
         )
-        return started, ""
+        return started, SUCCEEDED
 
 
-def _describe_failure(checked: WalkResult, root: ResourceKey) -> str:
+def _find_subtree_cause(checked: WalkResult, root: ResourceKey) -> Outcome:
     """Return why the subtree at `root` has failed, with the agents' messages."""
     walk = checked.walk
     keys = next(subtree.keys for subtree in walk.subtrees if subtree.root == root)
-    return "; ".join(
-        checked.subtree_failures.get(f.key, f.text)
+    return join_outcomes(
+        checked.subtree_failures.get(f.key, checked.failed_calls[f])
         for f in walk.failures
         if f.key in keys and f.handling is not FailureHandling.RETRIED
     )

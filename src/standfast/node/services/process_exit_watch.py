@@ -43,7 +43,7 @@ class ProcessExitWatch:
         self._on_exit = on_exit
         self._loop = asyncio.get_running_loop()
         self._descriptors: dict[tuple[ResourceKey, _RecordedProcess], int] = {}
-        self._exits: dict[ResourceKey, str] = {}  # how the first process of each resource ended
+        self._exits: dict[ResourceKey, int] = {}  # how the first process of each resource ended
         self._notified_at: dict[ResourceKey, float] = {}
         self._pending: dict[ResourceKey, asyncio.TimerHandle] = {}
 
@@ -65,9 +65,9 @@ class ProcessExitWatch:
         self._pid_files = {}
         self._exits = {}
 
-    def append_exit_description(self, text: str, keys: Collection[ResourceKey]) -> str:
-        """Append to the text of a failure how a process of the failed resources ended, if that is known."""
-        return next((f"{text}; its process {how}" for key, how in self._exits.items() if key in keys), text)
+    def get_returncode(self, key: ResourceKey) -> int | None:
+        """Return how a process of the resource ended, as `read_returncode` does."""
+        return self._exits.get(key)
 
     def forget_exits(self, unchecked: Collection[ResourceKey]) -> None:
         """Forget the exits that a check has dealt with; `unchecked` resources still await theirs."""
@@ -98,8 +98,8 @@ class ProcessExitWatch:
 
     def _handle_exit(self, watched: tuple[ResourceKey, _RecordedProcess]) -> None:
         key, recorded = watched
-        if key not in self._exits and (how := describe_exit(self._descriptors[watched], *recorded)):
-            self._exits[key] = how
+        if (returncode := read_returncode(self._descriptors[watched], *recorded)) is not None:
+            self._exits.setdefault(key, returncode)
         self._unwatch(watched)
         if key not in self._pending:
             wait_s = self._notified_at.get(key, -PAUSE_S) + PAUSE_S - self._loop.time()
@@ -144,18 +144,22 @@ def _open_pidfd(recorded: _RecordedProcess) -> int | None:
     return None
 
 
-def describe_exit(pidfd: int, pid: int, start: str) -> str:
-    """Return how a process ended, such as "exited with status 3"; "" if the kernel no longer knows.
+def read_returncode(pidfd: int, pid: int, start: str) -> int | None:
+    """Return the exit status of a process, the negated number of its signal, or None if the kernel no longer knows.
 
     /proc has the status until the process is reaped. After that, only Linux 6.15 and later keep it.
     """
     status = _read_zombie_status(pid, start) or _read_reaped_status(pidfd)
     if status is None:
-        return ""
-    if os.WIFSIGNALED(status):
-        number = os.WTERMSIG(status)
-        return f"was killed by signal {number} ({signal.strsignal(number)})"
-    return f"exited with status {os.WEXITSTATUS(status)}"
+        return None
+    return -os.WTERMSIG(status) if os.WIFSIGNALED(status) else os.WEXITSTATUS(status)
+
+
+def describe_exit(returncode: int) -> str:
+    """Return how a process ended, such as "exited with status 3"."""
+    if returncode < 0:
+        return f"was killed by signal {-returncode} ({signal.strsignal(-returncode)})"
+    return f"exited with status {returncode}"
 
 
 def _read_zombie_status(pid: int, start: str) -> int:

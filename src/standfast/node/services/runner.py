@@ -12,12 +12,14 @@ from typing import TypeVar
 from msgspec.structs import replace
 
 from standfast.cluster.explanation.state_change_text import STOP_WARNING
-from standfast.cluster.participant_events import CheckFailed, DefinitionLoaded, WorkDelayed, WorkEnded
+from standfast.cluster.participant_events import CheckFailed, WorkDelayed, WorkEnded
 from standfast.conf.resource_identity import Identifier
 from standfast.ids import ServiceName
 from standfast.node.agents.executor import AgentOutcome
 from standfast.node.files.debug_lock import is_debug_lock_held
+from standfast.node.services.definition_change import DefinitionChange
 from standfast.node.services.disk_space_wait import DiskSpaceWait
+from standfast.node.services.outcome import ADOPTED, SUCCEEDED, Outcome
 from standfast.node.services.partial_recovery import SubtreeRecovery
 from standfast.node.services.runner_context import RunnerContext
 from standfast.node.services.running_tree import RunningTree
@@ -29,14 +31,7 @@ from standfast.resources.agent_call import BAD_PARAMETERS, STILL_HERE, AgentOper
 from standfast.resources.checks import build_probe_schedule, restrict_schedule
 from standfast.resources.delta import (
     Delta,
-    begin_start_phase,
     begin_stop_phase,
-    compare_trees,
-    interrupts_service,
-    list_auxiliary_keys,
-    omit_stop_hooks,
-    preserve_instance_names,
-    remove_resources,
     update_parameters_in_tree,
 )
 from standfast.resources.resource import ResourceNode, iter_subtree
@@ -52,13 +47,10 @@ from standfast.resources.walk import (
 )
 from standfast.services.clones.clone_plan import ClonePlan
 from standfast.services.state.record import is_guest
-from standfast.wire.health import AgentFailure
-from standfast.wire.ledger import PARTS_RUN, PARTS_STOP
 
 DELAY_S = 5.0  # a probe or stop that takes longer is reported, and other services no longer wait for it
 SURVEY_WAIT_S = 60.0  # how long a survey waits for an operation that began before maintenance
 DEBUG_POLL_S = 0.2  # interval at which a stop checks whether a debug-start is still running agents
-RELOAD_S = 30.0  # interval between searches for agents that a changed definition needs
 
 Result = TypeVar("Result")
 
@@ -74,11 +66,9 @@ class ServiceRunner:
         """`stored` is the tree that an earlier daemon of this boot started and did not stop."""
         self.service = service
         self.tree = RunningTree(service, context, stored)
-        self._is_trimmed = False  # a change has stopped resources, and waits to start the new ones
         self._unstopped_root: ResourceNode | None = None  # what a failed initial stop has left active
         self._is_debugged = False  # `tree` stands for a debug-start, which may have started nothing
         self._may_await_debug = stored is not None  # a debug-start may still be running agents
-        self._reload: asyncio.TimerHandle | None = None  # while a change lacks an agent
         self._context = context
         self._loop = asyncio.get_running_loop()
         self._cancel: asyncio.Future[None] = self._loop.create_future()
@@ -91,6 +81,12 @@ class ServiceRunner:
             service, self.walk, context.walker.resource_warnings.find_full_disk_warning, context.record_event
         )
         self._monitor = StatusMonitor(service, context, self, self._recovery, self._space_wait)
+        self._change = DefinitionChange(context, self, self._monitor, self._recovery, self._space_wait)
+
+    @property
+    def has_operation(self) -> bool:
+        """Whether an operation or a probe is in progress."""
+        return self._work is not None
 
     @property
     def is_checking(self) -> bool:
@@ -142,7 +138,7 @@ class ServiceRunner:
         """Begin the initial stop of a newly configured service, which may be running outside cluster control."""
         self.track_probe(self._report_if_slow(self.run_initial_stop()))
 
-    def track_probe(self, probe: Awaitable[tuple[bool | None, str]]) -> None:
+    def track_probe(self, probe: Awaitable[Outcome]) -> None:
         """Make a probe the work in progress, and report its end."""
         assert self._work is None, f"{self.service} has an operation in progress"
         self._work = self._context.tasks.create_task(self._report_probe(probe))
@@ -208,11 +204,11 @@ class ServiceRunner:
         if self._side_calls is not None and not self._side_calls.done():
             self._side_calls.set_result(None)
 
-    async def adopt(self, *, is_frozen: bool = False) -> tuple[bool | None, str]:
+    async def adopt(self, *, is_frozen: bool = False) -> Outcome:
         """Take over the tree that an earlier daemon left, without starting anything; `resume_checks` must follow.
 
-        Return True if the service counts as running. One whose start or stop was interrupted is stopped, as is one in an
-        unknown phase that fails a probe: then return None, or False and the reason if that stop failed.
+        A service whose start or stop was interrupted is stopped, as is one in an
+        unknown phase that fails a probe.
         """
         root, phase = self.tree.root, self.tree.phase
         assert root is not None
@@ -224,9 +220,9 @@ class ServiceRunner:
         if runs:
             fields = {"text": "frozen, not probed"} if is_frozen else {}
             logger.info("service.adopted", extra={"service": self.service, **fields})
-            return True, ""
-        ok, text = await self._stop()
-        return (None, "") if ok else (False, text)
+            return ADOPTED
+        stopped = await self._stop()
+        return SUCCEEDED if stopped.ok else stopped
 
     def resume_checks(self) -> None:
         """Check an adopted service at once and from then on. A failure is subject to the recovery policy."""
@@ -257,14 +253,14 @@ class ServiceRunner:
             self.tree.assume_started(root)
         self.tree.set_phase(TreePhase.STARTED)
 
-    async def adopt_guest_if_running(self) -> tuple[bool | None, str]:
-        """Probe for a guest that runs on this node although no daemon started it; if found, adopt it and return True.
+    async def adopt_guest_if_running(self) -> Outcome:
+        """Probe for a guest that runs on this node although no daemon started it; if found, adopt it.
 
         Services other than guests are assumed not to run unless a daemon started them.
         """
         root = self._get_configured_root()
         if root is None or not is_guest(self.service):
-            return None, ""
+            return SUCCEEDED
         context = WalkContext(
             service=self.service,
             root=root,
@@ -274,30 +270,30 @@ class ServiceRunner:
             tracker=self.tree,
         )
         if not (await self._context.walker.execute(context, begin_probe_walk(root, self._now_ms()))).ok:
-            return None, ""
+            return SUCCEEDED
         self.tree.assume_started(root)
         self.tree.set_phase(TreePhase.STARTED)
         logger.info("service.adopted", extra={"service": self.service})
-        return True, ""
+        return ADOPTED
 
-    async def run_initial_stop(self) -> tuple[bool | None, str]:
+    async def run_initial_stop(self) -> Outcome:
         """Stop a service that no daemon has started during this boot, except resources that other services use here.
 
-        Return None if nothing of the service runs, and True for a running guest, which is adopted. Return False and the
-        reason if a stop failed and the agent or a status check confirms that the resource is active.
+        A running guest is adopted. The outcome is a failure if a stop failed and the agent or a status check
+        confirms that the resource is active.
         Differs from rgmanager, which ignores every failure: a resource that is known to run must not be started
         elsewhere.
         """
         root = self._get_configured_root()
-        runs, _ = await self.adopt_guest_if_running()
-        if runs or root is None:
-            return runs, ""
+        probed = await self.adopt_guest_if_running()
+        if probed.is_adopted or root is None:
+            return probed
         never = self._loop.create_future()
         stopped = await self.walk(root, begin_stop_walk(root), never)
         if not await self._is_active_after_stop(root, stopped):
-            return None, ""
+            return SUCCEEDED
         self._unstopped_root = root
-        return False, stopped.text
+        return stopped.outcome
 
     async def _is_active_after_stop(self, root: ResourceNode, stopped: WalkResult) -> bool:
         """Return True if a stop has failed, and the agent or a status check confirms that the resource is active."""
@@ -325,21 +321,13 @@ class ServiceRunner:
         finally:
             timer.cancel()
 
-    async def _report_probe(self, probe: Awaitable[tuple[bool | None, str]]) -> None:
-        runs, text = await probe
+    async def _report_probe(self, probe: Awaitable[Outcome]) -> None:
+        outcome = await probe
         self._work = None
-        if runs is not False:
+        if outcome.ok:
             self._context.mark_initialized([self.service])
-        self._context.dispatch(
-            WorkEnded(
-                service=self.service,
-                ok=runs is not False,
-                text=text,
-                runs=runs is True,
-                agent_failure=self.find_failure(text),
-            )
-        )
-        if runs:
+        self._context.dispatch(self._build_work_ended(outcome, runs=outcome.is_adopted))
+        if outcome.is_adopted:
             self.resume_checks()
 
     async def stop_without_reporting(self) -> bool:
@@ -354,12 +342,7 @@ class ServiceRunner:
         if self.tree.root is None:
             return True
         self._cancel = self._loop.create_future()
-        ok, _ = await self._stop()
-        return ok
-
-    def find_failure(self, text: str) -> AgentFailure | None:
-        """Return the failed agent call that a report about this service quotes, if any."""
-        return self._context.walker.failed_calls.find_quoted(self.service, text)
+        return (await self._stop()).ok
 
     def check_now(self, matches: Callable[[ResourceNode], bool]) -> None:
         """Immediately check the resources for which `matches` returns True, regardless of their intervals."""
@@ -368,7 +351,7 @@ class ServiceRunner:
 
     def _begin_operation(
         self,
-        work: Callable[[], Awaitable[tuple[bool, str]]],
+        work: Callable[[], Awaitable[Outcome]],
         *,
         is_start: bool = False,
         keeps_running: bool = False,
@@ -379,158 +362,75 @@ class ServiceRunner:
         self._work = self._context.tasks.create_task(self._run_operation(work, is_start, keeps_running))
 
     async def _run_operation(
-        self, work: Callable[[], Awaitable[tuple[bool, str]]], is_start: bool, keeps_running: bool
+        self, work: Callable[[], Awaitable[Outcome]], is_start: bool, keeps_running: bool
     ) -> None:
         await self._context.time_slice.acquire()
-        failure = await self._monitor.stop(self._cancel if keeps_running else None)
+        restart = await self._monitor.stop(self._cancel if keeps_running else None)
         if is_start:
             await self._monitor.backoff.wait(self._cancel)
         while self._awaited:
             await asyncio.wait([self._awaited.pop(), self._cancel], return_when=asyncio.FIRST_COMPLETED)
         began_ms = self._now_ms()
-        ok, text = await work()
+        outcome = await work()
         self._work = self._plan = None
         took_ms = max(1, self._now_ms() - began_ms)
-        runs, unchanged = self.tree.root is not None, self._reload is not None
-        self._context.dispatch(
-            WorkEnded(
-                service=self.service,
-                ok=ok,
-                text=text,
-                took_ms=took_ms,
-                runs=runs,
-                unchanged=unchanged,
-                agent_failure=self.find_failure(text),
-            )
-        )
-        if failure and keeps_running and ok:
+        ended = self._build_work_ended(outcome, runs=self.tree.root is not None)
+        self._context.dispatch(replace(ended, took_ms=took_ms, unchanged=self._change.lacks_agent))
+        if not restart.ok and keeps_running and outcome.ok:
             self.tree.set_phase(TreePhase.FAILED)
             self._context.dispatch(
-                CheckFailed(self.service, failure, agent_failure=self.find_failure(failure))
+                CheckFailed(self.service, restart.text, agent_failure=restart.agent_failure)
             )
 
-    async def _start(self, load: LoadTree) -> tuple[bool, str]:
+    def _build_work_ended(self, outcome: Outcome, *, runs: bool) -> WorkEnded:
+        return WorkEnded(
+            service=self.service,
+            ok=outcome.ok,
+            text=outcome.text,
+            runs=runs,
+            agent_failure=outcome.agent_failure,
+        )
+
+    async def _start(self, load: LoadTree) -> Outcome:
         root, why = await load()
         if root is None or (why := self.tree.store(root, TreePhase.CHANGING)):
-            return False, why
+            return Outcome(ok=False, text=why)
         self._recovery.reset()
         self._space_wait.reset()
         self._monitor.unwatched_ms = None
-        return await self._start_resources(root, begin_start_walk(root))
+        return await self.start_resources(root, begin_start_walk(root))
 
-    async def _apply_definition(self, load: LoadTree, stop_only: frozenset[Identifier]) -> tuple[bool, str]:
-        """Apply a new definition: stop changed and removed resources, then start changed and added ones.
+    async def _apply_definition(self, load: LoadTree, stop_only: frozenset[Identifier]) -> Outcome:
+        return await self._change.apply(load, stop_only, self._cancel)
 
-        Differs from rgmanager, which continues after a failed stop: the resource could then still run here unnoticed
-        when the service starts elsewhere.
-        If the new tree cannot be loaded completely, the service keeps running unchanged, which is better than stopping
-        it or running part of it.
-        """
-        old = self.tree.root
-        if old is None:
-            return False, "it is not running here"
-        self._cancel_definition_retry()
-        root, why = (remove_resources(old, stop_only), "") if stop_only else await load()
-        if root is None:
-            self._schedule_definition_retry()
-            self._context.record_event(
-                "service.not-changed", self.service, f"{why}; it keeps running unchanged"
-            )
-            self._monitor.start(old)
-            return True, why
-        root = preserve_instance_names(old, root)
-        delta = compare_trees(old, root)
-        for names, done in ((delta.stop, "stop"), (delta.start, "start"), (delta.reconfig, "reconfig")):
-            if names:
-                logger.info("service.changes", extra={"service": self.service, done: ", ".join(names)})
-        if interrupts := interrupts_service(old, delta):
-            self._context.record_event(PARTS_STOP, self.service, ", ".join(delta.stop))
-        walked = await self._leave_old_tree(old if interrupts else omit_stop_hooks(old), root, delta)
-        if not walked.ok:
-            self._mark_failed_change()
-            return False, walked.text
-        if why := self.tree.store(root, TreePhase.CHANGING if delta.start else self.tree.phase):
-            return False, why
-        self._recovery.update_tree(root, delta.start)
-        self._space_wait.update_tree(root, delta.start)
-        ok, text = await self._enter_new_tree(root, delta)
-        if not ok:
-            self._mark_failed_change()
-        was_trimmed, self._is_trimmed = (
-            self._is_trimmed,
-            bool(stop_only) and (self._is_trimmed or interrupts),
-        )
-        if (interrupts or was_trimmed) and ok and not stop_only and not self._space_wait.keys:
-            self._context.record_event(PARTS_RUN, self.service, "all resources are running again")
-        return ok, text
-
-    async def _enter_new_tree(self, root: ResourceNode, delta: Delta) -> tuple[bool, str]:
-        """Start and reconfigure resources. If all that start are auxiliary, one that fails stays stopped by itself."""
-        if list_auxiliary_keys(root).issuperset(delta.start):
-            if why := await self._recovery.start_optional_subtrees(
-                root, delta.start, self.tree.started, self._cancel
-            ):
-                return False, why
-            delta = replace(delta, start=())
-        ok, text = await self._start_resources(root, begin_start_phase(root, delta, self.tree.started))
-        if ok:
-            self._monitor.report_stopped_parts()
-        return ok, text
-
-    def _mark_failed_change(self) -> None:
-        """Leave a failed change to the recovery policy. The next daemon would stop one that is merely interrupted."""
-        if not self._cancel.done():
-            self.tree.set_phase(TreePhase.FAILED)
-
-    async def _leave_old_tree(self, old: ResourceNode, new: ResourceNode, delta: Delta) -> WalkResult:  # noqa: ARG002
+    async def leave_old_tree(self, old: ResourceNode, new: ResourceNode, delta: Delta) -> WalkResult:  # noqa: ARG002
         """Do the part of a change that needs the old tree."""
         return await self.walk(old, begin_stop_phase(old, delta, self.tree.started), self._cancel)
 
-    def _schedule_definition_retry(self) -> None:
-        self._reload = self._loop.call_later(
-            RELOAD_S, lambda: self._context.tasks.create_task(self._retry_loading_definition())
-        )
-
-    def _cancel_definition_retry(self) -> None:
-        if self._reload is not None:
-            self._reload.cancel()
-        self._reload = None
-
-    async def _retry_loading_definition(self) -> None:
-        """Search for the agents that the last change lacked: another service may be waiting for that change."""
-        timer = self._reload
-        root, _ = await self._context.definitions.make_pinned_tree_loader(self.service)()
-        if timer is None or timer is not self._reload:
-            return
-        if root is None or self._work is not None:
-            self._schedule_definition_retry()
-        else:
-            self._context.dispatch(DefinitionLoaded(self.service))
-
-    async def _start_resources(self, root: ResourceNode, stepped: WalkTransition) -> tuple[bool, str]:
+    async def start_resources(self, root: ResourceNode, stepped: WalkTransition) -> Outcome:
+        """Execute a start walk as part of the current operation, and begin monitoring if it succeeds."""
         walked = await self.walk(root, stepped, self._cancel)
-        is_up, text = walked.ok, walked.text
-        if not is_up and not walked.cancelled:
-            text = await self._space_wait.handle_failed_start(root, walked, self._cancel, self._now_ms())
-            is_up = not text
-        if is_up:
+        outcome = walked.outcome
+        if not walked.ok and not walked.cancelled:
+            outcome = await self._space_wait.handle_failed_start(root, walked, self._cancel, self._now_ms())
+        if outcome.ok:
             self._monitor.start(root)
             # This round reports any resources that wait for disk space to the cluster.
             self._monitor.check_now(self._space_wait.list_needed_disks(root))
-        return is_up, text
+        return outcome
 
-    async def _stop(self) -> tuple[bool, str]:
+    async def _stop(self) -> Outcome:
         return await self._stop_resources(self._cancel)
 
-    async def _stop_resources(self, cancel: asyncio.Future[None]) -> tuple[bool, str]:
-        self._cancel_definition_retry()
+    async def _stop_resources(self, cancel: asyncio.Future[None]) -> Outcome:
+        self._change.cancel_retry()
         while self._may_await_debug and is_debug_lock_held(self._context.prefix, self.service):
             await asyncio.sleep(DEBUG_POLL_S)
         is_debugged, self._is_debugged, self._may_await_debug = self._is_debugged, False, False
         configured = self._get_configured_root()
         root = self.tree.root or configured or self._unstopped_root
         if root is None:
-            return True, ""
+            return SUCCEEDED
         walked = await self.walk(root, begin_stop_walk(root, self.tree.started), cancel)
         rejected = {failure.key for failure in walked.failures if failure.exit_code in BAD_PARAMETERS}
         if (
@@ -543,82 +443,65 @@ class ServiceRunner:
         may_be_idle = is_debugged and all(failure.exit_code is not None for failure in walked.failures)
         if not walked.ok and (not may_be_idle or await self._is_active_after_stop(root, walked)):
             self.tree.set_phase(TreePhase.CHANGING)
-            return False, walked.text
+            return walked.outcome
         if (earlier := self._unstopped_root) is not None and earlier != root:
             # The stop of a changed definition proves nothing about the resources that were found.
             stopped = await self.walk(earlier, begin_stop_walk(earlier), cancel)
             if await self._is_active_after_stop(earlier, stopped):
-                return False, stopped.text
+                return stopped.outcome
         self.tree.clear()
-        self._is_trimmed, self._unstopped_root = False, None
-        return True, "; ".join(walked.warnings)
+        self._change.is_trimmed, self._unstopped_root = False, None
+        return Outcome(ok=True, text="; ".join(walked.warnings))
 
-    async def _accept_confirmed_stop(self) -> tuple[bool, str]:
-        self._cancel_definition_retry()
+    async def _accept_confirmed_stop(self) -> Outcome:
+        self._change.cancel_retry()
         self.tree.clear()
-        self._is_trimmed, self._unstopped_root = False, None
-        return True, ""
+        self._change.is_trimmed, self._unstopped_root = False, None
+        return SUCCEEDED
 
-    async def _migrate(self, target: str) -> tuple[bool, str]:
+    async def _migrate(self, target: str) -> Outcome:
         """Migrate the guest to `target`. If the agent fails, probe the guest, because it may have moved anyway."""
         root = self.tree.root
         if root is None:
-            return True, "it is not running"
+            return Outcome(ok=True, text="it is not running")
         if find_action(root, AgentOperation.MIGRATE) is None:
             self._monitor.start(root)
-            return True, f"the {root.type} agent on this node does not support migration"
+            return Outcome(ok=True, text=f"the {root.type} agent on this node does not support migration")
         move = begin_walk(WalkKind.START, (make_step(root, AgentOperation.MIGRATE),), self.tree.started)
         walked = await self.walk(root, move, self._cancel, target)
         if walked.ok:
             self.tree.clear()
-            return True, ""
+            return SUCCEEDED
         self._cancel = self._loop.create_future()
-        runs, _ = await self.adopt()
-        if runs:
+        probed = await self.adopt()
+        if probed.is_adopted:
             self._monitor.start(root)
-        return runs is not False, walked.text
+        return replace(walked.outcome, ok=probed.ok)
 
-    async def _probe_guest(self, is_expected: bool) -> tuple[bool, str]:
-        runs, _ = await self.adopt_guest_if_running()
-        if runs and self.tree.root is not None:
+    async def _probe_guest(self, is_expected: bool) -> Outcome:
+        probed = await self.adopt_guest_if_running()
+        if probed.is_adopted and self.tree.root is not None:
             self._monitor.start(self.tree.root)
-        return await self._stop() if is_expected and not runs else (True, "")
+        return await self._stop() if is_expected and not probed.is_adopted else SUCCEEDED
 
-    async def _release_from_cluster_control(self) -> tuple[bool, str]:
+    async def _release_from_cluster_control(self) -> Outcome:
         if self.tree.root is not None and self.tree.root.children:
             return await self._stop()  # its child resources would conflict with other services
         logger.info("service.released", extra={"service": self.service})
         self.tree.clear()
-        return True, ""
+        return SUCCEEDED
 
-    async def _start_stopped_subtrees(self) -> tuple[bool, str]:
+    async def _start_stopped_subtrees(self) -> Outcome:
         root = self.tree.root
         if root is None:
-            return False, "it is not running"
-        text = await self._recovery.start_stopped_subtrees(root, self.tree.started, self._cancel)
-        if not text:
-            text = await self._space_wait.restart_if_due(
+            return Outcome(ok=False, text="it is not running")
+        outcome = await self._recovery.start_stopped_subtrees(root, self.tree.started, self._cancel)
+        if outcome.ok:
+            outcome = await self._space_wait.restart_if_due(
                 root, self.tree.started, self._cancel, self._now_ms(), is_asked=True
             )
-            text = text or self._space_wait.text
         self._monitor.start(root)
-        return not text, text
-
-    async def recover_subtrees(
-        self, root: ResourceNode, walked: WalkResult, cancel: asyncio.Future[None]
-    ) -> str:
-        """Restart or stop the subtrees that failed a status check. Return why the whole service has failed, or ""."""
-        walk = await self._space_wait.defer_failed_subtrees(root, walked, cancel)
-        text = await self._recovery.recover_subtrees(root, replace(walked, walk=walk), cancel, self._now_ms())
-        if not text:
-            text = await self._space_wait.restart_if_due(root, self.tree.started, cancel, self._now_ms())
-        return text
-
-    async def tolerate_failed_check(
-        self, root: ResourceNode, walked: WalkResult, cancel: asyncio.Future[None]
-    ) -> str:
-        """Tolerate a failed check if its resources can wait for disk space. Return why the service has failed, or ""."""
-        return await self._space_wait.handle_failed_check(root, walked, cancel, self._now_ms())
+        return self._space_wait.cause if outcome.ok else outcome
 
     async def walk(
         self,
@@ -646,6 +529,7 @@ class ServiceRunner:
             record_event=self._context.record_event,
             tracker=self.tree,
             change=self._plan,
+            get_returncode=self._monitor.exit_watch.get_returncode,
         )
 
     def _now_ms(self) -> int:

@@ -18,8 +18,10 @@ from standfast.resources.resource import ResourceKey, ResourceNode
 class RecordEventCallback(Protocol):
     """A callback that adds an event to the node's history."""
 
-    def __call__(self, event: str, subject: str, text: str, unsure_ms: int = 0, /) -> None:
-        """Record an event that happened now, or up to `unsure_ms` ago."""
+    def __call__(
+        self, event: str, subject: str, text: str, unsure_ms: int = 0, /, *, detail: str = ""
+    ) -> None:
+        """Record an event that happened now, or up to `unsure_ms` ago. `detail` is as in `LedgerLine`."""
 
 
 class RunnerContext(Protocol):

@@ -7,9 +7,11 @@ from typing import Protocol
 
 from msgspec import structs
 
+from standfast.cluster.explanation.local_ledger_lines import extract_agent_message
 from standfast.cluster.participant_events import CheckFailed, PartStopped
 from standfast.ids import ServiceName
 from standfast.node.services.disk_space_wait import DiskSpaceWait
+from standfast.node.services.outcome import SUCCEEDED, Outcome, join_outcomes
 from standfast.node.services.partial_recovery import SubtreeRecovery
 from standfast.node.services.process_exit_watch import ProcessExitWatch
 from standfast.node.services.restart_backoff import RestartBackoff
@@ -36,16 +38,6 @@ class MonitoredService(Protocol):
     ) -> WalkResult:
         """Execute a walk over the service's resource tree, one agent call at a time."""
 
-    async def recover_subtrees(
-        self, root: ResourceNode, walked: WalkResult, cancel: asyncio.Future[None]
-    ) -> str:
-        """Restart or stop the subtrees that failed a status check. Return why the whole service has failed, or ""."""
-
-    async def tolerate_failed_check(
-        self, root: ResourceNode, walked: WalkResult, cancel: asyncio.Future[None]
-    ) -> str:
-        """Tolerate a failed check if its resources can wait for disk space. Return why the service has failed, or ""."""
-
 
 class StatusMonitor:
     """Schedules the rounds of status checks of one service, from its start until the next operation on it."""
@@ -68,7 +60,7 @@ class StatusMonitor:
         self._is_partial = False  # as last reported to the cluster
         self._is_down = False  # as last written to the event log: a subtree is restarting or waiting
         self._is_news = False  # the event log may have recorded a service start since then
-        self._restart_failure = ""  # from a round that finished after monitoring had stopped
+        self._restart_outcome = SUCCEEDED  # from a round that finished after monitoring had stopped
         self._space_wait = space_wait
         self._service = service
         self._context = context
@@ -80,7 +72,7 @@ class StatusMonitor:
         self._round: asyncio.Task[None] | None = None
         self._cancel_round: asyncio.Future[None] = self._loop.create_future()
         self._immediate_checks: set[ResourceKey] = set()
-        self._exit_watch = ProcessExitWatch(context.prefix, lambda key: self.check_now({key}))
+        self.exit_watch = ProcessExitWatch(context.prefix, lambda key: self.check_now({key}))
 
     def start(self, root: ResourceNode) -> None:
         """Mark the service as started and begin monitoring it."""
@@ -94,7 +86,7 @@ class StatusMonitor:
         self._context.units.watch_units(root)
         self._schedule_next_round()
         # Only done here: otherwise a check that ignores a dead process would trigger itself forever.
-        self.check_now(self._exit_watch.watch_new_processes(root))
+        self.check_now(self.exit_watch.watch_new_processes(root))
         if self._round is None:
             self.unwatched_ms = None
 
@@ -125,17 +117,17 @@ class StatusMonitor:
             self._immediate_checks = set()
             self._begin_round(structs.replace(at_once, tolerances=self._schedule.tolerances))
 
-    async def stop(self, cancel: asyncio.Future[None] | None = None) -> str:
+    async def stop(self, cancel: asyncio.Future[None] | None = None) -> Outcome:
         """Stop monitoring. A round in progress gets ROUND_GRACE_S to finish.
 
         Pass `cancel` if the service must keep running. An in-place restart is then awaited until that future is done,
-        so that nothing stays half-started. Return why that restart failed, or "".
+        so that nothing stays half-started. Return the outcome of that restart.
         """
-        self._restart_failure = ""
+        self._restart_outcome = SUCCEEDED
         if self._schedule is not None:
             self.unwatched_ms = self._now_ms()
         self._schedule = None
-        self._exit_watch.stop()
+        self.exit_watch.stop()
         if self._subtree_timer is not None:
             self._subtree_timer.cancel()
         self._subtree_timer = self._waiting = None
@@ -145,7 +137,7 @@ class StatusMonitor:
             if cancel is not None and self.is_checking and self._runner.tree.phase is TreePhase.CHANGING:
                 await asyncio.wait([self._round, cancel], return_when=asyncio.FIRST_COMPLETED)
             await self._abort_round()
-        return self._restart_failure
+        return self._restart_outcome
 
     @asynccontextmanager
     async def pause(self, grace_s: float, cancel: asyncio.Future[None]) -> AsyncIterator[None]:
@@ -205,24 +197,26 @@ class StatusMonitor:
         stopped = self._recovery.get_stopped_keys(root) | self._space_wait.keys
         stepped = begin_status_walk(root, schedule, now_ms, self._runner.tree.started, stopped=stopped)
         walked = await self._runner.walk(root, stepped, self._cancel_round)
-        text = ""
+        outcome = SUCCEEDED
         self._is_down |= any(one.handling is FailureHandling.RECOVERED for one in walked.failures)
         for key, why in walked.subtree_failures.items():
             if find_restartable_subtree(root, key) is not None:
                 self._log_subtree_down(
-                    self._exit_watch.append_exit_description(why, {key}),
+                    why,
                     late_ms + checks.compute_ms_since_last_check(schedule, {key}, now_ms, self._now_ms()),
                 )
         if not walked.ok and not walked.cancelled:
-            text = await self._runner.tolerate_failed_check(root, walked, self._cancel_round)
+            outcome = await self._space_wait.handle_failed_check(
+                root, walked, self._cancel_round, self._now_ms()
+            )
         elif not walked.cancelled and not self._delay_subtree_restart(walked):
-            text = await self._runner.recover_subtrees(root, walked, self._cancel_round)
+            outcome = await self._recover_subtrees(root, walked)
             if walked.walk.failed_subtrees:
                 self._subtree_backoff.record_start()
         self._round = None
         self.is_checking = False
         if self._schedule is None or walked.cancelled:
-            self._restart_failure = text if self._runner.tree.phase is TreePhase.CHANGING else ""
+            self._restart_outcome = outcome if self._runner.tree.phase is TreePhase.CHANGING else SUCCEEDED
             return
         after = walked.walk.schedule
         assert after is not None
@@ -231,36 +225,47 @@ class StatusMonitor:
         else:  # an extra round does not change the regular schedule
             self._schedule = structs.replace(self._schedule, tolerances=after.tolerances)
         self._schedule_next_round()
-        self._runner.tree.set_phase(TreePhase.FAILED if text else TreePhase.STARTED)
-        if text:
+        self._runner.tree.set_phase(TreePhase.STARTED if outcome.ok else TreePhase.FAILED)
+        if not outcome.ok:
             failed_subtrees = {failure.key for failure in walked.failures}
             since_ms = checks.compute_ms_since_last_check(schedule, failed_subtrees, now_ms, self._now_ms())
             self.backoff.record_failure()
             self._is_down = False  # the cluster logs the further events
-            text = self._exit_watch.append_exit_description(text, failed_subtrees)
-            quoted = self._context.walker.failed_calls.find_quoted(self._service, text)
-            self._context.dispatch(CheckFailed(self._service, text, late_ms + since_ms, quoted))
+            self._context.dispatch(
+                CheckFailed(self._service, outcome.text, late_ms + since_ms, outcome.agent_failure)
+            )
             return
         if self._space_wait.keys:
-            self._log_subtree_down(self._space_wait.text)
+            self._log_subtree_down(self._space_wait.cause)
         elif self._waiting is None:
             self._log_fully_running()
         self.report_stopped_parts()
-        self._exit_watch.forget_exits(self._immediate_checks)
-        self._exit_watch.watch_new_processes(root)  # a service manager may have replaced a process that ended
+        self.exit_watch.forget_exits(self._immediate_checks.union(self._waiting or ()))
+        self.exit_watch.watch_new_processes(root)  # a service manager may have replaced a process that ended
         self.check_now(set())
 
     def report_stopped_parts(self) -> None:
         """Tell the cluster which resources are stopped while the rest runs, or that none is any longer."""
-        reduced = "; ".join(filter(None, (self._recovery.stopped_description, self._space_wait.text)))
-        if reduced or self._is_partial:
-            quoted = self._context.walker.failed_calls.find_quoted(self._service, reduced)
-            self._context.dispatch(PartStopped(self._service, reduced, quoted))
-        self._is_partial = bool(reduced)
+        reduced = join_outcomes((*self._recovery.stop_causes, self._space_wait.cause))
+        if not reduced.ok or self._is_partial:
+            self._context.dispatch(PartStopped(self._service, reduced.text, reduced.agent_failure))
+        self._is_partial = not reduced.ok
 
-    def _log_subtree_down(self, why: str, unsure_ms: int = 0) -> None:
+    async def _recover_subtrees(self, root: ResourceNode, walked: WalkResult) -> Outcome:
+        """Restart or stop the subtrees that failed a status check. A failure is that of the whole service."""
+        cancel = self._cancel_round
+        walked = structs.replace(
+            walked, walk=await self._space_wait.defer_failed_subtrees(root, walked, cancel)
+        )
+        outcome = await self._recovery.recover_subtrees(root, walked, cancel, self._now_ms())
+        if not outcome.ok:
+            return outcome
+        return await self._space_wait.restart_if_due(root, self._runner.tree.started, cancel, self._now_ms())
+
+    def _log_subtree_down(self, why: Outcome, unsure_ms: int = 0) -> None:
         if self._is_news or not self._is_down:
-            self._context.record_event(PART_DOWN, self._service, why, unsure_ms)
+            detail = extract_agent_message(why.call)
+            self._context.record_event(PART_DOWN, self._service, why.text, unsure_ms, detail=detail)
         self._is_down, self._is_news = True, False
 
     def _log_fully_running(self) -> None:

@@ -9,6 +9,7 @@ from typing import Protocol
 
 from msgspec import Struct, json, structs
 
+from standfast.cluster.explanation.local_ledger_lines import extract_agent_message
 from standfast.cluster.store.fencing_limit import SELF_FENCE
 from standfast.conf.instances import get_configured_name
 from standfast.conf.model import Arguments
@@ -21,8 +22,9 @@ from standfast.node.agents.output import extract_last_line, save_failure_output
 from standfast.node.files.log import FailureStreak
 from standfast.node.files.node_paths import append_own_bin_directory, build_node_paths
 from standfast.node.services.clone_environment import build_clone_environment
-from standfast.node.services.failed_calls import FailedCalls
+from standfast.node.services.failed_calls import build_failed_outcome
 from standfast.node.services.gate import AgentCallGate
+from standfast.node.services.outcome import Outcome, join_outcomes
 from standfast.node.services.resource_warnings import ResourceWarnings
 from standfast.resources import agent_call, ocf_agents
 from standfast.resources.agent import Action
@@ -52,6 +54,7 @@ from standfast.wire.agent_calls import (
     PRECAUTION_VARIABLE,
     SHORTAGES,
 )
+from standfast.wire.health import AgentFailure
 from standfast.wire.ledger import PART_DOWN
 from standfast.wire.paths import PREFIX_VARIABLE, quote_file_name
 from standfast.wire.replica_agent import ORDER_VARIABLE, ReplicaOrder
@@ -75,6 +78,13 @@ logger = logging.getLogger(__name__)
 
 ListRunningTrees = Callable[[], Iterable[tuple[ResourceNode, Collection[ResourceKey]]]]
 """Returns the resource trees on this node, each with its started resources."""
+
+
+class RecordWalkEvent(Protocol):
+    """A callback that adds an event of a walk to the node's history."""
+
+    def __call__(self, event: str, subject: str, text: str, /, *, detail: str = "") -> None:
+        """Record an event. `detail` is as in `LedgerLine`."""
 
 
 class StartedResourceTracker(Protocol):
@@ -112,7 +122,8 @@ class WalkContext(Struct, frozen=True, kw_only=True):
     cancel: asyncio.Future[None]
     target: str | None = None
     is_search: bool = False
-    record_event: Callable[[str, str, str], None] | None = None
+    record_event: RecordWalkEvent | None = None
+    get_returncode: Callable[[ResourceKey], int | None] | None = None  # of a process that has ended
     tracker: StartedResourceTracker | None = None
     change: ClonePlan | NotifyCopy | None = None  # what the agents of a clone are told
     primary: ServiceName | None = None  # the instance whose start permission a promotion needs
@@ -131,8 +142,15 @@ class WalkResult(Struct, frozen=True, kw_only=True):
     cancelled: bool = False
     failures: tuple[Failure, ...] = ()
     text: str = ""
+    call: AgentFailure | None = None  # the first that `text` describes
     warnings: tuple[str, ...] = ()
-    subtree_failures: dict[ResourceKey, str] = {}
+    subtree_failures: dict[ResourceKey, Outcome] = {}
+    failed_calls: dict[Failure, Outcome] = {}  # for each of `failures`
+
+    @property
+    def outcome(self) -> Outcome:
+        """The outcome of an operation that consists of this walk."""
+        return Outcome(ok=self.ok, text=self.text, call=self.call)
 
 
 class ResourceTreeWalker:
@@ -165,7 +183,6 @@ class ResourceTreeWalker:
         self.get_replica_order: Callable[[ServiceName], ReplicaOrder] | None = None  # None outside a cluster
         self.may_self_fence: Callable[[ServiceName], bool] = lambda _: True
         self.resource_warnings = ResourceWarnings()
-        self.failed_calls = FailedCalls()
         self._slow_s = slow_s
         self._path = append_own_bin_directory(agent_call.AGENT_PATH)
         self._ocf_commands = str(build_node_paths(prefix).pacemaker_commands)
@@ -197,7 +214,7 @@ class ResourceTreeWalker:
                 text = f"{', '.join(still)} hangs in the kernel until it is unblocked or the node is rebooted"
                 logger.warning("service.hangs", extra={"service": context.service, "text": text})
                 walk = structs.replace(walked.walk, started=stepped[0].started)
-                return structs.replace(walked, walk=walk, ok=False, text=text)
+                return structs.replace(walked, walk=walk, ok=False, text=text, call=None)
             # The hung agent has exited, but it may have acted after the stop, so stop again.
 
     async def query(self, context: WalkContext, call: RunAgent) -> AgentOutcome | None:
@@ -234,8 +251,9 @@ class ResourceTreeWalker:
 
     async def _walk(self, context: WalkContext, stepped: WalkTransition) -> WalkResult:
         walk, effects = stepped
-        reasons, warnings = list[str](), list[str]()
-        subtree_failures: dict[ResourceKey, str] = {}
+        reasons, warnings = list[Outcome](), list[str]()
+        failed_calls: dict[Failure, Outcome] = {}
+        subtree_failures: dict[ResourceKey, Outcome] = {}
         while True:
             (effect,) = effects
             history = StartHistory.MAY_HAVE_RUN
@@ -244,11 +262,14 @@ class ResourceTreeWalker:
                     history = context.tracker.get_start_history(effect.key)
                 context.tracker.record_progress(walk)
             if isinstance(effect, Finished):
+                reason = join_outcomes(reasons)
                 return WalkResult(
                     walk=walk,
                     ok=effect.ok,
                     failures=effect.failures,
-                    text="; ".join(reasons),
+                    text=reason.text,
+                    call=reason.call,
+                    failed_calls=failed_calls,
                     warnings=tuple(warnings),
                     subtree_failures=subtree_failures,
                 )
@@ -281,19 +302,16 @@ class ResourceTreeWalker:
                 never_started=await self._judge_failed_stop(context, effect, history, outcome),
             )
             walk, effects = advance_walk(walk, exited)
-            failures = tuple(failure for failure in walk.failures if failure not in known)
-            for failure in failures:
-                if (failure.key, failure.operation, failure.exit_code) == (
-                    effect.key,
-                    effect.operation,
-                    outcome.exit_code,
-                ):
-                    self.failed_calls.record(context.service, effect, failure, timed_out=outcome.timed_out)
-            reasons.extend(_describe_failure(f, outcome) for f in failures if f.handling in _DECISIVE)
+            returncode = context.get_returncode(effect.key) if context.get_returncode else None
+            failures = {
+                failure: build_failed_outcome(effect, failure, outcome, returncode)
+                for failure in walk.failures
+                if failure not in known
+            }
+            failed_calls.update(failures)
+            reasons.extend(why for f, why in failures.items() if f.handling in _DECISIVE)
             subtree_failures.update(
-                (f.key, _describe_failure(f, outcome))
-                for f in failures
-                if f.handling is FailureHandling.CONTAINED
+                (f.key, why) for f, why in failures.items() if f.handling is FailureHandling.CONTAINED
             )
             if not context.is_search:
                 _log_agent_result(context, effect, outcome, failures)
@@ -530,24 +548,19 @@ def _list_service_addresses(root: ResourceNode) -> list[str]:
     return list(dict.fromkeys(found))
 
 
-def _describe_failure(failure: Failure, outcome: AgentOutcome) -> str:
-    message = extract_last_line(outcome.output)
-    return f"{failure.text}: {message}" if message else failure.text
-
-
 def _log_agent_result(
-    context: WalkContext, call: RunAgent, outcome: AgentOutcome, failures: tuple[Failure, ...]
+    context: WalkContext, call: RunAgent, outcome: AgentOutcome, failures: Mapping[Failure, Outcome]
 ) -> None:
-    for failure in failures:
+    for failure, why in failures.items():
         if failure.handling and context.record_event is not None:
             event = "stop.needless" if failure.handling is FailureHandling.ABSENT else "check.failed"
-            context.record_event(
-                event, context.service, f"{_describe_failure(failure, outcome)}; {failure.handling}"
-            )
+            context.record_event(event, context.service, f"{why.text}; {failure.handling}")
             if (
                 failure.handling is FailureHandling.RECOVERED
             ):  # the status monitor logs the end of this outage
-                context.record_event(PART_DOWN, context.service, _describe_failure(failure, outcome))
+                context.record_event(
+                    PART_DOWN, context.service, why.text, detail=extract_agent_message(why.call)
+                )
             continue
         fields = {"service": context.service, "text": failure.text, "output": outcome.output.strip()}
         logger.warning("agent.failed", extra=fields)

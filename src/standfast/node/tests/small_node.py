@@ -76,7 +76,7 @@ class Node:
             root=self.tree(service),
             running=tuple,
             cancel=give_up or asyncio.get_running_loop().create_future(),
-            record_event=lambda *line: self.told.put_nowait(line),
+            record_event=lambda *line, **_: self.told.put_nowait(line),
         )
         return await self.walker.execute(errand, stepped)
 

@@ -98,7 +98,7 @@ class Lamp:
             root=self.root,
             running=tuple,
             cancel=give_up,
-            record_event=lambda event, _, text: self.told.append((event, text)),
+            record_event=lambda event, _, text, **__: self.told.append((event, text)),
         )
         return await self.walker.execute(errand, stepped)
 

@@ -65,7 +65,7 @@ class Host:
             boot_id=BOOT,
             prefix=self.place.prefix,
             dispatch=self.events.put_nowait,
-            note=lambda event, *_: self.logged.append(event),
+            note=lambda event, *_, **__: self.logged.append(event),
             is_frozen=lambda _: False,
         )
 

@@ -76,14 +76,13 @@ def _lines(tmp_path_factory: pytest.TempPathFactory) -> list[LedgerLine]:
     ):
         story.narrator(command)
     book = Book(tmp_path_factory.mktemp("ledger"), first)
-    book.keeper.find_agent_failure = lambda _, text: FAILURE if text == FAILURE.text else None
     for before, event, after in book.steps():
         delivered = event
         if isinstance(event, EntryDelivered) and isinstance(event.entry, Request):  # as the daemon sends it
             delivered = replace(event, entry=replace(event.entry, operator=ANNA.text, requester=ANNA))
         book.keeper.record_step(before, delivered, after)
     record = book.keeper.record_history_entry
-    record(PART_DOWN, WEB, FAILURE.text)
+    record(PART_DOWN, WEB, FAILURE.text, detail=FAILURE.agent_message)
     record("storage.failed", "quorum disk qd", "on node1: read: I/O error", detail="read: I/O error")
     record("storage.blocked", "lockspace a", "on node1")
     record("daemon.ended", "node1", "node1: corosync hangs; restart it", detail="corosync hangs")
