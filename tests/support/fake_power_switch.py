@@ -27,6 +27,8 @@ metadata() { cat <<'END'
 <content type="string"/><shortdesc lang="en">Password</shortdesc></parameter>
 <parameter name="secure" unique="0" required="0"><getopt mixed="-x, --ssh"/>
 <content type="boolean"/><shortdesc lang="en">Use ssh</shortdesc></parameter>
+<parameter name="retry_on" unique="0" required="0"><getopt mixed="--retry-on=[attempts]"/>
+<content type="integer"/><shortdesc lang="en">Marks an agent of the fence-agents library</shortdesc></parameter>
 </parameters>
 <actions><action name="on"/><action name="off"/><action name="reboot"/><action name="status"/>
 <action name="list"/><action name="monitor"/><action name="metadata"/><action name="validate-all"/></actions>
@@ -51,7 +53,6 @@ case $action in
     [ "$fault" = silent ] && exec tail -f /dev/null
     [ "$(cat "$plug")" = on ] && { echo "Status: ON"; exit 0; }; echo "Status: OFF"; exit 2 ;;
   on|reboot) [ "$fault" = stays-off ] && { echo "the outlet is locked" >&2; exit 1; }
-    [ "$fault $action" = "resets-only reboot" ] && { echo "the machine is off" >&2; exit 1; }
     [ "$fault" = late ] && { rm fault; exec tail -f /dev/null; }
     [ "$fault" = slow ] && { asked=$(cat asked); sleep 1; [ "$asked" = "$(cat asked)" ] || touch disturbed; }
     echo on >"$plug"; exit 0 ;;

@@ -5,7 +5,8 @@ reboot is therefore split into off, status and on if the agent supports them. Fa
 node keeps running and is unfenced after it reboots (node/fencing/unfencing.py).
 
 An unknown agent may be of either kind, so it gets its own `reboot` in place of `on`. That starts a machine which is
-off, and cannot undo a fencing.
+off, and cannot undo a fencing. A site's script may only reset a running machine, and once the device is off, no action
+tells that from a network fence. Such an agent gets `reboot` first: only a power device is on again afterwards.
 """
 
 from collections.abc import Mapping
@@ -25,7 +26,8 @@ class DeviceTask(Struct, frozen=True, kw_only=True):
 
     `step` is the device's index in the method. An empty `action` selects the agent's default. `confirm` means that
     the agent can verify afterwards that the node is off, and `names_plugs` that it can list its plug names
-    beforehand. `starts_by_reboot` means that the action "on" begins with the agent's "reboot".
+    beforehand. `starts_by_reboot` means that the action "on" begins with the agent's "reboot", and
+    `tests_reboot` that the action "off" does. `has_rebooted` means that this first "reboot" has succeeded.
     """
 
     step: int
@@ -34,6 +36,8 @@ class DeviceTask(Struct, frozen=True, kw_only=True):
     confirm: bool = False
     names_plugs: bool = False
     starts_by_reboot: bool = False
+    tests_reboot: bool = False
+    has_rebooted: bool = False
 
 
 class MethodTasks(Struct, frozen=True, kw_only=True):
@@ -93,8 +97,10 @@ def _split_reboot(
         return replace(task, action="reboot"), None
     if not off or not has_status or (whole and "on" not in metadata.actions):
         return task, None
-    cut = replace(task, action=off, confirm=True)
     by_reboot = not _is_known_to_switch_power(task.device, metadata)
+    # The fence-agents library declares this parameter, and its reboot starts a stopped machine.
+    uses_library = metadata.find_parameter("retry_on") is not None
+    cut = replace(task, action=off, confirm=True, tests_reboot=whole and by_reboot and not uses_library)
     restore = DeviceTask(step=task.step, device=task.device, action="on", starts_by_reboot=by_reboot)
     return cut, restore if whole else None
 

@@ -3,9 +3,10 @@
 The procedure yields device commands, and the daemon or the simulator sends back the responses.
 """
 
-from collections.abc import Callable, Collection, Generator
+from collections.abc import Callable, Collection, Generator, Mapping
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from standfast.conf.fencing.fence_effects import get_fence_effect
 from standfast.fencing.device_trust import (
@@ -19,7 +20,7 @@ from standfast.fencing.method import DeviceTask, MethodTasks
 from standfast.fencing.plug_identity import PlugMatch, get_configured_plugs, identify_plug_owner
 from standfast.wire.control.fencing import Result
 
-STATUS, LIST = "status", "list"
+STATUS, LIST, REBOOT = "status", "list", "reboot"
 IS_ON, IS_OFF = 0, 2  # what an agent's `status` returns
 ALREADY_OFF = "Success: Already OFF"  # what the fence-agents library prints if `off` had nothing to switch
 # Ends the text of a fencing. This is a stored format, from which the status derives a warning.
@@ -83,8 +84,13 @@ def execute_fence_method(
     if reason := check_trust():
         return MethodOutcome(reason=reason)
     outputs: list[tuple[DeviceTask, str]] = []
+    reboots: dict[int, bool] = {}
     for task in tasks.cuts:
-        answer = yield from _fence_with_device(task, victim, others)
+        if reason := (yield from _check_plug_owner(task, victim, others)):
+            answer = DeviceResponse(reason=reason, result=Result.CONFIG_DEVICE)
+        else:
+            final = yield from _test_reboot(task, tell, reboots, is_last=task is tasks.cuts[-1])
+            answer = final or (yield from _fence_with_device(task))
         tell(task, answer)
         if answer.reason:
             return MethodOutcome(reason=answer.reason)
@@ -100,7 +106,7 @@ def execute_fence_method(
         return MethodOutcome(reason=reason)
     if any(_may_be_suspended(task, output, list_evidence()) for task, output in outputs):
         return MethodOutcome(extra=MAY_BE_SUSPENDED)
-    restores = select_restores(tasks, list_evidence())
+    restores = select_restores(tasks, list_evidence(), reboots)
     if restores:
         off()
     late: list[str] = []
@@ -116,25 +122,38 @@ def execute_fence_method(
 def restore_device(task: DeviceTask) -> Generator[DeviceCommand, DeviceResponse, DeviceResponse]:
     """Switch a device on again, and return the last response.
 
-    An unknown agent gets `on` only if it refuses `reboot` twice and accepts `off` in between. Its reboot is then a
-    reset that needs a running machine, not another name for `off`.
+    An agent of unknown kind gets `on` only if it has rebooted the running node, but now refuses that twice and accepts
+    `off` in between. Its reboot then needs a running machine, and is neither unsupported nor another name for `off`.
     """
     if task.starts_by_reboot:
-        answer = yield DeviceCommand(task=task, action="reboot")
-        if not answer.exit_code or (yield DeviceCommand(task=task, action=STATUS)).exit_code != IS_OFF:
+        answer = yield DeviceCommand(task=task, action=REBOOT)
+        if not answer.exit_code or not task.has_rebooted:
+            return answer
+        if (yield DeviceCommand(task=task, action=STATUS)).exit_code != IS_OFF:
             return answer
         if (yield DeviceCommand(task=task, action="off")).exit_code != 0:
             return answer
-        answer = yield DeviceCommand(task=task, action="reboot")
+        answer = yield DeviceCommand(task=task, action=REBOOT)
         if not answer.exit_code:  # None is a timeout or a signal, not a refusal
             return answer
     return (yield DeviceCommand(task=task, action=task.action))
 
 
-def select_restores(tasks: MethodTasks, distrusted: Collection[DeviceEvidence]) -> list[DeviceTask]:
-    """Return the tasks that restore power. What was off while the node ran stays off: it may be a copy of the guest."""
+def select_restores(
+    tasks: MethodTasks, distrusted: Collection[DeviceEvidence], reboots: Mapping[int, bool]
+) -> list[DeviceTask]:
+    """Return the tasks that restore power. What was off while the node ran stays off: it may be a copy of the guest.
+
+    `reboots` has the steps whose agent has rebooted the running node, and whether the device was on afterwards.
+    """
     unused = [one for one in distrusted if one.kind is EvidenceKind.REPORTS_OFF]
-    return [task for task in tasks.restores if find_distrust(unused, task.device) is None]
+    return [
+        replace(task, has_rebooted=True, starts_by_reboot=not reboots[task.step])
+        if task.step in reboots
+        else task
+        for task in tasks.restores
+        if find_distrust(unused, task.device) is None
+    ]
 
 
 def _may_be_suspended(task: DeviceTask, output: str, distrusted: Collection[DeviceEvidence]) -> bool:
@@ -165,12 +184,36 @@ def describe_plug_mismatch(task: DeviceTask, plugs: tuple[str, ...], name: str, 
     )
 
 
-def _fence_with_device(
-    task: DeviceTask, victim: str, others: Collection[str]
-) -> Generator[DeviceCommand, DeviceResponse, DeviceResponse]:
-    reason = yield from _check_plug_owner(task, victim, others)
-    if reason:
-        return DeviceResponse(reason=reason, result=Result.CONFIG_DEVICE)
+def _test_reboot(
+    task: DeviceTask,
+    tell: Callable[[DeviceTask, DeviceResponse], None],
+    reboots: dict[int, bool],
+    *,
+    is_last: bool,
+) -> Generator[DeviceCommand, DeviceResponse, DeviceResponse | None]:
+    """Reboot a running node if the task says so, and note in `reboots` whether the device is on afterwards.
+
+    Only that proof of a power device is passed to `tell`, because a resumed power-on relies on the recorded run.
+    Return the result of the whole task, or None if `off` must follow. It does not follow if the method's last device
+    is confirmed off already, because it could cancel a power cycle in progress.
+    """
+    if not task.tests_reboot:
+        return None
+    before = yield DeviceCommand(task=task, action=STATUS)
+    if before.exit_code != IS_ON:
+        # A second timeout would only delay the next method.
+        return before if before.exit_code is None and before.reason else None
+    answer = yield DeviceCommand(task=task, action=REBOOT)
+    if answer.reason:
+        return None
+    after = yield DeviceCommand(task=task, action=STATUS)
+    reboots[task.step] = after.exit_code == IS_ON
+    if reboots[task.step]:
+        tell(replace(task, action=REBOOT), answer)
+    return answer if is_last and after.exit_code == IS_OFF else None
+
+
+def _fence_with_device(task: DeviceTask) -> Generator[DeviceCommand, DeviceResponse, DeviceResponse]:
     answer = yield DeviceCommand(task=task, action=task.action)
     if not answer.reason and task.confirm:
         still = yield from _verify_off(task)

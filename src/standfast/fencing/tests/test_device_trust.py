@@ -117,7 +117,7 @@ def test_timeouts_and_credentials_do_not_correct_a_device():
     [
         ("fence_apc_snmp", ["off a", "on a"]),
         ("fence_aws_vpc_net", ["off a"]),
-        ("fence_site", ["off a", "reboot a"]),
+        ("fence_site", ["reboot a", "reboot a"]),
     ],
 )
 def test_on_is_sent_only_to_a_known_power_agent(agent, commands) -> None:
@@ -144,7 +144,9 @@ def test_stored_key_is_that_of_earlier_releases() -> None:
     ids=["timeout", "started", "outage", "off fails too", "one failure", "second timeout"],
 )
 def test_failed_reboot_alone_does_not_justify_on(exit_codes) -> None:
-    procedure = restore_device(DeviceTask(step=0, device=A, action="on", starts_by_reboot=True))
+    procedure = restore_device(
+        DeviceTask(step=0, device=A, action="on", starts_by_reboot=True, has_rebooted=True)
+    )
     *answers, last = (DeviceResponse(exit_code=code) for code in exit_codes)
     assert "on" not in [procedure.send(answer).action for answer in (None, *answers)]
     with pytest.raises(StopIteration):

@@ -24,6 +24,7 @@ from standfast.fencing.method import DeviceTask, MethodTasks, plan_method_tasks
 from standfast.fencing.method_execution import (
     IS_OFF,
     LIST,
+    REBOOT,
     STATUS,
     DeviceResponse,
     MethodOutcome,
@@ -158,9 +159,10 @@ class FenceDeviceController:
             return FenceOperationResult(
                 ok=False, text="its fence method has changed, or its agent is unavailable"
             )
+        reboots = {run.step: True for run in cuts if (run.method, run.action) == (cuts[-1].method, REBOOT)}
         runs = [
             _build_agent_run(cuts[-1].method, task, await self._resume_restore(task, node.name, cancel))
-            for task in select_restores(tasks, self._list_distrusted(node.nodeid))
+            for task in select_restores(tasks, self._list_distrusted(node.nodeid), reboots)
         ]
         reasons = [run.said for run in runs if run.result is not Result.SUCCESS]
         return FenceOperationResult(ok=not reasons, text="; ".join(reasons), runs=tuple(runs))

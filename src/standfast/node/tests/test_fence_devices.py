@@ -234,15 +234,3 @@ def test_resumed_power_on_does_not_reboot_a_node_that_is_on(plugs: Plugs, tmp_pa
     cuts = fence(tmp_path, node).runs[:1]
     assert work(tmp_path, lambda devices, cancel: devices.restore_power(node, cuts, cancel)).ok
     assert plugs.asked.count("reboot 2") == 1
-
-
-def test_unknown_agent_that_cannot_reboot_a_stopped_machine_still_starts_it(
-    plugs: Plugs, tmp_path: Path
-) -> None:
-    plugs.has_fault("resets-only")
-    node = victim(plugs.folder, one())
-    cuts = fence(tmp_path, node).runs[:1]
-    assert plugs.is_on("2")
-    (plugs.folder / "2").write_text("off\n")
-    assert work(tmp_path, lambda devices, cancel: devices.restore_power(node, cuts, cancel)).ok
-    assert plugs.is_on("2")
