@@ -37,7 +37,10 @@ POLLS_PER_SAMPLE = 8  # of knet's counters
 _MTU_KEY = "totem.knet_mtu"
 _RETRANSMISSIONS_KEY = "stats.srp.mcast_retx"
 _COUNTERS = ("connected", "mtu", "tx_ping_retries", "tx_ping_packets", "rx_pong_packets")
-_MTU_REMEDY = "give all interfaces and switches on the path the same MTU, then run: standfast doctor"
+_MTU_REMEDY = (
+    "give all interfaces and switches on the path the same MTU, or let large pings through its firewall, "
+    "then run: standfast doctor"
+)
 _UNKNOWN_LIMIT = WarningFields(
     "a path to another node drops corosync's large packets, so corosync now sends smaller ones",
     "check the MTU of all interfaces and switches; with ping allowed between the nodes, standfast status names the path",

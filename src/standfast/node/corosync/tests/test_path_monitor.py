@@ -59,6 +59,7 @@ def test_node_is_impaired_only_if_several_paths_and_all_of_them_are_faulty(peers
 def test_limit_below_the_minimum_of_corosync_is_named():
     ((_, warning),) = describe_faulty_paths({2: "b"}, [(2, 1)], limits={(2, 1): 400}, losses={})
     assert warning.problem == "link 1 to b drops packets larger than 400 bytes, but corosync needs 576 bytes"
+    assert "large pings through its firewall" in warning.remedy
 
 
 @pytest.mark.parametrize(
