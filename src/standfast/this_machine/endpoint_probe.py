@@ -31,6 +31,12 @@ from standfast.conf.redact_output import make_redactor
 from standfast.decoding import collapse_to_line
 from standfast.linux.programs import FULL_PATH, OutputLimitError, RunOptions, run_binary_program
 from standfast.resources.endpoint import Address, Endpoint
+from standfast.this_machine.mysql_handshake import (
+    MYSQL_PORT,
+    build_final_packet,
+    build_login_packet,
+    is_mysql_greeting,
+)
 from standfast.wire.endpoints import INVALID_CERTIFICATE, CheckOutcome
 
 REPLY_BYTES_MAX = 1024 * 1024
@@ -38,6 +44,8 @@ TEXT_CHARS_MAX = 160
 CACHE_S = 30.0  # for resolved names and trusted certificates
 
 _THREAD_POLL_S = 0.02
+_GREETING_WAIT_S = 0.05  # for a MySQL server on an unusual port to reveal itself
+_MYSQL_WAIT_S = 1.0  # for a packet that the result does not depend on
 _LOCAL_SHORTAGES = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.ENOBUFS})
 _INTERIM_RESPONSES = re.compile(rb"(?:HTTP/1\.1 1\d\d.*?\r\n\r\n){0,8}", re.DOTALL)
 
@@ -124,6 +132,7 @@ class EndpointProber(Generic[_Key]):
         self._waiting: dict[_Key, tuple[_Steps[None], int, float]] = {}
         self._finished: list[tuple[_Key, ProbeResult]] = []
         self._calls: dict[Hashable, _BackgroundCall] = {}
+        self._mysql_servers: set[Address] = set()
 
     @property
     def running(self) -> int:
@@ -190,8 +199,31 @@ class EndpointProber(Generic[_Key]):
                 yield from _retry_when_ready(peer, secured.do_handshake, select.POLLIN, deadline_s)
             if address.scheme != "tcp":
                 yield from _request_page(peer, endpoint, address, deadline_s)
-            elif endpoint.pattern:
-                yield from _read_greeting(peer, endpoint.pattern, deadline_s)
+            else:
+                yield from self._check_port(peer, address, endpoint.pattern, deadline_s)
+
+    def _check_port(
+        self, peer: socket.socket, address: Address, pattern: str, deadline_s: float
+    ) -> _Steps[None]:
+        """Require the pattern, if any, in the server's greeting, and leave no MySQL handshake unfinished."""
+        expects_mysql = address.port == MYSQL_PORT or address in self._mysql_servers
+        until_s = time.monotonic() + (_MYSQL_WAIT_S if expects_mysql else _GREETING_WAIT_S)
+        greeting, failure = b"", None
+        try:
+            if pattern:
+                greeting = yield from _read_greeting(peer, pattern, deadline_s)
+            elif (yield peer.fileno(), select.POLLIN, until_s):
+                greeting = peer.recv(4096)
+        except OSError as error:
+            failure = error
+        if is_mysql_greeting(greeting):
+            self._mysql_servers.add(address)
+            yield from _complete_mysql_handshake(peer, time.monotonic() + _MYSQL_WAIT_S)
+        elif expects_mysql and not greeting:
+            yield from _complete_mysql_handshake(peer, 0)
+        if pattern and failure:
+            raise failure
+        _require_pattern(pattern, greeting)
 
     def _call(
         self,
@@ -320,16 +352,25 @@ def _receive_more(peer: socket.socket, reply: bytearray, deadline_s: float) -> _
     return bool(piece)
 
 
-def _read_greeting(peer: socket.socket, pattern: str, deadline_s: float) -> _Steps[None]:
+def _read_greeting(peer: socket.socket, pattern: str, deadline_s: float) -> _Steps[bytes]:
+    """Return what the server sends unasked, up to the pattern. Raises OSError if it sends nothing."""
     reply = bytearray()
     try:
         while (yield from _receive_more(peer, reply, deadline_s)):
-            if matches_pattern(pattern, bytes(reply)):
-                return
+            if matches_pattern(pattern, bytes(reply)) or is_mysql_greeting(bytes(reply)):
+                break
     except TimeoutError:
         if not reply:
             raise
-    _require_pattern(pattern, bytes(reply))
+    return bytes(reply)
+
+
+def _complete_mysql_handshake(peer: socket.socket, deadline_s: float) -> _Steps[None]:
+    """Attempt a login, whose result does not matter. A stalled server reads it when it resumes."""
+    with suppress(OSError):
+        peer.send(build_login_packet())
+        if (yield peer.fileno(), select.POLLIN, deadline_s):
+            peer.send(build_final_packet(peer.recv(4096)))
 
 
 def _request_page(

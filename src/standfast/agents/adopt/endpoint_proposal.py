@@ -33,9 +33,7 @@ def propose_endpoint(
     if _has_older_member():
         reason = "a node runs an earlier release"
     elif server.program.endswith(("/mariadbd", "/mysqld")):
-        reason = (
-            "the server blocks hosts that connect without logging in, so the check must be a client command"
-        )
+        reason = "the server would log each check of its port as a refused login"
     elif check := choose_check(address, list_listening_sockets(server), profile):
         return [ConfElement("endpoint", build_endpoint_settings(name, check))], []
     else:

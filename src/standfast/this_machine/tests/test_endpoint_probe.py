@@ -127,6 +127,20 @@ def test_explicit_timeout_limits_both_connection_and_reply(timeout: str, limits_
     assert (endpoint.connect_timeout_s, endpoint.timeout_s) == limits_s
 
 
+@pytest.mark.parametrize(
+    ("greeting", "logs_in"), [(b"\x05\0\0\0\x0a8.4\0", True), (b"220 mail\r\n", False), (b"", False)]
+)
+def test_port_check_sends_a_login_only_to_mysql(greeting: bytes, logs_in: bool) -> None:
+    prober: EndpointProber[None] = EndpointProber()
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        prober.start(None, parse_endpoint({"tcp": f"127.0.0.1:{listener.getsockname()[1]}"}))
+        with listener.accept()[0] as peer:
+            peer.sendall(greeting)
+            while not (finished := prober.collect(5)):
+                pass
+            assert (finished[0][1].has_passed, bool(peer.recv(4096))) == (True, logs_in)
+
+
 def test_closed_port_is_unreachable() -> None:
     with socket.socket() as bound:
         bound.bind(("127.0.0.1", 0))
