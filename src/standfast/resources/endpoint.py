@@ -38,6 +38,7 @@ from standfast.resources.value_rules import (
 NODE_PLACEHOLDER = "{node}"  # stands for the node that runs the service or the copy
 OBSERVERS_MAX = 2
 VALUE_CHARS_MAX = 4096
+STARTUP_WAIT_S = 240  # a unit or a process counts as started before it has warmed up
 REPLY_TIMEOUT_S = 10  # two checks in a row still report a hung server within 30 s
 CONNECT_TIMEOUT_S = 2  # the kernel accepts a connection even for a busy server
 STALL_S_MAX = 40  # without recover_after, a shorter outage, such as a snapshot's freeze, causes no recovery
@@ -257,7 +258,9 @@ ENDPOINT = AgentDeclaration(
             f"Seconds after which a check fails; if unset, connecting may take only {CONNECT_TIMEOUT_S}",
             REPLY_TIMEOUT_S,
         ),
-        _declare_number("startup_wait", "Seconds that the service may take after its start to answer", 10),
+        _declare_number(
+            "startup_wait", "Seconds that the service may take after its start to answer", STARTUP_WAIT_S
+        ),
         _declare_number(
             "observers", "Number of nodes besides the owner that check it, 0 to 2", OBSERVERS_MAX
         ),

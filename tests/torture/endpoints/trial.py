@@ -27,7 +27,8 @@ class EndpointWorkload(Workload):
     def render_services(self, services: str) -> str:
         return f"""<service name="web" {services}><ip address="{ADDRESS}"/>
 <process name="web" command="{sys.executable} -IS {self.directory}/web-server {PORT}"/>
-<endpoint name="front" url="http://{ADDRESS}:{PORT}/" pattern="served by" recover="{self.variant.recover:d}"/>
+<endpoint name="front" url="http://{ADDRESS}:{PORT}/" pattern="served by" startup_wait="10"
+ recover="{self.variant.recover:d}"/>
 </service>"""
 
 

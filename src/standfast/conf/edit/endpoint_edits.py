@@ -19,8 +19,8 @@ def format_authority(address: str, port: int | str) -> str:
 
 
 def build_endpoint_settings(service: str, check: Mapping[str, str]) -> dict[str, str]:
-    """Return the attributes of a service's endpoint. A unit or a process counts as started before it listens."""
-    return {"name": f"{service}-endpoint", **check, "startup_wait": "60"}
+    """Return the attributes of a service's endpoint."""
+    return {"name": f"{service}-endpoint", **check}
 
 
 def add_tcp_endpoint(document: Document, service: str, address: str, port: str) -> Document:
