@@ -54,18 +54,15 @@ from standfast.cluster.services.scheduler_input import (
 from standfast.cluster.state import ClusterState, MemberStatus
 from standfast.cluster.store.fencing_limit import find_caused_fencing, find_next_recovery_ms
 from standfast.cluster.vote_requests import decide_vote_request
-from standfast.conf.instances import list_instances
-from standfast.conf.model import Cluster
-from standfast.conf.syntax.values import read_flag
 from standfast.fencing import domain as fencing
-from standfast.ids import NodeId, ServiceName
+from standfast.ids import NodeId
 from standfast.services.defects import SCHEDULING, DefectBoundary
-from standfast.services.identity_cache import cache_by_identity
 from standfast.services.instance_index import index_instances
 from standfast.services.scheduler import coordinator_decisions
 from standfast.services.state.on_fail import (
     is_fenced_on_failed_stop,
     is_left_untouched,
+    list_hard_recovery_services,
     recover_without_fencing,
 )
 from standfast.services.state.proposal import Answer, ServiceRequest, Start, Stop
@@ -451,7 +448,7 @@ def propose_fence_on_failed_stop(state: ClusterState) -> tuple[Kill | Stop, ...]
 
     A service that has already caused a fencing is treated as if its node could not be fenced.
     """
-    names = _list_hard_recovery_services(state.config)
+    names = list_hard_recovery_services(state.config)
     if not names or any(map(attrgetter("killed"), state.members)):
         return ()
     for record in map(state.service, names):
@@ -487,18 +484,3 @@ def _propose_fence_on_impairment(state: ClusterState) -> tuple[Kill, ...]:
         if may_fence_impaired_node(state, member.nodeid):
             return (Kill(request="", nodeid=member.nodeid, incarnation=member.incarnation, because=because),)
     return ()
-
-
-@cache_by_identity
-def _list_hard_recovery_services(config: Cluster) -> tuple[ServiceName, ...]:
-    """Return the instances whose failed stop gets their node fenced. `hardrecovery` may be on a shared definition."""
-    rm = config.rm
-    shared = {(element.type, element.get("name")): element for element in rm.resources if element.get("name")}
-    elements = (
-        (s, shared.get((s.element.type, s.element.get("ref")), s.element)) for s in list_instances(config)
-    )
-    return tuple(
-        s.name
-        for s, element in elements
-        if is_fenced_on_failed_stop(s) or read_flag(element.get("hardrecovery") or "0")
-    )

@@ -5,7 +5,7 @@ S1, S6 and the invariants of the state must also hold within a step, so the worl
 
 from collections.abc import Iterator
 
-from tests.simulation.explorer.clusters import DB, WEB, get_group
+from tests.simulation.explorer.clusters import DB, SERVICES, WEB, get_group
 from tests.simulation.explorer.machine import ExploredMachine, Fault
 from tests.simulation.explorer.steps import parse_step
 from tests.simulation.explorer.world import ExploredWorld
@@ -163,10 +163,22 @@ def _check_progress(world: ExploredWorld) -> Iterator[str]:
             continue
         if any(find_caused_fencing(state, record.name) for record in _list_records(state, group)):
             continue
+        if _awaits_ordinary_stop(world, state, group):
+            continue
         if host is None:
             yield f"L1: {name} stays stopped although a healthy node could run it"
         elif not _accepts_services(state, host) or state.service(name).intent:
             yield f"L3: {name} does not leave {host.name} although a healthy node could run it"
+
+
+def _awaits_ordinary_stop(world: ExploredWorld, state: ClusterState, group: str) -> bool:
+    """Return True if a stop is overdue, and no primary or copy waits for it. Like a failed stop, it fences no node."""
+    stopping = {
+        record.name
+        for record in _list_records(state, group)
+        if record.state in (ServiceState.STOPPING, ServiceState.RECOVERABLE)
+    }
+    return stopping.issubset(SERVICES) and any(stopping & m.overdue for m in world.machines.values())
 
 
 def _list_candidates(world: ExploredWorld, state: ClusterState, name: str) -> list[ExploredMachine]:

@@ -57,7 +57,7 @@ def _check_availability(operator: Operator, rng: Random) -> None:
         if is_stuck and operation == "crash":  # nothing would notice it
             continue
         needs_stop = is_stuck or operator.has_dependents(impairment.node)
-        impairment.allow_fencing(needs_stop=needs_stop or bool(vacated))
+        impairment.allow_fencing(needs_stop=operator.has_hard_recovery() and (needs_stop or bool(vacated)))
         trial.counts["operation"] += 1
         if operation == "crash":
             operator.crash_service(owner)
@@ -72,7 +72,8 @@ def _check_availability(operator: Operator, rng: Random) -> None:
         working = set(present) - {vacated, impairment.node if may_drop_out else ""}
         # Without the absent node, the impaired one cannot be fenced, and no promotion can be stored.
         must_wait = impairment.absent and (is_blocked or (impairment.blocks_store and operation == "crash"))
-        if must_wait or (operator.needs_secondary() and len(working) < 2):
+        is_spared = is_blocked and not operator.has_hard_recovery()
+        if must_wait or is_spared or (operator.needs_secondary() and len(working) < 2):
             trial.watch(ANSWER_S)
             return
         await_service(

@@ -49,6 +49,10 @@ class Operator:
         """Return whether the service needs a second working node."""
         return False
 
+    def has_hard_recovery(self) -> bool:
+        """Return whether a node that cannot stop the service is fenced."""
+        return True
+
     def has_dependents(self, node: str) -> bool:
         """Return whether something on this node may have to stop before the service can move."""
         return False
@@ -122,7 +126,7 @@ class CloneOperator(Operator):
         )
 
     def has_dependents(self, node: str) -> bool:
-        return any((name, node) in self.trial.judge.active for name in ("app", "report", PRIMARY))
+        return any((name, node) in self.trial.judge.active for name in ("report", PRIMARY))
 
     @contextmanager
     def attend_round(self, *, is_random: bool) -> Iterator[None]:
@@ -226,6 +230,9 @@ class EndpointOperator(Operator):
     """The service is available while the client gets its page."""
 
     SERVICE = "web"
+
+    def has_hard_recovery(self) -> bool:
+        return "on_fail" in self.trial.expected.services
 
     def locate_service(self) -> str:
         return self.trial.judge.owner if self.trial.judge.is_served else ""

@@ -30,6 +30,7 @@ from standfast.services.scheduler.placement import (
     make_constraints,
 )
 from standfast.services.scheduler.scheduler_context import SchedulerContext
+from standfast.services.state.on_fail import list_hard_recovery_services
 from standfast.services.state.record import Goal, ServiceRecord, ServiceState
 from standfast.wire.health import OverdueAction
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
@@ -65,7 +66,10 @@ def _find_blocked_move(state: ClusterState, member: Member) -> Reason:
 
 
 def _list_blocked_moves(state: ClusterState, member: Member) -> list[ServiceRecord]:
-    """Return the member's instances that are to start again, but whose stop, or that of a dependent, is overdue."""
+    """Return the member's instances that are to start again, but whose stop, or that of a dependent, is overdue.
+
+    An overdue stop has the policy of a failed one, so only the instances with hard recovery count.
+    """
     overdue = {remark.service for remark in member.remarks if remark.check == OverdueAction.STOP}
     node = state.name_of(member.nodeid)
     overdue |= {  # a demotion is a call of the copy's agent
@@ -78,6 +82,7 @@ def _list_blocked_moves(state: ClusterState, member: Member) -> list[ServiceReco
         for record in (state.services if overdue else ())
         if record.owner == member.nodeid
         and record.state in STOPPING_STATES
+        and record.name in list_hard_recovery_services(state.config)
         and _is_to_keep_running(record)
         and any(other.name in overdue for other in (record, *list_stopping_dependents(state, record)))
     ]

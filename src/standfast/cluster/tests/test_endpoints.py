@@ -150,7 +150,7 @@ def test_failed_stop_during_the_recovery_fences_no_node(services, instance, stuc
 
 
 def test_stop_that_an_impaired_node_cannot_run_during_the_recovery_fences_no_node():
-    cluster = ConstrainedCluster(DOMAIN, write_service())
+    cluster = ConstrainedCluster(DOMAIN, write_service().replace("<service ", '<service hardrecovery="1" '))
     owner = cluster.state.service(WEB).owner
     cluster.tell("agents by hand")
     report(cluster, "---")

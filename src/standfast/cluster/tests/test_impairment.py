@@ -19,6 +19,8 @@ from standfast.wire.control.quorum_loss import describe_quorum_loss
 from standfast.wire.health import Check, OverdueAction, Severity, WarningFields
 from standfast.wire.reasons import NO_REASON, ReasonCode
 
+HARD_WEB = WEB.replace('name="web"', 'name="web" hardrecovery="1"')
+
 
 def warn(cluster, node, check=Check.DISK_FAILURE, service=""):
     remark = Remark(service, "it is sick; repair it", check.value, WarningFields("it is sick", "repair it"))
@@ -86,13 +88,25 @@ def test_wait_names_the_impaired_node():
     ],
 )
 def test_node_that_blocks_a_move_is_fenced_only_for_a_healthy_one(command, impaired, is_fenced):
-    cluster = ConstrainedCluster(WEB)
+    cluster = ConstrainedCluster(HARD_WEB)
     for node in impaired:
         warn(cluster, node, Check.CLOCK)
     cluster.tell("agents by hand", command)
     warn(cluster, 3, OverdueAction.STOP, "service:web")
     assert bool(cluster.state.fence.history) == is_fenced
     assert cluster.state.service("service:web").owner == (2 if is_fenced else 3)
+
+
+@pytest.mark.parametrize("policy", ["", 'on_fail="block"', 'on_fail="fence"', 'hardrecovery="1"'])
+def test_overdue_stop_fences_like_a_failed_one_despite_a_freeze_on_another_node(policy):
+    web = WEB.replace('name="web"', f'name="web" {policy}')
+    failed, overdue = (ConstrainedCluster(web, define("app")) for _ in range(2))
+    for cluster in (failed, overdue):
+        cluster.tell("ask -Z service:app by=1", "agents by hand", "ask -r service:web by=1")
+    failed.tell("ended 3 service:web failed")
+    warn(overdue, 3, OverdueAction.STOP, "service:web")
+    expected = policy in ('on_fail="fence"', 'hardrecovery="1"')
+    assert bool(overdue.state.fence.history) == bool(failed.state.fence.history) == expected
 
 
 def test_failed_disk_and_absent_node_allow_only_a_restart_in_place():
@@ -110,7 +124,7 @@ def test_failed_disk_and_absent_node_allow_only_a_restart_in_place():
 
 
 def test_service_that_exhausts_each_node_has_only_one_fenced():
-    cluster = ConstrainedCluster(WEB, nodes=("",) * 5)
+    cluster = ConstrainedCluster(HARD_WEB, nodes=("",) * 5)
     cluster.tell("agents by hand", "ask -r service:web by=1")
     warn(cluster, 3, OverdueAction.STOP, "service:web")
     cluster.tell("ended 2 service:web ok", "ask -r service:web by=1")
@@ -123,7 +137,7 @@ def test_service_that_exhausts_each_node_has_only_one_fenced():
     [("restart", [2], True), ("restart", [1, 2], False), ("disable", [], False)],
 )
 def test_blocked_recovery_fences_only_if_the_service_would_start_elsewhere(recovery, unready, is_fenced):
-    cluster = ConstrainedCluster(WEB.replace('name="web"', f'name="web" recovery="{recovery}"'))
+    cluster = ConstrainedCluster(HARD_WEB.replace('name="web"', f'name="web" recovery="{recovery}"'))
     for node in unready:
         report(cluster, node, make_result())
     cluster.tell("agents by hand", "check service:web failed")
@@ -205,7 +219,7 @@ def test_restart_is_refused_if_a_dependent_on_another_node_cannot_stop():
     [
         ("drain 1 by=2", 5, True),
         ("ask -r service:db by=2", 5, True),
-        ("check service:vip failed", 5, True),
+        ("check service:vip failed", 5, False),
         ("drain 1 by=2", -1, False),
         ("ask -d service:db by=2", 5, False),
     ],
@@ -363,7 +377,9 @@ def test_failed_copy_that_cannot_stop_is_spared_if_the_election_needs_its_data(o
 def start_rivals(rule, spare_cpus):
     """Return a cluster with db on node 2, and on node 1 a less important job that cannot share a node with it."""
     job = define("job", rule, options='priority="1"')
-    cluster = ConstrainedCluster(define("db", CPU), job, nodes=list_nodes(1, 1, spare_cpus))
+    cluster = ConstrainedCluster(
+        define("db", CPU, options='hardrecovery="1"'), job, nodes=list_nodes(1, 1, spare_cpus)
+    )
     cluster.tell("ask -d service:job by=1", "ask -r service:db by=1 on=2", "ask -e service:job by=1 on=1")
     return cluster
 

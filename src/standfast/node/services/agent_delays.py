@@ -71,7 +71,8 @@ class AgentDelays:
             is_failing = now_s - shortage.last_s <= STOP_GAP_S
             if stopping is not None and is_failing and shortage.last_s - shortage.first_s >= STOP_DELAY_S_MAX:
                 problem = f"its node has been unable to run its stop for more than {STOP_DELAY_S_MAX} s"
-                yield stopping, OverdueAction.STOP, WarningFields(problem, SHORTAGE_REMEDY)
+                remedy = "fix the shortage, or fail over with: standfast fence node NODE"
+                yield stopping, OverdueAction.STOP, WarningFields(problem, remedy)
         for service, (call, began_s, limit_s) in self._checks.items():
             if now_s - began_s >= limit_s:
                 warning = WarningFields(

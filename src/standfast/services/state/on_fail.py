@@ -2,10 +2,12 @@
 
 from msgspec.structs import replace
 
-from standfast.conf.instances import is_primary
+from standfast.conf.instances import is_primary, list_instances
 from standfast.conf.model import Cluster, Service
 from standfast.conf.policy_model import OnFail
-from standfast.ids import NodeId
+from standfast.conf.syntax.values import read_flag
+from standfast.ids import NodeId, ServiceName
+from standfast.services.identity_cache import cache_by_identity
 from standfast.services.instance_index import index_instances
 from standfast.services.state.proposal import Stop
 from standfast.services.state.record import FailedStop, Goal, Intent, ServiceRecord, ServiceState
@@ -16,6 +18,21 @@ def is_fenced_on_failed_stop(service: Service) -> bool:
     """Return True for on_fail="fence". For a failed stop, that is the default of a clone with primaries."""
     has_primaries = service.clone is not None and service.clone.primaries > 0
     return service.on_fail is OnFail.FENCE or (has_primaries and service.on_fail is OnFail.RECOVER)
+
+
+@cache_by_identity
+def list_hard_recovery_services(config: Cluster) -> tuple[ServiceName, ...]:
+    """Return the instances whose failed stop gets their node fenced. `hardrecovery` may be on a shared definition."""
+    rm = config.rm
+    shared = {(element.type, element.get("name")): element for element in rm.resources if element.get("name")}
+    elements = (
+        (s, shared.get((s.element.type, s.element.get("ref")), s.element)) for s in list_instances(config)
+    )
+    return tuple(
+        s.name
+        for s, element in elements
+        if is_fenced_on_failed_stop(s) or read_flag(element.get("hardrecovery") or "0")
+    )
 
 
 def apply_on_fail(record: ServiceRecord, config: Cluster, text: str) -> ServiceRecord:
