@@ -160,12 +160,20 @@ def test_interface_that_is_down_is_told_apart(link: Cable) -> None:
     assert link.node.agent("ip", "status", address=VIP, monitor_link="0").returncode == 2
 
 
-def test_deep_status_fails_when_the_address_does_not_answer(link: Cable) -> None:
-    assert link.node.agent("ip", "start", address=VIP).returncode == 0
+def test_address_starts_and_passes_its_monitor_without_answering_ping(link: Cable) -> None:
     link.node.ip("link", "set", "lo", "down")  # what a machine sends to itself goes through lo
-    assert link.node.agent("ip", "status", address=VIP).returncode == 0
-    ended = link.node.agent("ip", "status", address=VIP, OCF_CHECK_LEVEL="10")
-    assert (ended.returncode, ended.stdout) == (7, f"resource: {VIP} does not answer an echo request\n")
+    assert link.node.agent("ip", "start", address=VIP).returncode == 0
+    assert link.node.agent("ip", "status", address=VIP, OCF_CHECK_LEVEL="10").returncode == 0
+
+
+def test_brief_loss_of_the_link_is_tolerated(link: Cable) -> None:
+    assert link.node.agent("ip", "start", address=VIP).returncode == 0
+    cut(link)
+    repair = threading.Timer(1.5, link.peer.ip, ("link", "set", "eth0", "up"))
+    repair.start()
+    ended = link.node.agent("ip", "status", address=VIP)
+    repair.join()
+    assert ended.returncode == 0
 
 
 def test_address_without_a_static_neighbour_names_the_cure(link: Cable) -> None:

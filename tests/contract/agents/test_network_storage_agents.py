@@ -75,6 +75,15 @@ def test_file_system_of_a_server_stays_while_another_service_uses_it(bench: Benc
     assert bench.agent("netfs", "status", **given)[0] == 7
 
 
+def test_share_on_which_root_may_not_write_passes_its_monitor(bench: Bench) -> None:
+    given = {"mountpoint": str(bench.folder / "data"), "host": "filer", "export": "/export"}
+    bench.agent("netfs", "start", **given)
+    subprocess.run(bench.command("chattr", "+i", given["mountpoint"]), check=True, timeout=60)
+    assert bench.agent("netfs", "start", **given) == (0, "")
+    assert bench.agent("netfs", "status", 20, **given) == (0, "")
+    assert bench.agent("netfs", "stop", **given)[0] == 0
+
+
 def users_of_another(bench: Bench) -> list[int]:
     """Who uses a file system that nobody uses: all files of all processes are looked at for it."""
     ask = "from standfast.agents.storage.occupants import *; print(*(p.pid for p in find_processes_using_device('511:511')))"

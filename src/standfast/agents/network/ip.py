@@ -30,8 +30,7 @@ from standfast.agents.network.iproute import add_address, remove_address
 from standfast.agents.network.kernel_interfaces import interfaces
 from standfast.agents.network.neighbours import REPEAT_GAPS_MS, link_of
 from standfast.conf.syntax.values import parse_zone
-from standfast.linux.icmp_echo import answers_echo
-from standfast.linux.waiting import pause, wait_until
+from standfast.linux.waiting import pause, retry, wait_until
 from standfast.this_machine.own_configuration import (
     is_primary_address,
     is_vip_without_static_address,
@@ -41,11 +40,15 @@ from standfast.this_machine.own_configuration import (
 from standfast.wire.paths import PREFIX_VARIABLE
 
 RETURN_S = 10.0  # how long a network that is restarted may take to have a static address again
+LINK_LOSS_S = 3.0  # how long a link may be down, as during a renegotiation or a reset of its driver
 _PAUSE_S = 0.1
-ECHO_DEPTH = 10  # from this depth on, a status check also asks the address for an echo
 COROSYNC_CONF = "/etc/corosync/corosync.conf"
 
 _LINK = re.compile(r"^\s*ring[0-7]_addr\s*:\s*(\S+)", re.MULTILINE)
+
+
+class _LinkLostError(contract.OperationError):
+    """The interface of a virtual IP has no link."""
 
 
 def _start(env: Mapping[str, str], out: TextIO) -> None:
@@ -175,7 +178,16 @@ def _stop(env: Mapping[str, str], out: TextIO) -> None:
     pause(min(contract.read_integer_parameter(env, "sleeptime"), contract.time_left_s(env)))
 
 
-def _status(env: Mapping[str, str], out: TextIO) -> None:
+def _status(env: Mapping[str, str], _out: TextIO) -> None:
+    retry(
+        lambda: _check_virtual_ip(env),
+        lambda error: isinstance(error, _LinkLostError),
+        min(LINK_LOSS_S, contract.time_left_s(env) / 2),
+        _PAUSE_S,
+    )
+
+
+def _check_virtual_ip(env: Mapping[str, str]) -> None:
     wanted = _read_virtual_ip_config(env)
     address = wanted.address
     if loopback_claims.is_loopback(address):
@@ -200,12 +212,10 @@ def _status(env: Mapping[str, str], out: TextIO) -> None:
             contract.Exit.NOT_RUNNING, f'another machine on "{interface.name}" has {address} too'
         )
     if wanted.monitors_link and not interface.has_link:
-        raise contract.OperationError(
+        raise _LinkLostError(
             contract.Exit.NOT_RUNNING,
             f'"{interface.name}", which has {address}, {interface.describe_lost_link()}',
         )
-    if contract.get_check_depth(env) >= ECHO_DEPTH:
-        _check_ping_reply(address, out)
     if not interface.is_up:
         raise contract.OperationError(
             contract.Exit.ARGUMENT, f'"{interface.name}", which has {address}, is down'
@@ -221,7 +231,7 @@ def _restore_virtual_ip(env: Mapping[str, str], out: TextIO) -> None:
     give_up = time.monotonic() + min(RETURN_S, contract.time_left_s(env) / 2)
     wait_until(lambda: not _are_vip_and_static_ip_gone(env), give_up - time.monotonic(), _PAUSE_S)
     contract.retry_generic_errors(lambda: _start(env, out), give_up - time.monotonic(), _PAUSE_S)
-    _status({**env, "OCF_CHECK_LEVEL": str(ECHO_DEPTH)}, out)
+    _check_virtual_ip(env)
 
 
 def _are_vip_and_static_ip_gone(env: Mapping[str, str]) -> bool:
@@ -235,14 +245,6 @@ def _are_vip_and_static_ip_gone(env: Mapping[str, str]) -> bool:
         or _find_valid_assignments(known, wanted)
         or any(_has_static_address(env, interface, wanted.address) for interface in known)
     )
-
-
-def _check_ping_reply(address: Address, out: TextIO) -> None:
-    answered = answers_echo(address)
-    if answered is None:
-        contract.log_line(out, f"skipped the echo request to {address}: raw sockets are not permitted here")
-    elif not answered:
-        raise contract.OperationError(contract.Exit.NOT_RUNNING, f"{address} does not answer an echo request")
 
 
 def _read_virtual_ip_config(env: Mapping[str, str]) -> VirtualIpConfig:

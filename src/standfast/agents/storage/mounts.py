@@ -3,9 +3,11 @@
 Source: mount(8).
 """
 
+import errno
 import os
 import stat
 from collections.abc import Mapping
+from contextlib import suppress
 from pathlib import Path
 from typing import TextIO
 
@@ -64,7 +66,7 @@ def mount(env: Mapping[str, str], words: tuple[str, ...]) -> None:
 def check_mount_health(env: Mapping[str, str], out: TextIO, point: str) -> None:
     """Check a mounted file system at the requested depth. Raises OperationError if it is not working.
 
-    A full file system only causes a warning.
+    A full file system only causes a warning. Root need not have access, which root_squash denies on NFS.
     """
     depth = get_check_depth(env)
     found = find_mount_at(point)
@@ -74,10 +76,10 @@ def check_mount_health(env: Mapping[str, str], out: TextIO, point: str) -> None:
         if not stat.S_ISDIR(Path(point).stat().st_mode):
             raise OperationError(Exit.GENERIC, f"{point} is not a directory")
         if depth >= LIST_DEPTH:
-            with os.scandir(point) as entries:
+            with suppress(PermissionError), os.scandir(point) as entries:
                 next(entries, None)
         if "ro" not in found.options:
-            is_full = depth >= WRITE_DEPTH and not _try_test_write(Path(point))
+            is_full = depth >= WRITE_DEPTH and not _try_test_write(env, Path(point))
             warn_if_nearly_full(env, out, point, has_refused=is_full)
     except OSError as error:
         raise OperationError(
@@ -85,11 +87,15 @@ def check_mount_health(env: Mapping[str, str], out: TextIO, point: str) -> None:
         ) from None
 
 
-def _try_test_write(directory: Path) -> bool:
+def _try_test_write(env: Mapping[str, str], directory: Path) -> bool:
     """Perform a test write. Return False if the disk is full or the quota is exceeded."""
     try:
         _write_test_file(directory)
+    except PermissionError:
+        return True
     except OSError as error:
+        if error.errno == errno.EROFS and env.get("OCF_RESOURCE_TYPE") == "netfs":
+            return True  # the share is exported read-only
         if error.errno not in NO_ROOM:
             raise
         return False
