@@ -23,6 +23,7 @@ from typing import NoReturn, TextIO, TypeVar
 from standfast.linux.file_replacement import replace_file, sync_directory
 from standfast.linux.waiting import retry
 from standfast.resources.builtin import BUILTIN_AGENTS, render_metadata
+from standfast.resources.declaration import HANG_S
 from standfast.resources.value_rules import ParameterRole
 from standfast.this_machine.parameter_rules import find_invalid_values
 from standfast.wire.agent_calls import (
@@ -326,6 +327,13 @@ def get_probe_timeout_s(env: Mapping[str, str]) -> float:
     """Return how long a monitor waits for an answer: until the daemon times the monitor out, and so repeats it once."""
     text = env.get(DEADLINE_VARIABLE, "")
     return max(PROBE_S_MIN, float(text) + _KILL_DELAY_S - time.monotonic()) if text else MANUAL_RUN_S_MAX
+
+
+def get_hang_timeout_s(env: Mapping[str, str], default_s: float = HANG_S) -> float:
+    """Return how long a monitor waits for a hung program: its whole timeout if that is exact, else `default_s`."""
+    # Unless the timeout is exact, the daemon allows far more time than the agent declares.
+    is_exact = time_left_s(env) <= get_operation_timeout_s(env)
+    return get_probe_timeout_s(env) if is_exact else min(default_s, get_probe_timeout_s(env))
 
 
 def try_briefly(call: Callable[[], _Result], limit_s: float) -> _Result | None:

@@ -7,6 +7,7 @@ from standfast.conf.model import Arguments
 from standfast.conf.policy_model import Role
 from standfast.resources.agent import Action
 from standfast.resources.builtin import BUILTIN_AGENTS
+from standfast.resources.declaration import RESPONSE_CHECK
 from standfast.resources.ocf_agents import PREFIX, strip_provider
 from standfast.resources.resource import ResourceKey, ResourceNode, iter_subtree
 from standfast.wire.agent_calls import START_DEPTH_VARIABLE
@@ -32,6 +33,12 @@ STILL_HERE = 150  # exit code of a stop or a migration: the resource is certainl
 RUN_S_MAX = 600  # action timeout, unless the agent declares a longer one
 STATUS_S_MAX = 120  # status check timeout, unless the agent declares a longer one
 
+_RESPONSE_CHECKS = frozenset(
+    (kind, action.depth, action.timeout_s)
+    for kind, agent in BUILTIN_AGENTS.items()
+    for action in agent.actions
+    if (action.depth, action.interval_s, action.timeout_s) == RESPONSE_CHECK
+)
 _TEXTS = {
     0: "success",
     1: "generic error",
@@ -74,7 +81,8 @@ def get_action_timeout_s(node: ResourceNode, operation: AgentOperation, depth: i
     """Return the number of seconds after which the agent is killed.
 
     A timeout from cluster.conf applies exactly. A timeout declared by the agent can only extend the default limit,
-    unless `__enforce_timeouts` is set or the action is `notify` or `replicate`, for which other copies wait.
+    unless `__enforce_timeouts` is set, or the action is a built-in agent's RESPONSE_CHECK, or it is `notify` or
+    `replicate`, for which other copies wait.
     """
     # Differs from rgmanager, where an agent may run forever: a hung agent must result in a reported failure.
     longest_s = STATUS_S_MAX if operation is AgentOperation.STATUS else RUN_S_MAX
@@ -84,6 +92,7 @@ def get_action_timeout_s(node: ResourceNode, operation: AgentOperation, depth: i
     is_exact = (
         action.timeout_written
         or node.place.enforce_timeouts
+        or (node.type.lower(), depth, action.timeout_s) in _RESPONSE_CHECKS
         or operation in (AgentOperation.NOTIFY, AgentOperation.REPLICATE)
     )
     return action.timeout_s if is_exact else max(action.timeout_s, longest_s)

@@ -14,6 +14,7 @@ from standfast.resources.builtin_balancer import LVS, LVS_SYNC
 from standfast.resources.declaration import (
     KILL,
     RELOAD_ACTION,
+    RESPONSE_CHECK,
     SERVICE_PARAMETERS,
     SHUTDOWN_WAIT,
     AgentDeclaration,
@@ -232,7 +233,7 @@ def _declare_container_agent(kind: str, package: str, shortdesc: str) -> AgentDe
             SHUTDOWN_WAIT,
             KILL,
         ),
-        actions=declare_actions(0, 0, (0, 10, 30), (10, 60, 30)),
+        actions=declare_actions(0, 0, (0, 10, 30), RESPONSE_CHECK),
         maxinstances=1,
         rules={
             "name": make_identity_parameter_rule(

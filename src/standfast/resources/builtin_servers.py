@@ -10,6 +10,7 @@ from standfast.resources.declaration import (
     KILL,
     RELOAD_ACTION,
     RELOAD_SERVER,
+    RESPONSE_CHECK,
     SERVICE_NAME,
     SHUTDOWN_WAIT,
     AgentDeclaration,
@@ -32,7 +33,7 @@ from standfast.resources.value_rules import (
 )
 
 _RECOVERY_S = 86_400  # start timeout; a database killed during crash recovery would have to start over
-_CHECKS = ((0, 60, 10), (10, 300, 30))
+_CHECKS = ((0, 60, 10), RESPONSE_CHECK)
 _ACTIONS = declare_actions(0, 0, *_CHECKS)
 _DATABASE_ACTIONS = declare_actions(_RECOVERY_S, 0, *_CHECKS)
 _STARTUP_WAIT = "Without effect: crash recovery may take as long as it needs"
@@ -265,7 +266,7 @@ SAMBA = AgentDeclaration(
         Parameter("nmbd_options", "Additional options for nmbd"),
         *_COMMON_PARAMETERS,
     ),
-    actions=(*declare_actions(0, 0, (0, 30, 0), (10, 300, 30)), RELOAD_ACTION),
+    actions=(*declare_actions(0, 0, (0, 30, 0), RESPONSE_CHECK), RELOAD_ACTION),
     rules={"nmbd_options": OPTIONAL_WORDS, **declare_server_rules("smbd_options")},
     program=RequiredProgram("samba", ("smbd",)),
     units=("smbd", "nmbd", "smb", "nmb"),

@@ -112,7 +112,11 @@ def compute_ms_since_last_check(
 
     The result is 0 for an unscheduled round, which is triggered by a process exit.
     """
-    due = [c.last_ms for c in schedule.timers if c.interval_ms and c.due_ms <= round_ms and c.key in keys]
+    # A timer that a deeper check always overrides is never reset, so only the checks that ran count.
+    ran = {(check.key, check.depth) for check in find_due_checks(schedule, round_ms) if check.key in keys}
+    due = [
+        timer.last_ms for timer in schedule.timers if timer.interval_ms and (timer.key, timer.depth) in ran
+    ]
     return now_ms - min(due) if due else 0
 
 

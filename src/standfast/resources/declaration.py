@@ -38,6 +38,14 @@ class AgentDeclaration(AgentMetadata, frozen=True, kw_only=True):
 StatusCheck = tuple[int, int, int]
 """A status check as (depth, interval in seconds, timeout in seconds)."""
 
+RESPONSE_INTERVAL_S = 10
+RESPONSE_TIMEOUT_S = 20
+RESPONSE_CHECK: StatusCheck = (10, RESPONSE_INTERVAL_S, RESPONSE_TIMEOUT_S)
+"""The check that waits for a server's response. Unlike other declared timeouts, its timeout applies exactly."""
+
+HANG_S = 2 * RESPONSE_TIMEOUT_S
+"""How long a server may hang, since a check that times out is repeated. It outlasts a disk freeze of 30 s."""
+
 
 def declare_actions(start_s: int, stop_s: int, *checks: StatusCheck, **others_s: int) -> tuple[Action, ...]:
     """Return the standard actions with timeouts in seconds (0: none). `others_s` adds further actions by name."""

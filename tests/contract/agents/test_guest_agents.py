@@ -91,6 +91,19 @@ def test_paused_container_fails_its_monitor(bench: Bench) -> None:
     assert bench.agent("docker", "status", name="web") == (1, "docker:web: container web is paused\n")
 
 
+@pytest.mark.long
+def test_hung_container_does_not_get_the_whole_stop_timeout(bench: Bench) -> None:
+    with subprocess.Popen(("sleep", "51")) as container:
+        bench.set_state({"web": container.pid, "config": {"StopSignal": "SIGWINCH"}})
+        bench.given_s = 3
+        assert bench.agent("docker", "status", 10, name="web", monitor_cmd="sleep 6")[0] == 1
+        (marker,) = bench.folder.rglob("unanswered-monitors/*")
+        os.utime(marker, (0, 0))
+        bench.given_s = 55
+        status, text = bench.agent("docker", "stop", name="web")
+        assert (status, "did not exit within 20 s" in text, marker.exists()) == (0, True, False)
+
+
 def test_unrecorded_container_has_not_stopped_if_its_daemon_only_fails(bench: Bench) -> None:
     break_docker(bench, "Error response from daemon: context deadline exceeded")
     assert bench.agent("docker", "stop", name="web")[0] == 1

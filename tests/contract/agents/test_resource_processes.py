@@ -118,7 +118,9 @@ def test_suspended_program_fails_its_check_and_ends_in_order_with_its_worker(ben
     leader = os.getpgid(left(bench))
     os.killpg(leader, signal.SIGSTOP)
     assert eventually(lambda: is_suspended(leader))  # which it is when it gets a processor next
+    usual_s, bench.given_s = bench.given_s, 1
     status, text = bench.agent("process", "status", **given)
+    bench.given_s = usual_s
     assert (status, "is suspended by a signal" in text) == (1, True)
     assert bench.agent("process", "stop", **given) == (0, "")
     assert (bench.folder / "saved").exists()
@@ -127,7 +129,7 @@ def test_suspended_program_fails_its_check_and_ends_in_order_with_its_worker(ben
 def test_program_that_is_suspended_for_a_moment_is_well(bench: Bench) -> None:
     given = perl(
         bench,
-        f"fork or do {{ {AWAIT_GO.replace('go', 'left')} sleep 1; kill CONT, getppid; exit }}; "
+        f"fork or do {{ {AWAIT_GO.replace('go', 'left')} sleep 6; kill CONT, getppid; exit }}; "
         f"fork or do {{ kill STOP, getppid; {TITLED} }}; sleep;",
     )
     bench.agent("process", "start", **given)

@@ -7,6 +7,7 @@ import math
 import re
 import shlex
 import signal
+import time
 from collections.abc import Mapping
 from contextlib import suppress
 from typing import TextIO
@@ -20,6 +21,7 @@ from standfast.agents.contract import (
     OperationError,
     build_agent_entry_point,
     get_check_depth,
+    get_hang_timeout_s,
     get_probe_timeout_s,
     locate_process_record,
     locate_resource_run_file,
@@ -29,9 +31,8 @@ from standfast.agents.contract import (
     warn,
     write_file_atomically,
 )
-from standfast.agents.program_stop import ProcessStopper
+from standfast.agents.program_stop import FAILED_S, ProcessStopper
 from standfast.agents.programs import REPORT_BYTES_MAX, run_checked, run_program, summarize_failure
-from standfast.agents.servers.resource_processes import SUSPENDED_S_MAX
 from standfast.agents.servers.server_process import (
     find_main_pid,
     has_main_process_ended,
@@ -48,12 +49,16 @@ from standfast.linux.process_table import (
     read_start_time,
 )
 from standfast.linux.waiting import retry, wait_until
+from standfast.resources.declaration import HANG_S
 from standfast.this_machine.process_settings import parse_signal
 
 ANSWER_S_MAX = 20.0  # how long a stop retries a failing inspect command
 COMMAND_DEPTH = 10  # from this depth on, a status check also runs monitor_cmd inside
 _PAUSE_S = 0.5
 _STOP_SIGNALS = "stop-signals"  # below the run directory
+_UNANSWERED = (
+    "unanswered-monitors"  # likewise; a file is as old as the first monitor_cmd that has not returned
+)
 _NO_DAEMON = re.compile(
     "Cannot connect to the Docker daemon at unix:|dial unix .*(no such file|connection refused)"
 )
@@ -109,6 +114,14 @@ def _read_stop_signal(env: Mapping[str, str]) -> int:
         return parse_signal(locate_resource_run_file(env, _STOP_SIGNALS).read_text())
     except (OSError, ValueError):
         return signal.SIGTERM
+
+
+def _is_hung(env: Mapping[str, str]) -> bool:
+    """Return whether monitor_cmd has gone unanswered through a monitor and most of its repetition."""
+    try:
+        return time.time() - locate_resource_run_file(env, _UNANSWERED).stat().st_mtime > HANG_S * 0.75
+    except OSError:
+        return False
 
 
 def _stop_init_process(
@@ -193,7 +206,8 @@ class _Engine(Struct, frozen=True):
         )
 
     def remove(self, env: Mapping[str, str], out: TextIO, name: str) -> None:
-        wait_s = int(text) if (text := parameter(env, "shutdown_wait")) else math.inf
+        usual_s = FAILED_S if _is_hung(env) else math.inf
+        wait_s = int(text) if (text := parameter(env, "shutdown_wait")) else usual_s
         found = None
         try:
             found = retry(
@@ -225,6 +239,7 @@ class _Engine(Struct, frozen=True):
         # The engine can lose track of a running container, for example after a storage change.
         stop_server(env, out, wait_s=wait_s, number=_read_stop_signal(env))
         remove_file(locate_resource_run_file(env, _STOP_SIGNALS))
+        remove_file(locate_resource_run_file(env, _UNANSWERED))
 
     def start(self, env: Mapping[str, str], out: TextIO) -> None:
         name = parameter(env, "name")
@@ -258,12 +273,13 @@ class _Engine(Struct, frozen=True):
                 raise
             log_line(out, f"{failure}; the main process of {name} is still running")
             return
+        if found is not None and found.state.status == "paused":
+            self.await_unpause(env, name)
+            found = self.inspect(name)
         if found is None or not found.state.is_running:
             ending = "" if found is None else found.state.exit_description
             raise OperationError(Exit.NOT_RUNNING, f"container {name} is not running{ending}")
         _record_container(env, found)
-        if found.state.status == "paused":  # Docker counts that as running, unlike Podman
-            self.await_unpause(env, name)
         if get_check_depth(env) >= COMMAND_DEPTH:
             self.run_monitor_command(env)
 
@@ -274,19 +290,26 @@ class _Engine(Struct, frozen=True):
             found = self.inspect(name)
             return found is None or found.state.status != "paused"
 
-        if not wait_until(is_unpaused, min(SUSPENDED_S_MAX, time_left_s(env) / 2), _PAUSE_S):
+        if not wait_until(is_unpaused, get_hang_timeout_s(env), _PAUSE_S):
             raise OperationError(Exit.GENERIC, f"container {name} is paused")
 
     def run_monitor_command(self, env: Mapping[str, str]) -> None:
         if check := shlex.split(parameter(env, "monitor_cmd")):
             prefix = (self.program, "exec", parameter(env, "name"))
             shown = " ".join((*prefix, check[0], "..."))
+            marker = locate_resource_run_file(env, _UNANSWERED)
+            with suppress(OSError):
+                if not marker.exists():
+                    write_file_atomically(marker, b"")
             try:
                 run_checked(
                     (*prefix, *check), package=self.package, limit_s=get_probe_timeout_s(env), shown=shown
                 )
             except OperationError as failure:
                 raise NotReadyError(str(failure)) from failure
+            finally:
+                if time_left_s(env) > 0:
+                    remove_file(marker)
 
 
 def build_container_agent(program: str, package: str) -> Main:

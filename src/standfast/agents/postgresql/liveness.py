@@ -6,7 +6,6 @@ Source: pg_isready(1); the PostgreSQL documentation, "Shutting Down the Server";
 import math
 import subprocess
 import time
-from collections.abc import Mapping
 from contextlib import suppress
 from enum import IntEnum
 
@@ -14,19 +13,17 @@ from standfast.agents.contract import (
     Exit,
     OperationError,
     get_check_depth,
-    get_operation_timeout_s,
-    get_probe_timeout_s,
-    time_left_s,
+    get_hang_timeout_s,
+    read_integer_parameter,
 )
 from standfast.agents.postgresql import sql
 from standfast.agents.postgresql.instance import Instance, Postmaster, read_text
 from standfast.agents.postgresql.processes import list_children
-from standfast.agents.postgresql.progress import read_activity
+from standfast.agents.postgresql.progress import DEFAULT_TIMEOUT_S, read_activity
 from standfast.agents.servers.server_agent import ANSWER_DEPTH
 
 SHUTDOWN_S_MAX = 20.0  # a shutdown cannot be cancelled, and a smart one waits for sessions without a limit
 STALL_S_MAX = 60.0  # of a crash recovery
-DEFAULT_PING_S = 20  # the default monitor timeout would delay the failover of a hung primary by minutes
 
 _STAMP = "rejecting"  # the server's progress while it rejects connections; its modification time is the last change
 
@@ -49,33 +46,32 @@ def ping_server(instance: Instance, limit_s: int) -> int:
     return instance.spawn(words, subprocess.DEVNULL, subprocess.DEVNULL).wait()
 
 
-def get_ping_timeout_s(env: Mapping[str, str]) -> int:
-    """Return how long a primary has to answer: the monitor's timeout if one is configured, else DEFAULT_PING_S."""
-    # Unless the timeout is configured, the daemon allows far more time than the agent declares.
-    is_configured = time_left_s(env) <= get_operation_timeout_s(env)
-    return math.ceil(get_probe_timeout_s(env)) if is_configured else DEFAULT_PING_S
-
-
 def check_liveness(instance: Instance) -> None:
-    """Raise OperationError if a shutdown does not end, or a primary does not respond or recover."""
+    """Raise OperationError if a shutdown does not end, or a primary does not respond or recover.
+
+    A longer `stall_timeout` extends each limit, because a frozen disk can cause any of these.
+    """
+    stall_s = read_integer_parameter(instance.env, "stall_timeout")
+    shutdown_s, recovery_s = max(SHUTDOWN_S_MAX, stall_s), max(STALL_S_MAX, stall_s)
     server = instance.find_postmaster()
     if server and server.status == "stopping":
-        if _measure_stall_s(instance, f"{server.pid} stopping") > SHUTDOWN_S_MAX:
+        if _measure_stall_s(instance, f"{server.pid} stopping") > shutdown_s:
             raise OperationError(
                 Exit.GENERIC,
-                f"PostgreSQL has been shutting down for more than {SHUTDOWN_S_MAX:.0f} s, and rejects connections",
+                f"PostgreSQL has been shutting down for more than {shutdown_s:.0f} s, and rejects connections",
             )
     elif get_check_depth(instance.env) >= ANSWER_DEPTH and not instance.is_standby():
-        answer = ping_server(instance, get_ping_timeout_s(instance.env))
+        limit_s = get_hang_timeout_s(instance.env, max(DEFAULT_TIMEOUT_S, stall_s))
+        answer = ping_server(instance, math.ceil(limit_s))
         if answer == Ping.NO_RESPONSE:
             raise OperationError(Exit.GENERIC, "PostgreSQL is running but not responding")
         if answer != Ping.REJECTED or server is None:
             with suppress(OSError):
                 (instance.work / _STAMP).unlink()
-        elif _measure_stall_s(instance, _read_recovery_progress(server)) > STALL_S_MAX:
+        elif _measure_stall_s(instance, _read_recovery_progress(server)) > recovery_s:
             raise OperationError(
                 Exit.GENERIC,
-                f"PostgreSQL rejects connections, and its recovery has made no progress for {STALL_S_MAX:.0f} s",
+                f"PostgreSQL rejects connections, and its recovery has made no progress for {recovery_s:.0f} s",
             )
 
 

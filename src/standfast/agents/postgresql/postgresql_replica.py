@@ -32,7 +32,7 @@ from standfast.agents.postgresql.conditions import DROPPED_MARK, NOREAD_MARK, ad
 from standfast.agents.postgresql.instance import Instance, switch_user, update_file
 from standfast.agents.postgresql.liveness import check_liveness
 from standfast.agents.postgresql.observer_process import maintain_observer, stop_observer
-from standfast.agents.postgresql.progress import ROUND_S
+from standfast.agents.postgresql.progress import ROUND_S, read_stall_timeout_s
 from standfast.agents.postgresql.reachability import add_reachability
 from standfast.agents.postgresql.supervision import supervise_action
 from standfast.agents.postgresql.unlogged_data import add_unlogged_data
@@ -209,7 +209,9 @@ def _check_status(instance: Instance, _out: TextIO) -> None:
     instance.load_state()
     with processes.switch_to_root():
         try:
-            server_process.check_main_process_running(instance.env, "PostgreSQL")
+            server_process.check_main_process_running(
+                instance.env, "PostgreSQL", read_stall_timeout_s(instance)
+            )
         except OperationError:
             if record.exists() and not instance.state.is_rewound:
                 raise

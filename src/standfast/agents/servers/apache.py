@@ -19,7 +19,7 @@ from standfast.agents.programs import run_program
 from standfast.agents.servers import server_agent
 from standfast.agents.servers.default_sockets_and_pid_files import link_default_path
 from standfast.agents.servers.listen_addresses import choose_listen_hosts, plan_private_hosts, read_interfaces
-from standfast.agents.servers.listening import HTTP_PROBE
+from standfast.agents.servers.listening import CLOSE_PROBE
 from standfast.agents.servers.server_process import Command
 from standfast.agents.servers.unit_environment import build_rlimit_at_least, read_shell_exports
 
@@ -224,7 +224,7 @@ main = server_agent.build_server_agent(
     server_agent.ServerDefinition(
         type="apache",
         command=_build_command,
-        probe=HTTP_PROBE,
+        probe=CLOSE_PROBE,
         startup_wait_s=30,
         reload_signal=signal.SIGUSR1,
         orphans_s=0.5,  # orphaned workers hold the port forever and have nothing to save

@@ -9,7 +9,7 @@ import re
 import socket
 import threading
 import time
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from ipaddress import ip_address
 from pathlib import Path
@@ -21,6 +21,7 @@ from standfast.agents.contract import PROBE_S_MIN
 
 _LISTEN = "0A"  # TCP_LISTEN
 _ACCEPTS = 0x10000  # the flag of a listening Unix socket
+_RESPONSE_BYTES = 1024
 _SOCKET = re.compile(r"socket:\[(\d+)\]")
 
 
@@ -34,15 +35,23 @@ class Endpoint(Struct, frozen=True, order=True):
 class ProtocolProbe(Struct, frozen=True, kw_only=True):
     """A protocol probe: the client's request and the acceptable prefixes of the response.
 
-    `responses` empty: it is enough that the server takes the connection.
+    Without `responses`, it is enough that the socket listens. No connection is made, because a proxy would forward it.
+    `closes` ends the client's side of the connection after the request. `reply` returns what to send in answer to the
+    response, if anything. `from_loopback` makes a loopback address the source of TCP connections.
     """
 
     request: bytes = b""
     responses: tuple[bytes, ...] = ()
+    closes: bool = False
+    reply: Callable[[bytes], bytes] = lambda _response: b""
+    from_loopback: bool = False
 
 
 HTTP_PROBE = ProtocolProbe(request=b"OPTIONS * HTTP/1.0\r\n\r\n", responses=(b"HTTP/",))
 """A request to the server itself, which runs no application (RFC 9110, 9.3.7)."""
+
+CLOSE_PROBE = ProtocolProbe(responses=(b"",), closes=True)
+"""An empty connection. Only a live worker closes it, and a web server does not log it."""
 
 
 def list_endpoints(pid: int) -> tuple[Endpoint, ...]:
@@ -86,7 +95,7 @@ def is_responding(
 ) -> bool:
     """Return whether the server responds on any endpoint within `limit_s`. `by_port` overrides the probe for some ports.
 
-    Unix sockets are tried first, because MariaDB blocks a host after many aborted connections. A silent endpoint may be
+    Unix sockets are tried first, because no firewall applies to them. A silent endpoint may be
     slow or speak another protocol, so its probe stays open while the next one is tried.
     """
     places = sorted(where, key=lambda place: place.port > 0)
@@ -113,19 +122,26 @@ def is_responding(
 
 
 def _probe_endpoint(where: Endpoint, exchange: ProtocolProbe, limit_s: float) -> bool:
+    if not exchange.responses:
+        return True
     try:
-        with _connect(where, limit_s) as connection:
-            if not exchange.responses:
-                return True
+        with _connect(where, exchange, limit_s) as connection:
             connection.sendall(exchange.request)
-            return connection.recv(64).startswith(exchange.responses)
+            if exchange.closes:
+                connection.shutdown(socket.SHUT_WR)
+            response = connection.recv(_RESPONSE_BYTES)
+            with suppress(OSError):
+                if reply := exchange.reply(response):
+                    connection.sendall(reply)
+            return response.startswith(exchange.responses)
     except OSError:
         return False
 
 
-def _connect(where: Endpoint, limit_s: float) -> socket.socket:
+def _connect(where: Endpoint, exchange: ProtocolProbe, limit_s: float) -> socket.socket:
     if where.port:
-        return socket.create_connection((where.host, where.port), limit_s)
+        source = ("::1" if ":" in where.host else "127.0.0.1", 0) if exchange.from_loopback else None
+        return socket.create_connection((where.host, where.port), limit_s, source)
     connection = socket.socket(socket.AF_UNIX)
     connection.settimeout(limit_s)
     try:

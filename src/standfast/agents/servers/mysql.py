@@ -12,6 +12,7 @@ import os
 import re
 import resource
 import shlex
+import struct
 from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
@@ -42,6 +43,7 @@ SEVERAL_X_SINCE = (8, 0, 21)  # the same for the X protocol of MySQL
 _VERSION = re.compile(r"Ver (\d+)\.(\d+)\.(\d+)-?(MariaDB)?")
 
 _GREETINGS = tuple(bytes([length]) for length in range(1, 256))  # first byte of the handshake
+_CAPABILITIES = 0x88201  # CLIENT_MYSQL, CLIENT_PROTOCOL_41, SECURE_CONNECTION and PLUGIN_AUTH
 _BINARY_INDEX = re.compile(r"(?!.*-relay-bin)(.+-bin)\.index")
 _RELAY_INDEX = re.compile(r"(.+-relay-bin)(-.+)?\.index")  # a replication channel appends its name
 
@@ -167,12 +169,26 @@ def list_bind_options(program: str, addresses: str, settings: Mapping[str, str],
     return options
 
 
+def _build_greeting_reply(greeting: bytes) -> bytes:
+    """Return the packet that keeps MariaDB from logging a warning about the probe, or nothing for MySQL.
+
+    MariaDB warns of a client that names no user, and of a denied login. The packet names the server's own locked account
+    and no valid authentication plugin, so the connection ends before any password is checked.
+    """
+    if b"MariaDB" not in greeting:
+        return b""
+    # Capabilities, maximum packet size and character set, followed by the user, an empty password and the plugin.
+    body = struct.pack("<IIB23x", _CAPABILITIES, 2**24, 33) + b"mariadb.sys\0\0none\0"
+    return len(body).to_bytes(3, "little") + b"\1" + body
+
+
 def build_server_definition(kind: str) -> server_agent.ServerDefinition:
     """Return what the agents `mysql` and `mariadb` have in common, which is all but their name."""
     return server_agent.ServerDefinition(
         type=kind,
         command=_build_command,
-        probe=ProtocolProbe(responses=_GREETINGS),
+        # The server blocks any host but loopback after max_connect_errors unfinished logins.
+        probe=ProtocolProbe(responses=_GREETINGS, reply=_build_greeting_reply, from_loopback=True),
         recovers=True,
         lock=_locate_pid_file,
     )

@@ -6,11 +6,13 @@ Source: Redis's documentation, "Redis signal handling" and SHUTDOWN; shutdown-on
 import re
 import resource
 import shlex
+import time
 from collections.abc import Mapping
 from pathlib import Path
 from typing import TextIO
 
 from standfast.agents.contract import (
+    PROBE_S_MIN,
     Exit,
     OperationError,
     get_instance_name,
@@ -165,7 +167,10 @@ def main(operation: str, env: Mapping[str, str], out: TextIO) -> int:
         try_briefly(
             lambda: _record_aof_mode(env, out, is_stopping=True), min(_RECORD_S_MAX, time_left_s(env) / 4)
         )
+    begun_at = time.monotonic()
     status = _run_server_agent(operation, {**env, "OCF_RESKEY_kill": parameter(env, "kill") or "no"}, out)
+    if operation in CHECKS and time.monotonic() - begun_at > PROBE_S_MIN:
+        return status  # further requests to a slow server would make the monitor time out
     if operation in {"start", *CHECKS} and status == Exit.SUCCESS:
         _record_aof_mode(env, out)
     if operation in CHECKS and status == Exit.SUCCESS and _replies_to_ping_with(env, b"-DENIED"):

@@ -3,7 +3,7 @@
 They are in its control group. Where there is none, and for those that have left it (su and sudo open a session of their
 own), two marks count: the resource's name in their environment, and its file as their output. A program can lose both.
 After a script's failed start, the processes that were recorded during that start count as well.
-A suspended process keeps its ports but serves no clients: a check fails, and a stop resumes it. One that a debugger
+A suspended process keeps its ports but serves no clients: it counts as hung, and a stop resumes it. One that a debugger
 holds has another state, and is left alone. Source: proc_pid_stat(5), signal(7).
 """
 
@@ -12,17 +12,16 @@ import signal
 from collections.abc import Collection, Mapping
 from contextlib import suppress
 
-from standfast.agents.contract import Exit, OperationError, get_instance_name, time_left_s
+from standfast.agents.contract import Exit, OperationError, get_hang_timeout_s, get_instance_name
 from standfast.agents.program_output import list_exclusive_output_files
 from standfast.agents.servers.control_group import list_group_pids
 from standfast.agents.servers.unfinished_start import find_start_processes
 from standfast.linux import process_table
 from standfast.linux.waiting import wait_until
+from standfast.resources.declaration import HANG_S
 from standfast.wire.paths import PREFIX_VARIABLE
 
-SUSPENDED_S_MAX = 5.0  # a shorter suspension may be due to throttling or a snapshot
-
-_POLL_S = 0.02
+_POLL_S = 0.1
 
 
 def list_resource_pids(env: Mapping[str, str]) -> list[int]:
@@ -66,9 +65,9 @@ def is_suspended(pid: int) -> bool:
     return stat is not None and stat.state == "T"
 
 
-def check_not_suspended(env: Mapping[str, str], pid: int, what: str) -> None:
-    """Raise OperationError if a process is suspended, and stays so."""
-    if not wait_until(lambda: not is_suspended(pid), min(SUSPENDED_S_MAX, time_left_s(env)), _POLL_S):
+def check_not_suspended(env: Mapping[str, str], pid: int, what: str, hang_s: float = HANG_S) -> None:
+    """Raise OperationError if a process stays suspended for as long as a server may hang."""
+    if not wait_until(lambda: not is_suspended(pid), get_hang_timeout_s(env, hang_s), _POLL_S):
         raise OperationError(Exit.GENERIC, f"{what} (process {pid}) is suspended by a signal")
 
 

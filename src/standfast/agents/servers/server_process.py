@@ -46,6 +46,7 @@ from standfast.linux.process_table import (
     read_start_time,
 )
 from standfast.linux.waiting import poll, wait_until
+from standfast.resources.declaration import HANG_S
 from standfast.this_machine.process_settings import Limit
 
 LOG_WAIT_S = 5.0  # how long the processes of a failed start may take to log the cause
@@ -210,8 +211,8 @@ def stop_server(
     release_default_paths(env)
 
 
-def check_main_process_running(env: Mapping[str, str], what: str) -> None:
-    """Raise OperationError if the resource's main process does not run, or is suspended."""
+def check_main_process_running(env: Mapping[str, str], what: str, hang_s: float = HANG_S) -> None:
+    """Raise OperationError if the resource's main process does not run, or stays suspended for `hang_s`."""
     pid = find_main_pid(env)
     if pid is None:
         left = _describe_leftover_processes(env) if has_main_process_ended(env) else ""
@@ -221,7 +222,7 @@ def check_main_process_running(env: Mapping[str, str], what: str) -> None:
             Exit.NOT_RUNNING,
             f"{what} is not running; its output is in {program_output.output_path(env)}{left}",
         )
-    resource_processes.check_not_suspended(env, pid, what)
+    resource_processes.check_not_suspended(env, pid, what, hang_s)
     record_process_signature(env, pid)
     program_output.truncate_large_output(env)
 

@@ -7,8 +7,13 @@ from typing import TextIO
 
 import pytest
 
-from standfast.agents.contract import Exit, OperationError, build_agent_entry_point, validate_noop
-from standfast.agents.postgresql.liveness import get_ping_timeout_s
+from standfast.agents.contract import (
+    Exit,
+    OperationError,
+    build_agent_entry_point,
+    get_hang_timeout_s,
+    validate_noop,
+)
 from standfast.wire.agent_calls import DEADLINE_VARIABLE, START_DEPTH_VARIABLE
 
 
@@ -36,4 +41,4 @@ def test_ping_gets_a_configured_timeout(timeout_s: int, allowed_s: int, expected
         "OCF_RESKEY_RGMANAGER_meta_timeout": str(timeout_s),
         DEADLINE_VARIABLE: str(time.monotonic() + allowed_s),
     }
-    assert get_ping_timeout_s(env) == pytest.approx(expected_s, abs=3)
+    assert get_hang_timeout_s(env, 20) == pytest.approx(expected_s, abs=3)
