@@ -159,6 +159,17 @@ class BootedMachine:
         for name in PROGRAMS:
             (programs / name).symlink_to(Path(sys.prefix) / "bin" / name)
 
+    def add_system_disk(self) -> None:
+        """Make it write to an ext4 file system of its own, which can be frozen. Call this before the first boot."""
+        _do("truncate", "--size=2G", f"{self._folder}/system.img")
+        _do("mkfs.ext4", "-q", f"{self._folder}/system.img")
+
+    @property
+    def system_disk(self) -> Path:
+        """The mount point of that file system, while the machine is on."""
+        assert self._process is not None
+        return Path(f"/proc/{self._process.pid}/root{self._folder}/system")
+
     def power_on(self, *, with_address: bool = True) -> None:
         """Switch it on and let systemd begin. `with_address`: its network is there from the start."""
         shown = {

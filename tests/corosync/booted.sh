@@ -17,6 +17,7 @@ if [ -z "${STANDFAST_INSIDE:-}" ]; then
   done
   mkdir "$group"
   echo $$ >"$group/cgroup.procs"
+  [ ! -e "$folder/system.img" ] || mount -o loop,X-mount.mkdir "$folder/system.img" "$folder/system"
   status=0
   STANDFAST_INSIDE=1 setpriv --pdeathsig KILL unshare --mount --pid --fork --uts --ipc --net --cgroup --kill-child \
     "$0" "$folder" "$name" "$@" || status=$?
@@ -26,8 +27,10 @@ if [ -z "${STANDFAST_INSIDE:-}" ]; then
 fi
 
 root=$folder/root
-mkdir -p "$folder/disk" "$folder/work" "$root"
-mount -t overlay -o "lowerdir=/,upperdir=$folder/disk,workdir=$folder/work" overlay "$root"
+lower=/ upper=$folder
+[ ! -e "$folder/system.img" ] || lower=$folder/disk:/ upper=$folder/system
+mkdir -p "$upper/disk" "$upper/work" "$root"
+mount -t overlay -o "lowerdir=$lower,upperdir=$upper/disk,workdir=$upper/work" overlay "$root"
 mount -t proc proc "$root/proc"
 mount -t tmpfs -o mode=755 none "$root/run"
 mount -t tmpfs -o mode=1777 none "$root/tmp"
@@ -48,6 +51,7 @@ mount -t cgroup2 none "$root/sys/fs/cgroup"
 mount --bind "$root/proc/sys" "$root/proc/sys"
 mount -o remount,bind,ro "$root/proc/sys"
 mount --bind "$root/proc/sys/net" "$root/proc/sys/net" && mount -o remount,bind,rw "$root/proc/sys/net"
+[ ! -e "$root/proc/sysrq-trigger" ] || mount --bind /dev/null "$root/proc/sysrq-trigger"
 cat /proc/sys/kernel/random/uuid >"$root/run/boot_id"
 mount --bind "$root/run/boot_id" "$root/proc/sys/kernel/random/boot_id"
 
@@ -61,5 +65,13 @@ hostname "$name"
 ip link set lo up
 echo ready
 read -r _
+if [ -e "$folder/system.img" ]; then # containers and mount propagation do not work in a chroot
+  cd "$root"
+  mkdir -p .host
+  pivot_root . .host
+  umount --lazy /.host
+  mount --make-rshared /
+  root=/
+fi
 exec env -i container=standfast PATH=/usr/sbin:/usr/bin:/sbin:/bin \
   chroot "$root" /lib/systemd/systemd --unit=multi-user.target --log-target=journal </dev/null >/dev/null 2>&1

@@ -1,0 +1,90 @@
+"""Standfast in the scorecard: default timers, a webhook, and the manual's recipes."""
+
+import compileall
+import json
+import re
+import sys
+
+from tests.corosync.booted import ROOT, BootedMachine
+from tests.scorecard.lab import Lab
+from tests.scorecard.outside import WEBHOOK
+from tests.support.daemon_calls import status_at
+from tests.support.waiting import eventually
+
+from standfast.wire.control.protocol import Status
+from standfast.wire.control.replicas import FailoverRisk
+from standfast.wire.health import Severity
+
+# The machines boot one after another, so the first must not fence the others.
+_CONF = """<cluster name="scorecard" config_version="1">{cman}<fence_daemon post_join_delay="90"/>
+<clusternodes>{nodes}</clusternodes>
+<fencedevices><fencedevice name="power" agent="fence_lab" ipaddr="{directory}/power"/></fencedevices>
+<rm/></cluster>
+"""
+_NODE = """<clusternode name="vapp{0}" nodeid="{0}">
+<fence><method name="power"><device name="power" port="vapp{0}" action="off"/></method></fence></clusternode>
+"""
+
+
+class Standfast:
+    """See `Manager`."""
+
+    name = "Standfast"
+    sends_alerts = True
+    move = "standfast service move {service} {node} --yes --wait --timeout 120"
+    restart = "standfast service restart {service} --yes --wait --timeout 120"
+    standby = "standfast node standby {node} --yes"
+    unstandby = "standfast node unstandby {node} --yes"
+    status = "standfast status"
+
+    def __init__(self) -> None:
+        """Compile the source as the package does. The nodes cannot write to the checkout."""
+        compileall.compile_dir(ROOT / "src", rx=re.compile("/tests/"), quiet=2)
+
+    def install(self, lab: Lab, node: BootedMachine) -> None:
+        cman = '<cman two_node="1" expected_votes="1"/>' if len(lab.nodes) == 2 else ""
+        nodes = "".join(_NODE.format(number + 1) for number in range(len(lab.nodes)))
+        node.install(conf=_CONF.format(cman=cman, nodes=nodes, directory=lab.directory))
+        node.put("/etc/cluster/alerts.toml", '[[hook]]\nurl = "http://{}:{}/"\n'.format(*WEBHOOK), 0o600)
+        node.put(
+            "/etc/systemd/system/standfast-alerts.service.d/checkout.conf",
+            f"[Service]\nProtectHome=tmpfs\nBindReadOnlyPaths={ROOT} {sys.prefix}\n",
+        )
+
+    def create_services(self, lab: Lab) -> None:
+        first, *others = lab.nodes
+        eventually(lambda: _has_all_members(lab), what="the cluster")
+        for node in others if any(one.is_replicated for one in lab.workloads) else ():
+            code = json.loads(node.must("standfast", "pair", "--json"))["code"]
+            lab.run_script(
+                first, f"echo {code} | {sys.executable} -m standfast.console.nodes.relay pair {node.name}"
+            )
+        for node in lab.nodes:
+            node.must("systemctl", "enable", "--now", "standfast-alerts")
+        for workload in lab.workloads:
+            lab.run_script(first, workload.recipe)
+
+    def is_healthy(self, lab: Lab) -> bool:
+        status = _read_status(lab.spare)
+        return (
+            status is not None
+            and all(one.severity >= Severity.HINT for one in status.problems or ())
+            and not any(one.under_way for one in status.services or ())
+            and all(one.failover is FailoverRisk.SAFE for one in status.replicas or ())
+            and _has_all_members(lab)
+        )
+
+    def list_failed(self, node: BootedMachine) -> str:
+        if (status := _read_status(node)) is None:
+            return ""
+        problems = (one for one in status.problems or () if one.severity < Severity.HINT)
+        names = [name for one in problems for name in (one.subject, *one.subjects, *one.affected)]
+        return " ".join((*names, *(one.name for one in status.services or () if one.fail_count)))
+
+
+def _read_status(node: BootedMachine) -> Status | None:
+    return status_at(node.seen("/run/standfast/control.sock"))
+
+
+def _has_all_members(lab: Lab) -> bool:
+    return lab.spare.run("clustat").stdout.count(", rgmanager") == len(lab.nodes)

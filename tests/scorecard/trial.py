@@ -1,0 +1,162 @@
+"""Runs the scorecard's events, and judges the outcome for each workload."""
+
+import re
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack
+from pathlib import Path
+
+from msgspec import Struct
+from tests.scorecard.events import Event
+from tests.scorecard.lab import Lab, Manager, open_lab
+from tests.scorecard.outside import Alert
+from tests.scorecard.workloads import Workload
+
+OUTAGE_S_MAX = 120
+ALL_CLEAR_S_MAX = 90
+QUIET_S = 15  # an alert is sent 10 s after its cause, at the next poll
+POLL_S = 1.0
+
+
+class Cell(Struct, frozen=True, kw_only=True):
+    """The outcome of one event for one workload."""
+
+    workload: str
+    outage_s: float
+    reported_s: float | None
+    faults: tuple[str, ...]
+
+
+class Trial(ExitStack):
+    """Runs events on one cluster, which is replaced after a harmful event or a wrong outcome.
+
+    A cluster remembers failures, and would treat the next event as a repetition.
+    """
+
+    def __init__(self, manager: Manager, nodes: int, workloads: Sequence[Workload]) -> None:
+        super().__init__()
+        self._arguments = (manager, nodes, workloads)
+        self._lab: Lab | None = None
+
+    def run_event(self, event: Event, log: Path) -> list[Cell]:
+        """Return a cell for each workload, and save the cluster's logs."""
+        lab, self._lab = self._lab, None
+        try:
+            if lab is None:
+                self.close()
+                lab = self.enter_context(open_lab(*self._arguments))
+                lab.manager.create_services(lab)
+                lab.wait_until_healthy()
+            lab.gather_services()
+            cells = _measure_event(lab, event)
+            if not (event.is_harmful or any(cell.faults for cell in cells)) and lab.manager.is_healthy(lab):
+                self._lab = lab
+            return cells
+        finally:
+            if lab is not None:
+                log.write_text("\n".join((*lab.failed_commands.values(), lab.read_logs())))
+
+
+def judge_alerts(alerts: Sequence[Alert], *, is_harmful: bool) -> Iterator[str]:
+    """Yield what is wrong with the alerts about one service.
+
+    An incident is a problem with its all-clear, an event that reports a past outage, or both.
+    """
+    problems = [one for one in alerts if not one.is_event]
+    if bool(alerts) != is_harmful:
+        yield "alert" if alerts else "no alert"
+    elif problems and not problems[-1].is_over:
+        yield "no all-clear"
+    elif sum(one.is_over for one in problems) > 1 or len(alerts) - len(problems) > 1:
+        yield "several incidents"
+
+
+def _measure_event(lab: Lab, event: Event) -> list[Cell]:
+    starts = {one: lab.count_starts(one) for one in lab.workloads}
+    reported_s: dict[Workload, float] = {}
+    lab.owner.must("logger", f"scorecard event: {event.name}")
+    began_s = time.monotonic()
+    event.inject(lab)
+    injected_s = time.monotonic()
+
+    def is_recovered() -> bool:
+        failed = lab.manager.list_failed(lab.spare)
+        for one in lab.workloads:
+            if _names_service(failed, one):
+                reported_s.setdefault(one, time.monotonic() - began_s)
+        return all(client.is_served(injected_s) for client in lab.clients.values())
+
+    _poll(is_recovered, OUTAGE_S_MAX)
+    served = [one for one, client in lab.clients.items() if client.is_served(injected_s)]
+    event.repair(lab)
+    _wait_for_consequences(lab, event)
+    return [
+        Cell(
+            workload=one.name,
+            outage_s=client.measure_outage_s(began_s),
+            reported_s=reported_s.get(one),
+            faults=tuple(_judge_outcome(lab, event, one, starts[one]))
+            if one in served and client.is_served(injected_s)
+            else ("down",),
+        )
+        for one, client in lab.clients.items()
+    ]
+
+
+def _wait_for_consequences(lab: Lab, event: Event) -> None:
+    """Wait for the alerts that are due, and then for actions and alerts that must not follow."""
+
+    def is_all_clear() -> bool:
+        faults = {fault for one in lab.workloads for fault in _judge_service_alerts(lab, event, one)}
+        return not faults & {"no alert", "no all-clear"}
+
+    if lab.manager.sends_alerts:
+        _poll(lambda: lab.manager.is_healthy(lab), ALL_CLEAR_S_MAX)
+    time.sleep(QUIET_S)
+    _poll(is_all_clear, ALL_CLEAR_S_MAX)
+
+
+def _judge_outcome(lab: Lab, event: Event, workload: Workload, starts_before: list[int]) -> Iterator[str]:
+    nodes = lab.locate_services()[workload]
+    if len(nodes) > 1:
+        yield "runs twice"
+    if lab.clients[workload].lost_writes:
+        yield "lost writes"
+    if workload in lab.failed_commands:
+        yield "command failed"
+    yield from _judge_service_alerts(lab, event, workload)
+    if event.is_harmful:
+        return
+    starts = max(now - before for now, before in zip(lab.count_starts(workload), starts_before, strict=True))
+    planned = event.planned_starts + (event.name == "package-upgrade" and workload.is_restarted_by_package)
+    # The restart of a replicated database includes a switchover, which restarts the old primary once more.
+    is_switchover = workload.is_replicated and planned > 0
+    if lab.fenced:
+        yield "fenced"
+    elif nodes != [lab.owner] and not (event.is_move or is_switchover):
+        yield "moved"
+    elif starts > planned + is_switchover:
+        yield "restarted"
+    elif event.planned_starts and not starts:
+        yield "no effect"
+
+
+def _judge_service_alerts(lab: Lab, event: Event, workload: Workload) -> Iterator[str]:
+    """After a harmless event, an alert that names no service counts against all of them."""
+    alerts = []
+    for alert in lab.alerts:
+        named = [one for one in lab.workloads if _names_service(" ".join((alert.text, *alert.subjects)), one)]
+        if workload in named or not (named or event.is_harmful):
+            alerts.append(alert)
+    if lab.manager.sends_alerts:
+        yield from judge_alerts(alerts, is_harmful=event.is_harmful)
+
+
+def _names_service(text: str, workload: Workload) -> bool:
+    return bool(re.search(rf"\b{workload.service}\b", text))
+
+
+def _poll(condition: Callable[[], bool], within_s: float) -> None:
+    deadline_s = time.monotonic() + within_s
+    while not condition() and time.monotonic() < deadline_s:
+        time.sleep(POLL_S)
