@@ -63,10 +63,15 @@ def _choose_advice(row: ServiceStatus, endpoint: EndpointStatus) -> str:
             "replace the certificate, or name its issuer and host with: "
             f"standfast resource set {name} {quote(endpoint.name)} ca_file=FILE server_name=NAME"
         )
+    path = f"check the firewall of {row.owner} and the route from {failing}"
+    if endpoint.isolated_node:
+        path = f"check the switch port and VLAN of {endpoint.isolated_node}"
+    if endpoint.condition == EndpointCondition.UNCONFIRMED:
+        return f"{path}; until then, a move or failover to {failing} may cut off the clients"
     if endpoint.condition == EndpointCondition.DOWN:
         advice, operation = f"check the server on {row.owner} and what it depends on", "restart"
     else:
-        advice, operation = f"check the firewall of {row.owner} and the route from {failing}", "move"
+        advice, operation = path, "move"
     if endpoint.recoveries:
         return f"it has already been recovered, so {advice}, then run: standfast service cleanup {name}"
     return advice if row.is_copy else f"{advice}, or run: standfast service {operation} {name}"

@@ -25,6 +25,7 @@ class EndpointResult(Struct, frozen=True, omit_defaults=True):
     text: str = ""
     delay_ms: int = 0  # from the first failed check until this result
     is_lasting: bool = False  # a failure calls for a recovery, or a success ends the limit on recoveries
+    reaches_router: bool | None = None  # known only while the owner and its only observer disagree
 
 
 class EndpointResults(Struct, frozen=True):
@@ -41,7 +42,7 @@ class EndpointCondition(StrEnum):
     ANSWERS = "answers"
     CHECKING = "checking"  # results are outstanding, or the service is within its startup_wait
     DOWN = "down"
-    LOCAL_ONLY = "local-only"  # the owner gets an answer, and both observers get none
+    LOCAL_ONLY = "local-only"  # the owner gets an answer, and both observers get none, or the router decides
     UNCONFIRMED = "unconfirmed"  # likewise with a single observer, whose own network may be at fault
     UNKNOWN = "unknown"
 
@@ -61,6 +62,7 @@ class EndpointCheck(Struct, frozen=True, omit_defaults=True):
     node: str
     outcome: str
     text: str = ""
+    reaches_router: bool | None = None
 
 
 class EndpointStatus(Struct, frozen=True, kw_only=True):
@@ -104,7 +106,16 @@ class EndpointStatus(Struct, frozen=True, kw_only=True):
         for check in self.checks:
             if check.text:
                 nodes.setdefault(check.text, []).append(check.node)
-        return ", ".join(f"{text} (from {', '.join(names)})" for text, names in nodes.items())
+        errors = [f"{text} (from {', '.join(names)})" for text, names in nodes.items()]
+        if errors and self.isolated_node:
+            errors.append(f"and {self.isolated_node} does not reach its default router")
+        return ", ".join(errors)
+
+    @property
+    def isolated_node(self) -> str:
+        """The checking node that does not reach its router, while another one does; "" if there is none."""
+        nodes = {check.reaches_router: check.node for check in self.checks}
+        return nodes.get(False, "") if True in nodes else ""
 
     @property
     def description(self) -> str:

@@ -42,6 +42,16 @@ class EndpointVerdict(Struct, frozen=True):
         """The results that show a failure."""
         return [one for one in self.results.values() if one and one.outcome in FAILURES]
 
+    @property
+    def is_disputed(self) -> bool:
+        """Whether the owner gets an answer, and its only observer gets none."""
+        own, *observed = self.results.values()
+        return (
+            own is not None
+            and own.outcome is CheckOutcome.PASSED
+            and len(observed) == len(self.failures) == 1
+        )
+
 
 def list_checking_members(state: ClusterState, record: ServiceRecord) -> list[Member]:
     """Return the owner of a started instance, then the possible observers in order; nothing for any other instance."""
@@ -85,7 +95,12 @@ def judge_endpoints(state: ClusterState, record: ServiceRecord) -> list[Endpoint
     for endpoint in endpoints if members else ():
         results = {m.nodeid: _get_result(m, record, endpoint) for m in members[: 1 + endpoint.observers]}
         own, *observed = (one.outcome if one else None for one in results.values())
-        verdicts.append(EndpointVerdict(endpoint, judge_outcomes(own, observed), results))
+        verdict = EndpointVerdict(endpoint, judge_outcomes(own, observed), results)
+        if verdict.is_disputed and [one.reaches_router for one in results.values() if one] == [False, True]:
+            verdict = replace(
+                verdict, condition=EndpointCondition.LOCAL_ONLY
+            )  # the router is the second observer
+        verdicts.append(verdict)
     return verdicts
 
 
@@ -94,7 +109,9 @@ def build_endpoint_status(
 ) -> EndpointStatus:
     """Return a verdict as the status shows it."""
     checks = tuple(
-        EndpointCheck(state.name_of(nodeid), one.outcome.value if one else "", one.text if one else "")
+        EndpointCheck(state.name_of(nodeid), one.outcome.value, one.text, one.reaches_router)
+        if one
+        else EndpointCheck(state.name_of(nodeid), "")
         for nodeid, one in verdict.results.items()
     )
     return EndpointStatus(

@@ -3,6 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
+from standfast.cluster.explanation.status import build_cluster_status
 from standfast.cluster.participant_events import EndpointsChecked
 from standfast.cluster.replication.feature_level import describe_unsupported_config
 from standfast.cluster.services.endpoints import is_in_restart_loop, judge_outcomes, list_endpoint_statuses
@@ -25,11 +26,12 @@ def write_service(policy="", name="web", endpoint='tcp="{node}:80" recover="1"')
     return f'<service name="{name}" {policy}><endpoint name="{name}" {endpoint}/></service>'
 
 
-def report(cluster, outcomes, instance=WEB, *, is_lasting=True):
+def report(cluster, outcomes, instance=WEB, *, is_lasting=True, routers=(None, None)):
     """Let the owner and then the other nodes report these OUTCOMES. Return what becomes of the instance."""
     record, name = cluster.state.service(instance), instance.partition(":")[2].partition("@")[0]
     for nodeid, sign in zip(sorted((1, 2, 3), key=lambda n: n != record.owner), outcomes, strict=False):
         result = EndpointResult(OUTCOMES[sign], "" if sign == "+" else "refused", is_lasting=is_lasting)
+        result = replace(result, reaches_router=routers[nodeid != record.owner])
         results = {instance: EndpointResults(record.generation, record.definition, {name: result})}
         cluster.world.feed(
             cluster.world.machines[nodeid],
@@ -107,6 +109,37 @@ def test_limit_ends_with_lasting_success_or_a_cleanup(event, step):
     report(cluster, "xxx")
     event(cluster)
     assert report(cluster, "xxx") == step
+
+
+@pytest.mark.parametrize(
+    ("outcomes", "routers", "step"),
+    [
+        ("+-", (False, True), "moves"),
+        ("+-", (True, False), "stays"),
+        ("+-", (True, True), "stays"),
+        ("+-", (False, False), "stays"),
+        ("+-", (None, True), "stays"),
+        ("++", (False, True), "stays"),
+    ],
+)
+def test_router_decides_between_the_owner_and_its_only_observer(outcomes, routers, step):
+    cluster = ConstrainedCluster(write_service(endpoint='tcp="a:80" recover="1" observers="1"'))
+    assert report(cluster, outcomes, routers=routers) == step
+
+
+@pytest.mark.parametrize(
+    ("routers", "advice"),
+    [
+        ((False, True), "VLAN of node1, or run: standfast service move web"),
+        ((True, False), "VLAN of node2; until then, a move or failover to node2 may cut off the clients"),
+        ((None, None), "route from node2; until then, a move or failover to node2 may cut off the clients"),
+    ],
+)
+def test_move_is_advised_only_if_the_owner_is_at_fault(routers, advice):
+    cluster = ConstrainedCluster(write_service(endpoint='tcp="a:80" observers="1"'))
+    report(cluster, "+-", routers=routers)
+    status = build_cluster_status(cluster.world.machines[1].daemon, 0, addresses={}, clients=0)
+    assert status.problems[0].text.endswith(advice)
 
 
 def test_brief_failure_and_frozen_service_are_not_recovered():

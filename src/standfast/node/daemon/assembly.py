@@ -150,6 +150,7 @@ class Daemon:
         executor = AgentExecutor(paths.agents, self._server)
         self._addresses = NodeAddressCache(paths.prefix)
         self._self_fencing = SelfFencingSubsystem(runtime, watchdog_keeper)
+        self._endpoints = EndpointSubsystem(runtime, executor)
         self._iscsi = IscsiImporter(runtime, executor)
         self._fencing = FenceSubsystem(
             runtime, executor, self._gate, self._addresses, self._iscsi.wait_for_disks
@@ -262,7 +263,7 @@ class Daemon:
             self._config,
             self._services,
             self._iscsi,
-            EndpointSubsystem(runtime),
+            self._endpoints,
             self._locks,
             self._attributes,
             self._operators,

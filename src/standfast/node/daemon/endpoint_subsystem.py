@@ -5,18 +5,25 @@ import time
 from collections.abc import Iterator
 from contextlib import suppress
 
+from msgspec.structs import replace
+
 from standfast.cluster.participant_events import EndpointsChecked
-from standfast.cluster.services.endpoints import is_in_restart_loop, list_checking_members
+from standfast.cluster.services.endpoints import is_in_restart_loop, judge_endpoints, list_checking_members
 from standfast.cluster.state import ClusterState
 from standfast.engine.corosync.blocking import call_in_background
 from standfast.ids import ServiceName
+from standfast.node.agents.executor import AgentExecutor
 from standfast.node.daemon.runtime import DaemonRuntime
 from standfast.node.daemon.subsystem import Subsystem
+from standfast.node.fencing.race import probe_network
 from standfast.node.services.endpoint_monitor import EndpointMonitor, MonitoredEndpoint
+from standfast.node.services.router_watch import RouterWatch
 from standfast.resources.endpoint import ENDPOINT, Endpoint
 from standfast.services.instance_index import index_endpoints
 from standfast.services.state.record import ServiceRecord
+from standfast.wire.client_reachability import LookAround, NetworkProbe
 from standfast.wire.endpoints import EndpointResults
+from standfast.wire.protocol_versions import ROUTER_VERDICT_SINCE
 
 PAUSE_S = 0.1  # between two updates, so that many changes share a log entry
 PAUSE_PER_CHECK_S = 0.0003  # an update takes longer with more checks
@@ -25,7 +32,9 @@ PAUSE_PER_CHECK_S = 0.0003  # an update takes longer with more checks
 class EndpointSubsystem(Subsystem):
     """Connects the endpoint monitor to the state machine."""
 
-    def __init__(self, runtime: DaemonRuntime) -> None:
+    def __init__(self, runtime: DaemonRuntime, executor: AgentExecutor) -> None:
+        self._executor = executor
+        self._router = RouterWatch()
         self._runtime = runtime
         self._loop = asyncio.get_running_loop()
         self._changed = asyncio.Event()
@@ -49,12 +58,18 @@ class EndpointSubsystem(Subsystem):
         await self._changed.wait()
         call_in_background(self._monitor.run_forever)
         try:
-            while await self._changed.wait():
-                self._changed.clear()
-                self._update_checks()
-                await asyncio.sleep(PAUSE_S + PAUSE_PER_CHECK_S * len(self._checks))
+            async with asyncio.TaskGroup() as tasks:
+                tasks.create_task(self._router.run(self._probe_router, self._changed.set))
+                while await self._changed.wait():
+                    self._changed.clear()
+                    self._update_checks()
+                    await asyncio.sleep(PAUSE_S + PAUSE_PER_CHECK_S * len(self._checks))
         finally:
             self._monitor.assign(())
+
+    async def _probe_router(self) -> NetworkProbe:
+        path = self._runtime.setup.path
+        return await probe_network(self._executor, path, LookAround(), self._loop.create_future())
 
     def _wake_from_thread(self) -> None:
         with suppress(RuntimeError):  # the daemon has ended
@@ -75,9 +90,22 @@ class EndpointSubsystem(Subsystem):
                     results.setdefault(record.name, empty).by_name[endpoint.name] = result
         if self._checks.keys() != earlier.keys():
             self._monitor.assign(tuple(self._checks.values()))
+        self._add_router_results(results)
         if results != self._reported:
             self._reported = results
             self._runtime.dispatcher.dispatch(EndpointsChecked(results=results))
+
+    def _add_router_results(self, results: dict[ServiceName, EndpointResults]) -> None:
+        """Probe the router while any of these endpoints is disputed, and add the outcome to their results."""
+        self._router.is_needed.clear()
+        if (state := self._state) is None or state.protocol < ROUTER_VERDICT_SINCE:
+            return
+        for record in filter(None, map(state.service, results)):
+            own = results[record.name].by_name
+            for verdict in judge_endpoints(state, record):
+                if verdict.is_disputed and (name := verdict.endpoint.name) in own:
+                    self._router.is_needed.set()
+                    own[name] = replace(own[name], reaches_router=self._router.reaches_router)
 
     def _iter_assignments(self, state: ClusterState) -> Iterator[tuple[ServiceRecord, Endpoint]]:
         me = self._runtime.setup.me.nodeid

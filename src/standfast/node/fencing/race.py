@@ -236,16 +236,24 @@ class FenceRaceArbiter:
         self, state: ClusterState, others: tuple[str, ...], cancel: asyncio.Future[None]
     ) -> NetworkProbe:
         """Probe the local links, the router and the addresses `others`. Anything that cannot be determined is unknown."""
-        order = AgentCommand(
-            program=LOOK_AROUND,
-            arguments=("status",),  # read-only actions also run on a full disk
-            environment=(("PATH", self._path),),
-            stdin=json.encode(LookAround(services=_list_monitored_ips(state), others=others)),
-            timeout_ms=PROBE_MS_MAX,
-            record="look-around",
-        )
-        outcome = await self._executor.run(order, cancel)
-        return parse_network_probe(outcome.output.encode())
+        request = LookAround(services=_list_monitored_ips(state), others=others)
+        return await probe_network(self._executor, self._path, request, cancel)
+
+
+async def probe_network(
+    executor: AgentExecutor, path: str, request: LookAround, cancel: asyncio.Future[None]
+) -> NetworkProbe:
+    """Run the network probe with the program search path `path`."""
+    order = AgentCommand(
+        program=LOOK_AROUND,
+        arguments=("status",),  # read-only actions also run on a full disk
+        environment=(("PATH", path),),
+        stdin=json.encode(request),
+        timeout_ms=PROBE_MS_MAX,
+        record="look-around",
+    )
+    outcome = await executor.run(order, cancel)
+    return parse_network_probe(outcome.output.encode())
 
 
 def parse_network_probe(data: bytes) -> NetworkProbe:
