@@ -102,6 +102,32 @@ def test_plan_that_was_overtaken_by_events_is_refused_and_nothing_changes() -> N
         assert 'config_version="2"' in first.conf.read_text()
 
 
+def test_confirmation_covers_a_newer_plan_only_if_that_interrupts_nothing_more() -> None:
+    def confirm_after(operation: Operation) -> int:
+        command = [
+            sys.executable,
+            "-c",
+            STANDFAST,
+            "config",
+            "apply",
+            written(cluster, cluster.conf(version=2)),
+        ]
+        with subprocess.Popen(
+            command, env=first.environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE
+        ) as applying:
+            applying.stdout.readline()  # the plan has been made
+            first.ask(OperateService(operation=operation, service=ServiceName("service:web")))
+            applying.communicate(b"yes\n", timeout=60)
+        return applying.returncode
+
+    with rig() as cluster:
+        cluster.start(cluster.conf(cluster.service("web")))
+        first = cluster.nodes[0]
+        cluster.owner("web")
+        first.ask(OperateService(operation=Operation.STOP, service=ServiceName("service:web")))
+        assert [confirm_after(Operation.ENABLE), confirm_after(Operation.STOP)] == [1, 0]
+
+
 @pytest.mark.long
 def test_plan_of_a_file_that_cannot_be_taken_says_why() -> None:
     with rig() as cluster:

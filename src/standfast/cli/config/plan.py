@@ -14,9 +14,12 @@ from standfast.conf.edit.change_text import describe_changes
 from standfast.conf.edit.diff import diff_configurations
 from standfast.conf.instances import is_primary
 from standfast.conf.model import Cluster
+from standfast.conf.syntax.document import Document
 from standfast.conf.syntax.parse import BYTES_MAX, parse
 from standfast.errors import StandfastError
+from standfast.linux.waiting import poll
 from standfast.operations.config.active import read_running_conf
+from standfast.operations.config.approval import is_plan_covered
 from standfast.operations.config.documents import CONF_NAME
 from standfast.operations.config.submission import (
     Rejected,
@@ -29,12 +32,16 @@ from standfast.text import replace_unprintable
 from standfast.this_machine.conf_file import read_file
 from standfast.wire.control.config import GetPlan
 from standfast.wire.control.config_plan import Plan, ServicePlan
+from standfast.wire.control.protocol import GetStatus
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 
 
 class StopError(Exception):
     """Aborts the command. The arguments are the lines for standard error."""
 
+
+_REPLAN_S_MAX = 60.0  # a service that keeps crashing can outdate several plans in a row
+_REPLAN_PAUSE_S = 0.2
 
 NEW_FILE = Argument("<file>", "The new cluster.conf")
 VERBOSE = Option("--verbose", "On a terminal, show the full plan and the codes of warnings, as in a pipe")
@@ -52,10 +59,8 @@ def print_plan(args: Invocation, title: str, document: str, ask: DaemonRequestSe
 def format_plan(args: Invocation, title: str, document: str, plan: Plan, ask: DaemonRequestSender) -> str:
     """Return the plan for a document: its summary on a terminal, if this user can read the version that it replaces."""
     if args.is_brief:
-        paths = paths_under(args.environ.get(PREFIX_VARIABLE, ""))
         with suppress(StandfastError, OSError):
-            old = parse(CONF_NAME, read_running_conf(partial(ask, timeout_s=ANSWER_S_MAX), paths))
-            new = parse(title, document.encode())
+            old, new = _read_active_config(args, ask), parse(title, document.encode())
             if diff_configurations(old, new) == plan.changes:
                 heading = f"{title}: version {plan.old} becomes version {plan.new}"
                 return "\n".join((heading, *summarize_plan(plan, describe_changes(old, new))))
@@ -96,9 +101,15 @@ def activate_config(
         planned = found.id
     elif args.is_for_terminal or args.values.get("rollback_on_failure"):
         found = _fetch_config_plan(title, document, ask)
-    answer = submit_config(
-        partial(ask, progress=None if args.json else args.print_line), document, plan_id=planned
-    )
+    submit = partial(submit_config, partial(ask, progress=None if args.json else args.print_line), document)
+    answer = submit(plan_id=planned)
+    accepted = None if args.given.get("--plan") else found  # an ID stands for exactly one plan
+    for _ in poll(_REPLAN_S_MAX, _REPLAN_PAUSE_S):
+        if accepted is None or not (isinstance(answer, Rejected) and answer.is_outdated):
+            break
+        if (found := _renew_plan(args, document, accepted, ask)) is None:
+            break
+        answer = submit(plan_id=found.id)
     if isinstance(answer, Undetermined):
         raise answer.make_error()
     if isinstance(answer, Rejected):
@@ -202,6 +213,22 @@ def read_valid_conf(file: str, see: FactCollector, err: TextIO) -> tuple[str, Cl
         raise StopError(*loaded.lines, f"{file} has errors; nothing was done")
     err.writelines(f"{line}\n" for line in loaded.lines)
     return data.decode(), loaded.cluster
+
+
+def _read_active_config(args: Invocation, ask: DaemonRequestSender) -> Document:
+    paths = paths_under(args.environ.get(PREFIX_VARIABLE, ""))
+    return parse(CONF_NAME, read_running_conf(partial(ask, timeout_s=ANSWER_S_MAX), paths))
+
+
+def _renew_plan(args: Invocation, document: str, accepted: Plan, ask: DaemonRequestSender) -> Plan | None:
+    """Return a current plan for the document, or None unless the accepted plan covers it."""
+    with suppress(StandfastError, OSError):
+        old, new = _read_active_config(args, ask), parse(CONF_NAME, document.encode())
+        status = ask(GetStatus(), timeout_s=ANSWER_S_MAX)
+        later = ask(GetPlan(document), timeout_s=ANSWER_S_MAX)
+        if isinstance(later, Plan) and is_plan_covered(accepted, later, old, new, status):
+            return later
+    return None
 
 
 def _fetch_config_plan(file: str, document: str, ask: DaemonRequestSender) -> Plan:

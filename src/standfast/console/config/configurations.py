@@ -18,12 +18,13 @@ from standfast.conf.syntax.document import Document
 from standfast.conf.syntax.parse import parse_or_report
 from standfast.console.config.drafts import parse_draft_text, restore_request_secrets
 from standfast.console.config.node_checks import NodeChecker
-from standfast.console.config.review import assign_findings, has_storage_changes, list_edited_services
+from standfast.console.config.review import assign_findings, has_storage_changes
 from standfast.console.http_errors import ConflictError, NodeError, RequestError
 from standfast.console.nodes.clusters import ClusterRegistry
 from standfast.console.store.records import pin_released_name
 from standfast.console.work.commands import CommandRunner, Requester
 from standfast.decoding import UnreadableError, from_json
+from standfast.operations.config.approval import list_edited_services
 from standfast.operations.config.documents import get_config_version
 from standfast.wire.control.config_plan import Plan
 from standfast.wire.management.ricci import ClusterFiles, ReadFiles

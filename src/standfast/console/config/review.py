@@ -14,8 +14,8 @@ from msgspec import Struct
 from standfast.conf.checks.findings import NOWHERE, Finding, SourcePosition
 from standfast.conf.edit.change_text import describe_differences
 from standfast.conf.edit.diff import list_differences
-from standfast.conf.syntax.document import Document, Element, walk
-from standfast.conf.syntax.service_elements import iter_services_with_clones, service_name
+from standfast.conf.syntax.document import Document, walk
+from standfast.operations.config.approval import index_service_elements
 
 CONTEXT_LINES = 3
 DIFF_ROWS_MAX = 2000
@@ -37,20 +37,9 @@ def assign_findings(document: Document, findings: Iterable[Finding]) -> dict[str
             located.setdefault(starts[bisect_right(starts, finding.spot) - 1], []).append(finding)
     return {
         name: found
-        for name, parts in _index_services(document).items()
+        for name, parts in index_service_elements(document).items()
         if (found := [finding for part in parts for finding in located.get(part.spot, ())])
     }
-
-
-def list_edited_services(old: Document, new: Document) -> list[str]:
-    """Return the services that are new, or whose resources or attributes differ."""
-    before = _index_services(old)
-    return [
-        name
-        for name, parts in _index_services(new).items()
-        if [(one.name, one.attributes) for one in parts]
-        != [(one.name, one.attributes) for one in before.get(name, ())]
-    ]
 
 
 def has_storage_changes(old: Document, new: Document) -> bool:
@@ -65,21 +54,6 @@ def has_storage_changes(old: Document, new: Document) -> bool:
         for document in (old, new)
     )
     return before != after
-
-
-def _index_services(document: Document) -> dict[str, list[Element]]:
-    """Return the elements of each service, followed by the shared resources that it refers to."""
-    rm = document.root.get_section("rm")
-    shared = {
-        (one.name, one.get("name") or one.get("address")): one
-        for one in rm.get_section("resources").elements()
-    }
-    services = {}
-    for service, _ in iter_services_with_clones(rm):
-        own = walk(service)
-        used = [shared[key] for one in own if (key := (one.name, one.get("ref") or "")) in shared]
-        services[f"{service.name}:{service_name(service)}"] = own + used
-    return services
 
 
 def describe_planned_changes(lines: Sequence[str], old: Document, new: Document) -> list[str]:

@@ -13,8 +13,8 @@ from standfast.console.config.review import (
     DIFF_ROWS_MAX,
     assign_findings,
     compare_texts,
-    list_edited_services,
 )
+from standfast.operations.config.approval import list_edited_services
 
 CONF = """<cluster name="c" config_version="1"><rm>
 <resources><ip address="10.0.0.1"/></resources>

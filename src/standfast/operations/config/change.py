@@ -25,6 +25,7 @@ from standfast.conf.syntax.document import Document
 from standfast.conf.syntax.parse import parse
 from standfast.linux.waiting import pause
 from standfast.operations.config.active import read_config
+from standfast.operations.config.approval import is_plan_covered
 from standfast.operations.config.documents import (
     CONF_NAME,
     get_config_version,
@@ -46,6 +47,7 @@ from standfast.this_machine.facts import collect_machine_facts
 from standfast.this_machine.required_programs import check_configured_programs
 from standfast.wire.control.config import GetPlan, Updated
 from standfast.wire.control.config_plan import Plan, ServicePlan
+from standfast.wire.control.protocol import GetStatus
 
 RETRY_S_MAX = 300.0  # how long to repeat an edit that loses against other changes
 UNKNOWN_OUTCOME = "the change is applied completely or not at all; it is safe to repeat the command"
@@ -194,7 +196,11 @@ class ChangeConfig(Struct, frozen=True, kw_only=True):
             _require_outdated(outcome)
             _pause_before_retry(deadline)
             accepted, plan = plan, self._plan_on_cluster(context, deadline)
-            if plan.changed and not plan.has_same_effects(accepted):
+            if (
+                plan.changed
+                and not plan.has_same_effects(accepted)
+                and not _is_covered(context, accepted, plan)
+            ):
                 asked_at = monotonic()
                 self.review(plan)
                 deadline += monotonic() - asked_at
@@ -224,6 +230,16 @@ class ChangeConfig(Struct, frozen=True, kw_only=True):
                     change, plan=add_plan_steps(answer, self.follow_up.plan() if self.follow_up else ())
                 )
             _pause_before_retry(deadline)
+
+
+def _is_covered(context: Context, accepted: ConfigChange, later: ConfigChange) -> bool:
+    """Return True if the edit is the same, and the accepted plan covers the later one."""
+    if accepted.plan is None or later.plan is None or accepted.text != later.text:
+        return False
+    old, new = (parse(CONF_NAME, text.encode()) for text in (later.base, later.text))
+    return is_plan_covered(
+        accepted.plan, later.plan, old, new, context.ask(GetStatus(), timeout_s=ANSWER_S_MAX)
+    )
 
 
 def _require_outdated(rejected: Rejected) -> None:

@@ -2,7 +2,7 @@
 
 from msgspec.structs import replace
 
-from standfast.console.config.approval import ReviewedDraft
+from standfast.operations.config.approval import ReviewedDraft
 from standfast.wire.control.config_plan import IN_TRANSITION, Plan
 
 

@@ -10,7 +10,6 @@ from standfast.conf.checks.findings import Finding
 from standfast.conf.edit.masks import mask_secrets
 from standfast.conf.instances import get_configured_name
 from standfast.console.config.activations import COMMENT_CHARS_MAX
-from standfast.console.config.approval import ReviewedDraft
 from standfast.console.config.configurations import ConcurrentUpdateError, EditedConfiguration, Review
 from standfast.console.config.drafts import Draft, parse_draft_text
 from standfast.console.config.review import (
@@ -18,7 +17,6 @@ from standfast.console.config.review import (
     assign_findings,
     compare_texts,
     describe_planned_changes,
-    list_edited_services,
 )
 from standfast.console.http_errors import NotFoundError, RequestError
 from standfast.console.pages.actions.consequences import ServiceEffect, build_plan_effects
@@ -36,6 +34,7 @@ from standfast.console.pages.editor.preferred_moves import add_preferred_moves
 from standfast.console.pages.page_rendering import get_requested_cluster, render_page
 from standfast.console.web.request_context import RequestContext
 from standfast.ids import ServiceName
+from standfast.operations.config.approval import ReviewedDraft, list_edited_services, list_repaired_services
 from standfast.operations.services.selection import select_services
 from standfast.wire.control.config_plan import ServicePlan
 from standfast.wire.storage_overview import build_storage_overview
@@ -145,9 +144,7 @@ def _list_retried_services(visit: RequestContext, draft: Draft) -> set[str]:
 
 def _build_reviewed_draft(visit: RequestContext, draft: Draft, review: Review) -> ReviewedDraft:
     rows = get_requested_cluster(visit).services
-    repaired: set[str] = {get_configured_name(ServiceName(row.name)) for row in rows if row.fail_count}
-    if repaired:
-        repaired &= set(list_edited_services(draft.document, parse_draft_text(draft.base)))
+    repaired = list_repaired_services(rows, parse_draft_text(draft.base), draft.document)
     return ReviewedDraft(draft.shown, tuple(one.text for one in review.warnings), repaired)
 
 

@@ -1,17 +1,20 @@
-"""Decides whether the review of one plan also covers a later plan for the same draft.
+"""Decides whether the review of one plan also covers a later plan for the same change.
 
 Pure.
 """
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from enum import IntEnum
 from hashlib import sha256
 
 from msgspec import Struct, json
 
 from standfast.conf.instances import get_configured_name
+from standfast.conf.syntax.document import Document, Element, walk
+from standfast.conf.syntax.service_elements import iter_services_with_clones, service_name
 from standfast.ids import ServiceName
 from standfast.wire.control.config_plan import IN_TRANSITION, Plan, ServicePlan
+from standfast.wire.control.protocol import Answer, ServiceStatus, Status
 
 
 class _Impact(IntEnum):
@@ -69,6 +72,45 @@ class ReviewedDraft(Struct, frozen=True):
     def _digest_changes(self, plan: Plan) -> str:
         needs = [one for one in plan.needs if not one.endswith(IN_TRANSITION)]  # that note comes and goes
         return _compute_digest(self.text, self.warnings, plan.old, plan.changes, needs, plan.decisions)
+
+
+def is_plan_covered(accepted: Plan, later: Plan, old: Document, new: Document, status: Answer) -> bool:
+    """Return True if whoever accepted a plan for the change from `old` to `new` has accepted the later one too."""
+    rows = status.services or () if isinstance(status, Status) else ()
+    reviewed = ReviewedDraft("", (), list_repaired_services(rows, old, new))
+    return reviewed.is_approved(reviewed.encode_approval(accepted), later)
+
+
+def list_repaired_services(rows: Iterable[ServiceStatus], old: Document, new: Document) -> set[str]:
+    """Return the failing services that a change edits or removes."""
+    failing: set[str] = {get_configured_name(ServiceName(row.name)) for row in rows if row.fail_count}
+    return failing and failing.intersection(list_edited_services(new, old))
+
+
+def list_edited_services(old: Document, new: Document) -> list[str]:
+    """Return the services that are new, or whose resources or attributes differ."""
+    before = index_service_elements(old)
+    return [
+        name
+        for name, parts in index_service_elements(new).items()
+        if [(one.name, one.attributes) for one in parts]
+        != [(one.name, one.attributes) for one in before.get(name, ())]
+    ]
+
+
+def index_service_elements(document: Document) -> dict[str, list[Element]]:
+    """Return the elements of each service, followed by the shared resources that it refers to."""
+    rm = document.root.get_section("rm")
+    shared = {
+        (one.name, one.get("name") or one.get("address")): one
+        for one in rm.get_section("resources").elements()
+    }
+    services = {}
+    for service, _ in iter_services_with_clones(rm):
+        own = walk(service)
+        used = [shared[key] for one in own if (key := (one.name, one.get("ref") or "")) in shared]
+        services[f"{service.name}:{service_name(service)}"] = own + used
+    return services
 
 
 def _get_impact(step: ServicePlan) -> _Impact:
