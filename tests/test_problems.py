@@ -220,6 +220,7 @@ def test_failures_before_a_change_of_the_service_are_no_problem():
     scene.update(DB + make_service(name="other", script="other"))
     assert [one.kind for one in get_status(scene).problems] == ["service-unstable"]
     scene.update(DB.replace("/bin/db", "/bin/fixed"))
+    scene.run("daemon 1 dies", "daemon 1 starts", "time 5000")
     assert (get_status(scene).problems, get_status(scene).worries) == ((), ())
     scene.run("time 5000", "check service:db failed")
     assert [one.kind for one in get_status(scene).problems] == ["service-unstable"]

@@ -145,7 +145,7 @@ def test_retries_and_later_changes_alter_neither_the_cause_nor_the_start() -> No
     problem = add_incident_details(read_status(cluster), [incident]).problems[0]
     assert problem.since_s == began_s
     assert problem.advice.startswith("this began with version 2 by ")
-    assert "undo it and all later changes (standfast config rollback 1)" in problem.advice
+    assert "review it (standfast config diff 1 2), then fix" in problem.advice
 
 
 def test_service_that_has_never_run_is_down_from_its_first_start() -> None:

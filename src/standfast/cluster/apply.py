@@ -94,6 +94,7 @@ from standfast.wire.protocol_versions import (
     CLONES_SINCE,
     EXCLUSION_SINCE,
     HEALTH_SINCE,
+    ROLLBACK_SINCE,
     ROLLOUT_SINCE,
     STORE_SINCE,
     SUSPENSION_SINCE,
@@ -413,7 +414,10 @@ def _update_fail_count(state: ClusterState, record: ServiceRecord, proposal: Ser
     ):
         fail_counts = clear_fail_count(fail_counts, record.name)
     elif isinstance(proposal, service_proposal.Start | service_proposal.FinishOperation):
-        fail_counts = increment_fail_count(fail_counts, record, state.wall_s)
+        definition = (
+            (record.running_definition or record.definition) if state.protocol >= ROLLBACK_SINCE else 0
+        )
+        fail_counts = increment_fail_count(fail_counts, record, state.wall_s, definition)
     must_record = fail_counts != state.fail_counts and state.protocol >= HEALTH_SINCE
     return replace(state, fail_counts=fail_counts) if must_record else state
 

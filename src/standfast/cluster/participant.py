@@ -112,8 +112,7 @@ class Participant(Struct, frozen=True, kw_only=True):
 
     `arrivals` and `transition_times` are the Unix times at which this node saw members join and services change state; the
     replicated time advances only with decisions. `inherited` holds the nodes that were already estranged when this
-    daemon started. `outdated_failures` has the service and time of each last failure that a change of that service's
-    definition has followed.
+    daemon started.
     """
 
     session: Session
@@ -127,7 +126,6 @@ class Participant(Struct, frozen=True, kw_only=True):
     grace_until_ms: int | None = None
     arrivals: tuple[tuple[NodeId, int], ...] = ()
     transition_times: Mapping[str, int] = field(default={}, name="turns")
-    outdated_failures: tuple[tuple[ServiceName, int], ...] = ()
     inherited: frozenset[NodeId] | None = None
     stop_deadlines: Mapping[ServiceName, int] = {}  # when each unplanned stop ceases to wait for dependents
     held: int = 0
@@ -383,8 +381,6 @@ def _announce_changes(
     effects += quorum_notes
     if after is not None and (before is None or before.config is not after.config):
         effects.append(UseConfig(cluster=after.config, document=after.document))
-        if before is not None and after.fail_counts:
-            node = replace(node, outdated_failures=_list_outdated_failures(node, before, after))
     transition_times = {} if before is None else node.transition_times
     if changes := state_change_text.list_log_events_since(before, session):
         effects += map(_to_log_event, state_change_text.collapse_new_service_events(changes, before, after))
@@ -394,17 +390,6 @@ def _announce_changes(
     return replace(
         node, session=replace(session, notes=()), transition_times=transition_times, had_quorum=had_quorum
     )
-
-
-def _list_outdated_failures(
-    node: Participant, before: ClusterState, after: ClusterState
-) -> tuple[tuple[ServiceName, int], ...]:
-    redefined = {(one.name, one.definition) for one in after.services}.difference(
-        (one.name, one.definition) for one in before.services
-    )
-    names = {name for name, _ in redefined}
-    failures = ((one.service, one.last_s) for one in after.fail_counts)
-    return tuple(one for one in failures if one[0] in names or one in node.outdated_failures)
 
 
 def _to_log_event(change: state_change_text.StateChange) -> LogEvent:

@@ -86,9 +86,8 @@ def _add_details(problem: Problem, incidents: Sequence[Incident], active_version
     # A rollback does not repeat a failed stop.
     if change is None or not change.previous_version or problem.kind == ProblemKind.SERVICE_FAILED:
         return problem
-    undone = "it" if change.version == active_version else "it and all later changes"
-    advice = (
-        f"this began with {describe_change(change)}; undo {undone} "
-        f"(standfast config rollback {change.previous_version}), or fix the cause and clean up"
-    )
+    step = f"undo it (standfast config rollback {change.previous_version}), or"
+    if change.version != active_version:  # a rollback would also undo the later changes
+        step = f"review it (standfast config diff {change.previous_version} {change.version}), then"
+    advice = f"this began with {describe_change(change)}; {step} fix the cause and clean up"
     return replace(problem, advice=problem.advice or advice)

@@ -126,7 +126,7 @@ def build_cluster_status(
     required = Requirement(0) if state is None else find_required_feature_level(state)
     health = list_health_warnings(node)
     devices = [] if state is None else _list_fence_alarms(state, time_s)
-    warnings = list_status_warnings(session, time_s, node.outdated_failures)
+    warnings = list_status_warnings(session, time_s)
     replicas = list_replica_statuses(state) if state is not None and state.replicas else ()
     replica_warnings = list_replica_warnings(replicas) if get_maintenance(session) is None else ()
     worries = (

@@ -1,6 +1,6 @@
 """Warnings about problems that clustat does not show, such as repeated failures, full disks and mixed releases."""
 
-from collections.abc import Collection, Iterator
+from collections.abc import Iterator
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -86,9 +86,7 @@ def list_storage_reports(node: Participant) -> tuple[NodeStorage, ...]:
     return tuple(NodeStorage(node=name, items=items) for name, items in reports.items() if items)
 
 
-def list_status_warnings(
-    session: Session, time_s: int, outdated_failures: Collection[tuple[ServiceName, int]] = ()
-) -> tuple[StatusWarning, ...]:
+def list_status_warnings(session: Session, time_s: int) -> tuple[StatusWarning, ...]:
     """Return the warnings about services, the durable store, mixed releases and rollouts. `time_s` is Unix time."""
     state = session.state
     if state is None:
@@ -112,7 +110,7 @@ def list_status_warnings(
         ),
     )
     return (
-        *_list_repeated_failures(state, time_s, outdated_failures),
+        *_list_repeated_failures(state, time_s),
         *(StatusWarning(one.subjects[0] if one.subjects else "", one) for one in problems),
     )
 
@@ -230,19 +228,15 @@ def _list_handover_wait_warnings(state: ClusterState) -> Iterator[Problem]:
             yield build_warning(record.name, warning, topic="handover", page="services")
 
 
-def _list_repeated_failures(
-    state: ClusterState, time_s: int, outdated: Collection[tuple[ServiceName, int]]
-) -> Iterator[StatusWarning]:
+def _list_repeated_failures(state: ClusterState, time_s: int) -> Iterator[StatusWarning]:
     """Yield one warning for each service. In a clone, it is that of the instance that has failed most often."""
     worst: dict[ServiceName, tuple[int, StatusWarning]] = {}
     for fail_count in state.fail_counts:
         record = state.service(fail_count.service)
         if record is None or record.state in INACTIVE_STATES or fail_count.times < REPEATED_FAILURES_MIN:
             continue
-        if (
-            time_s - fail_count.last_s <= FAIL_COUNT_EXPIRY_S
-            and (record.name, fail_count.last_s) not in outdated
-        ):
+        is_redefined = 0 < fail_count.definition < record.definition
+        if time_s - fail_count.last_s <= FAIL_COUNT_EXPIRY_S and not is_redefined:
             text = f"{fail_count.service}: {_describe_repeated_failure(fail_count, state, time_s)}"
             node = "" if fail_count.nodeid is None else state.name_of(fail_count.nodeid)
             cause = convert_reason_to_cause(fail_count.text, node, fail_count.agent_failure, state.protocol)

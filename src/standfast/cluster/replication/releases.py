@@ -162,6 +162,7 @@ FIELDS_SINCE: dict[str, int] = {
     "Service.failback_delay_s": 5,
     "Member.readiness": 5,
     "Member.is_being_removed": 5,
+    "FailCount.definition": 6,
     "EndpointResult.reaches_router": 6,
     "ServiceRecord.running_digest": 6,
     "ClusterState.rollback_point": 6,

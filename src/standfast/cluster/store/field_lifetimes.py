@@ -133,7 +133,7 @@ LIFETIMES: Mapping[str, Mapping[str, Lifetime]] = {
     "AgentFailure": _declare(STORED, "text action resource_type resource result agent_message"),
     "FailedStop": _declare(STORED, "goal owner"),
     "Dependency": _declare(STORED, "service role is_local is_required is_hard stops_last"),
-    "FailCount": _declare(_DISPLAY, "service times since_s last_s nodeid text agent_failure"),
+    "FailCount": _declare(_DISPLAY, "service times since_s last_s nodeid text agent_failure definition"),
     "Member": {
         **_declare(_HELLO, "nodeid incarnation boot_id protocol"),
         **_declare(_LOG, "status away_until_ms joined_epoch store_index attribute_writes"),

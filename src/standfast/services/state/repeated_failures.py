@@ -25,6 +25,7 @@ class FailCount(Struct, frozen=True, kw_only=True):
     nodeid: NodeId | None
     text: Reason
     agent_failure: AgentFailure | None = None  # the call that `text` quotes
+    definition: int = 0  # with which the service last failed; 0: unknown
 
 
 def get_failure_reason(record: ServiceRecord) -> Reason:
@@ -39,7 +40,7 @@ def get_failure_reason(record: ServiceRecord) -> Reason:
 
 
 def increment_fail_count(
-    fail_counts: tuple[FailCount, ...], record: ServiceRecord, now_s: int
+    fail_counts: tuple[FailCount, ...], record: ServiceRecord, now_s: int, definition: int = 0
 ) -> tuple[FailCount, ...]:
     """Return the fail counts, incremented for this service if it has just failed."""
     text = get_failure_reason(record)
@@ -57,6 +58,7 @@ def increment_fail_count(
         nodeid=record.last_owner,
         text=text,
         agent_failure=record.agent_failure,
+        definition=definition,
     )
     return tuple(sorted((*clear_fail_count(fail_counts, record.name), after), key=lambda r: r.service))
 
