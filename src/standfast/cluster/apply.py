@@ -44,6 +44,7 @@ from standfast.cluster.rollout.rollout_state import RolloutReported, apply_rollo
 from standfast.cluster.services.agent_failures import record_agent_failure
 from standfast.cluster.services.endpoint_recovery import withhold_fencing
 from standfast.cluster.services.endpoints import apply_endpoint_report
+from standfast.cluster.services.probation_end import end_answered_outages, end_due_probations
 from standfast.cluster.services.readiness import ReadinessReported, apply_readiness_report
 from standfast.cluster.services.scheduler_input import build_scheduler_context, has_start_requirements
 from standfast.cluster.state import (
@@ -79,6 +80,7 @@ from standfast.services.state import proposal as service_proposal
 from standfast.services.state import transitions
 from standfast.services.state.failed_nodes import update_node_lists
 from standfast.services.state.on_fail import apply_on_fail
+from standfast.services.state.probation import record_run_times, update_probation
 from standfast.services.state.proposal import ServiceFact, ServiceProposal
 from standfast.services.state.record import ServiceRecord
 from standfast.services.state.repeated_failures import clear_fail_count, increment_fail_count
@@ -94,6 +96,7 @@ from standfast.wire.protocol_versions import (
     CLONES_SINCE,
     EXCLUSION_SINCE,
     HEALTH_SINCE,
+    PROBATION_SINCE,
     ROLLBACK_SINCE,
     ROLLOUT_SINCE,
     STORE_SINCE,
@@ -116,7 +119,7 @@ def admit_snapshot_joiners(state: ClusterState, snapshot: entries.Snapshot) -> C
 @updates_roles
 def apply_decision(state: ClusterState, decision: entries.Decision, coordinator: NodeId) -> ClusterState:
     """Apply the proposals of a coordinator's decision in order."""
-    state = _advance_clock(state, decision.now_ms, decision.wall_s)
+    state = end_due_probations(_advance_clock(state, decision.now_ms, decision.wall_s))
     steps: list[ServiceProposal] = []
     for proposal in decision.proposals:
         if isinstance(proposal, ServiceProposal):
@@ -174,7 +177,7 @@ def apply_observation(state: ClusterState, observation: entries.Observation, sen
     if isinstance(fact, AttributesWritten):
         return apply_attribute_writes(state, fact, member)
     if isinstance(fact, EndpointsReported):
-        return apply_endpoint_report(state, fact, member)
+        return end_answered_outages(apply_endpoint_report(state, fact, member), fact.changes)
     if isinstance(fact, StorePersisted):
         return state if state.protocol < STORE_SINCE else apply_store_persisted(state, fact, sender)
     state = membership.record_last_report(state, member, describe_last_report(fact))
@@ -385,6 +388,8 @@ def _apply_service_proposal(state: ClusterState, proposal: ServiceProposal) -> C
     changed = transitions.apply_service_proposal(record, proposal, state.wall_s)
     if changed is not None and state.protocol >= UNIT_PLACEMENT_SINCE:
         changed = update_node_lists(record, changed, proposal, state.member, state.now_ms)
+    if changed is not None and state.protocol >= PROBATION_SINCE:
+        changed = update_probation(record, changed, proposal, state.now_ms, state.wall_s)
     state = _replace_service(_update_fail_count(state, record, proposal), record, changed)
     if (
         isinstance(proposal, service_proposal.FinishOperation | service_proposal.Stop)
@@ -455,6 +460,8 @@ def _apply_service_report(state: ClusterState, fact: ServiceFact, sender: NodeId
             changed = apply_on_fail(changed, state.config, fact.text)
         elif changed.state is not record.state:
             changed = withhold_fencing(state, changed)
+    if state.protocol >= PROBATION_SINCE:
+        changed = record_run_times(record, changed, fact, state.now_ms)
     return _replace_service(state, record, record_agent_failure(record, changed, fact, state.protocol))
 
 

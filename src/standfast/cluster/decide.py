@@ -47,6 +47,7 @@ from standfast.cluster.rollout.rollout_drain import propose_undrain_for_outage
 from standfast.cluster.services.blocked_services import find_blocked_service
 from standfast.cluster.services.endpoint_recovery import propose_endpoint_recovery
 from standfast.cluster.services.failback_delay import find_next_failback_ms
+from standfast.cluster.services.probation_end import find_next_probation_end_ms, list_stable_instances
 from standfast.cluster.services.scheduler_input import (
     SchedulerContextCache,
     update_context_cache,
@@ -162,17 +163,22 @@ def decide(
             proposals = [proposal for proposal in proposals if not isinstance(proposal, Start)]
         if not proposals:
             proposals += propose_endpoint_recovery(state, context)
-    if not proposals and fencing.has_unstarted_retry_delay(state.fence):
-        proposals.append(Tick(because=ReasonCode.FENCE_RETRY_DELAY()))
-    if not proposals and (due_ms := find_next_recovery_ms(state)) is not None and due_ms <= now_ms:
-        proposals.append(Tick(because=ReasonCode.TEXT(text="a service that caused a fencing has recovered")))
-    if (
-        not proposals
-        and (due_ms := find_next_failback_ms(state, state.now_ms)) is not None
-        and due_ms <= now_ms
-    ):
-        proposals.append(Tick(because=ReasonCode.TEXT(text="a failback delay has ended")))
+    if not proposals and (timer := _find_due_timer(state, now_ms)):
+        proposals.append(Tick(because=timer))
     return tuple(proposals)
+
+
+def _find_due_timer(state: ClusterState, now_ms: int) -> Reason | None:
+    """Return why cluster time must advance although there is nothing else to decide, or None."""
+    if fencing.has_unstarted_retry_delay(state.fence):
+        return ReasonCode.FENCE_RETRY_DELAY()
+    if (due_ms := find_next_recovery_ms(state)) is not None and due_ms <= now_ms:
+        return ReasonCode.TEXT(text="a service that caused a fencing has recovered")
+    if (due_ms := find_next_failback_ms(state, state.now_ms)) is not None and due_ms <= now_ms:
+        return ReasonCode.TEXT(text="a failback delay has ended")
+    if list_stable_instances(state, now_ms):
+        return ReasonCode.TEXT(text="a service has stayed up after a failure")
+    return None
 
 
 def choose_protocol(state: ClusterState, view: CoordinatorView) -> int:
@@ -249,6 +255,7 @@ def find_next_deadline_ms(state: ClusterState, now_ms: int) -> int | None:
             fencing.next_deadline_ms(state.fence, now_ms) if state.fence.victims else None,
             coordinator_decisions.next_deadline_ms(state.services, now_ms),
             find_next_recovery_ms(state),
+            find_next_probation_end_ms(state.services, now_ms),
             find_next_failback_ms(state, now_ms),
         ]
     if any(map(_get_away_until_ms, state.members)):

@@ -65,7 +65,10 @@ def test_status_names_the_script_that_is_restarted_because_it_knows_no_status() 
 
 
 @pytest.mark.lab
-def test_crash_loop_names_its_cause_and_a_new_definition_ends_the_backoff() -> None:
+@pytest.mark.parametrize("is_cleanup", [False, pytest.param(True, marks=pytest.mark.long)])
+def test_crash_loop_names_its_cause_and_a_new_definition_or_cleanup_ends_the_backoff(
+    is_cleanup: bool,
+) -> None:
     with rig("vapp1") as cluster:
         script = cluster.script("crash", text="#!/bin/sh\nsleep 0.5; echo bad setting; exit 3\n")
         text = cluster.conf(f'<service name="crane"><process name="crane" command="{script}"/></service>')
@@ -79,7 +82,10 @@ def test_crash_loop_names_its_cause_and_a_new_definition_ends_the_backoff() -> N
         fixed = re.sub(r'config_version="\d+"', 'config_version="99"', text).replace(
             str(script), "/bin/sleep 600"
         )
-        assert isinstance(node.ask(UpdateConfig(fixed)), Updated)
+        cleanup = OperateService(operation=Operation.CLEANUP, service=ServiceName("service:crane"))
+        assert isinstance(
+            node.ask(cleanup if is_cleanup else UpdateConfig(fixed)), Updated | ServiceOperationResult
+        )
         paused_ms = find_times("waiting 8 s")[0]
         eventually(lambda: find_times("service.started")[-1] > paused_ms, within_s=30)
         assert find_times("service.started")[-1] - paused_ms < 7000

@@ -88,6 +88,9 @@ _SERVICE_RECORD: Mapping[str, Lifetime] = {
     "restarts": STORED,
     "endpoint_recoveries": STORED,
     "failures_ms": Stored(unit=Unit.CLUSTER_TIME),
+    **_declare(Stored(unit=Unit.CLUSTER_TIME), "failing_since_ms stable_at_ms"),
+    **_declare(STORED, "unchecked_ms early_exits down_since_s"),
+    "first_run_ms": Stored(unit=Unit.CLUSTER_TIME, select=lasting.select_first_run),
     "evaluate": Stored(select=lasting.select_pending_failback),
     "home": STORED,
     "passed_over": STORED,
@@ -133,7 +136,9 @@ LIFETIMES: Mapping[str, Mapping[str, Lifetime]] = {
     "AgentFailure": _declare(STORED, "text action resource_type resource result agent_message"),
     "FailedStop": _declare(STORED, "goal owner"),
     "Dependency": _declare(STORED, "service role is_local is_required is_hard stops_last"),
-    "FailCount": _declare(_DISPLAY, "service times since_s last_s nodeid text agent_failure definition"),
+    "FailCount": _declare(
+        _DISPLAY, "service times repeats since_s last_s nodeid text agent_failure definition"
+    ),
     "Member": {
         **_declare(_HELLO, "nodeid incarnation boot_id protocol"),
         **_declare(_LOG, "status away_until_ms joined_epoch store_index attribute_writes"),

@@ -30,12 +30,14 @@ from standfast.services.instance_index import resolve_instance_definitions
 from standfast.services.scheduler.targets import has_failed_in_place
 from standfast.services.state import transitions
 from standfast.services.state.definition_changes import omit_description
+from standfast.services.state.probation import end_probation
 from standfast.services.state.record import Goal, Intent, ServiceRecord, ServiceState
 from standfast.services.state.sorted_records import find_changed_records, upsert_record
 from standfast.wire.health import AgentFailure
 from standfast.wire.protocol_versions import (
     DESCRIPTION_SINCE,
     DISABLE_REASON_SINCE,
+    PROBATION_SINCE,
     ROLLBACK_SINCE,
     STORED_RECORDS_SINCE,
     UNPROVEN_SINCE,
@@ -169,6 +171,7 @@ def _decode_record(state: ClusterState, service: ServiceRecord, record: StoredRe
                 values[name] = service.definition if is_current else _EARLIER_DEFINITION
         stored = convert({**values, "name": service.name}, ServiceRecord, dec_hook=decode_reason_hook)
         stored = stored if state.protocol >= ROLLBACK_SINCE else replace(stored, running_digest="")
+        stored = stored if state.protocol >= PROBATION_SINCE else end_probation(stored)
         return stored if state.protocol >= UNPROVEN_SINCE else replace(stored, is_unproven=False)
     except (ValidationError, TypeError):
         return None

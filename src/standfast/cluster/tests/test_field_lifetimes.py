@@ -24,6 +24,7 @@ RECOVERY = {
 }
 # A field with a `select` function is stored only in certain situations.
 SITUATIONS = {
+    "first_run_ms": {"first_run_ms": 1, "failing_since_ms": 2},
     **dict.fromkeys(RECOVERY, RECOVERY),
     "agent_failure": {
         **RECOVERY,

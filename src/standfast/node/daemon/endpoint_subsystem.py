@@ -8,7 +8,7 @@ from contextlib import suppress
 from msgspec.structs import replace
 
 from standfast.cluster.participant_events import EndpointsChecked
-from standfast.cluster.services.endpoints import is_in_restart_loop, judge_endpoints, list_checking_members
+from standfast.cluster.services.endpoints import judge_endpoints, list_checking_members
 from standfast.cluster.state import ClusterState
 from standfast.engine.corosync.blocking import call_in_background
 from standfast.ids import ServiceName
@@ -88,6 +88,8 @@ class EndpointSubsystem(Subsystem):
                 if (result := check.result) is not None:
                     empty = EndpointResults(record.generation, record.definition, {})
                     results.setdefault(record.name, empty).by_name[endpoint.name] = result
+                elif _has_reported_result(state, record, endpoint):
+                    check.shorten_startup(time.monotonic())
         if self._checks.keys() != earlier.keys():
             self._monitor.assign(tuple(self._checks.values()))
         self._add_router_results(results)
@@ -127,5 +129,10 @@ class EndpointSubsystem(Subsystem):
             endpoint.bind_to_node((node and node.address) or state.name_of(record.owner)),
             is_owner=record.owner == setup.me.nodeid,
             startup_until_s=time.monotonic() + endpoint.startup_wait_s - (0 if record.intent else running_s),
-            is_in_restart_loop=is_in_restart_loop(state, record),
         )
+
+
+def _has_reported_result(state: ClusterState, record: ServiceRecord, endpoint: Endpoint) -> bool:
+    """Return True if any node has a result for the endpoint from this run of the instance."""
+    reports = filter(None, (member.endpoints.get(record.name) for member in state.members))
+    return any(one.generation == record.generation and endpoint.name in one.by_name for one in reports)

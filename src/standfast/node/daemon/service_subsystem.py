@@ -40,7 +40,9 @@ from standfast.node.services.runner_context import RecordEventCallback
 from standfast.node.services.trees import ServiceDefinitions, TreeStore
 from standfast.node.services.unitwatch import SystemdUnitMonitor, get_systemd_unit
 from standfast.node.services.walker import ResourceTreeWalker
+from standfast.services.state.proposal import ServiceRequest
 from standfast.services.work import tasks as service_tasks
+from standfast.wire.operations import Operation
 
 
 class ServiceSubsystem(Subsystem):
@@ -112,8 +114,16 @@ class ServiceSubsystem(Subsystem):
         self._links.start()
 
     def handle_state_change(self) -> None:
-        """Start or wake the loops of replicated clones."""
+        """Start or wake the loops of replicated clones, and end the restart delays that a cleanup waits for."""
         self.replicas.handle_state_change()
+        session = self._get_participant().session
+        if (state := session.state) is None:
+            return
+        for request in state.requests:
+            if isinstance(request, ServiceRequest) and request.operation is Operation.CLEANUP:
+                record = state.service(request.service)
+                if record is not None and record.owner == session.me.nodeid:
+                    self.service_manager.get_runner(record.name).reset_backoff()
 
     async def close(self, _exit_reason: ExitReason) -> None:
         """Stop watching the network links."""

@@ -17,6 +17,7 @@ from standfast.wire.endpoints import FAILURES, CheckOutcome, EndpointResult
 RETRY_S = 1.0  # from the beginning of a failed check to the one that confirms it
 OBSERVER_LAG_S = 0.3  # so that a dead server does not at first seem to answer locally
 STABLE_AFTER_S = 3600  # an endpoint that has answered for this long may cause a recovery again
+SETTLE_S = 10.0  # the rest of the startup period, once another check has a result
 SLOT_S = 0.5  # checks begin in batches, which saves wakeups
 PROBES_MAX = 1024  # at a time
 
@@ -29,10 +30,7 @@ class MonitoredEndpoint:
     The monitor's thread writes `result` and `due_s`; the event loop writes `is_managed` and `was_recovered`.
     """
 
-    def __init__(
-        self, endpoint: Endpoint, *, is_owner: bool, startup_until_s: float, is_in_restart_loop: bool = False
-    ) -> None:
-        """In a restart loop, the startup period delays only the recovery, because no run may outlast it."""
+    def __init__(self, endpoint: Endpoint, *, is_owner: bool, startup_until_s: float) -> None:
         self.endpoint = endpoint
         self.result: EndpointResult | None = None
         self.due_s = 0.0
@@ -40,11 +38,14 @@ class MonitoredEndpoint:
         self.was_recovered = False
         self._lag_s = 0.0 if is_owner else OBSERVER_LAG_S
         self._startup_until_s = startup_until_s
-        self._quiet_until_s = -inf if is_in_restart_loop else startup_until_s
         self._phase_s = crc32(endpoint.name.encode()) * SLOT_S % endpoint.interval_s
         self._last: ProbeResult | None = None
         self._streak_began_s = 0.0  # of the checks that all passed, or all did not
         self._result_since_s = 0.0
+
+    def shorten_startup(self, now_s: float) -> None:
+        """End the startup period soon, because another check has shown that the service is no longer warming up."""
+        self._startup_until_s = min(self._startup_until_s, now_s + SETTLE_S)
 
     def record_probe(self, probe: ProbeResult, began_s: float, now_s: float, wall_s: float) -> bool:
         """Schedule the next check, and return True if `result` has changed. A failure counts when it repeats.
@@ -55,7 +56,7 @@ class MonitoredEndpoint:
         is_first = last is None or last.has_passed != probe.has_passed
         if is_first:
             self._streak_began_s = began_s
-        if not probe.has_passed and (is_first or (before is None and now_s < self._quiet_until_s)):
+        if not probe.has_passed and (is_first or (before is None and now_s < self._startup_until_s)):
             self.due_s = max(now_s, began_s + RETRY_S) + (self._lag_s if is_first else 0)
             return False
         self.due_s = now_s + (self._phase_s - wall_s) % self.endpoint.interval_s
@@ -65,7 +66,7 @@ class MonitoredEndpoint:
         ):
             delay_ms = int((now_s - self._streak_began_s) * 1000) if has_failed else 0
             result = EndpointResult(probe.outcome, probe.text, delay_ms)
-            self._result_since_s = max(now_s, self._startup_until_s) if before is None else now_s
+            self._result_since_s = now_s
         elif (
             probe.text != before.text and probe == last and not self.endpoint.command
         ):  # whose output may vary
@@ -77,8 +78,10 @@ class MonitoredEndpoint:
         needed_s = (
             self.endpoint.recover_after_s if has_failed else STABLE_AFTER_S if self.was_recovered else inf
         )
+        outlasts_stall = now_s - self._streak_began_s >= self.endpoint.stall_s_max
         self.result = replace(
-            result, is_lasting=self.endpoint.recover and now_s - self._result_since_s >= needed_s
+            result,
+            is_lasting=self.endpoint.recover and outlasts_stall and now_s - self._result_since_s >= needed_s,
         )
         return self.result != before
 

@@ -23,15 +23,22 @@ def test_only_confirmed_changes_are_reported(checks, startup_s, is_managed, repo
     assert list_reports(checks, is_managed=is_managed, startup_until_s=startup_s) == reports
 
 
-def test_restart_loop_is_reported_within_startup_wait_but_recovered_only_after_it():
-    assert list_reports("-" * 9, is_managed=True, startup_until_s=5, is_in_restart_loop=True) == ".-......!"
+def test_result_of_another_node_shortens_the_startup_period():
+    reports = list_reports("-" * 14, is_managed=True, startup_until_s=240, has_other_result=True)
+    assert reports == "..........-..!"
 
 
-def list_reports(checks, *, is_managed, **options):
+def test_default_recovery_waits_longer_than_a_stall():
+    assert list_reports("+" + "-" * 50, is_managed=True, startup_until_s=0, recover_after="").index("!") == 41
+
+
+def list_reports(checks, *, is_managed, has_other_result=False, recover_after="3", **options):
     """There is one check a second. "!" is a lasting failure, and "." no report."""
-    endpoint = parse_endpoint({"command": "/a", "recover": "1", "recover_after": "3"})
+    endpoint = parse_endpoint({"command": "/a", "recover": "1", "recover_after": recover_after})
     monitored, found = MonitoredEndpoint(endpoint, is_owner=True, **options), ""
     monitored.is_managed = is_managed
+    if has_other_result:
+        monitored.shorten_startup(0)
     for now_s, sign in enumerate(checks):
         probe = (
             ProbeResult(CheckOutcome.PASSED)

@@ -87,7 +87,7 @@ def carry_over_failures(record: ServiceRecord, changes: DefinitionChanges, servi
     A follower becomes unproven, unless it keeps failures from a definition with which it has run.
     """
     if not changes.changes_only_timeouts(record.name):
-        record = replace(clear_failures(record), restarts=0, failures_ms=())
+        record = replace(clear_failures(record), restarts=0, failures_ms=(), early_exits=0)
     return record if record.failed_on else replace(record, is_unproven=is_follower(service))
 
 

@@ -46,6 +46,11 @@ def select_agent_failure(record: ServiceRecord, config: Cluster) -> AgentFailure
     return record.agent_failure if record.agent_failure and select_reason(record, config) else None
 
 
+def select_first_run(record: ServiceRecord, _config: Cluster) -> int | None:
+    """Return when a follower first ran with its definition, if it has kept failing since."""
+    return None if record.failing_since_ms is None else record.first_run_ms
+
+
 def select_last_owner(record: ServiceRecord, config: Cluster) -> NodeId | None:
     """Select the last node of a stopped service, if a decision depends on it."""
     if record.owner is not None or record.last_owner is None:

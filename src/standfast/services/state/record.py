@@ -128,6 +128,12 @@ class ServiceRecord(Struct, frozen=True, kw_only=True):
     )
     awaited_nodes: tuple[NodeId, ...] = ()  # better nodes to which it fails back once they are eligible
     failures_ms: tuple[int, ...] = ()  # recent recoveries, for max_restarts
+    failing_since_ms: int | None = None  # on its present node; None unless it is on `probation`
+    stable_at_ms: int | None = None  # when its probation ends if it keeps running
+    unchecked_ms: int = 0  # how long its last failure may have gone unnoticed
+    early_exits: int = 0  # failed status checks during its probation
+    down_since_s: int = 0  # Unix time of the failure since which it has neither answered nor stayed up
+    first_run_ms: int | None = None  # when it ceased to be unproven, unless it is known to have stayed up
     endpoint_recoveries: int = 0  # 1 after an endpoint has caused a restart; the maximum after a move
     definition: int = 0
     running_definition: int = 0

@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from standfast.conf.instances import get_configured_name, is_primary
 from standfast.conf.model import Recovery, Service
 from standfast.ids import NodeId
+from standfast.services.clones.copy_set import CopySet
 from standfast.services.scheduler.failback import choose_start_node
 from standfast.services.scheduler.leader_moves import would_move_leader
 from standfast.services.scheduler.operator_advice import format_clusvcadm_command
@@ -21,6 +22,7 @@ from standfast.services.scheduler.placement import (
 )
 from standfast.services.scheduler.scheduler_context import SchedulerContext
 from standfast.services.state.failed_nodes import add_failures
+from standfast.services.state.probation import is_in_crash_loop
 from standfast.services.state.proposal import FinishOperation, ServiceProposal, Start
 from standfast.services.state.record import Goal, Intent, ServiceRecord, ServiceState, get_drain_target
 from standfast.wire.operations import Code, Operation
@@ -90,6 +92,8 @@ def _apply_recovery_policy(
             )
         record = replace(record, because=ReasonCode.RESTARTS_EXCEEDED(reason=record.because))
         return _relocate_after_failure(record, service, intent, context)
+    if move := _leave_crash_loop(record, service, intent, context):
+        return move
     return _start_on_best_node(
         record,
         service,
@@ -98,6 +102,23 @@ def _apply_recovery_policy(
         failures_ms=(*recent, context.now_ms) if service.max_restarts else (),
         count_restart=True,
     )
+
+
+def _leave_crash_loop(
+    record: ServiceRecord, service: Service, intent: Intent, context: SchedulerContext
+) -> Start | FinishOperation | None:
+    """Give up on the node after repeated early exits, unless the service has its own limit or no other node."""
+    has_own_limit = service.max_restarts or service.element.get("max_restarts") is not None
+    if has_own_limit or service.recovery is not Recovery.RESTART or intent.for_endpoint:
+        return None
+    if not is_in_crash_loop(record, context.now_ms):
+        return None
+    record = replace(record, because=ReasonCode.RESTARTS_EXCEEDED(reason=record.because))
+    move = _relocate_after_failure(record, service, intent, context)
+    if not isinstance(move, Start) or move.owner != intent.origin:
+        return move
+    has_spares = record.pinned_to is not None and CopySet(record.name, context).has_spares
+    return move if has_spares else None
 
 
 def list_counted_restarts(record: ServiceRecord, service: Service, now_ms: int) -> tuple[int, ...]:

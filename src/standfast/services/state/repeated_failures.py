@@ -20,6 +20,7 @@ class FailCount(Struct, frozen=True, kw_only=True):
 
     service: ServiceName
     times: int
+    repeats: int = 0  # how many of them only continued an outage
     since_s: int
     last_s: int
     nodeid: NodeId | None
@@ -54,6 +55,7 @@ def increment_fail_count(
     after = replace(
         before,
         times=before.times + 1,
+        repeats=before.repeats + bool(before.times and record.down_since_s),
         last_s=now_s,
         nodeid=record.last_owner,
         text=text,

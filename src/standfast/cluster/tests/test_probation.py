@@ -1,0 +1,84 @@
+"""A service that keeps exiting soon after its start is tried on another node, and has one outage until it recovers."""
+
+import pytest
+
+from standfast.cluster.participant_events import CheckFailed
+from standfast.cluster.tests.constrained_cluster import ConstrainedCluster
+from standfast.cluster.tests.test_bounded_harm import WEB, restart_all_daemons
+from standfast.cluster.tests.test_endpoints import report, write_service
+
+PLAIN = '<service name="web"/>'
+FOLLOWER = '<service name="db"/><service name="web"><colocate service="db"/></service>'
+
+
+def crash(cluster, times, run_s=10, instance=WEB, unseen_ms=0):
+    """Let each run fail after `run_s`. Return the node of each following run, or "-" for none."""
+    nodes = ""
+    for _ in range(times):
+        cluster.tell(f"time {run_s * 1000}")
+        machine = cluster.world.machines[cluster.state.service(instance).owner]
+        cluster.world.feed(machine, CheckFailed(instance, "it exited", unseen_ms))
+        cluster.tell("settle")
+        nodes += str(cluster.state.service(instance).owner or "-")
+    return nodes
+
+
+@pytest.mark.parametrize(
+    ("settings", "run_s", "nodes"),
+    [
+        ("", 10, "112223331"),
+        ("", 3, "111112"),
+        ("", 29, "112"),
+        ("", 31, "11111"),
+        ('max_restarts="0"', 10, "11111"),
+        ('max_restarts="4"', 10, "11112"),
+        ('recovery="restart-disable"', 10, "11111"),
+    ],
+)
+def test_early_exits_try_each_node_in_turn_unless_the_service_has_its_own_limit(settings, run_s, nodes):
+    assert crash(ConstrainedCluster(f'<service name="web" {settings}/>'), len(nodes), run_s) == nodes
+
+
+def test_failure_of_the_first_status_check_is_early_although_that_check_is_rare():
+    assert crash(ConstrainedCluster(PLAIN), 3, 60, unseen_ms=60_000) == "112"
+
+
+def test_exit_during_a_long_warm_up_is_early():
+    assert crash(ConstrainedCluster(write_service()), 3, 100) == "112"
+
+
+def test_service_that_answers_between_its_crashes_moves_too():
+    cluster = ConstrainedCluster(write_service())
+    crash(cluster, 2)
+    report(cluster, "+++")
+    assert crash(cluster, 1) == "2"
+
+
+def test_only_node_keeps_restarting_the_service():
+    cluster = ConstrainedCluster(PLAIN, nodes=("",))
+    assert (crash(cluster, 5), cluster.state.service(WEB).restarts) == ("11111", 5)
+
+
+@pytest.mark.parametrize(
+    ("event", "node"), [(restart_all_daemons, "2"), (lambda one: one.tell(f"ask cleanup {WEB} by=1"), "1")]
+)
+def test_early_exits_outlast_the_daemons_but_not_a_cleanup(event, node):
+    cluster = ConstrainedCluster(PLAIN)
+    crash(cluster, 2)
+    event(cluster)
+    assert crash(cluster, 1) == node
+
+
+@pytest.mark.parametrize(("copies", "nodes"), [(2, "11-"), (3, "11111")])
+def test_copy_yields_only_to_a_spare(copies, nodes):
+    cluster = ConstrainedCluster(f'<clone copies="{copies}">{PLAIN}</clone>')
+    assert crash(cluster, len(nodes), instance="copy:web@node1") == nodes
+    assert sum(one.state == "started" for one in cluster.state.services) == copies
+
+
+@pytest.mark.parametrize(("healthy_s", "nodes"), [(60, "112223333333333"), (0, "111111")])
+def test_follower_moves_its_leader_once_to_each_node_and_only_if_it_has_ever_stayed_up(healthy_s, nodes):
+    cluster = ConstrainedCluster('<service name="db"/>')
+    cluster.update(FOLLOWER)
+    cluster.tell(f"time {healthy_s * 1000}")
+    assert crash(cluster, len(nodes)) == nodes
