@@ -1,5 +1,6 @@
 """Only the readers of earlier releases take sentences apart (docs/dev/decisions/reason-codes.md)."""
 
+import ast
 import re
 from pathlib import Path
 
@@ -7,6 +8,7 @@ import pytest
 
 ROOT = Path(__file__).resolve().parents[1] / "src/standfast"
 ALLOWED = {
+    r"\bshorten_agent_calls\b": {"ledger/agent_call_line.py", "ledger/instance_names.py"},  # a frozen layout
     r"\b(?:split_remedy|parse_warning_text)\b": {"wire/health.py"},
     r"\bfind_failure_cause\b": {"cluster/explanation/service_cause.py"},  # if the protocol has no fields
     r"\bdecode_agent_message\b": {  # where an agent's output enters the daemon
@@ -23,13 +25,60 @@ ALLOWED = {
 }
 """Each way to parse a sentence, with the modules that may use it besides the legacy ones."""
 
+LEGACY = {
+    "alerting/legacy_failures.py",
+    "alerting/legacy_status.py",
+    "ledger/legacy/causes.py",
+    "ledger/legacy/plain_words.py",
+    "ledger/legacy/report.py",
+    "ledger/legacy/text.py",
+    "wire/legacy/reasons.py",
+    "wire/legacy/warnings.py",
+}
+"""The readers of what earlier releases have written. A module's name does not make it one."""
+
+FALLBACKS = {
+    "cluster/explanation/cman_status.py": {"parse_fence_agents"},
+    "console/pages/editor/version_pages.py": {"complete_config_change"},
+    "console/pages/node_query_pages.py": {"strip_placement_choice"},
+    "console/pages/timeline_events.py": {"CAUSE_MS", "complete_report"},
+    "devtools/demos/demo_output.py": {"parse_fence_outcome"},
+    "ledger/absences.py": {"is_departure_request"},
+    "ledger/causes.py": {"infer_service_cause", "is_operator_decision", "parse_attribute_name"},
+    "ledger/incident_text.py": {"is_operator_decision"},
+    "ledger/incidents.py": {"complete_report"},
+    "ledger/instance_names.py": {"reword_crashes"},
+    "ledger/line_fields.py": {"text"},
+    "node/control/caller_identity.py": {"parse_requester"},
+}
+"""All that other modules take from ledger/legacy. Give an event a field instead of extending this."""
+
 
 @pytest.fixture(scope="module")
 def sources() -> dict[str, str]:
-    files = (
-        file.relative_to(ROOT) for file in ROOT.rglob("*.py") if "legacy" not in str(file.relative_to(ROOT))
-    )
-    return {str(file): (ROOT / file).read_text() for file in files if "tests" not in file.parts}
+    files = (file.relative_to(ROOT) for file in ROOT.rglob("*.py"))
+    return {
+        str(file): (ROOT / file).read_text()
+        for file in files
+        if "tests" not in file.parts and str(file) not in LEGACY
+    }
+
+
+def test_no_further_module_reads_the_text_of_an_event(sources: dict[str, str]) -> None:
+    used = {
+        (path, alias.name)
+        for path, source in sources.items()
+        if "ledger.legacy" in source
+        for node in ast.walk(ast.parse(source))
+        if isinstance(node, ast.ImportFrom) and "ledger.legacy" in (node.module or "")
+        for alias in node.names
+    }
+    assert used
+    assert [(path, name) for path, name in used if name not in FALLBACKS.get(path, ())] == []
+
+
+def test_no_current_message_has_the_words_that_are_reworded(sources: dict[str, str]) -> None:
+    assert [path for path, source in sources.items() if "is not running; its output is in" in source] == []
 
 
 @pytest.mark.parametrize("parser", ALLOWED)

@@ -186,7 +186,7 @@ def test_survivor_tells_of_a_takeover_though_the_chat_is_away_and_it_is_restarte
         chat.is_closed = False
         wanted = (
             f"{first.name} was fenced by {other.name}",
-            "service:web was down for",
+            " web was down for",
             f"{first.name} is down",
         )
 

@@ -4,13 +4,14 @@ import io
 import logging
 import os
 import re
+from types import SimpleNamespace
 
 import pytest
-from msgspec.structs import replace
 from tests.test_problems import CASES, ROLES, get_status, play
 from tests.wording.internal_names import find_internal_names
 from tests.wording.transcript import SCRIPTS, read_script
 
+from standfast.alerting.alerts import update_alerts
 from standfast.alerting.status_problems import assess_status
 from standfast.cli.config.plan import render_plan
 from standfast.cli.config.plan_summary import summarize_plan
@@ -239,7 +240,7 @@ CRASH = "/opt/app is not running; its output is in /var/log/cluster/resources/pr
             "/opt/app was killed by signal 9 (Killed); it left behind sh",
         ),
         (
-            'last error: start on ip "::1" returned 5 (not installed): ip:::1: x does not exist on this node',
+            'last error: start on ip "::1" returned 5 (not installed): ip:::1: x does not exist',
             "last error: x does not exist",
         ),
         ('stop on fs "a" returned 1 (generic error)', 'stop on fs "a" returned 1 (generic error)'),
@@ -250,14 +251,17 @@ def test_message_of_an_agent_is_reduced_to_its_cause(text, expected):
     assert shorten_names(text) == expected
 
 
-@pytest.mark.parametrize(
-    ("cause", "line"),
-    [(CRASH, "Logs: standfast service logs db --node node3"), ("x is not on this node", "x is not on node3")],
-)
-def test_status_names_the_node_and_the_logs_of_a_failure(cause, line):
+def test_status_names_the_logs_of_a_failed_monitor():
     status = assess_status(get_status(play(*CASES["crash loop"][0])))
-    status = replace(status, problems=tuple(replace(one, cause=cause) for one in status.problems))
-    assert line in render_summary(status, SummaryStyle())
+    assert "Logs: standfast service logs db --node node3" in render_summary(status, SummaryStyle())
+
+
+@pytest.mark.parametrize("case", ["crash loop", "failed stop"])
+def test_alert_has_the_words_of_the_status(case):
+    problem = assess_status(get_status(play(*CASES[case][0]))).problems[0]
+    (alert,) = update_alerts({}, [SimpleNamespace(id="c", name="c", problems=(problem,))], 0)[0].values()
+    assert alert.text.startswith(f"{problem.headline}: {problem.cause}; ")
+    assert alert.text.endswith("; run: standfast service cleanup db")
 
 
 @pytest.mark.parametrize(

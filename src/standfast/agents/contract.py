@@ -36,6 +36,7 @@ from standfast.wire.agent_calls import (
     WARNING,
 )
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under, quote_file_name
+from standfast.wire.program_exit import ProgramExit, format_program_exit
 from standfast.wire.resource_state import ResourceState, format_resource_state
 
 PROGRAM_PATH = "/sbin:/usr/sbin:/bin:/usr/bin"  # used if the environment has no PATH
@@ -83,6 +84,14 @@ class NotReadyError(OperationError):
 
     def __init__(self, text: str) -> None:
         super().__init__(Exit.GENERIC, text)
+
+
+class ProgramExitedError(OperationError):
+    """The resource's main process has ended."""
+
+    def __init__(self, ended: ProgramExit) -> None:
+        super().__init__(Exit.NOT_RUNNING, ended.describe())
+        self.ended = ended
 
 
 Operation = Callable[[Mapping[str, str], TextIO], None]
@@ -145,6 +154,8 @@ def perform_operation(
             if operation == "start" and agent not in _WITHOUT_START_MONITOR:
                 _await_deep_monitor(agent, operations["status"], checked)
     except OperationError as error:
+        if isinstance(error, ProgramExitedError):
+            log_line(out, format_program_exit(error.ended))
         log_line(out, f"{get_instance_name(env)}: {error}")
         return Exit.SHORT if _is_resource_shortage(error) else error.status
     return Exit.SUCCESS

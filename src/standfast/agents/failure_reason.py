@@ -18,6 +18,9 @@ _OF_SYSTEM = re.compile(
     "Address already in use|Cannot assign requested address|Permission denied|No space left on device"
     "|No such file or directory|Read-only file system|Cannot allocate memory|Too many open files"
 )
+_POSTGRES_UP = re.compile("starting PostgreSQL|database system is ready to accept")
+_POSTGRES_CRASH = re.compile(r"\bPANIC: |\(PID \d+\) was terminated by signal")
+_POSTGRES_REPLAY_FAILURE = re.compile(r"startup process \(PID \d+\) exited")
 
 
 def extract_failure_reason(lines: Sequence[str]) -> str:
@@ -30,3 +33,23 @@ def extract_failure_reason(lines: Sequence[str]) -> str:
     grave = [line for line in said if not _HARMLESS.search(line)]
     firsts = {next(filter(pattern.search, grave), "") for pattern in (_OF_SYSTEM, _SEVERE)}
     return "; ".join(line for line in dict.fromkeys(grave) if line in firsts) or said[-1]
+
+
+def extract_exit_reason(lines: Sequence[str]) -> str:
+    """Return the last line of a program that has run for a while, or ""; for PostgreSQL, the line about its crash.
+
+    Other severe lines are ignored, because they may be old or concern a single client.
+    """
+    last = lines[-1] if lines else ""
+    if not last.endswith("database system is shut down"):
+        return last
+    began = max((number for number, line in enumerate(lines) if _POSTGRES_UP.search(line)), default=0)
+    severe = ""
+    for line in lines[began:]:
+        if _POSTGRES_CRASH.search(line):
+            return line
+        if _POSTGRES_REPLAY_FAILURE.search(line):
+            return severe or line
+        if _SEVERE.search(line) and not _HARMLESS.search(line):
+            severe = line
+    return last

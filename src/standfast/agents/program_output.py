@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import BinaryIO, TextIO
 
 from standfast.agents import contract
-from standfast.agents.failure_reason import extract_failure_reason
+from standfast.agents.failure_reason import extract_exit_reason, extract_failure_reason
 from standfast.conf.redact import redact_agent_output
 from standfast.this_machine.process_settings import ENVIRONMENT_BYTES_MAX, parse_environment_file
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under, quote_file_name
@@ -148,10 +148,10 @@ def report_failure_output(
     )
 
 
-def read_last_line(env: Mapping[str, str]) -> str:
-    """Return the beginning of the last line in the resource's output file; "" if there is none."""
+def read_exit_reason(env: Mapping[str, str]) -> str:
+    """Return the beginning of the line of output that best explains why the program has ended; "" if there is none."""
     with suppress(OSError), os.fdopen(os.open(output_path(env), _APPEND), "rb") as output:
-        last = _mask_secrets(env, _read_tail_lines(output, 0, REPORT_BYTES_MAX)[-1:])
+        last = _mask_secrets(env, [extract_exit_reason(_read_tail_lines(output, 0, REASON_BYTES_MAX))])
         return "".join(last).strip()[:LAST_LINE_CHARS_MAX]
     return ""
 

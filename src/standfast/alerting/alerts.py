@@ -9,7 +9,8 @@ from typing import Protocol
 from msgspec import Struct
 from msgspec.structs import replace
 
-from standfast.alerting.problem_text import summarize_problem
+from standfast.alerting.problem_text import describe_problem, summarize_problem
+from standfast.ledger.instance_names import shorten_names
 from standfast.wire.health import Problem, ProblemKind, Severity
 
 LASTING_MS = 10_000  # a problem must be present, or absent, this long before the change is reported
@@ -143,8 +144,8 @@ def _build_alert(
         cluster_id=cluster.id,
         key=key,
         severity=problem.severity,
-        text=problem.text,
-        summary=summarize_problem(problem),
+        text=describe_problem(problem),
+        summary=shorten_names(summarize_problem(problem)),
         since_ms=before.since_ms if before else now_ms,
         seen_ms=now_ms,
         is_told=before is not None and before.is_told,

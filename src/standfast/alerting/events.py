@@ -8,6 +8,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from msgspec import Struct
 
 from standfast.alerting.alerts import LASTING_MS, Alert, Key, News
+from standfast.ledger.instance_names import shorten_names
 from standfast.wire.health import Severity
 
 HOLD_MS_MAX = 60_000  # how long an event waits for the other services that its cause has stopped
@@ -67,7 +68,7 @@ def build_event(group: Sequence[Occurrence], cluster: str, reported_ms: Mapping[
         cluster=cluster,
         key=lead.key,
         severity=Severity.DANGER,
-        text=text,
+        text=shorten_names(text),
         since_ms=min(one.from_ms for one in group),
         seen_ms=max(one.until_ms or 0 for one in group),
         problem=lead.origin,

@@ -138,6 +138,7 @@ def build_unstable_service_problem(service: str, failures: int, cause: Cause, te
         subjects=(service,),
         state=f"failed {failures} times{cause.node and f', most recently on {cause.node}'}",
         cause=cause.text,
+        action=cause.action,
         node=cause.node,
         remedy=Remedy(RemedyOperation.CLEANUP.value, (service,)),
     )
@@ -275,6 +276,7 @@ def _build_problem(row: ServiceStatus, kind: ProblemKind, predicate: str, state:
         subjects=(name,),
         state=state or predicate.removeprefix("is "),
         cause=cause.text,
+        action=cause.action,
         node=cause.node,
         since_s=row.transition_s,
     )

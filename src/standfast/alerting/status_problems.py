@@ -73,8 +73,9 @@ def complete_status(status: Status, reported: Iterable[Problem], fencing: FenceR
         found = _attribute_to_full_stop(status.full_stop, found)
     keys = {one.key for one in found if not one.planned}
     unfenced = {one.node for one in found if one.kind == ProblemKind.FENCING_FAILED}
-    found += (
-        one
+    frozen = {name for one in found if one.kind == ProblemKind.SERVICE_FROZEN for name in one.subjects}
+    found += (  # the cleanup of a frozen service would be refused
+        replace(one, remedy=None) if one.kind == ProblemKind.SERVICE_UNSTABLE and one.key in frozen else one
         for one in reported
         if one.key not in keys and not (one.kind == ProblemKind.FENCE_DEVICE_FAILED and one.node in unfenced)
     )

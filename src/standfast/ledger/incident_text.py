@@ -11,7 +11,6 @@ from standfast.ledger.absences import Absence
 from standfast.ledger.causes import NODE_RETURNS
 from standfast.ledger.incidents import GAP_MS, Incident
 from standfast.ledger.instance_names import label_instance, shorten_names
-from standfast.ledger.legacy.plain_words import is_restart_deferral, strip_resource_failure
 from standfast.ledger.legacy.text import is_operator_decision
 from standfast.ledger.partial_periods import PartialPeriod
 from standfast.ledger.report import Fencing, NewConfig, OperatorAction, Outage, QuorumLoss, Step, is_selected
@@ -134,7 +133,7 @@ def omit_further_requests(actions: Sequence[OperatorAction]) -> list[OperatorAct
     previous: dict[tuple[str, str], OperatorAction] = {}
     for one in actions:
         before = previous.get(key := (one.requester, one.command))
-        if before and is_restart_deferral(before.refusal) and one.at_ms - before.at_ms <= DEFERRAL_MS_MAX:
+        if before and before.error_code == "daemon-at-work" and one.at_ms - before.at_ms <= DEFERRAL_MS_MAX:
             retried.add(before.request)
         previous[key] = one
     kept = (one for one in actions if one.request not in retried)
@@ -266,7 +265,7 @@ def _describe_outage_cause(root: Outage, incident: Incident) -> str:
             what += f" ({starts} while starting)"
         nodes = join_names(f"{node} ({count})" if len(counts) > 1 else node for node, count in counts.items())
         after = f" after {describe_change(incident.change)}" if incident.change else ""
-        error = root.start_error or strip_resource_failure(root.why, root.source)
+        error = root.start_error or root.resource_error or root.why
         return f"{name} {what}{'' if is_copy(root.service) else f' on {nodes}'}{after}: {error}"
     why = root.why
     if incident.change:

@@ -5,7 +5,8 @@ from collections.abc import Callable
 
 from standfast.conf.instances import get_configured_name, get_copy_node, is_primary
 from standfast.ids import ServiceName
-from standfast.ledger.legacy.plain_words import reword_messages
+from standfast.ledger.agent_call_line import shorten_agent_calls
+from standfast.ledger.legacy.plain_words import reword_crashes
 
 _COMMAND = r"\b(?:standfast|clusvcadm) [^;,)\n]*"
 _COPY_WITH_NODE = r"copy:(?P<clone>[\w.-]+)@(?P<node>[\w.-]+)(?= (?:\w+ ){0,4}on (?P=node)\b)"
@@ -55,6 +56,11 @@ def is_named_in(name: str, text: str) -> bool:
     return re.search(rf"(?<![\w./-]){re.escape(name.split(':', 1)[-1])}(?![\w.-])", text) is not None
 
 
+def render_message(text: str, label: Callable[[str], str]) -> str:
+    """Return a message as terminals, pages and alerts show it, with `label` applied to each internal name."""
+    return replace_instance_names(reword_crashes(shorten_agent_calls(text)), label)
+
+
 def shorten_names(text: str) -> str:
     """Return a message in plain words, with `label_instance` applied to each name, and without "service:" in its commands.
 
@@ -63,5 +69,5 @@ def shorten_names(text: str) -> str:
     return re.sub(
         r"(?:(?<= )|(?<=service \"))service:(?=\w[\w.-]*(?![\w.:-]))",
         "",
-        replace_instance_names(reword_messages(text), label_instance),
+        render_message(text, label_instance),
     )

@@ -87,6 +87,11 @@ def get_refusal(line: LedgerLine) -> str:
     return line.detail or line.text if line.has_fields else legacy_text.strip_failed_stop_advice(line.text)
 
 
+def get_refusal_code(line: LedgerLine) -> str:
+    """Return the error code of an `operator.refused` line, or "" if it has none."""
+    return line.outcome or legacy_text.parse_refusal_code(line.text)
+
+
 def get_new_version(line: LedgerLine) -> int:
     """Return the version that a `config.activated` line activates, or 0 if it is unknown."""
     return line.version or legacy_text.parse_new_version(line.text)

@@ -18,9 +18,11 @@ from standfast.ledger.line_fields import (
     describe_operation,
     get_fence_failure,
     get_fence_outcome,
+    get_message,
     get_new_version,
     get_reason,
     get_refusal,
+    get_refusal_code,
     get_requester_fields,
 )
 from standfast.ledger.outage_origin import find_outage_origin
@@ -41,6 +43,7 @@ from standfast.wire.ledger import (
     DAEMON_STARTED,
     ENDPOINT_CHECKED,
     ENDPOINT_FAILED,
+    PART_DOWN,
     PLANNED,
     RENAMED,
     CauseKind,
@@ -96,6 +99,7 @@ class Outage(Struct, frozen=True, kw_only=True):
     end_request: str = ""  # the ID of the request that made the service run again
     failed_starts: tuple[str, ...] = ()  # the node of each start that failed during it
     start_error: str = ""  # of the failed start with which it began
+    resource_error: str = ""  # of the resource whose restart in place is its root cause
     last_id: str = ""  # the ID of its last event
     kept_running: bool = False  # only an endpoint has shown the outage
 
@@ -151,6 +155,7 @@ class OperatorAction(Struct, frozen=True, kw_only=True):
     origin: str = ""
     request: str = ""  # its ID
     failure: str = ""  # `refusal` without remedies
+    error_code: str = ""  # of `refusal`, if it has one
 
     @property
     def was_running(self) -> bool:
@@ -415,6 +420,9 @@ def _build_outage(
         start_error=get_service_reason(one.first)
         if get_reason(one.first).code is ReasonCode.START_FAILED
         else "",
+        resource_error=get_message(one.first, one.first.text)
+        if one.first.event == PART_DOWN and causes[0].id == one.first.id
+        else "",
         root_event=causes[0].event,
         end_request=trace_causes(one.lines[-1], lines)[0].request if one.target else "",
         last_id=one.lines[-1].id,
@@ -546,6 +554,7 @@ def _build_operator_action(line: LedgerLine, refusal: LedgerLine | None) -> Oper
         text=line.text,
         refusal="" if refusal is None else refusal.text,
         failure="" if refusal is None else get_refusal(refusal),
+        error_code="" if refusal is None else get_refusal_code(refusal),
         operation=describe_operation(line),
         user=user,
         request=line.request,

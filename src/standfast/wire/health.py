@@ -288,6 +288,7 @@ class Problem(Struct, frozen=True, kw_only=True):
     subjects: tuple[str, ...] = ()  # the full names of the services or nodes that have the problem
     state: str = ""  # such as "stop failed on vapp2"
     cause: str = ""  # such as "target is busy"
+    action: str = ""  # the agent's action whose failure is the cause, such as "stop"
     node: str = ""  # where it happened
     since_s: int = 0  # Unix time; 0 if unknown
     planned: bool = False  # an operator intends it

@@ -152,7 +152,7 @@ class LedgerLine(Struct, frozen=True, kw_only=True, omit_defaults=True):
     wanted: int = 0  # of a copy: how many copies its clone should run
     source: str = ""  # the node that fences or that a guest migrates from, or a service's old name
     attempt: int = 0  # the number of a fencing attempt
-    outcome: str = ""  # how a fencing ended, as in `Fencing.how`
+    outcome: str = ""  # how a fencing ended, as in `Fencing.how`; the error code of a refusal
     detail: str = ""  # the substance of `text` or `words`: no observer's name, agent call or remedy
     requester: Requester | None = None  # the parts of `operator`
     operation: str = ""  # of a request: a service's Operation, a RequestKind, or "" for any other

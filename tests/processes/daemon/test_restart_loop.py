@@ -89,5 +89,5 @@ def test_crash_loop_names_its_cause_and_a_new_definition_or_cleanup_ends_the_bac
         paused_ms = find_times("waiting 8 s")[0]
         eventually(lambda: find_times("service.started")[-1] > paused_ms, within_s=30)
         assert find_times("service.started")[-1] - paused_ms < 7000
-        assert find_times('(last line: "bad setting")')
+        assert find_times(' after "bad setting"')
         assert find_times("exited with status 3") or not KEEPS_EXIT_STATUS

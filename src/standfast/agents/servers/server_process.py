@@ -23,6 +23,7 @@ from standfast.agents import program_output
 from standfast.agents.contract import (
     Exit,
     OperationError,
+    ProgramExitedError,
     locate_process_record,
     log_line,
     time_left_s,
@@ -48,6 +49,7 @@ from standfast.linux.process_table import (
 from standfast.linux.waiting import poll, wait_until
 from standfast.resources.declaration import HANG_S
 from standfast.this_machine.process_settings import Limit
+from standfast.wire.program_exit import ProgramExit
 
 LOG_WAIT_S = 5.0  # how long the processes of a failed start may take to log the cause
 
@@ -215,25 +217,22 @@ def check_main_process_running(env: Mapping[str, str], what: str, hang_s: float 
     """Raise OperationError if the resource's main process does not run, or stays suspended for `hang_s`."""
     pid = find_main_pid(env)
     if pid is None:
-        left = _describe_leftover_processes(env) if has_main_process_ended(env) else ""
-        if has_main_process_ended(env) and (last := program_output.read_last_line(env)):
-            left = f' (last line: "{last}"){left}'
-        raise OperationError(
-            Exit.NOT_RUNNING,
-            f"{what} is not running; its output is in {program_output.output_path(env)}{left}",
-        )
+        if not has_main_process_ended(env):
+            raise OperationError(Exit.NOT_RUNNING, f"{what} is not running")
+        line, left = program_output.read_exit_reason(env), _describe_leftover_processes(env)
+        raise ProgramExitedError(ProgramExit(program=what, last_line=line, leftovers=left))
     resource_processes.check_not_suspended(env, pid, what, hang_s)
     record_process_signature(env, pid)
     program_output.truncate_large_output(env)
 
 
 def _describe_leftover_processes(env: Mapping[str, str]) -> str:
-    """Return a message suffix that lists the processes which outlived the main process."""
+    """Return a clause that lists the processes which outlived the main process."""
     left = resource_processes.select_top_level_pids(resource_processes.list_resource_pids(env))
     if not left:
         return ""
     text = (
-        f"; it left behind {describe_processes([ProcessToStop(pid, read_process_name(pid)) for pid in left])}"
+        f"it left behind {describe_processes([ProcessToStop(pid, read_process_name(pid)) for pid in left])}"
     )
     if env.get("OCF_RESOURCE_TYPE") != "process":
         return text

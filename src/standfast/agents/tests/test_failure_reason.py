@@ -2,7 +2,7 @@
 
 import pytest
 
-from standfast.agents.failure_reason import extract_failure_reason
+from standfast.agents.failure_reason import extract_exit_reason, extract_failure_reason
 
 
 @pytest.mark.parametrize(
@@ -18,3 +18,25 @@ from standfast.agents.failure_reason import extract_failure_reason
 )
 def test_reason_is_the_cause_and_not_the_farewell(lines: list[str], reason: str) -> None:
     assert extract_failure_reason(lines) == reason
+
+
+KILLED = "LOG:  server process (PID 7) was terminated by signal 9: Killed"
+NO_DIRECTORY = 'FATAL:  directory "/srv/fast" does not exist'
+NO_ROLE, SHUT_DOWN = 'FATAL:  role "ann" does not exist', "LOG:  database system is shut down"
+
+
+@pytest.mark.parametrize(
+    ("lines", "reason"),
+    [
+        ([], ""),
+        (["[ERROR] a", "b"], "b"),
+        ([NO_ROLE, KILLED, "DETAIL:  Failed process was running: SELECT 1", SHUT_DOWN], KILLED),
+        (
+            [NO_ROLE, NO_DIRECTORY, "LOG:  startup process (PID 7) exited with exit code 1", SHUT_DOWN],
+            NO_DIRECTORY,
+        ),
+        ([KILLED, SHUT_DOWN, "LOG:  starting PostgreSQL 15.8", NO_ROLE, SHUT_DOWN], SHUT_DOWN),
+    ],
+)
+def test_exit_of_postgresql_is_explained_by_its_latest_crash(lines: list[str], reason: str) -> None:
+    assert extract_exit_reason(lines) == reason

@@ -47,6 +47,7 @@ class StoredVersionInfo(Struct, frozen=True, kw_only=True):
     version: int
     since_s: int
     changes: tuple[str, ...]
+    summary: tuple[str, ...] = ()  # `changes` in the words of the commands; earlier releases have none
 
 
 def get_config_paths(environ: Mapping[str, str]) -> ConfigPaths:
@@ -111,7 +112,8 @@ def _print_history(args: Invocation, archive: ConfigArchive, _: DaemonRequestSen
             continue
         describe = describe_changes if args.is_brief else diff_configurations
         differing = () if before is None else tuple(describe(before, document))
-        lines.append(StoredVersionInfo(version=version, since_s=since_s, changes=differing))
+        summary = tuple(describe_changes(before, document)) if args.json and before is not None else ()
+        lines.append(StoredVersionInfo(version=version, since_s=since_s, changes=differing, summary=summary))
         before = document
         readable.add(version)
     if args.json:

@@ -22,7 +22,6 @@ from standfast.alerting.status_problems import assess_status
 from standfast.cli.times import format_local_time
 from standfast.errors import StandfastError
 from standfast.ledger.instance_names import shorten_names
-from standfast.ledger.legacy.plain_words import has_output_file, name_agent_node
 from standfast.operations.services.selection import require_services, select_services
 from standfast.text import format_bytes, format_duration, replace_unprintable
 from standfast.wire.bans import Ban
@@ -166,9 +165,7 @@ def _render_problem(problem: Problem, status: Status, style: SummaryStyle) -> li
     is_merged = len(problem.subjects) > 1 and is_service
     fields = {
         "Services": _format_list(problem.subjects, style) if is_merged else "",
-        "Last error" if problem.kind == ProblemKind.SERVICE_UNSTABLE else "Cause": name_agent_node(
-            problem.cause, problem.node if is_service else ""
-        ),
+        "Last error" if problem.kind == ProblemKind.SERVICE_UNSTABLE else "Cause": problem.cause,
         "Now": _describe_recovery(problem, status),
         "Affects": _format_list(problem.affected, style),
         "Risk": problem.risk,
@@ -187,8 +184,8 @@ def _render_problem(problem: Problem, status: Status, style: SummaryStyle) -> li
 
 
 def format_logs_command(problem: Problem) -> str:
-    """Return the command that shows the output of the program whose exit is the cause of a problem, or ""."""
-    if not (problem.subjects and has_output_file(problem.cause)):
+    """Return the command that shows the output of a service whose monitor has failed, or ""."""
+    if not (problem.subjects and problem.cause and problem.action == "status"):
         return ""
     node = ("--node", problem.node) if problem.node else ()
     return shlex.join(("standfast", "service", "logs", problem.subjects[0].removeprefix("service:"), *node))

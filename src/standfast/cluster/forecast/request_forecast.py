@@ -15,7 +15,7 @@ from standfast.cluster.state import ClusterState, ConfigRequest, OperatorRequest
 from standfast.ids import ServiceName
 from standfast.services.state.record import ServiceRecord
 from standfast.wire.attributes import NodeAttribute
-from standfast.wire.operations import Code
+from standfast.wire.operations import RESULTS, Code
 
 
 class RequestForecast(Struct, frozen=True, kw_only=True):
@@ -60,9 +60,7 @@ def forecast_request(
     outcome = next((o for o in dry_run.state.outcomes if o.request == request.id), None)
     obstacle = str(find_epoch_obstacle(state) or "a member is not responding; see: standfast status")
     if outcome is not None:
-        obstacle = (
-            "" if outcome.code is Code.SUCCESS else str(outcome.text) or f"the result is {outcome.code.name}"
-        )
+        obstacle = "" if outcome.code is Code.SUCCESS else str(outcome.text) or RESULTS[outcome.code]
     return RequestForecast(
         id=compute_plan_fingerprint(state),
         actions=tuple(dry_run.actions) if not obstacle else (),

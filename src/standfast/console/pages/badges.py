@@ -19,8 +19,7 @@ from standfast.console.cluster_picture import ClusterPicture, NodePicture
 from standfast.console.work.boot_servers import BootServerPicture
 from standfast.console.work.task import TaskState
 from standfast.ids import ServiceName
-from standfast.ledger.instance_names import replace_instance_names
-from standfast.ledger.legacy.plain_words import reword_crashes
+from standfast.ledger.instance_names import render_message
 from standfast.wire.control.fencing import Proof
 from standfast.wire.control.protocol import NodeStatus, ServiceStatus
 from standfast.wire.health import CauseKind, NodeCondition, Problem, ServiceCondition, Severity
@@ -257,5 +256,5 @@ def label_service(name: str) -> str:
 
 
 def label_services_in(text: str) -> str:
-    """Return a node's sentence with labels for the names of services and instances, and crashes in plain words."""
-    return replace_instance_names(reword_crashes(text), label_service)
+    """Return a node's sentence with labels for the names of services and instances, and causes in plain words."""
+    return render_message(text, label_service)

@@ -246,11 +246,9 @@ def test_fencing_and_failovers_are_reported_once_and_planned_moves_never(tmp_pat
     visitor.commands.silent = False
     first, second = poll_after_restart()
     assert (first[:16], second[:16]) == ("vapp2 was fenced", "vapp1 was fenced")
-    assert (
-        second.partition("; as a result, ")[2]
-        == (
-            f"{NASTY} was down for 0.2 s and started again on vapp2; service:web was down for 0.3 s"  # it has moved since
-        )
+    assert second.partition("; as a result, ")[2] == (
+        f"{NASTY.removeprefix('service:')} was down for 0.2 s and started again on vapp2; "
+        "web was down for 0.3 s"  # it has moved since
     )
     assert poll_after_restart() == []
     Records(visitor.database, ReportedEvents).clear()

@@ -85,6 +85,11 @@ def is_departure_request(text: str, *, has_left: bool) -> bool:
     return ("leave" if has_left else "fence") in text.split()
 
 
+def parse_refusal_code(refusal: str) -> str:
+    """Return the error code of a refusal that was logged without one, if the report needs it; otherwise ""."""
+    return "daemon-at-work" if refusal.endswith(" is being started or stopped here") else ""
+
+
 def is_operator_decision(text: str) -> bool:
     """Return whether a warning only repeats what an operator has decided, such as a ban."""
     return text.endswith(" by an operator")

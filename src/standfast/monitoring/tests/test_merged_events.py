@@ -55,8 +55,8 @@ def test_failure_and_its_dependent_are_one_event() -> None:
     assert (at_s, body) == (
         22,
         {
-            "text": f"{event.alert.cluster}: service:db was down for 1.0 s and started again on vapp1: no answer; "
-            "as a result, service:app was down for 2.0 s and started again on vapp1",
+            "text": f"{event.alert.cluster}: db was down for 1.0 s and started again on vapp1: no answer; "
+            "as a result, app was down for 2.0 s and started again on vapp1",
             "cluster": event.alert.cluster,
             "node": "vapp1",
             "severity": "danger",
@@ -95,8 +95,8 @@ def test_event_names_no_node_that_the_service_has_left() -> None:
         *lose(14, "vapp2", DB),
         started(16, DB, "vapp3"),
     )
-    assert first[1].text.endswith("service:db was down for 2.0 s")
-    assert second[1].text.endswith("service:db was down for 2.0 s and started again on vapp3")
+    assert first[1].text.endswith("db was down for 2.0 s")
+    assert second[1].text.endswith("db was down for 2.0 s and started again on vapp3")
 
 
 def test_event_of_many_services_lists_a_few() -> None:

@@ -36,7 +36,7 @@ def told(*looks: tuple[int, PollResult], ledger=()) -> list[tuple[int, str]]:
 
 def test_oldest_member_tells_of_a_problem_and_of_its_end() -> None:
     story = ((0, look(STOPPED, me=2, joined=(5, 1))), (30, look(STARTED, me=2, joined=(5, 1))))
-    assert told(*story) == [(10, "service:web is not running"), (39, "resolved: service:web is not running")]
+    assert told(*story) == [(10, "web: stopped"), (39, "resolved: web: stopped")]
 
 
 def test_node_that_came_later_tells_nothing_of_the_cluster() -> None:
@@ -45,7 +45,7 @@ def test_node_that_came_later_tells_nothing_of_the_cluster() -> None:
 
 def test_next_teller_tells_again_what_lasts() -> None:
     assert told((0, look(STOPPED, me=2)), (30, look(STOPPED, me=2, joined=(None, 1)))) == [
-        (30, "service:web is not running"),
+        (30, "web: stopped"),
         (40, "vapp1 is down; next step on vapp1: standfast node start"),
     ]
 
@@ -59,7 +59,7 @@ def test_lost_node_is_one_alert_that_names_its_remedy_once() -> None:
 
 def test_problem_of_the_cluster_is_not_over_because_the_daemon_is() -> None:
     assert told((0, look(STOPPED)), (20, DEAD)) == [
-        (10, "service:web is not running"),
+        (10, "web: stopped"),
         (30, "vapp1: the daemon is not running"),
     ]
 
@@ -101,8 +101,8 @@ def test_lack_of_quorum_is_not_over_because_the_daemon_has_died() -> None:
 def test_fencing_and_short_interruptions_are_told_once_and_a_relocation_is_not() -> None:
     assert told((0, look(STARTED)), (60, look(STARTED)), ledger=night()) == [
         (42, ("event: vapp1 was fenced (method single, agent fence_ipmilan); cause: vapp1 was lost: its machine does not "
-              "answer; as a result, service:db was down for 12.0 s and started again on vapp2")),
-        (61, "event: service:web was down for 1.0 s and started again on vapp2: web.sh status returned 1: no answer on port 80"),  # noqa: E501
+              "answer; as a result, db was down for 12.0 s and started again on vapp2")),
+        (61, "event: web was down for 1.0 s and started again on vapp2: web.sh status returned 1: no answer on port 80"),
     ]  # fmt: skip
 
 

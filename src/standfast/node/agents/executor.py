@@ -36,6 +36,7 @@ from standfast.resources.agent_call import CANNOT_EXECUTE
 from standfast.resources.builtin import BUILTIN_AGENTS
 from standfast.this_machine.site_environment import merge_site_environment, read_site_environment
 from standfast.wire import agent_calls
+from standfast.wire.program_exit import ProgramExit, extract_program_exit
 
 SERVED_PROGRAMS = frozenset(
     (*BUILTIN_AGENTS, *agent_calls.SERVED_FENCE_AGENTS, agent_calls.LOOK_AROUND)
@@ -80,6 +81,7 @@ class AgentOutcome(Struct, frozen=True, kw_only=True):
     lacks_resources: bool = False
     warnings: tuple[str, ...] = ()
     has_full_disk: bool = False  # one of the warnings reports a full disk
+    program_exit: ProgramExit | None = None  # the fields of the error message, if that reports an exit
 
 
 class AgentExecutorProtocol(Protocol):
@@ -167,7 +169,9 @@ class AgentExecutor:
         end = process.ended.result()
         if command.program not in SERVED_PROGRAMS:
             remove_file(pid_file)
-        text = output.finish()
+        text, program_exit = output.finish(), None
+        if end.status and command.program in SERVED_PROGRAMS:
+            program_exit, text = extract_program_exit(text)
         return AgentOutcome(
             exit_code=end.status,
             output=f"{text}{end.text}",
@@ -177,6 +181,7 @@ class AgentExecutor:
             lacks_resources=command.program in SERVED_PROGRAMS and end.status == agent_calls.SHORT,
             warnings=_extract_warnings(text) if command.program in SERVED_PROGRAMS else (),
             has_full_disk=command.program in SERVED_PROGRAMS and agent_calls.FULL_DISK in text.splitlines(),
+            program_exit=program_exit,
         )
 
     async def terminate_orphans(self) -> None:

@@ -128,7 +128,13 @@ class CallGate(Struct, frozen=True, kw_only=True):
         for line in lines if text else ():
             self.record(
                 LedgerLine(
-                    id="", at_ms=0, event=CALL_FAILED, subject=line.subject, text=text, request=line.request
+                    id="",
+                    at_ms=0,
+                    event=CALL_FAILED,
+                    subject=line.subject,
+                    text=text,
+                    request=line.request,
+                    outcome=answer.code if isinstance(answer, Failure) else "",
                 )
             )
 

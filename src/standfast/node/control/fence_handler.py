@@ -286,7 +286,7 @@ class FenceHandler:
         busy = [record.name for record in state.services if node.nodeid in record.may_run_on]
         if busy:
             text = (
-                f"{', '.join(busy)} may be running on {node.name}; drain it first with: standfast node standby "
+                f"{', '.join(busy)} may be running on {node.name}; first run: standfast node standby "
                 f"{node.name}"
             )
             return Failure(code="fence-refused", text=text)

@@ -304,7 +304,7 @@ class ResourceTreeWalker:
             walk, effects = advance_walk(walk, exited)
             returncode = context.get_returncode(effect.key) if context.get_returncode else None
             failures = {
-                failure: build_failed_outcome(effect, failure, outcome, returncode)
+                failure: build_failed_outcome(effect, failure, outcome, returncode, self._nodename)
                 for failure in walk.failures
                 if failure not in known
             }
@@ -441,6 +441,9 @@ class ResourceTreeWalker:
             slow.cancel()
         if is_monitor and not outcome.timed_out:
             self.resource_warnings.delays.end_check(context.service)
+        if (ended := outcome.program_exit) is not None:
+            line = redact_agent_output(ended.last_line, node.parameters, node.type)
+            outcome = structs.replace(outcome, program_exit=structs.replace(ended, last_line=line))
         return structs.replace(
             outcome, output=redact_agent_output(outcome.output, node.parameters, node.type)
         )

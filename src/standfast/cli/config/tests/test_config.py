@@ -110,6 +110,7 @@ def test_history_says_what_each_version_has_changed(files: command.ConfigPaths) 
         "fencedevices/fencedevice q is removed",
     ]
     assert '"version":4,"since_s":345600' in run(files, "history", "--json")[1]
+    assert "remove fence device q" in run(files, "history", "--json")[1]
 
 
 def test_history_goes_on_after_a_version_that_a_loss_of_power_has_emptied(files: command.ConfigPaths) -> None:

@@ -78,9 +78,12 @@ def test_step_of_a_command_is_shown_as_its_request(tmp_path):
 
 
 @pytest.mark.parametrize("has_failed", [False, True])
-def test_restart_that_waits_for_a_service_is_one_request(tmp_path, has_failed):
+@pytest.mark.parametrize(
+    "refusal",
+    [{"text": f"{WEB} is being started or stopped here"}, {"text": "busy", "outcome": "daemon-at-work"}],
+)
+def test_restart_that_waits_for_a_service_is_one_request(tmp_path, has_failed, refusal):
     request = {"operator": "lena: standfast node restart-daemon", "text": "restart the daemon of vapp1"}
-    refusal = {"text": f"{WEB} is being started or stopped here"}
     events = [
         (at_s, event, "vapp1", {**fields, "request": f"r{at_s}"})
         for at_s in (10, 11, 30)

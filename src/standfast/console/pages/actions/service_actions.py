@@ -209,6 +209,7 @@ def _iter_failure_actions(cluster: ClusterPicture, service: ServiceStatus) -> It
     if isinstance(service, CloneStatus):
         rows += (row for row in cluster.services if row.service == name)
     is_failed = any(row.state == "failed" for row in rows)
+    is_frozen = any(row.frozen for row in rows)  # a cleanup would be refused
     if has_cleanup and (is_failed or any(map(_has_failed_to_start, rows))):
         step = "The stop is repeated, and the service starts only if it succeeds."
         yield replace(
@@ -227,7 +228,7 @@ def _iter_failure_actions(cluster: ClusterPicture, service: ServiceStatus) -> It
                 title=f"Start the failed resources of {label}",
                 arguments=("clusvcadm", "-c", name),
             )
-        if has_cleanup and any(row.fail_count or row.restarts for row in rows):
+        if has_cleanup and any(row.fail_count or row.restarts for row in rows) and not is_frozen:
             yield cleanup
     if service.state == "failed":
         where = f" on {service.last_owner}" if service.last_owner and not service.is_copy else ""

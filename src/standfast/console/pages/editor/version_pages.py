@@ -42,7 +42,9 @@ async def show_versions(visit: RequestContext) -> Response:
             visit, ("standfast", "report", "--json", "--since", "30d"), _ConfigEvents, within_s=AUTHORS_S
         ),
     )
-    versions = [replace(one, changes=tuple(map(shorten_change, one.changes))) for one in found or ()]
+    versions = [
+        replace(one, changes=one.summary or tuple(map(shorten_change, one.changes))) for one in found or ()
+    ]
     # Older activations belong to an earlier cluster with the same id.
     since_ms = (min((one.since_s for one in versions), default=0) - CLOCK_SKEW_S) * 1000
     activations = {

@@ -227,3 +227,9 @@ def test_crash_is_described_without_its_output_file(tmp_path):
     text = read_page(visit(tmp_path, replace(HEALTHY, services=(failed,))), f"{ONE}/services/service:mail")
     assert (plain in text, "its output is in" in text) == (True, False)
     assert label_services_in(f"service:mail failed: {crash}") == f"mail failed: {plain}"
+
+
+def test_failure_count_of_a_frozen_service_cannot_be_reset(tmp_path):
+    status = replace(STATES["crash loop"], services=(replace(MAIL, fail_count=3, frozen=True),))
+    text = read_page(visit(tmp_path, status), f"{ONE}/services/service:mail")
+    assert [words in text for words in ("Unfreeze", "Reset failure count", "cleanup")] == [True, False, False]
