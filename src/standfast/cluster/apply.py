@@ -94,6 +94,7 @@ from standfast.wire.control.fencing import AgentRun
 from standfast.wire.operations import Code
 from standfast.wire.protocol_versions import (
     CLONES_SINCE,
+    DEFERRAL_SINCE,
     EXCLUSION_SINCE,
     HEALTH_SINCE,
     PROBATION_SINCE,
@@ -490,6 +491,7 @@ def _apply_fence_result(state: ClusterState, fact: entries.FenceResult, sender: 
         waited=membership.list_services_awaiting_fencing(state, fact.victim),
         now_s=state.wall_s + late_ms // 1000,
         giving_back=fact.giving_back,
+        deferral=fact.deferral if state.protocol >= DEFERRAL_SINCE else "",
     )
     removed = state.fence.victim(fact.victim) is not None and domain.victim(fact.victim) is None
     state = replace(state, fence=domain)

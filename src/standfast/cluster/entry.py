@@ -139,6 +139,7 @@ class FenceResult(Struct, frozen=True, tag=True, kw_only=True):
     runs: tuple[AgentRun, ...] = ()
     took_ms: int = 0
     giving_back: bool = False
+    deferral: str = ""  # as in `Victim`
 
 
 class ConfigStaged(Struct, frozen=True, tag=True, kw_only=True):

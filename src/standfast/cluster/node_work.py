@@ -56,6 +56,7 @@ class FenceAttemptWork(Struct, frozen=True, kw_only=True):
     runs: tuple[AgentRun, ...] = ()
     took_ms: int = 0
     giving_back: bool = False
+    deferral: str = ""  # as in `Victim`
 
 
 class NodeWork(Struct, frozen=True, kw_only=True):

@@ -579,6 +579,7 @@ def apply_work_event(own_work: NodeWork, event: WorkEvent, local_ms: int) -> Nod
                 runs=event.runs,
                 took_ms=event.took_ms,
                 giving_back=event.giving_back,
+                deferral=event.deferral,
             )
             return node_work.record_fence_result(own_work, ended)
         case events.WatchdogArmed(plans=plans):

@@ -122,6 +122,7 @@ class FenceAttemptEnded(Struct, frozen=True, tag="AttemptEnded"):
     runs: tuple[AgentRun, ...] = ()
     took_ms: int = 0
     giving_back: bool = False
+    deferral: str = ""  # as in `Victim`
 
 
 class DevicesChecked(Struct, frozen=True, tag=True):

@@ -74,6 +74,7 @@ def end_attempt(
     waited: tuple[ServiceName, ...] = (),
     now_s: int = 0,
     giving_back: bool = False,
+    deferral: str = "",
 ) -> FenceDomain:
     """Apply an attempt's result: remove the victim or schedule a retry. Results of stale attempts are ignored.
 
@@ -101,7 +102,11 @@ def end_attempt(
             giving_back=giving_back,
         )
     failed = replace(
-        victim, attempt=None, pause_ms=compute_retry_delay_ms(number), last_failure=text or "failed"
+        victim,
+        attempt=None,
+        pause_ms=compute_retry_delay_ms(number),
+        last_failure=text or "failed",
+        deferral=deferral,
     )
     return update_victim(domain, failed)
 
@@ -154,7 +159,7 @@ def end_operator_fencing(domain: FenceDomain, nodeid: NodeId, by: NodeId, failur
     victim = domain.victim(nodeid)
     if victim is None or not failure:
         return domain
-    return update_victim(domain, replace(victim, last_failure=failure))
+    return update_victim(domain, replace(victim, last_failure=failure, deferral=""))
 
 
 def record_operator_agent_runs(domain: FenceDomain, cut: Cut) -> FenceDomain:

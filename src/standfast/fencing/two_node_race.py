@@ -85,6 +85,7 @@ class RaceDecision(Struct, frozen=True):
     because: str
     lead_ms_min: int = 0
     remedy: Remedy | None = None
+    deferral: str = ""  # as in `Victim`
 
     @property
     def command(self) -> str:

@@ -334,6 +334,14 @@ class ReasonCode(Enum):
 
 
 DAEMON_HUNG = ReasonCode.TEXT(text="its daemon does not answer, although its corosync does")
+DISABLING_FAILURES = frozenset(
+    {
+        ReasonCode.DISABLED_BY_POLICY,
+        ReasonCode.DISABLED_BY_RESTARTS,
+        ReasonCode.FAILED_STOP_DISABLED,
+        ReasonCode.PRIMARY_CONFLICT,
+    }
+)
 EXPULSIONS = frozenset({ReasonCode.KILLED, ReasonCode.FENCED_ON_FAIL, ReasonCode.HARD_RECOVERY})
 """The reasons for a node's loss after which its daemon kills its services and exits."""
 LAST_SEEN_STOPPING = ReasonCode.TEXT(text="it was last seen during a full stop")

@@ -218,7 +218,9 @@ class ExploredWorld(StoryWorld):
         if decision.stance is RaceAction.STAND_BACK:
             text = decision.describe_deferral(machine.name, self.machines[attempt[0]].name)
             machine.attempts.remove(attempt)
-            machine.waiting.append(FenceAttemptEnded(attempt, fenced=False, text=text))
+            machine.waiting.append(
+                FenceAttemptEnded(attempt, fenced=False, text=text, deferral=decision.deferral)
+            )
         else:
             if fenced := self.can_fence(machine):
                 self.fencings.append(tuple(_copy_mutable([machine, self.machines[attempt[0]]], {})))

@@ -35,7 +35,7 @@ def describe_victim(victim: Victim, state: ClusterState, time_s: int, *, is_deci
             f"{name} will not be fenced automatically: {cause}{waits}; reconnect or start {name}, "
             f"or run: {deferral.command}; if {name} is off, run: standfast fence confirm {name}"
         )
-    if has_fencing_failed(state, victim):
+    if has_fencing_failed(victim):
         failures = _count_failures(victim)
         counted = "1 attempt" if failures == 1 else f"{failures} attempts"
         return f"{name} could not be fenced in {counted}: {victim.last_failure}{waits}; {describe_fencing_remedy(name)}"
@@ -74,7 +74,7 @@ def build_fencing_progress(victim: Victim, state: ClusterState, *, is_decided: b
             state.name_of(state.members[0].nodeid), state.name_of(victim.nodeid)
         )
         return FencingProgress(phase=FencingPhase.MANUAL.value, cause=cause, remedy=deferral.remedy)
-    elif has_fencing_failed(state, victim):
+    elif has_fencing_failed(victim):
         own = (one for one in state.fence.device_failures if one.nodeid == victim.nodeid)
         last = max((one for one in own if one.at_s >= victim.since_s), key=lambda one: one.at_s, default=None)
         return FencingProgress(

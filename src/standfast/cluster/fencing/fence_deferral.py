@@ -20,7 +20,7 @@ from standfast.wire.reasons import EXPULSIONS
 
 
 class _Cause(StrEnum):
-    """Why a node defers fencing, phrased to follow its name."""
+    """Why a node defers fencing, phrased to follow its name. Only the names of the causes are replicated."""
 
     FULL_STOP = "went down during a full stop"
     MAINTENANCE = "is in maintenance"
@@ -53,24 +53,15 @@ def find_reported_deferral(state: ClusterState, victim: Victim) -> RaceDecision 
 
     Only an attempt knows the node's history and the victim's power status.
     """
-    if (cause := _find_reported_cause(state, victim)) is None:
+    if not victim.deferral or not state.members:
         return None
-    history = RaceHistory(is_stopping=cause is _Cause.FULL_STOP)
+    history = RaceHistory(is_stopping=victim.deferral == _Cause.FULL_STOP.name)
     return find_fence_deferral(state, state.members[0].nodeid, victim.nodeid, history, is_off=False)
 
 
-def has_fencing_failed(state: ClusterState, victim: Victim) -> bool:
+def has_fencing_failed(victim: Victim) -> bool:
     """Return True if the last attempt on a victim failed, as opposed to being deferred by this module."""
-    return bool(victim.last_failure) and _find_reported_cause(state, victim) is None
-
-
-def _find_reported_cause(state: ClusterState, victim: Victim) -> _Cause | None:
-    for member in state.members:
-        names = state.name_of(member.nodeid), state.name_of(victim.nodeid)
-        for cause in _Cause:
-            if RaceDecision(RaceAction.STAND_BACK, cause).describe_deferral(*names) == victim.last_failure:
-                return cause
-    return None
+    return bool(victim.last_failure) and not victim.deferral
 
 
 def would_defer_fencing(state: ClusterState, nodeid: NodeId) -> bool:
@@ -141,4 +132,6 @@ def _has_locks(state: ClusterState, me: NodeId) -> bool:
 
 
 def _defer(cause: _Cause, operation: RemedyOperation, *nodes: str) -> RaceDecision:
-    return RaceDecision(RaceAction.STAND_BACK, cause.value, remedy=Remedy(operation.value, nodes))
+    return RaceDecision(
+        RaceAction.STAND_BACK, cause.value, remedy=Remedy(operation.value, nodes), deferral=cause.name
+    )

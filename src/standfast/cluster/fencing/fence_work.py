@@ -45,4 +45,5 @@ def _list_fence_results(state: ClusterState, me: NodeId, own_work: NodeWork) -> 
                 runs=attempt.runs,
                 took_ms=attempt.took_ms,
                 giving_back=attempt.giving_back,
+                deferral=attempt.deferral,
             )

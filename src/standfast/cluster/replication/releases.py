@@ -172,6 +172,8 @@ FIELDS_SINCE: dict[str, int] = {
     "ServiceRecord.first_run_ms": 6,
     "FailCount.repeats": 6,
     "ServiceRecord.running_digest": 6,
+    "FenceResult.deferral": 6,
+    "Victim.deferral": 6,
     "ClusterState.rollback_point": 6,
     "ConfigRequest.restores": 6,
     "Hello.serves_alone": 6,

@@ -194,7 +194,7 @@ LIFETIMES: Mapping[str, Mapping[str, Lifetime]] = {
             Lost("without them the node must be fenced, or report an inventory"),
             "incarnation boot_id evicted watchdog_ms",
         ),
-        **_declare(_DISPLAY, "last_failure since_s heard_s told"),
+        **_declare(_DISPLAY, "last_failure deferral since_s heard_s told"),
     },
     "Attempt": _declare(
         Lost("its agents end with the daemon, and fencing begins again"), "number by begun_ms"

@@ -139,7 +139,9 @@ def test_status_gives_the_cause_and_the_remedy_of_a_deferral(is_stopping, comman
     machine, victim = cluster.world.machines[1], cluster.state.fence.victim(2)
     deferral = find_fence_deferral(cluster.state, 1, 2, RaceHistory(is_stopping=is_stopping), is_off=False)
     cause = deferral.describe_deferral("node1", "node2")
-    cluster.world.feed(machine, FenceAttemptEnded((2, victim.generation, 1), False, cause))
+    cluster.world.feed(
+        machine, FenceAttemptEnded((2, victim.generation, 1), False, "reworded", deferral=deferral.deferral)
+    )
     cluster.tell("settle")
     status = build_cluster_status(machine.daemon, cluster.state.wall_s, addresses={}, clients=0)
     problem = assess_status(status).problems[0]
@@ -199,7 +201,7 @@ def test_node_without_rgmanager_defers_except_at_startup(loss, remedy):
 def test_status_follows_the_remedies_before_the_next_attempt():
     cluster = start_pair("drain 1 by=1", "lock by=1", *SPLIT)
     machine, cause = cluster.world.machines[1], "node1 is in standby, and does not fence node2"
-    cluster.world.feed(machine, FenceAttemptEnded(machine.attempts[0], False, cause))
+    cluster.world.feed(machine, FenceAttemptEnded(machine.attempts[0], False, cause, deferral="STANDBY"))
     for command, text in (("undrain 1 by=1", "standfast service unlock"), ("unlock by=1", "will be fenced")):
         cluster.tell("settle", command)
         (line,) = build_cluster_status(machine.daemon, cluster.state.wall_s, addresses={}, clients=0).fencing

@@ -103,7 +103,9 @@ class FenceAttemptRunner:
             return
         for under_way in (self._cancellations, self._powering_on):
             under_way.pop(attempt, None)
-        self._report(FenceAttemptEnded(attempt, done.ok, done.text, done.runs, took_ms()))
+        self._report(
+            FenceAttemptEnded(attempt, done.ok, done.text, done.runs, took_ms(), deferral=done.deferral)
+        )
 
     async def _fence(
         self,
@@ -121,7 +123,9 @@ class FenceAttemptRunner:
                 listening.reset_reachability()
             state = self._synced()[0]
             name = others[0] if state is None else state.name_of(self._me)
-            return FenceOperationResult(ok=False, text=verdict.describe_deferral(name, victim.name))
+            return FenceOperationResult(
+                ok=False, text=verdict.describe_deferral(name, victim.name), deferral=verdict.deferral
+            )
         if listening is None or verdict is PEER_IS_OFF:  # a node that is off cannot rejoin
             return await self._devices.fence(victim, others, cancel, off=off, logged=logged)
         is_second = verdict is not None and verdict.stance is RaceAction.FENCE_SECOND

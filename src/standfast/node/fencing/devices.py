@@ -65,6 +65,7 @@ class FenceOperationResult(Struct, frozen=True, kw_only=True):
     text: str
     runs: tuple[AgentRun, ...] = ()
     evidence: tuple[DeviceEvidence, ...] = ()  # from comparing a fencing with the membership
+    deferral: str = ""  # as in `Victim`
 
 
 class FenceDeviceController:

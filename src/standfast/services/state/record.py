@@ -9,7 +9,7 @@ from standfast.conf.policy_model import Amounts
 from standfast.conf.resource_identity import Identifier
 from standfast.ids import InstanceKind, NodeId, ServiceName, get_instance_kind
 from standfast.wire.health import AgentFailure
-from standfast.wire.reasons import NO_REASON, Reason
+from standfast.wire.reasons import DISABLING_FAILURES, NO_REASON, Reason
 
 ENDPOINT_RECOVERIES_MAX = 2
 
@@ -181,8 +181,8 @@ class ServiceRecord(Struct, frozen=True, kw_only=True):
 
     @property
     def is_disabled_by_failure(self) -> bool:
-        """Whether the recovery policy has disabled the service. Only such reasons name a command."""
-        return self.state is ServiceState.DISABLED and "command" in self.because.arguments
+        """Whether the cluster has disabled the service after a failure."""
+        return self.state is ServiceState.DISABLED and self.because.code in DISABLING_FAILURES
 
     @property
     def is_new(self) -> bool:
