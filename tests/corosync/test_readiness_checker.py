@@ -118,6 +118,25 @@ CASES = (
         "ready",
     ),
     ("unit i ExecStart=true User=gone DynamicUser=yes [Unit] Wants=a.service", "systemd unit=i", "ready"),
+    ("unit j 'ExecStart=/bin/cat /etc/j.conf'", "systemd unit=j", "not-ready: /etc/j.conf is missing"),
+    (
+        "unit k 'ExecStartPre=touch /etc/k.conf' 'ExecStart=/bin/cat /etc/k.conf'",
+        "systemd unit=k",
+        "unknown: /etc/k.conf is missing, unless ExecStartPre:k.service provides it",
+    ),
+    (
+        "unit l Environment=F=/etc/l.conf 'ExecStart=/bin/cat $F'",
+        "systemd unit=l",
+        "not-ready: /etc/l.conf is missing",
+    ),
+    ("unit m ExecStart=@ RootDirectory=/srv", "systemd unit=m", "unknown: .* has its own mounts"),
+    (
+        r"""mkdir @; touch @/c; printf '#!/bin/sh\necho ERROR: [@/c:7] nonsense >&2; exit 78' >@/php-fpm8.2
+        chmod +x @/php-fpm8.2; unit n 'ExecStart=@/php-fpm8.2 --fpm-config @/c'""",
+        "systemd unit=n",
+        "not-ready: @/c is not valid: the server rejects line 7",
+    ),
+    ("nginx 'listen 10.1.4.9:82;'", "ip address=10.1.4.9 --resource nginx config_file=@", "ready"),
     ("apache Nonsense", "apache config_file=@", "not-ready: @ is not valid: the server rejects line 2"),
     ("apache 'ErrorLog /gone/log'", "apache config_file=@", "not-ready: .*/gone.*"),
     ("apache 'ErrorLog /srv/files/logs/log'", f"{DISK} apache config_file=@", "unknown: .*/srv/files"),
@@ -325,6 +344,49 @@ def test_owner_checks_the_addresses_and_devices_of_a_proposal(node):
     request = build_request(*(replace(build_service(text, text), is_active_here=True) for text in texts))
     results = run_checker(replace(request, is_proposal=True), node.within)
     assert [results[text].readiness for text in texts] == ["not-ready", "not-ready", "ready"]
+
+
+def test_only_a_started_service_has_its_shared_files_read(node):
+    node.must("sh", "-ec", "mount -m -t tmpfs none /t/shared; echo 'mistyped;' >/t/shared/site.conf")
+    node.write("/t/shared.conf", "events {} http { include /t/shared/*.conf; }")
+    service = build_service(
+        "fs device=LABEL=files mountpoint=/t/shared --resource nginx config_file=/t/shared.conf"
+    )
+    stopping = build_request(replace(service, is_active_here=True))
+    started = replace(stopping, running_here=frozenset({"web"}))
+    assert [summarize(run_checker(one, node.within)["web"]) for one in (stopping, started)] == [
+        "unknown: /t/shared/*.conf cannot be checked, because the cluster mounts /t/shared",
+        "not-ready: /t/shared.conf is not valid: the server rejects line 1 of /t/shared/site.conf",
+    ]
+
+
+def test_device_of_a_mirror_is_unknown_while_it_is_secondary(node):
+    service = replace(
+        build_service("fs device=/dev/drbd0 mountpoint=/t/mirror"),
+        providers=build_service("drbd-replica").resources,
+    )
+    result = run_checker(build_request(service), node.within)["web"]
+    assert summarize(result) == "unknown: /dev/drbd0 cannot be checked while drbd-replica:one is secondary"
+
+
+def test_unit_or_guest_is_a_duplicate_only_while_another_node_runs_its_service(node):
+    node.must("systemd-run", "--unit=twice", "sleep", "1d")
+    texts = ("systemd unit=twice", "vm name=test hypervisor_uri=test:///default", "systemd unit=php-fpm")
+    request = build_request(*(build_service(text, text) for text in texts))
+    assert {*map(summarize, run_checker(request, node.within).values())} == {"ready"}
+    results = run_checker(replace(request, running_elsewhere=frozenset(texts)), node.within)
+    assert [[one.kind for one in results[text].findings] for text in texts] == [
+        ["duplicate"],
+        ["duplicate"],
+        [],
+    ]
+
+
+def test_slapd_that_may_not_read_the_temporary_copy_leaves_the_result_unknown(node):
+    node.write("/t/confined/slapd", '#!/bin/sh\nexec setpriv --reuid=nobody /usr/sbin/slapd "$@"\n', 0o755)
+    request = build_request(build_service("openldap"))
+    result = run_checker(replace(request, path=f"/t/confined:{request.path}"), node.within)["web"]
+    assert summarize(result).startswith("unknown: slapd may not read a temporary copy")
 
 
 def test_check_activates_no_daemon_through_its_socket(node):

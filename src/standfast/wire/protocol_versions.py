@@ -53,6 +53,7 @@ PURGE_SINCE = 5  # the store drops old records of deleted attributes
 SHORTAGE_BYPASS_SINCE = 6  # notifications and elections do not wait for a node that cannot run agents
 IMPAIRMENT_SINCE = 5  # nodes compare their clocks, name a hung daemon, and avoid impaired nodes
 READINESS_SINCE = 5  # nodes report whether services would start on them
+FINDING_KINDS_SINCE = 6  # readiness findings have a kind, and single nodes can be asked for a check
 LOGS_SINCE = 5  # a node asks another for the logs of a service
 DESCRIPTION_SINCE = 5  # a changed description does not redefine its service
 STANDBY_REASON_SINCE = 5  # a standby has a reason

@@ -61,10 +61,20 @@ class CheckRequest(Struct, frozen=True, kw_only=True):
     path: str  # the agents' search path for programs
     prefix: str = ""  # the node's STANDFAST_PREFIX
     mount_points: tuple[str, ...] = ()  # the `mountpoint` of every resource in cluster.conf
+    addresses: tuple[str, ...] = ()  # the virtual IPs of all services
+    running_here: frozenset[str] = frozenset()  # started services, whose file systems may be read
+    running_elsewhere: frozenset[str] = frozenset()  # services of which nothing may run on this node
     is_proposal: bool = False  # the definitions are not active yet, so no monitor has checked them
     runs_validate_all: bool = False  # of agents that are not built in; only on an operator's request
     service_timeout_s: float = 20.0  # a service whose check takes longer is unknown
     batch_timeout_s: float = 90.0  # services that are not checked by then are unknown
+
+
+class FindingKind(StrEnum):
+    """The findings that mean something other than, or more than, a start that would fail."""
+
+    INVALID_CONFIG = "invalid-config"  # the server rejects its files, so a reload would fail too
+    DUPLICATE = "duplicate"  # the resource runs here although another node owns it; a start would adopt it
 
 
 class ReadinessFinding(Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -77,6 +87,12 @@ class ReadinessFinding(Struct, frozen=True, kw_only=True, omit_defaults=True):
     resource: str  # TYPE:NAME, or "" for the whole service
     cause: str
     remedy: str = ""  # what to do on that node
+    kind: str = ""  # a value of `FindingKind`, or ""
+
+    @property
+    def rank(self) -> tuple[bool, bool, bool]:
+        """The sort key that puts the most serious finding first."""
+        return self.readiness is not Readiness.NOT_READY, self.kind != FindingKind.DUPLICATE, not self.kind
 
 
 class FactKind(StrEnum):
@@ -110,3 +126,9 @@ class ServiceResult(Struct, frozen=True, kw_only=True, omit_defaults=True):
     def readiness(self) -> Readiness:
         """The verdict of the most serious finding."""
         return self.findings[0].readiness if self.findings else Readiness.READY
+
+    @property
+    def obstacle(self) -> ReadinessFinding | None:
+        """The first finding that would make a start fail."""
+        faults = (one for one in self.findings if one.readiness is Readiness.NOT_READY)
+        return next((one for one in faults if one.kind != FindingKind.DUPLICATE), None)

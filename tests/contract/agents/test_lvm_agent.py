@@ -8,16 +8,15 @@ from pathlib import Path
 from typing import NamedTuple
 
 import pytest
+from msgspec.structs import replace
 from tests.contract.agents.fork_server import fork_server
 from tests.contract.agents.standing import Bench
 from tests.processes.agents.disks import disk
 from tests.processes.daemon.rig import Rig, rig
+from tests.support.readiness_checks import build_request, build_service, run_checker, summarize
 from tests.support.waiting import eventually
 
 from standfast.agents.storage import shared_volumes
-from standfast.cli.doctor.lvm_checks import check_lvm
-from standfast.conf.syntax.document import walk
-from standfast.conf.syntax.parse import parse
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root can make volume groups")
 
@@ -240,22 +239,37 @@ def test_group_that_is_active_without_its_disks_is_a_reason_to_give_the_node_up(
     assert bench.agent("lvm", "stop", vg_name="none", self_fence="1")[0] == 5
 
 
-def test_doctor_reports_what_keeps_a_group_from_starting_here(site: Site) -> None:
-    def diagnose(attributes: str) -> list[tuple[str, str]]:
-        root = parse("cluster.conf", f"<cluster><lvm {attributes}/></cluster>".encode()).root
-        return [
-            (one.grade, one.what.split(maxsplit=3)[3])
-            for one in check_lvm(walk(root), str(site.bench.programs))
-        ]
+def check_readiness(site: Site, volume: str = "") -> str:
+    """Return the verdict for the group, without its name."""
+    request = build_request(build_service(f"lvm vg_name={site.group} lv_name={volume}"))
+    result = run_checker(replace(request, path=f"{site.bench.programs}:{request.path}"))["web"]
+    return summarize(result).replace(f'volume group "{site.group}" ', "")
 
-    assert diagnose(f'vg_name="{site.group}"') == [("ok", "is visible on this node")]
-    assert diagnose('vg_name="absent"') == [("warning", "is not visible on this node")]
-    assert diagnose(f'vg_name="{site.group}" lv_name="db"') == [("error", "has no volume db")]
+
+def test_readiness_check_reports_what_keeps_a_group_from_starting_here(site: Site) -> None:
+    assert check_readiness(site) == "ready"
+    assert check_readiness(site, "db") == 'not-ready: has no volume "db"'
     run("lvcreate", "--driverloaded", "n", "-an", "-Zn", "-Wn", "-L", "8M", "-n", "db", site.group)
     run("vgchange", "--yes", "--systemid", "vapp2", site.group)
-    text = "has the system ID vapp2, and this node has none"
-    assert diagnose(f'vg_name="{site.group}" lv_name="db"') == [("error", text)]
-    assert text in site.lvm("start")[1]
+    assert check_readiness(site, "db") == "not-ready: has a system ID, and this node has none"
+    assert "has the system ID vapp2, and this node has none" in site.lvm("start")[1]
+
+
+def test_missing_disk_is_a_fault_if_a_volume_or_the_system_id_needs_it(tmp_path: Path, site: Site) -> None:
+    create = ("lvcreate", "--driverloaded", "n", "-an", "-Zn", "-Wn", "-L", "8M", site.group, "-n")
+    run(*create, "whole")
+    with disk(tmp_path, "second", "ext4") as second:
+        run("vgextend", "-qff", "--yes", site.group, second)
+        run(*create, "partial", second)
+        site.configure(f'{SYSTEM_ID} devices/global_filter=["r|^{second}$|"]')
+        assert check_readiness(site) == check_readiness(site, "partial") == "not-ready: lacks 1 of its disks"
+        assert check_readiness(site, "whole") == "unknown: lacks 1 of its disks"
+        run("vgchange", "--yes", "--systemid", "vapp2", site.group)
+        assert (
+            check_readiness(site, "whole")
+            == "not-ready: lacks 1 of its disks, so its system ID cannot be changed"
+        )
+        assert "PVs are missing" in site.lvm("start", lv_name="whole")[1]
 
 
 def test_lock_type_query_survives_a_broken_group(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -14,6 +14,8 @@ from standfast.agents.readiness.inspection import Account, Inspection
 FILES_MAX = 2000  # of one configuration
 
 _GENERATED_CERTIFICATES = frozenset(("ssl-cert-snakeoil.pem", "localhost.crt"))  # each node has its own
+# OpenSSL gives the last reason for a key of another algorithm.
+_KEY_MISMATCHES = frozenset(("KEY_VALUES_MISMATCH", "KEY_TYPE_MISMATCH", "NO_CERTIFICATE_ASSIGNED"))
 _PATH = re.compile(r"""(?<![\w.])/[^\s"'`;:,()]+""")
 _LOCATIONS = (
     re.compile(r"line (?P<line>\d+) of (?P<file>/[^\s:]++)"),
@@ -68,6 +70,8 @@ def read_config_files(
                 waiting += _expand_include(
                     check, f"{pattern}/{members}" if Path(pattern).is_dir() else pattern
                 )
+    if waiting:
+        check.report_unknown(f"only {FILES_MAX} of the files that {main} includes were read")
     return config
 
 
@@ -87,7 +91,7 @@ def report_invalid_config(
     if any(name.startswith(("/run/", "/var/run/")) or check.find_path_provider(name) for name in missing):
         check.report_unknown(cause)
     else:
-        check.report_fault(cause, f"correct what this reports: {shlex.join(command)}")
+        check.report_rejected_config(cause, f"correct what this reports: {shlex.join(command)}")
 
 
 def _describe_error_location(main: str, output: str, missing: list[str]) -> str:
@@ -122,9 +126,9 @@ def require_certificate(check: Inspection, certificate: str, key: str = "", acco
     try:
         ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).load_cert_chain(certificate, key, password=lambda: "")
     except ssl.SSLError as error:
-        if error.reason == "KEY_VALUES_MISMATCH":
-            check.report_fault(
-                f"{key} is not the key of {certificate}", "copy both from a node that has them"
+        if error.reason in _KEY_MISMATCHES:
+            check.report_rejected_config(
+                f"{key} is not the key of {certificate}", "install the matching certificate and key"
             )
 
 

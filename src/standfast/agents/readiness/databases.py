@@ -28,8 +28,13 @@ _POSTGRES_PROGRAMS = ("usr/lib/postgresql/{}/bin/postgres", "usr/pgsql-{}/bin/po
 _POSTGRES_VERSION = re.compile(r"/(?:etc|var/lib)/postgresql/([\d.]+)/")
 _REDIS_END = "port standfast-end-of-check"  # every version rejects it, and so exits before it starts
 _REDIS_SIDE_EFFECTS = re.compile(r"""(?im)^[ \t"']*(dir|logfile|include)\b.*""")
+# The directives that take effect between the parsing and the loading of users.
+_REDIS_STARTUP = re.compile(
+    r"""(?im)^[ \t"']*((\w+-)?port|unixsocket|daemonize|pidfile|supervised"""
+    r"""|(syslog|cluster)-enabled|loadmodule|aclfile)\b.*"""
+)
 _MARIADB_ERROR = re.compile(
-    r"unknown (?:variable|option) '-*([\w-]+)|Error while setting value '.*' to '([\w-]+)"
+    r"\[ERROR\].*(?:unknown (?:variable|option) '-*([\w-]+)|Error while setting value '.*' to '([\w-]+))"
 )
 
 
@@ -54,6 +59,9 @@ def check_mysql(check: Inspection) -> None:
         name.replace("_", "-"): value for name, _, value in (one.strip().partition("=") for one in words)
     }
     check.require_data_directory(settings.get("datadir") or "/var/lib/mysql", account)
+    for directory in settings.get("tmpdir", "").split(":"):
+        if directory.startswith("/") and not directory.startswith(("/run/", "/var/run/")):
+            check.require_data_directory(directory, account)
     check.require_log_file(settings.get("log-bin", ""), account)
     if settings.get("ssl-cert", "").startswith("/"):
         require_certificate(check, settings["ssl-cert"], settings.get("ssl-key", ""), account)
@@ -76,7 +84,10 @@ def _check_mariadb_options(
             "--skip-log-bin",
         )
         done = run_query((program, f"--defaults-file={main}", *options, *harmless, "--help", "--verbose"))
+    if not done.returncode:
+        return
     if not (error := _MARIADB_ERROR.search(done.stderr)):
+        check.report_unknown(f"MariaDB cannot check the options in {main}")
         return
     name = error[1] or error[2]
     place = _locate_option(config, name)
@@ -117,7 +128,9 @@ def check_postgres(check: Inspection) -> None:
         return run_query((program, "-C", name, *options), account).stdout.strip()
 
     if (done := run_query((program, "-C", "port", *options), account)).returncode:
-        if "invalid option" not in done.stderr:  # before version 9.2
+        if "invalid option" in done.stderr:
+            check.report_unknown(f"PostgreSQL before version 9.2 cannot check {main}")
+        else:
             report_invalid_config(
                 check,
                 main,
@@ -167,6 +180,8 @@ def _require_postgres(check: Inspection, data: str, config: str) -> str:
         str(path) for pattern in _POSTGRES_PROGRAMS for path in Path("/").glob(pattern.format(version))
     ]
     program = require_installed(check, f"postgresql-{version}".removesuffix("-*"), *installed, "postgres")
+    if len(installed) > 1 and config:
+        check.report_unknown(f"{config} cannot be checked, because its PostgreSQL version is unknown")
     return program if len(installed) <= 1 else ""
 
 
@@ -198,6 +213,8 @@ def check_redis(check: Inspection) -> None:
             check.require_file(file, account)
     if program and read_head(program).startswith(ELF_MAGIC):  # a wrapper script might start the server
         _check_redis_syntax(check, program, config, account)
+    elif program:
+        check.report_unknown(f"{main} cannot be checked, because {program} is a script")
 
 
 def _check_redis_syntax(check: Inspection, program: str, config: ConfigFiles, account: Account) -> None:
@@ -207,3 +224,26 @@ def _check_redis_syntax(check: Inspection, program: str, config: ConfigFiles, ac
         output = run_query((program, "-"), account, stdin=harmless).stderr
         if _REDIS_END not in output and (line := re.search(r"at line (\d+)", output)):
             check.report_fault(f"{path} is not valid: the server rejects line {line[1]}", "correct it")
+        else:
+            _check_redis_directive_names(check, program, config, path, account)
+
+
+def _check_redis_directive_names(
+    check: Inspection, program: str, config: ConfigFiles, path: str, account: Account
+) -> None:
+    """Find unknown directives that the parser keeps for modules: any in Redis 8, and those with a dot in Redis 7."""
+    harmless = _REDIS_STARTUP.sub("", _REDIS_SIDE_EFFECTS.sub("", config.texts[path]))
+    with tempfile.TemporaryDirectory(prefix="standfast-check-") as empty:
+        if account and os.geteuid() == 0:
+            os.chown(empty, account.pw_uid, -1)
+        # The missing file of users makes the server exit after that step, before it opens data or serves a client.
+        text = f"{harmless}\nport 0\nunixsocket socket\naclfile missing\nloglevel warning\n"
+        done = run_query((program, "-"), account, stdin=os.fsencode(text), cwd=empty)
+    if "Module Configuration detected without loadmodule" not in done.stdout:
+        return
+    name = re.search(r">>> '([\w.-]+)", done.stdout)
+    place = _locate_option(config, name[1]) if name else "one of its options"
+    if config.find_values("loadmodule") or "--loadmodule" in check.get("redis_options"):
+        check.report_unknown(f"{path} has options that only its modules can check")
+    else:
+        check.report_fault(f"{path} is not valid: the server rejects {place}", "correct it")

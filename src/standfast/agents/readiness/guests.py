@@ -99,13 +99,24 @@ def _has_registry(engine: str, image: str) -> bool:
 def check_virtual_machine(check: Inspection) -> None:
     """Check a guest's definition, and the emulator, disks and networks that it names."""
     places = filter(None, (check.get("xmlfile"), *check.get("path").split(":")))
-    if not require_server_program(check, "vm") or any(map(check.defer_if_mounted, places)):
-        return
-    if check.get("xmlfile") and not check.require_file(check.get("xmlfile")):
+    if not require_server_program(check, "vm"):
         return
     env, name = check.build_agent_environment(), check.resource.name
     uri = build_virsh_command(env)[-1]
-    if uri.endswith(":///system") and check.batch.look_up(_would_activate_daemon, *_LIBVIRT_SOCKETS):
+    is_inactive = uri.endswith(":///system") and check.batch.look_up(
+        _would_activate_daemon, *_LIBVIRT_SOCKETS
+    )
+    if (
+        check.is_running_elsewhere and ":///" in uri and not is_inactive
+    ):  # all nodes see a remote hypervisor's guests
+        active = check.batch.look_up(run_query, build_virsh_command(env, "--readonly", "list", "--name"))
+        if name in map(str.strip, active.stdout.splitlines()):
+            check.report_duplicate(f'the guest "{name}"', f"virsh destroy {shlex.quote(name)}")
+    if any(map(check.defer_if_mounted, places)):
+        return
+    if check.get("xmlfile") and not check.require_file(check.get("xmlfile")):
+        return
+    if is_inactive:
         _check_guest_without_libvirt(check, find_definition_file(env), uri)
         return
     networks = check.batch.look_up(run_query, build_virsh_command(env, "--readonly", "net-list", "--name"))

@@ -1,6 +1,6 @@
 """Collects the findings for one service, and checks the files, directories and accounts that its resources need.
 
-Nothing below a mount point of the cluster is accessed, even where it is mounted: an open file would delay the unmount.
+Files below a mount point of the cluster are read only for a service that has started on this node.
 """
 
 import grp
@@ -16,11 +16,13 @@ from standfast.agents.contract import OperationError
 from standfast.conf.redact import redact_agent_output, redact_value
 from standfast.decoding import collapse_to_line
 from standfast.linux.files import read_file
+from standfast.linux.mount_table import list_mounts
 from standfast.wire.paths import PREFIX_VARIABLE
 from standfast.wire.readiness import (
     FINDING_LENGTH_MAX,
     CheckRequest,
     FactKind,
+    FindingKind,
     Listener,
     NodeFact,
     Readiness,
@@ -38,7 +40,9 @@ SYSTEM_DIRECTORIES = ("/etc/", "/usr/", "/bin/", "/sbin/", "/lib/")
 _T = TypeVar("_T")
 _LINKS_MAX = 40
 _PROGRAM_DIRECTORIES = frozenset(("bin", "sbin", "init.d"))  # any other empty one may be a mount point
-_ARBITRARY_TYPES = frozenset(("script", "systemd", "process", "hook"))  # their start can create anything
+# Steps that prepare a start, and may write configuration files. The last two stand for parts of a unit.
+_PREPARING_TYPES = frozenset(("hook", "ExecStartPre", "oneshot"))
+_ARBITRARY_TYPES = _PREPARING_TYPES | {"script", "systemd", "process"}  # their start can create anything
 _SHARED_STORAGE_TYPES = frozenset(("fs", "clusterfs", "netfs", "ocf.heartbeat.filesystem"))
 _ACCESS_VERBS = {os.R_OK: "read", os.W_OK: "write to", os.X_OK: "access"}
 
@@ -60,13 +64,15 @@ class Batch:
             self._results[key] = function(*arguments)
         return cast("_T", self._results[key])
 
-    def find_cluster_mount(self, path: str, aliases: frozenset[str] = frozenset()) -> str:
-        """Return the cluster's mount point, or one of `aliases`, that a path leads through, or ""."""
+    def find_cluster_mount(
+        self, path: str, aliases: frozenset[str] = frozenset(), ignored: frozenset[str] = frozenset()
+    ) -> str:
+        """Return the first of the cluster's mount points and `aliases` on a path that is not `ignored`, or ""."""
         current, links = "/", 0
         parts = path.split("/")[::-1] if self._mount_points else []
         while parts and links < _LINKS_MAX:
             step = os.path.normpath(f"{current.rstrip('/')}/{parts.pop()}")
-            if step in self._mount_points or step in aliases:
+            if (step in self._mount_points or step in aliases) and step not in ignored:
                 return step
             if target := self.look_up(_read_link, step):
                 parts += target.split("/")[::-1]
@@ -89,8 +95,22 @@ class Inspection:
         self.listeners = set(service.listeners)
         self.addresses = [one.name.partition("/")[0] for one in service.resources if one.type == "ip"]
         resources = (*service.providers, *service.resources)
-        self._real_mount_points = frozenset(
-            os.path.realpath(point) for point in map(get_mount_point, resources) if point.strip("/")
+        points = {
+            os.path.normpath(point): os.path.realpath(point)
+            for point in map(get_mount_point, resources)
+            if point.strip("/")
+        }
+        self._real_mount_points = frozenset(points.values())
+        self.is_running_here = service.name in batch.request.running_here
+        # Nodes below a prefix share the machine's units and guests.
+        self.is_running_elsewhere = (
+            service.name in batch.request.running_elsewhere and not batch.request.prefix
+        )
+        mounted = (
+            {one.point for one in batch.look_up(list_mounts)} if points and self.is_running_here else set()
+        )
+        self._readable_mount_points = frozenset(
+            name for point, real in points.items() if real in mounted for name in (point, real)
         )
         self._has_shared_storage = any(
             one.type.lower() in _SHARED_STORAGE_TYPES and one.get("fstype") != "tmpfs"
@@ -125,10 +145,18 @@ class Inspection:
         else:
             self.report_fault(str(error))
 
-    def report_unknown(self, cause: str) -> None:
-        """Record that a requirement cannot be checked. A running service has shown that it is met."""
-        if not self.service.is_active_here:
-            self._add_finding(Readiness.UNKNOWN, cause, "")
+    def report_rejected_config(self, cause: str, remedy: str = "correct it") -> None:
+        """Record that the server rejects its configuration, at a start and at a reload."""
+        self._add_finding(Readiness.NOT_READY, cause, remedy, FindingKind.INVALID_CONFIG)
+
+    def report_duplicate(self, subject: str, stop_command: str) -> None:
+        """Record that a unit or guest runs on this node while another node owns its service."""
+        cause = f"{subject} was started outside the cluster"
+        self._add_finding(Readiness.NOT_READY, cause, f"run: {stop_command}", FindingKind.DUPLICATE)
+
+    def report_unknown(self, cause: str, remedy: str = "") -> None:
+        """Record that a requirement cannot be checked. A `remedy` means that this is not normal."""
+        self._add_finding(Readiness.UNKNOWN, cause, remedy)
 
     def find_provider(self, *types: str) -> str:
         """Return an earlier resource that has one of these types or runs arbitrary code, or ""."""
@@ -137,9 +165,13 @@ class Inspection:
         )
         return next((f"{one.type}:{one.name}" for one in found), "")
 
+    def find_preparing_step(self) -> str:
+        """Return an earlier step that may write configuration files, or ""."""
+        return next((f"{one.type}:{one.name}" for one in self.earlier if one.type in _PREPARING_TYPES), "")
+
     def defer_if_mounted(self, path: str) -> bool:
-        """Return whether a path is on a file system that the cluster mounts, and record it as unknown if so."""
-        if point := self.batch.find_cluster_mount(path, self._real_mount_points):
+        """Return whether a path is on a cluster's mount that cannot be read here, and record it as unknown if so."""
+        if point := self.batch.find_cluster_mount(path, self._real_mount_points, self._readable_mount_points):
             self.report_unknown(f"{path} cannot be checked, because the cluster mounts {point}")
         return bool(point)
 
@@ -161,9 +193,12 @@ class Inspection:
         """Return an earlier resource that may create a missing path, or "".
 
         Programs and system files are installed, unless a resource names their directory or may mount something there.
+        A step that prepares the start may also write system files.
         """
         if not (provider := self.find_provider()):
             return ""
+        if not is_program and (step := self.find_preparing_step()):
+            return step
         real = Path(os.path.realpath(path))
         named = (value for one in self.earlier if one.agent for _, value in one.parameters if len(value) > 1)
         if any(real.is_relative_to(value) or Path(path).is_relative_to(value) for value in named):
@@ -264,7 +299,9 @@ class Inspection:
         return os.fsdecode(data)
 
     def record_digest(self, name: str, data: bytes) -> None:
-        """Record a digest for comparison between nodes."""
+        """Record a digest for comparison between nodes, unless they share the file."""
+        if name.startswith("/") and self.batch.find_cluster_mount(name, self._real_mount_points):
+            return
         self.facts.add(NodeFact(FactKind.FILE, _make_printable(name), hashlib.sha256(data).hexdigest()[:8]))
 
     def _require_writable(self, path: str, account: Account) -> bool:
@@ -273,7 +310,7 @@ class Inspection:
             return False
         return self.require_access(path, account, os.W_OK)
 
-    def _add_finding(self, readiness: Readiness, cause: str, remedy: str) -> None:
+    def _add_finding(self, readiness: Readiness, cause: str, remedy: str, kind: str = "") -> None:
         resource = self.resource
         cause, remedy = (
             _make_printable(redact_value(redact_agent_output(text, resource.parameters, resource.type)))
@@ -281,7 +318,8 @@ class Inspection:
         )
         name = resource.type and f"{resource.type}:{resource.name}"
         self.findings.setdefault(
-            cause, ReadinessFinding(readiness=readiness, resource=name, cause=cause, remedy=remedy)
+            cause,
+            ReadinessFinding(readiness=readiness, resource=name, cause=cause, remedy=remedy, kind=str(kind)),
         )
 
 

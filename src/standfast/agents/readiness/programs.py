@@ -4,6 +4,7 @@ import os
 import re
 import shlex
 import shutil
+import signal
 import stat
 import subprocess
 from collections.abc import Mapping, Sequence
@@ -49,7 +50,10 @@ def run_query(
         "stdin": stdin,
         "cwd": cwd,
     }
-    return run_program(words, timeout_s=None, **options)
+    done = run_program(words, timeout_s=None, **options)
+    if done.returncode in {-signal.SIGKILL, -signal.SIGTERM}:  # as by a forced unmount; this is no verdict
+        raise ChildProcessError(f"{words[0]} was killed")
+    return done
 
 
 def read_head(path: str) -> bytes:

@@ -3,11 +3,17 @@
 An agent's `validate-all` is unsuitable: it generates the configuration and creates directories.
 """
 
+import errno
 import os
 import re
 import shlex
 import shutil
+import socket
 import tempfile
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from ipaddress import ip_address
+from itertools import pairwise, zip_longest
 from pathlib import Path
 from xml.etree import ElementTree
 
@@ -22,7 +28,7 @@ from standfast.agents.readiness.config_files import (
 from standfast.agents.readiness.inspection import Inspection
 from standfast.agents.readiness.programs import require_installed, require_program, run_query
 from standfast.agents.servers.listen_addresses import choose_listen_hosts
-from standfast.agents.servers.nginx_conf import parse_directives
+from standfast.agents.servers.nginx_conf import Directive, parse_directives
 from standfast.agents.servers.unit_environment import read_shell_exports
 from standfast.linux.programs import FULL_PATH
 from standfast.resources.builtin import DECLARATIONS
@@ -30,6 +36,12 @@ from standfast.resources.builtin import DECLARATIONS
 _END_DIRECTIVE = "standfast_end_of_check"
 _APACHE_WARNING = re.compile(r".*(Warning:|:warn\]|AH0055[78]).*\n?")
 _ALL_IPV4 = "0.0.0.0"
+_PHP_FPM_CONFIG = "/etc/php-fpm.conf"  # Red Hat's unit names no file
+_NGINX_INCLUDE = r"(?:[^#\n]*[;{}][ \t]*+)?include"
+_NGINX_DIRECTORY = re.compile(r"(proxy|fastcgi|scgi|uwsgi|client_body)_(cache|temp)_path")
+_NGINX_ZONE_USE = re.compile(
+    r"(?:(?:proxy|fastcgi|scgi|uwsgi)_cache |limit_conn |limit_req .*?zone=)([\w.-]+)(?: |$)"
+)
 
 
 def require_server_program(check: Inspection, kind: str) -> str:
@@ -72,25 +84,29 @@ def check_apache(check: Inspection) -> None:
         return
     for directory in re.findall(r"DocumentRoot \[(.+)\] does not exist", done.stderr):
         check.defer_if_mounted(directory)
-    _check_apache_settings(check, config, done.stdout)
+    _check_apache_settings(check, config, root, done.stdout)
 
 
-def _check_apache_settings(check: Inspection, config: ConfigFiles, dump: str) -> None:
+def _check_apache_settings(check: Inspection, config: ConfigFiles, root: str, dump: str) -> None:
     check.require_user("".join(find_values(dump, "User: name")))
     check.require_group("".join(find_values(dump, "Group: name")))
     check.require_log_file("".join(find_values(dump, "Main ErrorLog:")))
     for directory in config.find_values("DocumentRoot"):
         _record_presence(check, directory)
     for text in config.texts.values():
-        certificates, keys = (
-            find_values(text, "SSLCertificateFile"),
-            find_values(text, "SSLCertificateKeyFile"),
-        )
-        for certificate in certificates:
-            if f"  {certificate}\n" in dump:
-                require_certificate(
-                    check, certificate, keys[0] if len(keys) == len(certificates) == 1 else ""
-                )
+        for host in re.split(r"(?im)^[ \t]*</?VirtualHost\b", text):
+            certificates, keys = (
+                [
+                    str(Path(root, file))
+                    for file in find_values(host, directive)
+                    if not re.search("[$:]", file)
+                ]
+                for directive in ("SSLCertificateFile", "SSLCertificateKeyFile")
+            )
+            paired = keys if len(keys) == len(certificates) else []  # mod_ssl pairs them in order
+            for certificate, key in zip_longest(certificates, paired, fillvalue=""):
+                if f"  {certificate}\n" in dump:
+                    require_certificate(check, certificate, key)
         for place in find_values(text.lower().partition("<if")[0], "Listen"):
             address, _, port = place.rpartition(":")
             for host in choose_listen_hosts(address.strip("[]*"), check.addresses):
@@ -108,13 +124,13 @@ def check_nginx(check: Inspection) -> None:
     """Check nginx, which loads its modules and certificates while it parses the configuration.
 
     `nginx -t` then creates the logs, the PID file and temporary directories, and binds the ports. An unknown directive
-    after the configuration makes it exit before that.
+    after the configuration makes it exit before that, and what those steps need is checked separately.
     """
     program, main = (
         require_server_program(check, "nginx"),
         check.get("config_file") or "/etc/nginx/nginx.conf",
     )
-    config = read_config_files(check, main, "include", base=str(Path(main).parent))
+    config = read_config_files(check, main, _NGINX_INCLUDE, base=str(Path(main).parent))
     if not program or not config.is_complete:
         return
     options = shlex.split(check.get("nginx_options"))
@@ -127,7 +143,15 @@ def check_nginx(check: Inspection) -> None:
             check, main, re.sub(r":calling .*|:fopen\(.*", "", error[0]), (program, "-t", "-c", main)
         )
     dump = "".join(f"# configuration file {path}:\n{text}\n" for path, text in config.texts.items())
-    for one in parse_directives(dump):
+    _check_nginx_directives(check, main, parse_directives(dump))
+
+
+def _check_nginx_directives(check: Inspection, main: str, directives: Sequence[Directive]) -> None:
+    """Check what nginx needs after parsing: accounts, logs, directories, shared memory zones and addresses."""
+    values = " ".join(value for one in directives for value in one.values)
+    zones = {"off", *re.findall(r"zone=([^\s:]+):", values)}
+    created = set[Path]()
+    for one in directives:
         if not one.values or "$" in (value := one.values[0]) or {"map", "geo", "types"} & {*one.within}:
             continue
         if one.name == "user" and not one.within:
@@ -138,9 +162,70 @@ def check_nginx(check: Inspection) -> None:
             require_certificate(check, value)
         elif one.name == "root":
             _record_presence(check, value)
+        elif _NGINX_DIRECTORY.fullmatch(one.name) and value.startswith("/"):
+            if Path(value).parent not in created and not value.startswith(("/run/", "/var/run/")):
+                check.require_directory(str(Path(value).parent))  # nginx creates only the last component
+            created.add(Path(value))
+        elif (used := _NGINX_ZONE_USE.match(" ".join((one.name, *one.values)))) and used[1] not in zones:
+            check.report_fault(f"{main} is not valid: {one.name} names an undefined zone", "define the zone")
         elif one.name == "listen" and {"udp", "quic"}.isdisjoint(one.values):
             address, _, port = value.rpartition(":")
             check.require_port(port, address.strip("[]*") or _ALL_IPV4)
+            with suppress(ValueError):  # a wildcard, a host name or a Unix socket
+                _require_local_address(check, address.strip("[]"))
+
+
+def _require_local_address(check: Inspection, text: str) -> None:
+    """Check that a server could bind an IP address. Raises ValueError if the text is not one."""
+    if (address := ip_address(text)) in map(ip_address, check.addresses):
+        return
+    try:
+        with socket.socket(socket.AF_INET6 if address.version == 6 else socket.AF_INET) as probe:
+            probe.bind((text, 0))
+    except OSError as error:
+        if error.errno == errno.EADDRNOTAVAIL and not address.is_unspecified:
+            is_virtual = address in map(ip_address, check.batch.request.addresses)
+            check.report_fault(
+                f"the listen address {address} is missing",
+                "correct it, or add it to the service with: standfast resource add",
+                "another service" if is_virtual else check.find_provider(),
+            )
+
+
+def check_haproxy(check: Inspection, words: Sequence[str], variables: Mapping[str, str]) -> None:
+    """Check the files of a unit's HAProxy command with `-c`, which binds no port."""
+    paths = [path for option, path in pairwise(words) if option == "-f"]
+    if not paths or "--" in words or not all(path.startswith("/") for path in paths):
+        check.report_unknown("the configuration files of HAProxy cannot be determined")
+    elif all(map(check.require_path, paths)):
+        options = (word for pair in pairwise(words) if pair[0] in {"-f", "-C", "-L"} for word in pair)
+        command = (words[0], "-c", *(word for word in words if word in {"-W", "-Ws", "-dr"}), *options)
+        if (done := run_query(command, variables=variables)).returncode:
+            alerts = "\n".join(re.findall(r"\[ALERT\].*", done.stderr))
+            report_invalid_config(check, paths[0], alerts.replace("[", " "), command)
+
+
+def check_php_fpm(check: Inspection, words: Sequence[str], variables: Mapping[str, str]) -> None:
+    """Check the files of a unit's PHP-FPM command with `-t`, which opens the logs and reports to the error log."""
+    named = [path for option, path in pairwise(words) if option in {"-y", "--fpm-config"}]
+    if not named and not Path(_PHP_FPM_CONFIG).exists():
+        check.report_unknown("the configuration file of PHP-FPM cannot be determined")
+        return
+    config = read_config_files(check, main := (named or [_PHP_FPM_CONFIG])[-1], "include")
+    logs = config.find_values(r"access\.log|slowlog")
+    if not config.is_complete or any(map(check.defer_if_mounted, logs)):
+        return
+    if not check.is_running_here and not all(Path(log).exists() for log in logs):
+        check.report_unknown(f"{main} cannot be checked without creating its logs")
+        return
+    with tempfile.NamedTemporaryFile(prefix="standfast-check-", buffering=0) as quiet:  # it ignores a pipe
+        quiet.write(os.fsencode(f'include="{main}"\n[global]\nerror_log=/dev/null\n'))
+        done = run_query((*words, "-t", "-y", quiet.name), variables=variables)
+    first = done.stderr.partition("ERROR: ")[2].partition("\n")[0]
+    if done.returncode and f"open configuration file '{quiet.name}" in first:
+        check.report_unknown(f"PHP-FPM may not read the temporary file that includes {main}")
+    elif done.returncode:
+        report_invalid_config(check, main, first.replace("[", " "), (words[0], "-t", "-y", main))
 
 
 def check_named(check: Inspection) -> None:
@@ -199,6 +284,11 @@ def _check_slapd_syntax(check: Inspection, program: str, main: str, config: Conf
             copy.write_bytes(os.fsencode(harmless))
         source = ("-F" if Path(main).is_dir() else "-f", root + os.path.normpath(f"/./{main}"))
         done = run_query((program, "-T", "dn", *source, "cn=check"))
+        if done.returncode:
+            (empty := Path(root, "empty.conf")).touch()
+            if "Permission denied" in run_query((program, "-T", "dn", "-f", str(empty), "cn=check")).stderr:
+                check.report_unknown(f"slapd may not read a temporary copy of {main}, as under AppArmor")
+                return
     if done.returncode:
         output = re.sub(r".*checksum error.*", "", done.stderr.replace(root, ""))
         report_invalid_config(check, main, output, ("slaptest", "-u", source[0], main))
@@ -214,8 +304,10 @@ def check_samba(check: Inspection) -> None:
         check.require_port("445")
     for directory in config.find_values("path"):
         _record_presence(check, directory)
-    if shutil.which("testparm") and run_query(("testparm", "-s", "--skip-logic-checks", main)).returncode:
-        check.report_fault(f"{main} is not valid", f"see: testparm -s {shlex.quote(main)}")
+    if not shutil.which("testparm"):
+        check.report_unknown(f"{main} cannot be checked without testparm")
+    elif run_query(("testparm", "-s", "--skip-logic-checks", main)).returncode:
+        check.report_rejected_config(f"{main} is not valid", f"see: testparm -s {shlex.quote(main)}")
 
 
 def check_tomcat(check: Inspection) -> None:

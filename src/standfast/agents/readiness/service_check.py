@@ -11,7 +11,6 @@ from standfast.wire.readiness import (
     FACTS_MAX,
     FINDINGS_MAX,
     FactKind,
-    Readiness,
     ResourceToCheck,
     ServiceResult,
     ServiceToCheck,
@@ -76,7 +75,7 @@ def check_service(batch: Batch, service: ServiceToCheck) -> ServiceResult:
     check.resource = ResourceToCheck(type="", name="")
     if not service.is_active_here:
         _run_check(network.check_ports, check)
-    findings = sorted(check.findings.values(), key=lambda one: one.readiness is not Readiness.NOT_READY)
+    findings = sorted(check.findings.values(), key=lambda one: one.rank)
     facts = sorted(check.facts, key=lambda fact: (fact.kind is FactKind.FILE, fact))
     return ServiceResult(
         name=service.name,

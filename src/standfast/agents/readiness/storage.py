@@ -5,7 +5,7 @@ import re
 import shutil
 from pathlib import Path
 
-from standfast.agents.contract import OperationError
+from standfast.agents.contract import Exit, OperationError
 from standfast.agents.readiness.inspection import Inspection
 from standfast.agents.readiness.network import require_route
 from standfast.agents.readiness.programs import require_installed, require_kernel_module, run_query
@@ -13,7 +13,11 @@ from standfast.agents.readiness.servers import require_server_program
 from standfast.agents.storage import disks, drbd_state, gfs2
 from standfast.linux.block_device import read_attribute
 from standfast.linux.mount_table import Mount, list_mounts
-from standfast.this_machine.volume_groups import format_lvm_devices_file_hint
+from standfast.this_machine.volume_groups import (
+    NO_SYSTEM_ID_REMEDY,
+    format_lvm_devices_file_hint,
+    parse_system_id,
+)
 from standfast.wire.gfs2_withdrawal import WITHDRAWAL_REMEDY
 
 DEVICE_PROVIDERS = ("lvm", "drbd", "drbd-replica", "iscsi-import")
@@ -72,25 +76,67 @@ def check_bind_mount(check: Inspection) -> None:
 
 
 def check_volume_group(check: Inspection) -> None:
-    """Check that LVM sees the group and the volume. `--readonly` takes no locks and repairs no metadata."""
-    group, volume = check.get("vg_name"), check.get("lv_name")
+    """Check that LVM sees the group with its disks and volumes, and that this node could take it over."""
+    group = check.get("vg_name")
     if not require_server_program(check, "lvm") or _defer_to_device_provider(
         check, f'volume group "{group}"', "lvm"
     ):
         return
-    fields = "vg_name,vg_uuid,lv_name" if volume else "vg_name,vg_uuid"
-    words = ("vgs", "--readonly", "--foreign", "--shared", "--noheadings", "-o", fields)
-    done = check.batch.look_up(run_query, words)
-    rows = [row for row in map(str.split, done.stdout.splitlines()) if row[:1] == [group]]
-    if done.returncode:
-        check.report_unknown("LVM cannot list its volume groups")
-    elif not rows:
+    rows = _read_lvm_report(check, "vgs", "vg_systemid,vg_missing_pv_count")
+    if not rows:
         remedy = format_lvm_devices_file_hint(group) or "connect its disks"
         check.report_fault(f'volume group "{group}" is missing', remedy, check.find_provider("lvm"))
-    elif len({row[1] for row in rows}) > 1:
+    elif len(rows) > 1:
         check.report_fault(f'several volume groups are named "{group}"', "rename one with vgrename")
-    elif volume and all(row[2:] != [volume] for row in rows):
+    else:
+        system_id, missing_disks = rows[0]
+        _check_group_takeover(check, system_id, int(missing_disks))
+
+
+def _check_group_takeover(check: Inspection, system_id: str, missing_disks: int) -> None:
+    """Check the system ID and the volumes of a visible group. Source: lvmsystemid(7), lvs(8)."""
+    group, volume = check.get("vg_name"), check.get("lv_name")
+    volumes = (
+        _read_lvm_report(check, "lvs", "lv_name,lv_layout,lv_health_status,lv_skip_activation")
+        if volume or missing_disks
+        else []
+    )
+    if volume and all(row[0] != volume for row in volumes):
         check.report_fault(f'volume group "{group}" has no volume "{volume}"', "create it")
+    is_foreign = False
+    if system_id:
+        own_id = parse_system_id(check.batch.look_up(run_query, ("lvm", "systemid")).stdout)
+        extra_ids = check.batch.look_up(run_query, ("lvmconfig", "local/extra_system_ids")).stdout
+        is_foreign = system_id != own_id and f'"{system_id}"' not in extra_ids
+        if is_foreign and not own_id:
+            check.report_fault(
+                f'volume group "{group}" has a system ID, and this node has none', NO_SYSTEM_ID_REMEDY
+            )
+    if not missing_disks:
+        return
+    cause = f'volume group "{group}" lacks {missing_disks} of its disks'
+    remedy = format_lvm_devices_file_hint(group) or "connect or replace them; see: pvs --foreign"
+    is_incomplete = any(
+        health == "partial" and layout in {"linear", "striped"}
+        for name, layout, health, is_skipped in volumes
+        if name == volume or not (volume or is_skipped)
+    )
+    if is_incomplete:
+        check.report_fault(cause, remedy, check.find_provider())
+    elif is_foreign:
+        check.report_fault(f"{cause}, so its system ID cannot be changed", remedy, check.find_provider())
+    else:  # a RAID volume may start degraded
+        check.report_unknown(cause, remedy)
+
+
+def _read_lvm_report(check: Inspection, program: str, fields: str) -> list[list[str]]:
+    """Return the rows for the resource's group. `--readonly` takes no locks and repairs no metadata."""
+    options = ("--readonly", "--foreign", "--shared", "--noheadings", "--separator", "/")
+    done = check.batch.look_up(run_query, (program, *options, "-o", f"vg_name,{fields}"))
+    if done.returncode:
+        raise OperationError(Exit.GENERIC, "LVM cannot list its volume groups")
+    rows = (line.strip().split("/") for line in done.stdout.splitlines())
+    return [row[1:] for row in rows if row[0] == check.get("vg_name")]
 
 
 def check_drbd(check: Inspection) -> None:
@@ -103,6 +149,7 @@ def check_drbd(check: Inspection) -> None:
 def check_iscsi_export(check: Inspection) -> None:
     """Check the device and the kernel's iSCSI target."""
     require_kernel_module(check, "iscsi_target_mod", "iSCSI targets")
+    require_kernel_module(check, "target_core_iblock", "iSCSI targets")
     _require_device(check)
 
 
@@ -130,7 +177,9 @@ def _defer_to_device_provider(check: Inspection, subject: str, excluded: str = "
     """Return whether an earlier resource may activate a device, and record it as unknown if so."""
     for one in check.earlier:
         if one.type != excluded and (one.type in DEVICE_PROVIDERS or "drbd" in one.type):
-            check.report_unknown(f"{subject} cannot be checked before {one.type}:{one.name} has started")
+            name = f"{one.type}:{one.name}"
+            when = f"while {name} is secondary" if "drbd" in one.type else f"before {name} has started"
+            check.report_unknown(f"{subject} cannot be checked {when}")
             return True
     return False
 

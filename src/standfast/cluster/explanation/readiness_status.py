@@ -16,7 +16,7 @@ from standfast.wire.attributes import CLUSTER, NodeAttribute
 from standfast.wire.control.readiness import FileDifference, NodeFinding, ServiceReadiness
 from standfast.wire.health import Place, Problem, ProblemKind, Remedy, RemedyOperation, Severity
 from standfast.wire.node_maintenance import MAINTENANCE_ATTRIBUTE
-from standfast.wire.readiness import FactKind, Readiness, ServiceResult
+from standfast.wire.readiness import FactKind, FindingKind, Readiness, ServiceResult
 
 ACCEPTED_FILE_PREFIX = "#accepted-file:"
 
@@ -25,11 +25,18 @@ def list_service_readiness(state: ClusterState, placement: PlacementContext) -> 
     """Return a row for each configured service, or none until a member has reported."""
     reports = {m.nodeid: {one.name: one for one in m.readiness} for m in state.members if m.readiness}
     constraints, rows = make_constraints(placement), []
+    duplicates = {
+        (result.name, member.nodeid)
+        for member in state.members
+        for result in member.readiness
+        if result.findings and result.findings[0].kind == FindingKind.DUPLICATE
+    }
     for service in state.config.rm.services if reports else ():
         results = {
             node.name: reports.get(node.nodeid, {}).get(service.name)
             for node in state.config.nodes
             if constraints.is_eligible(get_instance_on(service, node.name), node.nodeid)
+            or (service.name, node.nodeid) in duplicates
         }
         rows.append(_build_row(state, service.name, results))
     return tuple(rows)
@@ -45,15 +52,19 @@ def list_readiness_problems(
             record = state.service(row.service) or state.service(make_copy_name(row.service, node))
             if record is not None and not _is_down(record):
                 nodeid = nodeids[node]
+                finding = next(one for one in row.findings if one.node == node)
+                is_duplicate = finding.kind == FindingKind.DUPLICATE
+                if is_duplicate and record.owner in {None, nodeid}:  # the next check removes the finding
+                    continue
                 is_urgent = (
                     state.maintenance is None
                     and record.state is not ServiceState.DISABLED
-                    and nodeid not in placement.drained
+                    and (is_duplicate or nodeid not in placement.drained)
                     and MAINTENANCE_ATTRIBUTE not in placement.attributes.get(nodeid, ())
                 )
-                finding = next(one for one in row.findings if one.node == node)
                 severity = Severity.DANGER if is_urgent else Severity.HINT
-                yield _build_problem(row.service, _describe_start(record, nodeid), finding, severity)
+                verb = "also runs on" if is_duplicate else f"cannot {_describe_start(record, nodeid)}"
+                yield _build_problem(row.service, verb, finding, severity)
         yield from (_build_notice(row.service, one) for one in row.differences if not one.is_accepted)
 
 
@@ -74,6 +85,7 @@ def _build_row(
                 cause=one.cause,
                 resource=one.resource,
                 remedy=one.remedy,
+                kind=one.kind,
             )
             for one in (result.findings if result else ())
         )
@@ -127,7 +139,7 @@ def _describe_start(record: ServiceRecord, nodeid: NodeId) -> str:
 
 
 def _build_problem(service: ServiceName, verb: str, finding: NodeFinding, severity: Severity) -> Problem:
-    name, state = shorten_service_name(service), f"cannot {verb} {finding.node}"
+    name, state = shorten_service_name(service), f"{verb} {finding.node}"
     return Problem(
         severity=severity,
         text=f"{name} {state}: {finding.cause}",

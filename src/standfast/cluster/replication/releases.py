@@ -128,6 +128,8 @@ FIELDS_SINCE: dict[str, int] = {
     "Evaluated.awaited_nodes": 4,
     "Evaluated.attempt_on": 4,
     "Remark.fields": 4,
+    "ReadinessFinding.kind": 6,
+    "CheckReadiness.nodes": 6,
     "WarningFields.blocks_store": 6,
     "ReplicaReport.conditions": 4,
     "ReplicaReport.is_preparing": 4,

@@ -13,7 +13,7 @@ from standfast.ids import NodeId, ServiceName
 from standfast.services.identity_cache import cache_by_identity
 from standfast.services.instance_index import index_instances
 from standfast.wire.protocol_versions import READINESS_SINCE
-from standfast.wire.readiness import Readiness, ServiceResult
+from standfast.wire.readiness import ServiceResult
 
 Obstacles = Mapping[ServiceName, Mapping[NodeId, str]]
 """For each instance, the nodes on which it is not ready, with the first cause."""
@@ -70,7 +70,7 @@ def _index_obstacles(config: Cluster, _count: int, /, *reports: Any) -> Obstacle
     found: dict[ServiceName, dict[NodeId, str]] = {}
     for nodeid, results in zip(reports[::2], reports[1::2], strict=True):
         for one in results:
-            if one.findings and one.readiness is Readiness.NOT_READY and nodeid in names:
+            if one.findings and (obstacle := one.obstacle) and nodeid in names:
                 name = one.name if one.name in instances else make_copy_name(one.name, names[nodeid])
-                found.setdefault(name, {})[nodeid] = one.findings[0].cause
+                found.setdefault(name, {})[nodeid] = obstacle.cause
     return found

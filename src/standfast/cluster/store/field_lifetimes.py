@@ -154,7 +154,7 @@ LIFETIMES: Mapping[str, Mapping[str, Lifetime]] = {
     },
     "Boot": _declare(_HELLO, "nodeid boot_id"),
     "ServiceResult": _declare(_REPORT, "name findings facts listeners"),
-    "ReadinessFinding": _declare(_REPORT, "readiness resource cause remedy"),
+    "ReadinessFinding": _declare(_REPORT, "readiness resource cause remedy kind"),
     "NodeFact": _declare(_REPORT, "kind name value"),
     "Listener": _declare(_REPORT, "address port"),
     "ResourceState": _declare(_REPORT, "summary parts problem remedy is_outage is_pending service resource"),

@@ -18,7 +18,14 @@ from standfast.cluster.tests.constrained_cluster import ConstrainedCluster
 from standfast.cluster.tests.test_bans import change_ban
 from standfast.wire.attributes import CLUSTER, AttributeKind, NodeAttribute
 from standfast.wire.health import ProblemKind, Severity
-from standfast.wire.readiness import FactKind, NodeFact, Readiness, ReadinessFinding, ServiceResult
+from standfast.wire.readiness import (
+    FactKind,
+    FindingKind,
+    NodeFact,
+    Readiness,
+    ReadinessFinding,
+    ServiceResult,
+)
 
 DOMAIN = """<failoverdomains><failoverdomain name="d" ordered="1"><failoverdomainnode name="node3" priority="1"/>
 <failoverdomainnode name="node2" priority="2"/></failoverdomain></failoverdomains>"""
@@ -67,6 +74,27 @@ def test_node_that_the_leader_may_not_use_is_no_problem_for_the_follower():
     assert list_problems(cluster)
     change_ban(cluster.world, "service:web", "node2")
     assert list_problems(cluster) == []
+
+
+def report_duplicate(cluster, node):
+    finding = ReadinessFinding(
+        readiness=Readiness.NOT_READY, resource="", cause="it is active", kind=FindingKind.DUPLICATE.value
+    )
+    report(cluster, node, ServiceResult(name="service:web", findings=(finding,)))
+
+
+def test_duplicate_is_a_problem_even_on_a_banned_node():
+    cluster = ConstrainedCluster(WEB)
+    change_ban(cluster.world, "service:web", "node2")
+    report_duplicate(cluster, 2)
+    assert list_problems(cluster) == [(Severity.DANGER, "web also runs on node2: it is active")]
+
+
+def test_failover_does_not_avoid_the_node_of_a_duplicate():
+    cluster = ConstrainedCluster(WEB)
+    report_duplicate(cluster, 2)
+    cluster.tell("dies 3")
+    assert (cluster.placed, list_problems(cluster)) == ({"web": 2}, [])
 
 
 def test_disabled_service_raises_no_alert():

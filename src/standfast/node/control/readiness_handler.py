@@ -106,7 +106,8 @@ class ReadinessHandler:
         return questions
 
     async def _check_all_nodes(self, state: ClusterState, call: CheckReadiness, reply: ReplyCallback) -> None:
-        answers = await asyncio.gather(*(self._ask_node(node, call) for node in _list_active_nodes(state)))
+        nodes = [node for node in _list_active_nodes(state) if not call.nodes or node.name in call.nodes]
+        answers = await asyncio.gather(*(self._ask_node(node, call) for node in nodes))
         reply(ReadinessAnswer(silent_nodes=tuple(name for one in answers for name in one.silent_nodes)))
 
     async def _ask_node(self, node: ClusterNode, question: ReadinessQuestion) -> ReadinessAnswer:

@@ -86,6 +86,13 @@ def collect_service_needs(
     )
 
 
+def list_virtual_ips(services: Iterable[ServiceToCheck]) -> tuple[str, ...]:
+    """Return the addresses of the `ip` resources, and of third-party agents such as IPaddr2."""
+    resources = (one for service in services for one in service.resources)
+    found = {one.name if one.type == "ip" else one.agent and one.get("ip") for one in resources}
+    return tuple(sorted(address.partition("/")[0] for address in found if address))
+
+
 def localize_agents(service: ServiceToCheck, programs: Mapping[str, AgentProgram]) -> ServiceToCheck:
     """Return another node's description of a service with this node's agents, as far as it knows them."""
     return replace(service, resources=tuple(_set_agent(one, programs) for one in service.resources))
@@ -127,8 +134,13 @@ def add_findings(result: ServiceResult, findings: Iterable[ReadinessFinding]) ->
     """Return a result with further findings, the most serious first."""
     if not (added := [one for one in findings if one not in result.findings]):
         return result
-    ranked = sorted((*result.findings, *added), key=lambda one: one.readiness is not Readiness.NOT_READY)
+    ranked = sorted((*result.findings, *added), key=lambda one: one.rank)
     return replace(result, findings=tuple(ranked[:FINDINGS_MAX]))
+
+
+def remove_finding_kinds(result: ServiceResult) -> ServiceResult:
+    """Return a result as protocol 5 has it."""
+    return replace(result, findings=tuple(replace(one, kind="") for one in result.findings))
 
 
 def limit_results(results: Iterable[ServiceResult]) -> tuple[ServiceResult, ...]:

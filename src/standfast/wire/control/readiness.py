@@ -7,6 +7,7 @@ from standfast.wire.readiness import Readiness, ServiceResult, ServiceToCheck
 
 CHECK_S_MAX = 30.0  # for the checker of one node, on an operator's request
 PLAN_CHECK_S_MAX = 3.0  # likewise for a plan
+NODE_CHECK_S_MAX = 10.0  # likewise for the nodes on which an operation is about to act
 ANSWER_MARGIN_S = 1.5  # how much longer a daemon waits for a node's answer
 
 
@@ -18,6 +19,7 @@ class NodeFinding(Struct, frozen=True, kw_only=True):
     cause: str
     resource: str = ""
     remedy: str = ""
+    kind: str = ""  # a value of `FindingKind`, or ""
 
 
 class FileDifference(Struct, frozen=True, kw_only=True):
@@ -62,14 +64,18 @@ class CheckReadiness(Struct, frozen=True, tag="check-readiness", kw_only=True):
     """Make the nodes check these services (none: all) now. The status has the results when the answer arrives.
 
     A check that `is_for_plan` has a short timeout, and does not run `validate-all`.
+    With `nodes`, only those check, and a timeout replaces their earlier results with "unknown".
     """
 
     services: tuple[ServiceName, ...] = ()
     is_for_plan: bool = False
+    nodes: tuple[str, ...] = ()
 
     @property
     def timeout_s(self) -> float:
         """How long a node may take."""
+        if self.nodes:
+            return NODE_CHECK_S_MAX
         return PLAN_CHECK_S_MAX if self.is_for_plan else CHECK_S_MAX
 
 

@@ -30,7 +30,9 @@ from standfast.node.services.readiness_inputs import (
     collect_service_needs,
     compare_account_ids,
     limit_results,
+    list_virtual_ips,
     localize_agents,
+    remove_finding_kinds,
     update_owner_reports,
 )
 from standfast.services.scheduler.placement import make_constraints
@@ -42,7 +44,14 @@ from standfast.wire.control.readiness import (
     ReadinessQuestion,
 )
 from standfast.wire.health import Check, WarningFields
-from standfast.wire.readiness import CheckRequest, Readiness, ReadinessFinding, ServiceResult, ServiceToCheck
+from standfast.wire.protocol_versions import FINDING_KINDS_SINCE
+from standfast.wire.readiness import (
+    CheckRequest,
+    Readiness,
+    ReadinessFinding,
+    ServiceResult,
+    ServiceToCheck,
+)
 
 INTERVAL_S = 90.0  # between checks of all services, and the timeout of one
 RETRY_S = 15.0  # between checks of the services that are not ready
@@ -65,6 +74,7 @@ class _Input(Struct, frozen=True):
     service: ServiceToCheck
     owner: OwnerReport
     has_started_here: bool
+    is_running_elsewhere: bool
 
 
 class _Checked(Struct, frozen=True):
@@ -196,7 +206,11 @@ class ReadinessSubsystem(Subsystem):
         ]
         # If the time runs out, the services that were left over come first in the next check.
         chosen.sort(key=lambda one: one.name in self._checked and not self._checked[one.name].result.findings)
-        request = self._build_request(chosen, needs.mount_points, timeout_s)
+        request = replace(
+            self._build_request(chosen, needs.mount_points, timeout_s),
+            running_here=frozenset(one.name for one in chosen if inputs[one.name].has_started_here),
+            running_elsewhere=frozenset(one.name for one in chosen if inputs[one.name].is_running_elsewhere),
+        )
         to_validate = tuple(
             one
             for one in (chosen if asked is not None and not asked.is_for_plan else ())
@@ -209,11 +223,16 @@ class ReadinessSubsystem(Subsystem):
         )
         if (after := self._get_state()) is None or after.config is not state.config:
             return
-        for name in (one.name for one in chosen if not self._has_started_since(one, state, after)):
+        for name in (one.name for one in chosen if not self._is_outdated(inputs[one.name], state, after)):
             result = results.get(name) or ServiceResult(name=name, findings=(_NO_RESULT,))
             result = add_findings(result, needs.load_failures.get(name, ()))
             # The short timeout of a plan must not replace a result with "unknown".
-            if asked is None or not asked.is_for_plan or result.readiness is not Readiness.UNKNOWN:
+            if (
+                asked is None
+                or asked.nodes
+                or not asked.is_for_plan
+                or result.readiness is not Readiness.UNKNOWN
+            ):
                 self._store_result(inputs[name], begun_s, result, validated.get(name))
         self._checked = {name: self._checked[name] for name in inputs if name in self._checked}
         self._report_results(after)
@@ -254,29 +273,35 @@ class ReadinessSubsystem(Subsystem):
                     listeners=owner.listeners,
                 )
                 has_started = record.owner == me.nodeid and record.state is ServiceState.STARTED
-                inputs[service.name] = _Input(checked, owner, has_started)
+                # An operator may move a frozen service by hand.
+                is_elsewhere = is_only_probed and not record.frozen and state.maintenance is None
+                inputs[service.name] = _Input(checked, owner, has_started, is_elsewhere)
         return inputs
 
     def _build_request(
         self, services: Collection[ServiceToCheck], mount_points: tuple[str, ...], timeout_s: float
     ) -> CheckRequest:
         setup = self._runtime.setup
+        configured = self._needs[1].services.values() if self._needs and services else ()
         return CheckRequest(
             services=tuple(services),
             path=setup.path,
             prefix=setup.paths.prefix,
             mount_points=mount_points,
+            addresses=list_virtual_ips((*configured, *services)),
             batch_timeout_s=timeout_s,
         )
 
     def _find_record(self, state: ClusterState, name: str) -> ServiceRecord | None:
         return state.service(name) or state.service(make_copy_name(ServiceName(name), self._me.name))
 
-    def _has_started_since(self, service: ServiceToCheck, before: ClusterState, after: ClusterState) -> bool:
-        """Return True if the service came to this node during its check, which may have found its own ports in use."""
-        old, new = self._find_record(before, service.name), self._find_record(after, service.name)
-        if service.is_active_here or old is None or new is None or old.generation == new.generation:
+    def _is_outdated(self, given: _Input, before: ClusterState, after: ClusterState) -> bool:
+        """Return True if a service came or left during its check, which may have seen its own ports, or no files."""
+        old, new = (self._find_record(state, given.service.name) for state in (before, after))
+        if old is None or new is None or old.generation == new.generation:
             return False
+        if given.service.is_active_here:
+            return given.has_started_here
         return self._me.nodeid in (new.last_owner, *new.may_run_on)
 
     def _store_result(
@@ -297,13 +322,15 @@ class ReadinessSubsystem(Subsystem):
 
     def _report_results(self, state: ClusterState) -> None:
         results = limit_results(add_findings(one.result, one.validation) for one in self._checked.values())
+        if state.protocol < FINDING_KINDS_SINCE:
+            results = tuple(map(remove_finding_kinds, results))
         warnings: dict[str, WarningFields] = {}
-        if not_ready := [one for one in results if one.readiness is Readiness.NOT_READY]:
+        if not_ready := [(one.name, finding) for one in results if (finding := one.obstacle)]:
             constraints = make_constraints(build_scheduler_context(state, state.now_ms).placement)
-            for one in not_ready:
-                record, finding = self._find_record(state, one.name), one.findings[0]
+            for name, finding in not_ready:
+                record = self._find_record(state, name)
                 if record is not None and constraints.is_eligible(record.name, self._me.nodeid):
-                    problem = f"{finding.cause}, so {one.name} cannot start on this node"
+                    problem = f"{finding.cause}, so {name} cannot start on this node"
                     warnings.setdefault(finding.cause, WarningFields(problem, finding.remedy))
         self._warnings = list(warnings.values())[:WARNINGS_MAX]
         self.on_change()
