@@ -29,7 +29,6 @@ from standfast.conf.messaging import Messaging, QuorumDevice
 from standfast.conf.model import Altname, Cluster
 from standfast.errors import UnreachableError
 from standfast.ids import NodeId, ServiceName
-from standfast.linux.distribution import suggest_install
 from standfast.node.control.local_status import add_service_warnings
 from standfast.node.daemon.health.health_probes import (
     ProbeContext,
@@ -47,7 +46,6 @@ from standfast.resources.agent_call import AgentOperation
 from standfast.resources.resource import ResourceKey
 from standfast.resources.walk import RunAgent
 from standfast.this_machine.replaced_code import list_deleted_mapped_binaries
-from standfast.this_machine.required_programs import describe_missing_programs, list_required_programs
 from standfast.wire.control.forecast import FailureKind
 from standfast.wire.control.protocol import Status, build_failure, decode_answer, encode_answer
 from standfast.wire.control.rollout import RolloutOrder, RolloutStatus
@@ -250,22 +248,6 @@ def test_rollout_waits_for_health(
     found = find_health_obstacle(build_status({2: [check]}), RolloutStatus(None, vital=vital), order, name)
     assert obstacle in found
     assert bool(found) == bool(obstacle)
-
-
-def test_programs_are_required_only_where_their_service_may_run(tmp_path: Path) -> None:
-    def describe(node: str) -> list[tuple[str, str]]:
-        required = list_required_programs(build_context(tmp_path).cluster, node)
-        return list(describe_missing_programs(required, str(tmp_path)))
-
-    assert [problem.split()[0] for problem, _ in describe("b")] == ["vgchange", "virsh"]
-    assert describe("a") == [
-        (
-            "vgchange is not installed, so service:db cannot start on this node",
-            suggest_install("lvm2", "install it: "),
-        )
-    ]
-    (tmp_path / "vgchange").touch(0o755)
-    assert describe("a") == []
 
 
 def test_inactive_change_that_needs_a_full_stop_is_reported(tmp_path: Path) -> None:

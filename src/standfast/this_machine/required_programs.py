@@ -1,47 +1,19 @@
-"""The programs that services and their built-in agents need, and which of them this node lacks."""
+"""Warns in the check of a configuration about commands and scripts that this node lacks."""
 
 import os
 import re
 import shlex
 import shutil
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from pathlib import Path
 
 from standfast.conf.checks.findings import Finding, warning
 from standfast.conf.model import Cluster, walk_resources
 from standfast.conf.syntax.document import Document, list_rm_elements
-from standfast.linux.distribution import suggest_install
-from standfast.resources.builtin import DECLARATIONS
-from standfast.resources.declaration import RequiredProgram
 from standfast.wire.agent_calls import PACKET_BYTES_MAX
 
-_GANESHA = RequiredProgram("nfs-ganesha nfs-ganesha-vfs", ("ganesha.nfsd",))
 _PROGRAM_ATTRIBUTES = {"cron": "command", "process": "command", "script": "file", "healthcheck": "script"}
 _SHELL_SYNTAX = re.compile(r"[$`*?\[;&|<>(]")
-
-
-def list_required_programs(cluster: Cluster, nodename: str) -> dict[RequiredProgram, str]:
-    """Return the programs of the services that may run on this node, each with the first service that needs it."""
-    required: dict[RequiredProgram, str] = {}
-    for service, kind, attributes in _iter_local_resources(cluster, nodename):
-        if (agent := DECLARATIONS.get(kind)) and (program := agent.program):
-            if kind == "nfsserver" and attributes.get("server") == "ganesha":
-                program = _GANESHA
-            if not attributes.get(program.unless):
-                required.setdefault(program, service)
-    return required
-
-
-def describe_missing_programs(
-    required: Mapping[RequiredProgram, str], path: str
-) -> Iterator[tuple[str, str]]:
-    """Yield the problem and its remedy for each required program that is not on the search path."""
-    for program, service in required.items():
-        if not any(shutil.which(name, path=path) for name in program.names):
-            yield (
-                f"{program.names[0]} is not installed, so {service} cannot start on this node",
-                suggest_install(program.package, "install it: "),
-            )
 
 
 def check_configured_programs(document: Document, cluster: Cluster, nodename: str) -> Iterator[Finding]:
@@ -51,7 +23,7 @@ def check_configured_programs(document: Document, cluster: Cluster, nodename: st
     """
     used = {
         (kind, attributes.get(_PROGRAM_ATTRIBUTES[kind]))
-        for _, kind, attributes in _iter_local_resources(cluster, nodename)
+        for kind, attributes in _iter_local_resources(cluster, nodename)
         if kind in _PROGRAM_ATTRIBUTES
     }
     elements = list_rm_elements(document.root)
@@ -80,8 +52,8 @@ def _read_first_word(command: str) -> str:
         return ""
 
 
-def _iter_local_resources(cluster: Cluster, nodename: str) -> Iterator[tuple[str, str, dict[str, str]]]:
-    """Yield the service, type and effective attributes of each resource that may run on this node."""
+def _iter_local_resources(cluster: Cluster, nodename: str) -> Iterator[tuple[str, dict[str, str]]]:
+    """Yield the type and effective attributes of each resource that may run on this node."""
     rm = cluster.rm
     excluded = {d.name for d in rm.domains if not d.allows(nodename)}
     shared = {(element.type, element.get("name")): element for element in rm.resources}
@@ -89,4 +61,4 @@ def _iter_local_resources(cluster: Cluster, nodename: str) -> Iterator[tuple[str
     for service in rm.services:
         for element in () if service.domain in excluded else walk_resources((service.element,)):
             definition = shared.get((element.type, element.get("ref") or ""), element)
-            yield service.name, element.type, defaults.get(element.type, {}) | dict(definition.attributes)
+            yield element.type, defaults.get(element.type, {}) | dict(definition.attributes)

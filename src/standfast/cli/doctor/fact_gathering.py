@@ -13,7 +13,7 @@ from pathlib import Path
 
 from msgspec import structs
 
-from standfast.cli.doctor import node_checks
+from standfast.cli.doctor import node_checks, readiness
 from standfast.cli.doctor.boot_server import fetch_boot_server_status
 from standfast.cli.doctor.findings import Finding, Grade
 from standfast.cli.doctor.machine_checks import MachineFacts
@@ -43,14 +43,13 @@ from standfast.operations.takeover.environment_files import read_environment
 from standfast.release import release
 from standfast.resources.agent_call import AGENT_DIRECTORY
 from standfast.this_machine.conf_file import read_archived_version, read_file
-from standfast.this_machine.facts import build_search_path, find_fence_agent, load_with_machine_facts
+from standfast.this_machine.facts import find_fence_agent, load_with_machine_facts
 from standfast.this_machine.node_settings import (
     find_name_override,
     find_setting,
     read_setting,
     read_settings_file,
 )
-from standfast.this_machine.required_programs import describe_missing_programs, list_required_programs
 from standfast.this_machine.site_environment import locate_site_environment
 from standfast.this_machine.watchdog_module import MODULE_VARIABLE, find_transient_module
 from standfast.wire.control.daemon import DaemonReport, GetDaemon
@@ -108,7 +107,8 @@ def gather_facts(ask: DaemonRequestSender, environ: Mapping[str, str]) -> node_c
         disks=measure_disk_usage(
             paths_under(prefix), None if cluster is None else map_database_directories(cluster)
         ),
-        offline_health=tuple(_run_checks_without_daemon(cluster, environ)) if status is None else (),
+        offline_health=tuple(check_writable(prefix)) if status is None else (),
+        services=tuple(readiness.grade_results(_collect_readiness(ask, status, cluster, environ))),
         storage_requirements=() if cluster is None else tuple(check_storage_requirements(cluster)),
         security_modes=() if prefix else tuple(check_security_modes(None if report is None else report.pid)),
         watchdog_setting=watchdog,
@@ -123,12 +123,19 @@ def gather_facts(ask: DaemonRequestSender, environ: Mapping[str, str]) -> node_c
     )
 
 
-def _run_checks_without_daemon(cluster: Cluster | None, environ: Mapping[str, str]) -> Iterator[Finding]:
-    yield from check_writable(environ.get(PREFIX_VARIABLE, ""))
-    if cluster is not None and (
-        me := find_own_node(cluster, find_name_override(environ), os.uname().nodename)
-    ):
-        yield from check_service_programs(cluster, me.name, environ)
+def _collect_readiness(
+    ask: DaemonRequestSender, status: Status | None, cluster: Cluster | None, environ: Mapping[str, str]
+) -> readiness.Results | None:
+    """Return the daemon's results, or else those of a check without it. None means that neither is possible."""
+    if status is not None and (results := readiness.fetch_daemon_results(ask, status)) is not None:
+        return results
+    if cluster is None or not cluster.rm.services:
+        return {}
+    prefix = environ.get(PREFIX_VARIABLE, "")
+    if os.geteuid() != 0 and not prefix:  # files that only the daemon may read would count as faults
+        return None
+    me = find_own_node(cluster, find_name_override(environ), os.uname().nodename)
+    return readiness.run_checker(paths_under(prefix).cluster_conf, me.name if me else "", environ)
 
 
 def check_writable(prefix: str) -> Iterator[Finding]:
@@ -140,14 +147,6 @@ def check_writable(prefix: str) -> Iterator[Finding]:
                     Grade.ERROR, "disks", f"{directory} is read-only", "check the kernel log: dmesg"
                 )
                 return
-
-
-def check_service_programs(cluster: Cluster, nodename: str, environ: Mapping[str, str]) -> Iterator[Finding]:
-    """Yield an error for each program that a service needs on this node and that is missing."""
-    for what, remedy in describe_missing_programs(
-        list_required_programs(cluster, nodename), build_search_path(environ)
-    ):
-        yield Finding(Grade.ERROR, "packages", what, remedy)
 
 
 def _has_conf_drifted(path: str, versions: str, active: int) -> bool:

@@ -11,16 +11,13 @@ from standfast.linux.dlm import list_missing_modules
 
 
 def check_iscsi(root: Element, nodename: str, path: str) -> Iterator[Finding]:
-    """Yield findings for iSCSI imports and exports. `path` is a search path for programs."""
+    """Yield findings for the imports outside services. `path` is a search path for programs."""
     kinds = {element.name.lower() for element in list_rm_elements(root)}
     imports = iscsi.read_imports(root)
-    modules = ["target_core_iblock", "iscsi_target_mod"] if iscsi.EXPORT in kinds else []
-    if imports or iscsi.IMPORT in kinds:
-        modules.append("iscsi_tcp")
-        if nodename:
-            name = iscsi.build_initiator_name(root.get("name") or "", nodename)
-            yield Finding(Grade.OK, "iscsi", f"this node's default initiator name is {name}")
+    if nodename and (imports or iscsi.IMPORT in kinds):
+        name = iscsi.build_initiator_name(root.get("name") or "", nodename)
+        yield Finding(Grade.OK, "iscsi", f"this node's default initiator name is {name}")
     if imports and shutil.which("iscsiadm", path=path) is None:  # programs of resources are checked elsewhere
         yield Finding(Grade.ERROR, "iscsi", "iscsiadm is not installed", suggest_install("open-iscsi"))
-    for missing in list_missing_modules(*modules):
+    for missing in list_missing_modules("iscsi_tcp") if imports else ():
         yield Finding(Grade.ERROR, "iscsi", missing.problem, missing.remedy)

@@ -63,11 +63,9 @@ class MachineFacts(Struct, frozen=True, kw_only=True):
     names: tuple[ResolvedNodeName, ...] = ()
     mtu_problems: tuple[MtuProblem, ...] = ()
     autostart_conflicts: tuple[AutostartConflict, ...] = ()
-    scripts: tuple[tuple[str, str], ...] = ()  # file of a script resource that cannot be run, and why
     samba: tuple[tuple[str, str], ...] = ()  # why the user database would not fail over, and the remedy
     drbd: tuple[Finding, ...] = ()
     iscsi: tuple[Finding, ...] = ()
-    lvm: tuple[Finding, ...] = ()
     mount_points: tuple[str, ...] = ()  # that are not there yet
     devices: tuple[FenceDeviceProbe, ...] = ()
     files: tuple[SecretFile, ...] = ()
@@ -80,10 +78,10 @@ class MachineFacts(Struct, frozen=True, kw_only=True):
 
 def check_machine_facts(seen: MachineFacts) -> Iterator[Finding]:
     """Yield a finding for each problem and for each subject that passes."""
-    for check in (_check_name_resolution, _check_path_mtu, _check_autostart_conflicts, _check_scripts):
+    for check in (_check_name_resolution, _check_path_mtu, _check_autostart_conflicts):
         yield from check(seen)
     yield from (Finding(Grade.WARNING, "samba", what, remedy) for what, remedy in seen.samba)
-    yield from (*seen.drbd, *seen.iscsi, *seen.lvm)
+    yield from (*seen.drbd, *seen.iscsi)
     for check in (
         _report_missing_mount_points,
         _check_fence_devices,
@@ -130,12 +128,6 @@ def _check_autostart_conflicts(seen: MachineFacts) -> Iterator[Finding]:
             "at once"
         )
         yield Finding(Grade.ERROR, "start at boot", what, one.remedy)
-
-
-def _check_scripts(seen: MachineFacts) -> Iterator[Finding]:
-    for file, reason in seen.scripts:
-        remedy = "install its package on every node that may run the service, or correct the path"
-        yield Finding(Grade.ERROR, "scripts", f"{file}: {reason}", remedy)
 
 
 def _report_missing_mount_points(seen: MachineFacts) -> Iterator[Finding]:

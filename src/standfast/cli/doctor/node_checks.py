@@ -97,6 +97,7 @@ class NodeFacts(Struct, frozen=True, kw_only=True):
     boot_server: BootServerStatus | None = None  # None: this machine has a disk
     disks: tuple[FilesystemUsage, ...] = ()
     offline_health: tuple[Finding, ...] = ()  # in place of the health warnings, while the daemon is down
+    services: tuple[Finding, ...] = ()  # the results of the readiness check
     storage_requirements: tuple[Finding, ...] = ()
     security_modes: tuple[Finding, ...] = ()
     watchdog_setting: str = ""  # STANDFAST_WATCHDOG
@@ -134,8 +135,8 @@ def run_node_checks(facts: NodeFacts) -> tuple[Finding, ...]:
     return *(one for one in direct if one.grade is not Grade.OK or one.subject not in degraded), *health
 
 
-_ERRORS = frozenset({Check.QUORUM_DEVICE, Check.DISK_FAILURE, Check.SHARED_ROOT, Check.KEY, Check.PROGRAMS})
-_CHECKED_DIRECTLY = frozenset({Check.DISK_SPACE, Check.CONFIG_DRIFT})  # by doctor, also without a daemon
+_ERRORS = frozenset({Check.QUORUM_DEVICE, Check.DISK_FAILURE, Check.SHARED_ROOT, Check.KEY})
+_CHECKED_DIRECTLY = frozenset({Check.DISK_SPACE, Check.CONFIG_DRIFT, Check.PROGRAMS})  # also without a daemon
 _SUBJECTS: dict[str, str] = {
     "": "health",
     Check.DISK_FAILURE: "disks",
@@ -583,6 +584,7 @@ CHECKS: tuple[Callable[[NodeFacts], Iterator[Finding]], ...] = (
     lambda facts: check_disk_space(facts.disks),
     lambda facts: iter(facts.storage_requirements),
     lambda facts: iter(()) if facts.status is None else check_storage_status(facts.status),
+    lambda facts: iter(facts.services),
     check_stalls,
     check_operator_group,
     check_clock,

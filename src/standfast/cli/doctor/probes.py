@@ -7,7 +7,7 @@ import shutil
 import stat
 import subprocess
 import sys
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from fnmatch import fnmatch
 from glob import escape
@@ -19,7 +19,6 @@ from msgspec import DecodeError, json
 from standfast.cli.doctor.drbd_checks import check_drbd
 from standfast.cli.doctor.fence_probe import probe_fence_devices
 from standfast.cli.doctor.iscsi_checks import check_iscsi
-from standfast.cli.doctor.lvm_checks import check_lvm
 from standfast.cli.doctor.machine_checks import (
     AutostartConflict,
     MachineFacts,
@@ -80,11 +79,9 @@ def gather_machine_facts(
             starter for element in resources for starter in find_autostart_conflicts(element)
         ),
         mtu_problems=() if own is None else _probe_path_mtu(path, own.nodeid),
-        scripts=tuple(find_script_problems(resources)),
         samba=tuple(find_samba_problems(resources)),
         drbd=tuple(check_drbd(resources, nodes, build_search_path(environ))),
         iscsi=tuple(check_iscsi(document.root, own.name if own else "", build_search_path(environ))),
-        lvm=tuple(check_lvm(resources, build_search_path(environ))),
         mount_points=tuple(
             point
             for element in resources
@@ -193,19 +190,6 @@ def _find_fstab_conflicts(point: str, table: Path) -> Iterator[AutostartConflict
             yield AutostartConflict(
                 f"the mount of {point}", str(table), f"add noauto to the line of {point}, or remove it"
             )
-
-
-def find_script_problems(resources: Sequence[Element]) -> Iterator[tuple[str, str]]:
-    """Yield each unusable script and the reason. Scripts on unmounted service storage are skipped."""
-    points = (Path(point) for element in resources if (point := element.get("mountpoint")))
-    absent = [os.path.realpath(point) for point in points if not os.path.ismount(point)]
-    for file in (element.get("file") or "" for element in resources if element.name == "script"):
-        if not file or os.access(file, os.X_OK):
-            continue
-        if Path(file).exists():
-            yield file, "it is not executable"
-        elif not any(Path(os.path.realpath(file)).is_relative_to(point) for point in absent):
-            yield file, "no such file"
 
 
 def _probe_path_mtu(path: str, nodeid: int) -> tuple[MtuProblem, ...]:

@@ -35,8 +35,10 @@ def test_doctor_of_an_empty_machine_says_what_is_missing(
     assert "the daemon is not running" in out.getvalue()
 
 
-def doctor_of(folder: Path, monkeypatch: pytest.MonkeyPatch, rm: str = "") -> list[str]:
-    """The warnings of the doctor on a machine whose cluster.conf has two nodes, and no more than this."""
+def doctor_of(
+    folder: Path, monkeypatch: pytest.MonkeyPatch, rm: str = "", grade: str = "warning"
+) -> list[str]:
+    """The findings of the doctor on a machine whose cluster.conf has two nodes, and no more than this."""
     nodes = '<clusternode name="127.0.0.1" nodeid="1"/><clusternode name="127.0.0.2" nodeid="2"/>'
     (folder / "etc/cluster").mkdir(parents=True, exist_ok=True)
     (folder / "etc/cluster/cluster.conf").write_text(
@@ -45,7 +47,23 @@ def doctor_of(folder: Path, monkeypatch: pytest.MonkeyPatch, rm: str = "") -> li
     monkeypatch.setenv("STANDFAST_PREFIX", str(folder))
     out = io.StringIO()
     standfast.main(["doctor"], out, io.StringIO())
-    return [line for line in out.getvalue().splitlines() if line.startswith("warning")]
+    return [line for line in out.getvalue().splitlines() if line.startswith(grade)]
+
+
+def test_doctor_shows_readiness_without_a_daemon(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("CMAN_NODENAME", "127.0.0.1")
+    rm = f"""<failoverdomains><failoverdomain name="d" restricted="1"><failoverdomainnode name="127.0.0.2"/>
+    </failoverdomain></failoverdomains><service name="elsewhere" domain="d"><script name="e" file="/gone/e"/></service>
+    <service name="a"><script name="a" file="/bin/true"/></service>
+    <service name="b"><script name="b" file="/gone/b"/></service>
+    <service name="c"><fs name="c" fstype="tmpfs" device="none" mountpoint="{tmp_path}/c"/>
+    <script name="c" file="{tmp_path}/c/run"/></service>"""
+    lines = doctor_of(tmp_path, monkeypatch, rm, grade="")
+    assert [" ".join(line.split()[:9]) for line in lines if line.split()[1] == "services"] == [
+        "ok services ready: a",
+        "error services b is not ready: /gone/b is missing;",
+        f"ok services the readiness of c is unknown: {tmp_path}/c/run",
+    ]
 
 
 def test_doctor_names_two_nodes_that_need_each_other_and_a_script_without_status(

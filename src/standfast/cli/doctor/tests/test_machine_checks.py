@@ -37,7 +37,6 @@ def told(seen: MachineFacts) -> list[tuple[str, str, str]]:
          "start at boot",
          ("/etc/init.d/httpd would also start at boot outside the cluster (/etc/rc3.d/S85httpd), "
           "possibly on two nodes at once")),
-        (MachineFacts(scripts=(("/x", "no such file"),)), "scripts", "/x: no such file"),
         (MachineFacts(devices=(FenceDeviceProbe("pdu", "10.0.0.9 port 22", "timed out"),)), "fence devices",
          "pdu does not answer at 10.0.0.9 port 22: timed out"),
         (MachineFacts(files=(SecretFile("/c", 0o644, 0o640),)), "secrets",
@@ -191,7 +190,6 @@ def test_real_machine_is_looked_at(tmp_path: Path) -> None:
     <clusternode name="localhost" nodeid="1"/><clusternode name="no-such-host.invalid" nodeid="2"/></clusternodes>
     <fencedevices><fencedevice name="hand" agent="fence_manual" passwd="x"/>
     <fencedevice name="pdu" agent="fence_manual" passwd_file="{secret}"/></fencedevices>
-    <rm><service name="s"><script name="a" file="{tmp_path}/missing"/><script name="b" file="{secret}"/></service></rm>
     </cluster>"""
     path = tmp_path / "cluster.conf"
     path.write_text(text, encoding="utf-8")
@@ -202,6 +200,5 @@ def test_real_machine_is_looked_at(tmp_path: Path) -> None:
     assert seen.devices == ()
     assert seen.names[0].address in {"127.0.0.1", "::1"}
     assert seen.names[1].address == ""
-    assert seen.scripts == ((f"{tmp_path}/missing", "no such file"), (str(secret), "it is not executable"))
     assert [(file.path, file.mode) for file in seen.files] == [(str(path), 0o644), (str(secret), 0o644)]
     assert seen.kernel is not None

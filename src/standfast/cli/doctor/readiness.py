@@ -1,0 +1,70 @@
+"""Shows in `standfast doctor` what the readiness checker finds on this node."""
+
+import sys
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+
+from standfast.cli.doctor.findings import Finding, Grade
+from standfast.decoding import from_json
+from standfast.errors import UnreachableError
+from standfast.linux.programs import try_program
+from standfast.operations.daemon_client import ANSWER_S_MAX, DaemonRequestSender, extract_status
+from standfast.wire.control.protocol import GetStatus, Status
+from standfast.wire.control.readiness import ANSWER_MARGIN_S, CHECK_S_MAX, CheckReadiness, NodeFinding
+from standfast.wire.readiness import CHECKER_MODULE, Readiness, ReadinessFinding, ServiceResult
+
+SUBJECT = "services"
+
+Results = Mapping[str, Sequence[NodeFinding | ReadinessFinding]]
+"""The findings of each service that this node has checked."""
+
+
+def fetch_daemon_results(ask: DaemonRequestSender, status: Status) -> Results | None:
+    """Return the daemon's results, or None if it has none. They are new if this user may request a check."""
+    node = next((one.name for one in status.nodes if one.local), "")
+    if not status.quorate or not status.synced:
+        return None
+    with suppress(UnreachableError):
+        ask(CheckReadiness(is_for_plan=True, nodes=(node,)), timeout_s=ANSWER_S_MAX)
+        status = extract_status(ask(GetStatus(local=True), timeout_s=ANSWER_S_MAX))
+    results: dict[str, list[NodeFinding]] = {}
+    for row in status.readiness:
+        if (findings := [one for one in row.findings if one.node == node]) or node in row.ready:
+            results[row.service] = findings
+    is_unreported = not status.readiness or any(node in row.unknown for row in status.readiness)
+    return None if is_unreported and not results else results
+
+
+def run_checker(conf_path: str, node: str, environ: Mapping[str, str]) -> Results | None:
+    """Check without the daemon; None if that fails. A subprocess builds the request, which needs daemon code."""
+    output = ""
+    for words in (("standfast.node.offline.readiness", conf_path, node), (CHECKER_MODULE,)):
+        done = try_program(
+            (sys.executable, "-m", *words),
+            timeout_s=CHECK_S_MAX + ANSWER_MARGIN_S,
+            env=environ,
+            stdin=output.encode(),
+            cwd="/",
+        )
+        if done is None or done.returncode:
+            return None
+        output = done.stdout
+    results = (from_json(line, ServiceResult, bytes_max=len(line)) for line in output.encode().splitlines())
+    return {one.name: one.findings for one in results}
+
+
+def grade_results(results: Results | None) -> Iterator[Finding]:
+    """Yield an error for each fault. What is unknown is normal on a standby, unless it comes with a remedy."""
+    if results is None:
+        yield Finding(Grade.WARNING, SUBJECT, "they were not checked", "run as root: standfast service check")
+        return
+    named = {service.removeprefix("service:"): results[service] for service in sorted(results)}
+    if ready := [name for name, findings in named.items() if not findings]:
+        yield Finding(Grade.OK, SUBJECT, f"ready: {', '.join(ready)}")
+    for name, findings in named.items():
+        for one in findings:
+            if one.readiness == Readiness.NOT_READY:
+                yield Finding(Grade.ERROR, SUBJECT, f"{name} is not ready: {one.cause}", one.remedy)
+            else:
+                grade = Grade.WARNING if one.remedy else Grade.OK
+                yield Finding(grade, SUBJECT, f"the readiness of {name} is unknown: {one.cause}", one.remedy)
