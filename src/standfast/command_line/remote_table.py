@@ -80,7 +80,7 @@ REMOTE_FORMS: tuple[tuple[str, RemoteForm], ...] = (
     ("standfast service enable", RemoteForm(_SERVICE, f"<service> --node {_CHANGE}", dry_run="-n")),
     ("standfast service disable", _SERVICE_OPERATION),
     ("standfast service restart", _SERVICE_OPERATION),
-    ("standfast service reload", RemoteForm(_SERVICE, "<service> --yes --json", dry_run="-n")),
+    ("standfast service reload", RemoteForm(_SERVICE, "<service> --force --yes --json", dry_run="-n")),
     ("standfast service cleanup", RemoteForm(_SERVICE, f"<service> --all {_CHANGE}", dry_run="-n")),
     ("standfast service repair", _SERVICE_OPERATION),
     ("standfast service check", RemoteForm(_SERVICE, "<service> --accept --json")),

@@ -1,5 +1,7 @@
 """Readiness checks with real daemons: the status, plans, and `standfast service check`."""
 
+import os
+import shutil
 from pathlib import Path
 
 import pytest
@@ -37,12 +39,36 @@ def test_missing_script_is_named_before_anything_stops():
         assert f"web cannot fail over to {other.name}: {script} is missing" in list_problems(node)
         assert Check.PROGRAMS in [one.check for one in node.status().health]
         assert "web: not ready on vapp1, vapp2" in run(other, "service check", 1)
+        assert f"web is not ready: {script} is missing" in run(other, "doctor", 2)
         hidden.rename(script)
         assert "web: ready on vapp1, vapp2" in run(node, "service check web")
         assert not list_problems(node)
         assert Check.PROGRAMS not in [one.check for one in node.status().health]
         assert 'did you mean "web"' in run(node, "service check wbe", 1)
         assert node.pid_of("web") == pid
+
+
+@pytest.mark.skipif(os.geteuid() != 0 or not shutil.which("nginx"), reason="it needs root and nginx")
+def test_reload_is_refused_only_for_a_configuration_that_is_invalid_now():
+    with rig() as cluster:
+        root, config, program = cluster.folder, cluster.folder / "nginx.conf", cluster.folder / "job"
+        valid = (
+            f"pid {root}/pid; events {{}} http {{ access_log off; server {{ listen unix:{root}/http; }} }}\n"
+        )
+        config.write_text(valid)
+        program.symlink_to("/bin/sleep")
+        resources = f'<nginx name="a" config_file="{config}"/><process name="job" command="{program} 600"/>'
+        cluster.start(cluster.conf(f'<service name="web">{resources}</service>', join_s=120))
+        node = cluster.nodes[1]
+        run(node, "wait web")
+        config.write_text(f"{valid}mistyped;\n")
+        for command in ("service reload web --dry-run", "service reload web"):
+            assert "the server rejects line 2" in run(node, command, 1)
+        assert "the reload of nginx:a failed" in run(node, "service reload web --force", 1)
+        config.write_text(valid)
+        program.unlink()  # this would break a start, but not a reload
+        assert "is reloaded" in run(node, "service reload web")
+        run(node, "service disable web --wait")
 
 
 def test_end_of_maintenance_checks_before_the_next_interval():

@@ -36,6 +36,7 @@ from standfast.agents.programs import run_program, summarize_failure
 from standfast.agents.servers import server_process
 from standfast.agents.servers.default_sockets_and_pid_files import release_default_paths
 from standfast.agents.servers.listening import ProtocolProbe, is_responding, list_endpoints
+from standfast.agents.servers.nginx_workers import require_new_nginx_workers
 from standfast.agents.servers.resource_processes import resume_processes
 from standfast.agents.servers.unit_reload_forwarding import (
     disable_reload_forwarding,
@@ -52,6 +53,7 @@ ANSWER_DEPTH = 10  # from this depth on, a status check talks to the server
 INCLUDE_DEPTH_MAX = 20  # limit on nested includes in a configuration
 READY_S_MAX = 1.0  # how long a stop asks whether a server is ready
 RELOAD_S = 0.5  # how long a reload watches for a server that exits on its new configuration
+RELOAD_ANSWER_S_MAX = 15.0  # how long a reloaded server may take to respond again
 RETURN_S = 2.0  # longest gap between stop and start in a manual restart; pg_ctl polls at least every second
 
 
@@ -165,22 +167,39 @@ def build_server_agent(application: ServerDefinition) -> Main:
     operations = build_operations(start, stop, status, validate)
     if application.reload_signal:
         # "reload" is the name that the forwarding units use.
-        operations[RELOAD_SERVER] = operations["reload"] = partial(_reload, application)
+        operations[RELOAD_SERVER] = operations["reload"] = partial(_reload, application, is_server_responding)
     return lambda operation, env, out: perform_operation(application.type, operations, operation, env, out)
 
 
-def _reload(application: ServerDefinition, env: Mapping[str, str], out: TextIO) -> None:
-    """Regenerate the server's configuration and, if it is valid, send the reload signal."""
+def _reload(
+    application: ServerDefinition,
+    responds: Callable[[Mapping[str, str], float], bool],
+    env: Mapping[str, str],
+    out: TextIO,
+) -> None:
+    """Regenerate the server's configuration, send the reload signal if it is valid, and wait until the server responds."""
+
+    def has_exited() -> bool:
+        return server_process.find_main_pid(env) is None
+
     server_process.check_main_process_running(env, application.type)
-    if application.check_config is None:
-        application.command(env, out)
-    else:
-        application.check_config(env)
-    if (pid := server_process.find_main_pid(env)) is not None:
-        with suppress(ProcessLookupError):
-            os.kill(pid, application.reload_signal)
-    if wait_until(lambda: server_process.find_main_pid(env) is None, RELOAD_S, RELOAD_S / 10):
-        raise OperationError(Exit.GENERIC, f"{application.type} exited during the reload; see its error log")
+    with require_new_nginx_workers(server_process.find_main_pid(env) or 0):
+        if application.check_config is None:
+            application.command(env, out)
+        else:
+            application.check_config(env)
+        if (pid := server_process.find_main_pid(env)) is not None:
+            with suppress(ProcessLookupError):
+                os.kill(pid, application.reload_signal)
+    wait_until(has_exited, RELOAD_S, RELOAD_S / 10)
+    is_settled = wait_until(
+        lambda: has_exited() or responds(env, RELOAD_ANSWER_S_MAX), RELOAD_ANSWER_S_MAX, RELOAD_S
+    )
+    if has_exited() or not is_settled:
+        what = "exited during" if has_exited() else "does not respond after"
+        raise OperationError(
+            Exit.GENERIC, f"{application.type} {what} the reload; see: standfast service logs"
+        )
 
 
 def run_syntax_check(

@@ -44,15 +44,17 @@ from standfast.agents.programs import (
 )
 from standfast.agents.servers import server_process
 from standfast.agents.servers.control_group import list_unit_pids
+from standfast.agents.servers.nginx_workers import require_new_nginx_workers
 from standfast.agents.servers.resource_processes import check_not_suspended, is_suspended
 from standfast.linux.process_table import ProcessToStop, read_process_name
-from standfast.linux.waiting import pause, repeat_until
+from standfast.linux.waiting import pause, poll, repeat_until
 from standfast.resources.declaration import RELOAD_SERVER
 from standfast.wire.agent_calls import UNIT_UP, normalize_unit_name
 
 ANSWER_S_MAX = 20.0  # how long to retry while systemd is unresponsive
 INSIST_S = 5.0  # how long to repeat a start or stop request that has no visible effect
 QUICK_S = 0.5  # a unit that stops within this time needs no more than systemd gives it
+RELOAD_S = 2.0  # how long a reloaded unit must stay up; an ExecReload= that sends a signal always succeeds
 SLOW_START_S = 2.0  # a start that takes longer is worth the reloads that lift systemd's timeout
 
 _Job = Literal["Start", "Stop"]
@@ -67,7 +69,7 @@ _PROPERTIES = (
     "LoadState,ActiveState,SubState,Result,MainPID,UnitFileState,"
     "ExecStart,ConsistsOf,Wants,FragmentPath,TimeoutStartUSec,TimeoutStopUSec,SendSIGKILL,TriggeredBy,Job,"
     "BoundBy,PropagatesStopTo,Requires,BindsTo,RequiredBy,WantedBy,Before,StopWhenUnneeded,Type,ConditionResult,"
-    "ControlGroup,CanReload"
+    "ControlGroup,CanReload,InvocationID"
 )
 _ENABLED = frozenset(("enabled", "enabled-runtime"))
 
@@ -520,8 +522,17 @@ def _reload(env: Mapping[str, str], _out: TextIO) -> None:
     if not names:
         raise OperationError(Exit.UNIMPLEMENTED, f"{unit} has no ExecReload=; use: standfast service restart")
     for name in names:
-        if run_systemctl("reload", "--", name, limit_s=time_left_s(env)).returncode != 0:
-            raise OperationError(Exit.GENERIC, f"{name} failed to reload; see: journalctl -u {name}")
+        with require_new_nginx_workers(int(units[name].get("MainPID") or 0)):
+            if run_systemctl("reload", "--", name, limit_s=time_left_s(env)).returncode != 0:
+                raise OperationError(Exit.GENERIC, f"{name} failed to reload; see: journalctl -u {name}")
+    for _ in poll(RELOAD_S, _PAUSE_S):
+        for name in names:
+            now = _read_unit_properties(env, name)
+            has_restarted = now.get("InvocationID") != units[name].get("InvocationID")
+            if has_restarted or now.get("ActiveState") not in UNIT_UP:
+                raise OperationError(
+                    Exit.GENERIC, f"{name} exited during the reload; see: journalctl -u {name}"
+                )
 
 
 def may_kill(env: Mapping[str, str], found: Mapping[str, str]) -> bool:

@@ -6,7 +6,7 @@ from msgspec import json
 
 from standfast.cli.service_state import qualify_service_name
 from standfast.cli.services.operation_runner import CHANGE_NOTHING, NEVER_ASKS, run_operation
-from standfast.command_line.declaration import JSON, Argument, Command, Invocation
+from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option
 from standfast.ids import ServiceName
 from standfast.operations.services.reload import InstanceReload, ReloadService
 from standfast.text import replace_unprintable
@@ -23,20 +23,26 @@ _VERBS = {
 @Command(
     "standfast service reload",
     Argument("<service>", "A service, a whole clone, or a copy such as copy:web@node1"),
+    Option("--force", "Reload even if the readiness check finds a server's configuration invalid"),
     CHANGE_NOTHING,
     NEVER_ASKS,
     JSON,
-    description="Each server rereads the files on the node that runs it. Nothing is stopped, and a failed reload causes "
-    "no recovery. The copies of a clone are reloaded one at a time, up to the first failure.",
+    description="Each server rereads the files on the node that runs it. That node checks them first, and verifies "
+    "afterwards that the server still runs. The copies of a clone are reloaded one at a time, up to the first failure.",
     exit_status="0 if a server was reloaded and none failed; otherwise 1.",
 )
 def _reload_service(args: Invocation) -> int:
     return run_operation(
         args,
-        ReloadService(ServiceName(qualify_service_name(args.service))),
-        show_plan=lambda args, plan: _show_reloads(args, plan, plan) if args.dry_run else 0,
+        ReloadService(ServiceName(qualify_service_name(args.service)), force=args.force),
+        show_plan=_show_plan,
         show_result=_show_reloads,
     )
+
+
+def _show_plan(args: Invocation, plan: Sequence[InstanceReload]) -> int:
+    end = next((number for number, step in enumerate(plan, 1) if step.error), len(plan))
+    return _show_reloads(args, plan, plan[:end]) if args.dry_run else 0
 
 
 def _show_reloads(args: Invocation, plan: Sequence[InstanceReload], results: Sequence[InstanceReload]) -> int:

@@ -83,7 +83,7 @@ def _judge_outcome(call: RunAgent, outcome: AgentOutcome | None) -> tuple[Reload
     if outcome is None or outcome.cancelled:
         return (
             ReloadOutcome.FAILED,
-            f"it took more than {RELOAD_S_MAX:.0f} s, or another operation interrupted it",
+            f"a recovery or another operation interrupted it, or it took over {RELOAD_S_MAX:.0f} s; see: standfast status",
         )
     if outcome.timed_out:
         return ReloadOutcome.FAILED, f"the agent {describe_result(call.agent, None, call.timeout_s)}"

@@ -1,5 +1,7 @@
 """Checks whether services would start on the nodes that may run them, and accepts differing configuration files."""
 
+from collections.abc import Collection
+
 from msgspec import Struct
 
 from standfast.conf.instances import get_configured_name
@@ -11,7 +13,15 @@ from standfast.operations.services.attributes import write_attribute
 from standfast.operations.services.selection import require_services
 from standfast.wire.attributes import CLUSTER, AttributeKind, NodeAttribute
 from standfast.wire.control.protocol import Failure, GetStatus, Status
-from standfast.wire.control.readiness import CHECK_S_MAX, CheckReadiness, ReadinessAnswer, ServiceReadiness
+from standfast.wire.control.readiness import (
+    CHECK_S_MAX,
+    CheckReadiness,
+    NodeFinding,
+    ReadinessAnswer,
+    ServiceReadiness,
+)
+from standfast.wire.protocol_versions import FINDING_KINDS_SINCE
+from standfast.wire.readiness import FindingKind, Readiness
 
 
 class ReadinessResult(Struct, frozen=True, kw_only=True):
@@ -54,6 +64,32 @@ class CheckServices(Struct, frozen=True, kw_only=True):
             services=_fetch_rows(context, plan) if new else rows,
             silent_nodes=answer.silent_nodes,
         )
+
+
+def find_start_obstacles(
+    context: Context, services: Collection[ServiceName], nodes: Collection[str]
+) -> dict[ServiceName, list[NodeFinding]]:
+    """Make these nodes check the services now, and return what would make a start fail, by configured service.
+
+    What is unknown is no obstacle: a node that does not answer, a check that times out or is refused, and any result
+    while a member runs a release that cannot tell a new one from an old one. Raises StandfastError without a status.
+    """
+    names = tuple(dict.fromkeys(map(get_configured_name, services)))
+    if not names or not nodes or _fetch_status(context).protocol < FINDING_KINDS_SINCE:
+        return {}
+    call = CheckReadiness(services=names, is_for_plan=True, nodes=tuple(nodes))
+    if not isinstance(answer := context.ask(call, timeout_s=ANSWER_S_MAX), ReadinessAnswer):
+        return {}
+    checked, obstacles = set(nodes).difference(answer.silent_nodes), dict[ServiceName, list[NodeFinding]]()
+    for row in _fetch_rows(context, call):
+        for one in row.findings:
+            if (
+                one.node in checked
+                and one.readiness == Readiness.NOT_READY
+                and one.kind != FindingKind.DUPLICATE
+            ):
+                obstacles.setdefault(row.service, []).append(one)
+    return obstacles
 
 
 def _fetch_rows(context: Context, call: CheckReadiness) -> tuple[ServiceReadiness, ...]:

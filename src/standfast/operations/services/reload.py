@@ -1,5 +1,7 @@
 """Makes the servers of a service reread their configuration files, wherever the service runs."""
 
+from collections.abc import Iterable
+
 from msgspec import Struct
 
 from standfast.conf.instances import get_configured_name, is_primary
@@ -7,9 +9,11 @@ from standfast.errors import StandfastError
 from standfast.ids import ServiceName
 from standfast.operations.daemon_client import extract_status, make_mismatch_error
 from standfast.operations.operation import Context
+from standfast.operations.services.readiness import find_start_obstacles
 from standfast.operations.services.selection import find_unfreeze_command, require_services, select_services
 from standfast.operations.services.service_operation import STATUS_S_MAX
 from standfast.wire.control.protocol import Failure, GetStatus
+from standfast.wire.control.readiness import NodeFinding
 from standfast.wire.control.reload import (
     RELOAD_CALL_S_MAX,
     ReloadOutcome,
@@ -18,6 +22,7 @@ from standfast.wire.control.reload import (
     ServersReloaded,
 )
 from standfast.wire.protocol_versions import RELOAD_SINCE
+from standfast.wire.readiness import FindingKind
 
 
 class InstanceReload(Struct, frozen=True):
@@ -30,9 +35,10 @@ class InstanceReload(Struct, frozen=True):
 
 
 class ReloadService(Struct, frozen=True):
-    """Reload a service, one copy, or the running copies of a clone one at a time."""
+    """Reload a service, one copy, or the running copies of a clone one at a time. `force` skips the readiness check."""
 
     service: ServiceName
+    force: bool = False
 
     def plan(self, context: Context) -> tuple[InstanceReload, ...]:
         """Return what would be reloaded. A primary is first, since it may distribute its files. Raises StandfastError."""
@@ -61,17 +67,37 @@ class ReloadService(Struct, frozen=True):
             raise StandfastError(
                 f"{self.service} is not running; see: standfast status", code="request-failed"
             )
-        return tuple(plan)
+        if self.force:
+            return tuple(plan)
+        obstacles = find_start_obstacles(context, [self.service], [step.node for step in plan])
+        findings = obstacles.get(get_configured_name(self.service), [])
+        return tuple(_refuse_invalid_config(step, findings) for step in plan)
 
     def execute(self, context: Context, plan: tuple[InstanceReload, ...]) -> tuple[InstanceReload, ...]:
         """Reload the instances up to the first failure, so that a bad file reaches no further copy."""
-        results = []
+        results: list[InstanceReload] = []
         for step in plan:
+            if step.error:
+                return (*results, step)
             context.reporter.report(f"Reloading {step.service} on {step.node}")
             results.append(_request_reload(context, ReloadServers(service=step.service, nodename=step.node)))
             if results[-1].error:
                 break
         return tuple(results)
+
+
+def _refuse_invalid_config(step: InstanceReload, findings: Iterable[NodeFinding]) -> InstanceReload:
+    """Return a planned reload, or its refusal if one of the servers to reload would reject its files."""
+    planned = {one.resource for one in step.resources if one.outcome is ReloadOutcome.PLANNED}
+    for one in findings:
+        if one.node == step.node and one.resource in planned and one.kind == FindingKind.INVALID_CONFIG:
+            name = get_configured_name(step.service).removeprefix("service:")
+            refused = ResourceReload(one.resource, ReloadOutcome.FAILED, f"{one.cause}; {one.remedy}")
+            error = (
+                f"it keeps running unchanged; fix the cause, or run: standfast service reload --force {name}"
+            )
+            return InstanceReload(step.service, step.node, (refused,), error)
+    return step
 
 
 def _request_reload(context: Context, call: ReloadServers) -> InstanceReload:
