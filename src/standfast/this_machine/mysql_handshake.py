@@ -18,10 +18,10 @@ def is_mysql_greeting(data: bytes) -> bool:
     return data[1:5] == b"\0\0\0\x0a"
 
 
-def build_login_packet() -> bytes:
+def build_login_packet(user: bytes = b"standfast-check", plugin: bytes = b"mysql_native_password") -> bytes:
     """Return the reply to a greeting: a login without a password."""
     settings = struct.pack("<IIB23x", _CAPABILITIES, 2**24, _UTF8)
-    return _build_packet(1, settings + b"standfast-check\0\0mysql_native_password\0")
+    return _build_packet(1, settings + user + b"\0\0" + plugin + b"\0")
 
 
 def build_final_packet(reply: bytes) -> bytes:

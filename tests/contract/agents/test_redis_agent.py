@@ -68,6 +68,14 @@ def test_one_that_refuses_everybody_is_told(bench: Bench) -> None:
     assert (status, "warning: redis:one refuses all clients" in text) == (0, True)
 
 
+def test_one_that_refuses_connections_briefly_passes_its_monitor(bench: Bench) -> None:
+    bench.agent("redis", "start", **REDIS)
+    commands = "echo config set port 0; sleep 2; echo config set port 6379"
+    shell(bench, f"( ({commands}) | {CLIENT} ) >/mnt/replies 2>&1 &")
+    assert eventually(lambda: "OK" in shell(bench, "cat /mnt/replies"))
+    assert bench.agent("redis", "status", 10, **REDIS) == (0, "")
+
+
 def test_one_that_speaks_tls_only_is_well(bench: Bench) -> None:
     shell(
         bench, "cd /mnt; openssl req -x509 -newkey ed25519 -nodes -subj /CN=x -keyout k -out c; chmod a+r k"

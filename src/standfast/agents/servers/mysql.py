@@ -12,7 +12,6 @@ import os
 import re
 import resource
 import shlex
-import struct
 from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
@@ -29,6 +28,7 @@ from standfast.agents.servers.default_sockets_and_pid_files import (
 from standfast.agents.servers.listening import ProtocolProbe
 from standfast.agents.servers.server_process import Command, find_main_pid
 from standfast.agents.servers.unit_environment import build_rlimit_at_least, list_login_variables
+from standfast.this_machine.mysql_handshake import build_login_packet
 from standfast.wire.paths import quote_file_name
 
 PACKAGE = "mariadb-server"
@@ -43,7 +43,6 @@ SEVERAL_X_SINCE = (8, 0, 21)  # the same for the X protocol of MySQL
 _VERSION = re.compile(r"Ver (\d+)\.(\d+)\.(\d+)-?(MariaDB)?")
 
 _GREETINGS = tuple(bytes([length]) for length in range(1, 256))  # first byte of the handshake
-_CAPABILITIES = 0x88201  # CLIENT_MYSQL, CLIENT_PROTOCOL_41, SECURE_CONNECTION and PLUGIN_AUTH
 _BINARY_INDEX = re.compile(r"(?!.*-relay-bin)(.+-bin)\.index")
 _RELAY_INDEX = re.compile(r"(.+-relay-bin)(-.+)?\.index")  # a replication channel appends its name
 
@@ -175,11 +174,7 @@ def _build_greeting_reply(greeting: bytes) -> bytes:
     MariaDB warns of a client that names no user, and of a denied login. The packet names the server's own locked account
     and no valid authentication plugin, so the connection ends before any password is checked.
     """
-    if b"MariaDB" not in greeting:
-        return b""
-    # Capabilities, maximum packet size and character set, followed by the user, an empty password and the plugin.
-    body = struct.pack("<IIB23x", _CAPABILITIES, 2**24, 33) + b"mariadb.sys\0\0none\0"
-    return len(body).to_bytes(3, "little") + b"\1" + body
+    return build_login_packet(b"mariadb.sys", b"none") if b"MariaDB" in greeting else b""
 
 
 def build_server_definition(kind: str) -> server_agent.ServerDefinition:

@@ -20,15 +20,12 @@ from standfast.agents.contract import (
     run,
 )
 from standfast.agents.servers import server_agent, systemd
-from standfast.agents.servers.listening import ProtocolProbe
+from standfast.agents.servers.listening import CLOSE_PROBE, ProtocolProbe
 from standfast.agents.servers.nginx_conf import find_passthrough_ports, parse_directives
 from standfast.agents.servers.server_process import Command, find_main_pid, has_main_process_ended
 
 PACKAGE = "nginx"
 PID_FILE = "/run/nginx.pid"  # the compiled-in default of the distributions
-
-# nginx rejects this request without involving a site or backend. Any response proves a live worker.
-_REFUSED = ProtocolProbe(request=b"HEAD * HTTP/1.0\r\n\r\n", responses=(b"",))
 
 
 def _build_arguments(env: Mapping[str, str]) -> tuple[str, ...]:
@@ -71,7 +68,7 @@ _run_server_agent = server_agent.build_server_agent(
     server_agent.ServerDefinition(
         type="nginx",
         command=_build_command,
-        probe=_REFUSED,
+        probe=CLOSE_PROBE,
         by_port=lambda env: {
             int(port): ProtocolProbe() for port in _read_recorded_setting(env, "ports").split()
         },

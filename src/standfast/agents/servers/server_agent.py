@@ -44,7 +44,7 @@ from standfast.agents.servers.unit_reload_forwarding import (
     start_forwarder_if_stopped,
 )
 from standfast.linux.distribution import suggest_install
-from standfast.linux.waiting import wait_until
+from standfast.linux.waiting import poll, wait_until
 from standfast.resources.declaration import RELOAD_SERVER
 from standfast.wire.agent_calls import ADDRESSES_VARIABLE
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under, quote_file_name
@@ -52,6 +52,7 @@ from standfast.wire.paths import PREFIX_VARIABLE, paths_under, quote_file_name
 ANSWER_DEPTH = 10  # from this depth on, a status check talks to the server
 INCLUDE_DEPTH_MAX = 20  # limit on nested includes in a configuration
 READY_S_MAX = 1.0  # how long a stop asks whether a server is ready
+REFUSAL_S = 5.0  # how long a server may refuse or reset connections, as during a reload
 RELOAD_S = 0.5  # how long a reload watches for a server that exits on its new configuration
 RELOAD_ANSWER_S_MAX = 15.0  # how long a reloaded server may take to respond again
 RETURN_S = 2.0  # longest gap between stop and start in a manual restart; pg_ctl polls at least every second
@@ -156,8 +157,13 @@ def build_server_agent(application: ServerDefinition) -> Main:
     def status(env: Mapping[str, str], _out: TextIO) -> None:
         server_process.check_main_process_running(env, application.type)
         start_forwarder_if_stopped(env)
-        if get_check_depth(env) >= ANSWER_DEPTH and not is_server_responding(env, get_probe_timeout_s(env)):
-            raise NotReadyError(f"{application.type} is running but not responding")
+        if get_check_depth(env) < ANSWER_DEPTH:
+            return
+        for _ in poll(min(REFUSAL_S, time_left_s(env) / 2), REFUSAL_S / 10):
+            if is_server_responding(env, get_probe_timeout_s(env)):
+                return
+            server_process.check_main_process_running(env, application.type)
+        raise NotReadyError(f"{application.type} is running but not responding")
 
     def validate(env: Mapping[str, str], out: TextIO) -> None:
         application.command(env, out)

@@ -45,6 +45,7 @@ ScriptAliasMatch ^/$ /usr/lib/cgi-bin/hang
 """
 APACHE = Entry(
     type="apache",
+    logs="/var/log/apache2/*.log",
     setup="mkdir -p /usr/lib/cgi-bin; cd /usr/lib/cgi-bin\n"
     + file("page", "#!/bin/sh\necho Content-Type: text/plain; echo; echo row\n")
     + file("hang", "#!/bin/sh\nexec sleep 999\n")
@@ -65,6 +66,7 @@ APACHE = Entry(
 
 NGINX = Entry(
     type="nginx",
+    logs="/var/log/nginx/*.log",
     serves=f"{GET} -I $ADDRESS | grep nginx",
     fault=hide("/etc/nginx", "/var/www"),
     slow_down=FREEZE,
@@ -131,6 +133,7 @@ OPENLDAP = Entry(
 
 MARIADB = Entry(
     type="mariadb",
+    logs="/var/log/cluster/resources/*.log",
     serves="mariadb -e 'SELECT 1'; bash -c ': </dev/tcp/$ADDRESS/3306'",
     fault=hide("/etc/mysql", "/var/lib/mysql"),
     slow_down=FREEZE,

@@ -42,6 +42,7 @@ class Entry(Struct, frozen=True, kw_only=True):
     serves: str  # succeeds if, and only if, a client is served
     fault: str = ""  # takes away a disk or a daemon that the running resource uses
     slow_down: str = ""  # delays the next answer to the deepest monitor by more than 5 seconds
+    logs: str = ""  # the files to which no monitor may add a line, as a shell pattern
     reload: Reload | None = None
     own_unit: str = ""  # the distribution's unit, under which `serves` must succeed too
     linger_s: float = 0  # how long a process that serves no client may outlive the stop

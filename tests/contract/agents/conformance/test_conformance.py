@@ -60,6 +60,15 @@ def check_start(node: Node, entry: Entry) -> None:
         node.require(entry, "status", depth)
 
 
+def check_quiet_monitor(node: Node, entry: Entry) -> None:
+    """Check that the logs grow by less than a line per monitor; a server may still be logging its start."""
+    count, monitors = f"$(cat {entry.logs} | wc -l)", 5
+    node.run_script(f"ls {entry.logs}; echo {count} >/run/log-lines")
+    for _ in range(monitors):
+        node.require(entry, "status", max(list_depths(entry)))
+    node.run_script(f"test $(({count} - $(cat /run/log-lines))) -lt {monitors - 1}")
+
+
 def check_stop(node: Node, entry: Entry, idle: set[str]) -> None:
     node.require(entry, "stop")
     assert entry.linger_s or node.list_processes_and_mounts() - idle == set()
@@ -103,6 +112,8 @@ def test_started_resource_serves_and_stopped_resource_leaves_nothing(node: Node,
     idle = node.list_processes_and_mounts()
     check_start(node, entry)
     node.require(entry, "start")
+    if entry.logs:
+        check_quiet_monitor(node, entry)
     if entry.reload:
         check_reload(node, entry, entry.reload)
     check_stop(node, entry, idle)
