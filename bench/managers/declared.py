@@ -8,7 +8,7 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
-from bench.managers.pacemaker import render_attributes
+from bench.managers.pacemaker import render_attributes, render_empty_cib
 from lxml import etree
 from tests.corosync.booted import BootedMachine
 from tests.scorecard.lab import Lab, run_in_parallel
@@ -66,22 +66,17 @@ nodelist {{
 {nodes}}}
 """
 _NODE = "node {{\nname: vapp{0}\nnodeid: {0}\nring0_addr: 10.77.0.{0}\n}}\n"
-# The reasons for the two timing options are in pacemaker.py.
 _INSTALL = """
 printf '#!/bin/sh\nexit 101\n' | install /dev/stdin /usr/sbin/policy-rc.d
 dpkg --no-triggers --force-depends --unpack /root/packages/*.deb
 dpkg --no-triggers --configure --pending
-export CIB_file=/tmp/cib.xml
-cibadmin --empty >$CIB_file
-crm_attribute --type crm_config --name dc-deadtime --update 5s
-crm_attribute --type crm_config --name load-threshold --update 1000%
-crm_attribute --type crm_config --name stonith-action --update off
-crm_attribute --type rsc_defaults --name resource-stickiness --update 100
-install -o hacluster -g haclient -m 600 $CIB_file /var/lib/pacemaker/cib/
+install -o hacluster -g haclient -m 600 /root/cib.xml /var/lib/pacemaker/cib/
 rm /usr/sbin/policy-rc.d
 systemctl enable --now pacemaker
 """
+# Debian 12's pgsql agent cannot start as shipped: crm_attribute reads "-p -v -INFINITY" as a node named FINITY.
 _SEED = """
+sed -i 's/ocf_promotion_score -v /ocf_promotion_score --update=/' /usr/lib/ocf/resource.d/heartbeat/pgsql
 pg_conftool $PG main set listen_addresses '*'
 pg_conftool $PG main set wal_keep_size 64MB
 echo manual >/etc/postgresql/$PG/main/start.conf
@@ -91,6 +86,12 @@ else
     rm -r /var/lib/postgresql/$PG/main
     runuser -u postgres -- pg_basebackup --host vapp1 --checkpoint fast --pgdata /var/lib/postgresql/$PG/main
 fi
+"""
+_RESEED = """
+[ -e /var/lib/postgresql/tmp/PGSQL.lock ] || exit 0
+rm -r /var/lib/postgresql/$PG/main
+runuser -u postgres -- pg_basebackup --host {primary} --checkpoint fast --pgdata /var/lib/postgresql/$PG/main
+rm /var/lib/postgresql/tmp/PGSQL.lock
 """
 _WAIT = "crm_resource --wait --timeout 120s"
 
@@ -118,6 +119,8 @@ class DeclaredPacemaker:
     def install(self, lab: Lab, node: BootedMachine) -> None:
         """Configure corosync with its default timers."""
         node.install_system()
+        cib = render_empty_cib([one.name for one in lab.nodes])
+        node.put("/root/cib.xml", cib.replace('stickiness" value="1"', 'stickiness" value="100"'))
         node.put_folder("/root/packages", self._packages)
         nodes = "".join(_NODE.format(number + 1) for number in range(len(lab.nodes)))
         node.put("/etc/corosync/corosync.conf", _COROSYNC.format(is_pair=len(lab.nodes) == 2, nodes=nodes))
@@ -141,6 +144,14 @@ class DeclaredPacemaker:
             lambda: f"Online: [ {_join_names(lab)} ]" in first.run("crm_mon", "-1").stdout, what="the cluster"
         )
         first.must("cibadmin", "--modify", "--allow-create", "--scope=configuration", f"--xml-text={text}")
+
+    def forget_failures(self, lab: Lab) -> None:
+        """Also seed a demoted primary again, which the agent leaves to the operator."""
+        for workload, primaries in lab.locate_services().items():
+            for node in lab.nodes if workload.name == "postgresql" and primaries else ():
+                if node not in primaries:
+                    lab.run_script(node, _RESEED.format(primary=primaries[0].name))
+        lab.run_script(lab.spare, "crm_resource --cleanup")
 
     def is_healthy(self, lab: Lab) -> bool:
         """Read the output of `crm_mon`."""

@@ -185,6 +185,11 @@ class Pacemaker:
         return str(path)
 
 
+def render_empty_cib(names: Sequence[str]) -> str:
+    """Return a configuration with these nodes and no resources."""
+    return _CIB.format(more="", nodes=_nodes(names), resources="", status="")
+
+
 def _render_cpus(owner: str, cpus: int) -> str:
     return f'<utilization id="{owner}-use"><nvpair id="{owner}-cpu" name="cpu" value="{cpus}"/></utilization>'
 

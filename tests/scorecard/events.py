@@ -34,15 +34,15 @@ class Event(NamedTuple):
     outage_s_max: float = math.inf
 
 
-def _signal_servers(lab: Lab, signal: str) -> None:
-    """Signal the servers' processes, which are looked up in the owner's own PID namespace."""
+def _kill_servers(lab: Lab) -> None:
+    """Kill the servers' processes, which are looked up in the owner's own PID namespace."""
     pids = [pid for one in lab.workloads for pid in lab.owner.must("pgrep", "-x", one.program).split()]
-    lab.owner.run("kill", f"-{signal}", *pids)  # a session may have ended meanwhile
+    lab.owner.run("kill", "-KILL", *pids)  # a session may have ended meanwhile
 
 
 def _crash_at_each_start(lab: Lab) -> None:
     lab.set_fault(Fault.CRASH)
-    _signal_servers(lab, "KILL")
+    _kill_servers(lab)
 
 
 def _clear_fault(lab: Lab) -> None:
@@ -104,26 +104,32 @@ def _reboot_in_standby(lab: Lab) -> None:
     lab.run_script(lab.spare, lab.manager.unstandby.format(node=lab.owner.name))
 
 
+# Harmless events fill the time for which the services must run between two failures.
 EVENTS = (
-    Event("slow-answers", _answer_slowly),
     Event("pause", _pause_machine),
+    Event("killed", _kill_servers, is_harmful=True),
+    Event("slow-answers", _answer_slowly),
+    Event(
+        "hung",
+        lambda lab: lab.set_fault(Fault.HANG),
+        _clear_fault,
+        is_harmful=True,
+        report_s_max=30,
+        outage_s_max=90,
+    ),
     Event("disk-freeze", _freeze_disks),
-    Event("package-upgrade", _upgrade_packages),
-    Event("slow-start", _restart_slowly, _clear_fault, planned_starts=1),
-    Event(
-        "move", lambda lab: lab.run_for_services(lab.manager.move, lab.spare), planned_starts=1, is_move=True
-    ),
-    Event("standby-reboot", _reboot_in_standby, planned_starts=1, is_move=True),
-    Event("killed", lambda lab: _signal_servers(lab, "KILL"), is_harmful=True),
-    Event(
-        "hung", lambda lab: _signal_servers(lab, "STOP"), is_harmful=True, report_s_max=30, outage_s_max=90
-    ),
     Event("crash-loop", _crash_at_each_start, _clear_fault, is_harmful=True, outage_s_max=60),
+    Event("package-upgrade", _upgrade_packages),
     Event(
         "lost-link",
         lambda lab: _set_service_link(lab, "down"),
         lambda lab: _set_service_link(lab, "up"),
         is_harmful=True,
     ),
+    Event("slow-start", _restart_slowly, _clear_fault, planned_starts=1),
+    Event(
+        "move", lambda lab: lab.run_for_services(lab.manager.move, lab.spare), planned_starts=1, is_move=True
+    ),
+    Event("standby-reboot", _reboot_in_standby, planned_starts=1, is_move=True),
     Event("power-loss", lambda lab: lab.owner.close(), lambda lab: lab.boot(lab.owner), is_harmful=True),
 )

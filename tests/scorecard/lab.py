@@ -4,6 +4,7 @@ import os
 import subprocess
 import sys
 import tempfile
+import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
@@ -39,6 +40,7 @@ class Fault(IntEnum):
     CRASH = 1
     SLOW_START = 2
     SLOW_ANSWERS = 3
+    HANG = 4
 
 
 class Manager(Protocol):
@@ -58,6 +60,9 @@ class Manager(Protocol):
     def create_services(self, lab: "Lab") -> None:
         """Form the cluster, and give it the prepared workloads."""
 
+    def forget_failures(self, lab: "Lab") -> None:
+        """Reset what would make the cluster treat the next event as a repetition."""
+
     def is_healthy(self, lab: "Lab") -> bool:
         """Whether all nodes are members, and every service runs and could fail over."""
 
@@ -76,6 +81,7 @@ class Lab:
         self.owner = nodes[0]
         self.clients: dict[Workload, Client] = {}
         self.alerts: list[Alert] = []
+        self.began_ms = 0  # Unix time; a restarted alert service repeats earlier events
         self.fenced: list[str] = []
         self.failed_commands: dict[Workload, str] = {}
         self.devices: dict[BootedMachine, list[str]] = {node: [] for node in nodes}
@@ -84,6 +90,15 @@ class Lab:
     def spare(self) -> BootedMachine:
         """A node other than the owner."""
         return next(node for node in self.nodes if node is not self.owner)
+
+    def begin_event(self, name: str) -> None:
+        """Discard the observations of the previous event, and mark the journal."""
+        self.began_ms = (int(time.time()) - 2) * 1000  # the start of an outage is an estimate
+        self.alerts.clear()
+        self.failed_commands.clear()
+        for client in self.clients.values():
+            client.lost_writes = 0
+        self.owner.must("logger", f"scorecard event: {name}")
 
     def run_script(self, node: BootedMachine, script: str) -> str:
         """Run a script that must succeed, and return its output."""
@@ -146,7 +161,7 @@ class Lab:
     def gather_services(self) -> None:
         """Move all services to the node of the last workload, which becomes the owner."""
         locations = self.locate_services()
-        (self.owner,) = locations[self.workloads[-1]]
+        self.owner = locations[self.workloads[-1]][0]
         moves = [
             self.manager.move.format(service=workload.service, node=self.owner.name)
             for workload, nodes in locations.items()
@@ -155,18 +170,18 @@ class Lab:
         run_in_parallel(lambda move: self.run_script(self.owner, move), moves)
         self.wait_until_healthy()
 
-    def wait_until_healthy(self) -> None:
+    def wait_until_healthy(self, within_s: float = COMMAND_S_MAX / 2) -> None:
         eventually(
             lambda: (
                 all(client.is_served(0) for client in self.clients.values()) and self.manager.is_healthy(self)
             ),
             what="a healthy cluster",
-            within_s=COMMAND_S_MAX / 2,
+            within_s=within_s,
         )
 
     def read_logs(self) -> str:
         """Return the alerts, and the status and journal of each running node."""
-        script = f"timeout 20 {self.manager.status} 2>&1; journalctl --no-pager --output=short-precise"
+        script = f"timeout 20 {self.manager.status} 2>&1; journalctl --no-pager --output=short-precise --since=@{self.began_ms // 1000}"
         logs = (node.run("sh", "-c", script).stdout for node in self.nodes if node.is_on)
         return "\n".join((*map(repr, self.alerts), *logs))
 

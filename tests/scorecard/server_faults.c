@@ -1,4 +1,4 @@
-/* Preloaded into every program of a scorecard node. It counts the starts of a server, and makes it crash or be slow.
+/* Preloaded into every program of a scorecard node. It counts the starts of a server, and makes it crash, hang or be slow.
  *
  * A program is affected only if /faults has a file with its name; see Lab.set_fault. The file is mapped, so that it
  * stays readable after a chroot. A server has started when it first listens on a network socket.
@@ -13,21 +13,22 @@
 #include <time.h>
 #include <unistd.h>
 
-enum { NONE, CRASH, SLOW_START, SLOW_ANSWERS };
+enum { NONE, CRASH, SLOW_START, SLOW_ANSWERS, HANG };
 enum { CRASH_MS = 500, START_MS = 35000, ANSWER_MS = 3000, AWAKE_MS = 200 };
 
 static volatile struct { unsigned char fault, starts; } *control;
-static int has_started;
+static int has_started, is_replacement;
 
 __attribute__((constructor)) static void map_control_file(int argc, char **argv) {
     char path[32] = "/faults/";
     for (int i = 1; i < argc; i++)
-        if (!strcmp(argv[i], "-t")) return; /* nginx listens even in a syntax check */
+        if (!strcasecmp(argv[i], "-t")) return; /* nginx listens even in a syntax check */
     prctl(PR_GET_NAME, path + strlen(path));
     int file = open(path, O_RDWR);
     if (file < 0) return;
     void *memory = mmap(NULL, sizeof *control, PROT_READ | PROT_WRITE, MAP_SHARED, file, 0);
     if (memory != MAP_FAILED) control = memory;
+    is_replacement = control && control->fault == HANG;
     close(file);
 }
 
@@ -36,8 +37,10 @@ static void sleep_ms(long ms) {
     while (nanosleep(&left, &left)) continue;
 }
 
-/* Connections are accepted in batches, so that the delay does not grow with the number of clients. */
+/* A hung server runs its signal handlers, but never returns to its main loop.
+ * A slow one accepts connections in batches, so that the delay does not grow with the number of clients. */
 static void delay_answer(void) {
+    while (control && control->fault == HANG && !is_replacement) sleep_ms(ANSWER_MS);
     if (!control || control->fault != SLOW_ANSWERS) return;
     struct timespec now;
     clock_gettime(CLOCK_MONOTONIC, &now);

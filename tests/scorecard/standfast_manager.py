@@ -6,7 +6,7 @@ import re
 import sys
 
 from tests.corosync.booted import ROOT, BootedMachine
-from tests.scorecard.lab import Lab
+from tests.scorecard.lab import Lab, run_in_parallel
 from tests.scorecard.outside import WEBHOOK
 from tests.support.daemon_calls import status_at
 from tests.support.waiting import eventually
@@ -63,6 +63,14 @@ class Standfast:
             node.must("systemctl", "enable", "--now", "standfast-alerts")
         for workload in lab.workloads:
             lab.run_script(first, workload.recipe)
+
+    def forget_failures(self, lab: Lab) -> None:
+        """Also empty the state of the alert service, which holds repeated alerts back."""
+        lab.run_script(lab.spare, "standfast service cleanup --all")
+        reset = "systemctl stop {0}; rm -f /var/lib/standfast/alerts/*; systemctl start {0}".format(
+            "standfast-alerts"
+        )
+        run_in_parallel(lambda node: lab.run_script(node, reset), lab.nodes)
 
     def is_healthy(self, lab: Lab) -> bool:
         status = _read_status(lab.spare)

@@ -1,6 +1,7 @@
 """Runs the scorecard's events, and judges the outcome for each workload."""
 
 import re
+import sys
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack
@@ -15,6 +16,8 @@ from tests.scorecard.workloads import Workload
 OUTAGE_S_MAX = 120
 ALL_CLEAR_S_MAX = 90
 QUIET_S = 15  # an alert is sent 10 s after its cause, at the next poll
+RESET_S_MAX = 60
+STABLE_S = 35  # an earlier failure would count as part of the last start or incident
 POLL_S = 1.0
 
 
@@ -28,10 +31,7 @@ class Cell(Struct, frozen=True, kw_only=True):
 
 
 class Trial(ExitStack):
-    """Runs events on one cluster, which is replaced after a harmful event or a wrong outcome.
-
-    A cluster remembers failures, and would treat the next event as a repetition.
-    """
+    """Runs events on one cluster, which is replaced if it does not become healthy again."""
 
     def __init__(self, manager: Manager, nodes: int, workloads: Sequence[Workload]) -> None:
         super().__init__()
@@ -40,21 +40,34 @@ class Trial(ExitStack):
 
     def run_event(self, event: Event, log: Path) -> list[Cell]:
         """Return a cell for each workload, and save the cluster's logs."""
-        lab, self._lab = self._lab, None
+        lab = self._reuse_lab()
         try:
             if lab is None:
                 self.close()
                 lab = self.enter_context(open_lab(*self._arguments))
                 lab.manager.create_services(lab)
                 lab.wait_until_healthy()
-            lab.gather_services()
+                lab.gather_services()
             cells = _measure_event(lab, event)
-            if not (event.is_harmful or any(cell.faults for cell in cells)) and lab.manager.is_healthy(lab):
-                self._lab = lab
+            self._lab = lab
             return cells
         finally:
             if lab is not None:
                 log.write_text("\n".join((*lab.failed_commands.values(), lab.read_logs())))
+
+    def _reuse_lab(self) -> Lab | None:
+        lab, self._lab = self._lab, None
+        if lab is None or lab.fenced:
+            return None
+        try:
+            if lab.alerts or not lab.manager.is_healthy(lab):
+                lab.manager.forget_failures(lab)
+            lab.wait_until_healthy(RESET_S_MAX)
+            lab.gather_services()
+        except AssertionError as error:
+            print(f"replacing the cluster: {error}", file=sys.stderr)
+            return None
+        return lab
 
 
 def judge_alerts(alerts: Sequence[Alert], *, is_harmful: bool) -> Iterator[str]:
@@ -72,9 +85,12 @@ def judge_alerts(alerts: Sequence[Alert], *, is_harmful: bool) -> Iterator[str]:
 
 
 def _measure_event(lab: Lab, event: Event) -> list[Cell]:
+    if event.is_harmful and lab.manager.sends_alerts:
+        failed_s = max(client.failed_s for client in lab.clients.values())
+        time.sleep(max(0, failed_s + STABLE_S - time.monotonic()))
     starts = {one: lab.count_starts(one) for one in lab.workloads}
     reported_s: dict[Workload, float] = {}
-    lab.owner.must("logger", f"scorecard event: {event.name}")
+    lab.begin_event(event.name)
     began_s = time.monotonic()
     event.inject(lab)
     injected_s = time.monotonic()
@@ -128,14 +144,13 @@ def _judge_outcome(lab: Lab, event: Event, workload: Workload, starts_before: li
     if event.is_harmful:
         return
     starts = max(now - before for now, before in zip(lab.count_starts(workload), starts_before, strict=True))
-    planned = event.planned_starts + (event.name == "package-upgrade" and workload.is_restarted_by_package)
     # The restart of a replicated database includes a switchover, which restarts the old primary once more.
-    is_switchover = workload.is_replicated and planned > 0
+    is_switchover = workload.is_replicated and event.planned_starts > 0
     if lab.fenced:
         yield "fenced"
     elif nodes != [lab.owner] and not (event.is_move or is_switchover):
         yield "moved"
-    elif starts > planned + is_switchover:
+    elif starts > event.planned_starts + is_switchover:
         yield "restarted"
     elif event.planned_starts and not starts:
         yield "no effect"
@@ -144,7 +159,7 @@ def _judge_outcome(lab: Lab, event: Event, workload: Workload, starts_before: li
 def _judge_service_alerts(lab: Lab, event: Event, workload: Workload) -> Iterator[str]:
     """After a harmless event, an alert that names no service counts against all of them."""
     alerts = []
-    for alert in lab.alerts:
+    for alert in (one for one in lab.alerts if one.since_ms >= lab.began_ms or not one.is_event):
         named = [one for one in lab.workloads if _names_service(" ".join((alert.text, *alert.subjects)), one)]
         if workload in named or not (named or event.is_harmful):
             alerts.append(alert)

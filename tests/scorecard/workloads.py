@@ -22,7 +22,6 @@ class Workload(NamedTuple):
     package: str
     mountpoint: str = ""  # of a shared disk, whose label is the name of the service
     is_replicated: bool = False
-    is_restarted_by_package: bool = False
 
 
 def read_recipe(service: str) -> str:
@@ -138,7 +137,6 @@ WORKLOADS = (
         prepare=_HAPROXY,
         recipe=read_recipe("haproxy"),
         package="haproxy",
-        is_restarted_by_package=True,
     ),
     Workload(
         name="process",
