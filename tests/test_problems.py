@@ -93,7 +93,7 @@ CASES = {
         [("maintenance", "maintenance mode", (), "cluster maintenance off")],
     ),
     "crash loop": (
-        ("check service:db failed",) * 3,
+        ("check service:db failed", "time 31000") * 3,
         [("service-unstable", "db: failed 3 times, most recently on node3", (), "service cleanup db")],
     ),
     "disabled dependency": (
@@ -216,13 +216,13 @@ def test_only_the_first_seed_is_planned(term, severity):
 
 
 def test_failures_before_a_change_of_the_service_are_no_problem():
-    scene = play(*("check service:db failed",) * 3, rm=DB)
+    scene = play(*("check service:db failed", "time 31000") * 3, rm=DB)
     scene.update(DB + make_service(name="other", script="other"))
     assert [one.kind for one in get_status(scene).problems] == ["service-unstable"]
     scene.update(DB.replace("/bin/db", "/bin/fixed"))
     scene.run("daemon 1 dies", "daemon 1 starts", "time 5000")
     assert (get_status(scene).problems, get_status(scene).worries) == ((), ())
-    scene.run("time 5000", "check service:db failed")
+    scene.run("time 31000", "check service:db failed")
     assert [one.kind for one in get_status(scene).problems] == ["service-unstable"]
 
 

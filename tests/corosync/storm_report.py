@@ -22,6 +22,7 @@ class Outage(Struct, frozen=True, kw_only=True):
     unsure_ms: int
     less_ms: int
     why: str
+    count: int
 
 
 class Report(Struct, frozen=True, kw_only=True):
@@ -51,8 +52,9 @@ def is_told(silence: ProbeOutage, outages: Sequence[Outage], slack_ms: float) ->
     back_ms = silence.until.done_unix_ms
     return any(
         one.until_ms is not None
-        and abs(one.until_ms - back_ms) <= slack_ms
-        and one.ms - one.less_ms - slack_ms <= silence.length_ms <= one.ms + one.unsure_ms + slack_ms
+        and (one.from_ms if one.count > 1 else one.until_ms - slack_ms) <= back_ms <= one.until_ms + slack_ms
+        and (one.count > 1 or one.ms - one.less_ms - slack_ms <= silence.length_ms)  # or part of a crash loop
+        and silence.length_ms <= one.ms + one.unsure_ms + slack_ms
         for one in outages
     )
 

@@ -64,6 +64,12 @@ def add_conditions(status: Status) -> Status:
     return replace(status, nodes=nodes, services=tuple(rows), clones=clones)
 
 
+def is_started(row: ServiceStatus) -> bool:
+    """Return True if a row is running, or has started and is still warming up."""
+    is_warming_up = row.condition == ServiceCondition.STARTING and row.is_warming_up
+    return is_warming_up or row.condition == ServiceCondition.RUNNING
+
+
 def is_caused_by(row: ServiceStatus, kind: CauseKind) -> bool:
     """Return True if a row has a cause of this kind."""
     return row.cause is not None and row.cause.kind == kind
@@ -102,6 +108,8 @@ def _assess_row(row: ServiceStatus, lost: frozenset[str], *, is_managed: bool) -
         return replace(row, condition=ServiceCondition.UNKNOWN.value)
     if is_caused_by(row, CauseKind.IMPAIRMENT) and not row.idle:
         return replace(row, condition=ServiceCondition.WAITING.value, planned=False)
+    if row.is_warming_up and not row.partial:
+        return replace(row, condition=ServiceCondition.STARTING.value)
     if condition := _BY_STATE.get(row.state):
         return replace(row, condition=condition.value)
     if row.state not in ("stopped", "recovering"):  # a state of a later release
@@ -124,7 +132,7 @@ def _has_failed_to_stop(row: ServiceStatus) -> bool:
 
 def _is_coming_up(row: ServiceStatus) -> bool:
     if row.condition == ServiceCondition.STARTING:
-        return not is_caused_by(row, CauseKind.FAILURE)
+        return not is_caused_by(row, CauseKind.FAILURE) and not row.is_warming_up
     return row.condition == ServiceCondition.WAITING and is_caused_by(row, CauseKind.PROBE)
 
 
@@ -157,6 +165,11 @@ def _assess_clone(
     serving = clone.primaries if clone.primaries_wanted else clone.copies
     if serving and all(node in unchecked for node in serving):
         return replace(clone, condition=ServiceCondition.UNKNOWN.value, cause=unchecked[serving[0]])
+    warming = {row.owner: row.cause for row in instances if row.is_warming_up}
+    if serving and all(node in warming for node in serving):
+        return replace(
+            clone, condition=ServiceCondition.STARTING.value, cause=warming[serving[0]], is_warming_up=True
+        )
     if clone.copies and (clone.primaries or not clone.primaries_wanted):
         return replace(clone, condition=ServiceCondition.RUNNING.value, planned=planned)
     deciding = [row for row in instances if row.is_copy != bool(clone.copies)]

@@ -6,9 +6,10 @@ Pure. Source: Prometheus, "Exposition formats".
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
+from standfast.alerting.conditions import is_caused_by, is_started
 from standfast.wire.control.protocol import CloneStatus, Status
 from standfast.wire.control.status_rows import list_all_rows
-from standfast.wire.health import Problem, ServiceCondition, Severity
+from standfast.wire.health import CauseKind, Problem, ServiceCondition, Severity
 
 MEDIA_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 
@@ -67,7 +68,8 @@ def _build_condition_samples(status: Status, cluster: Mapping[str, str]) -> Iter
         if service.condition == ServiceCondition.UNKNOWN:
             continue
         if not service.is_copy and not service.idle:
-            yield "standfast_service_started", labels, service.condition == ServiceCondition.RUNNING
+            is_recovering = service.is_warming_up and is_caused_by(service, CauseKind.FAILURE)
+            yield "standfast_service_started", labels, is_started(service) and not is_recovering
         if isinstance(service, CloneStatus):
             yield "standfast_clone_copies", labels, len(service.copies)
             yield "standfast_clone_copies_wanted", labels, service.copies_wanted

@@ -203,6 +203,8 @@ def _assess_row(row: ServiceStatus, service: ServiceStatus) -> Problem | None:
             found = _build_problem(
                 row, ProblemKind.SERVICE_RECOVERING, "failed and is being recovered", state
             )
+            if row.fail_count > 1:  # a cleanup ends the restart delay
+                found = _add_remedy(found, RemedyOperation.CLEANUP, service.name)
         case ServiceCondition.WAITING if (
             cause.kind in (CauseKind.PROBE, CauseKind.STARTUP) and not cause.node
         ):
@@ -278,7 +280,7 @@ def _build_problem(row: ServiceStatus, kind: ProblemKind, predicate: str, state:
         cause=cause.text,
         action=cause.action,
         node=cause.node,
-        since_s=row.transition_s,
+        since_s=row.down_since_s or row.transition_s,
     )
 
 

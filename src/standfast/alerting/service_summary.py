@@ -46,7 +46,7 @@ class ServiceSummary(Struct, frozen=True, kw_only=True):
     planned: bool = False
     degraded: bool = False  # it runs, but lacks a resource, a copy or a primary
     cause: Cause | None = None
-    since_s: int = 0  # Unix time of the last transition, or 0
+    since_s: int = 0  # Unix time of the start of its outage or else of the last transition, or 0
     nodes: tuple[str, ...] = ()  # where it runs, starts or stops, or has failed
     preferred_node: str = ""  # if it, or its primary, runs on another
     bans: tuple[Ban, ...] = ()
@@ -113,7 +113,7 @@ def _summarize_service(row: ServiceStatus, bans: Sequence[Ban]) -> ServiceSummar
         planned=row.planned,
         degraded=is_running and row.partial,
         cause=row.cause,
-        since_s=row.transition_s,
+        since_s=(not is_running and row.down_since_s) or row.transition_s,
         nodes=(node,) if node else (),
         preferred_node=row.preferred_node if is_running else "",
         bans=tuple(bans),

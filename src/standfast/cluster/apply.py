@@ -463,7 +463,8 @@ def _apply_service_report(state: ClusterState, fact: ServiceFact, sender: NodeId
             changed = withhold_fencing(state, changed)
     if state.protocol >= PROBATION_SINCE:
         changed = record_run_times(record, changed, fact, state.now_ms)
-    return _replace_service(state, record, record_agent_failure(record, changed, fact, state.protocol))
+    state = _replace_service(state, record, record_agent_failure(record, changed, fact, state.protocol))
+    return end_answered_outages(state, (record.name,)) if changed.down_since_s else state
 
 
 def _replace_service(

@@ -88,7 +88,7 @@ SERVICE_ATTRIBUTES = (
     ),
     ServiceAttribute(
         "max_restarts",
-        "Restarts allowed within restart_expire_time before the service is relocated; 0 means no limit",
+        "Restarts allowed within restart_expire_time before the service is relocated; an explicit 0 means no limit",
         COUNT,
         "0",
         parse=read_integer,

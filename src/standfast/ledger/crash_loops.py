@@ -1,4 +1,8 @@
-"""Merges the outages of a crash loop into one."""
+"""Merges close outages of a service for display.
+
+A crash loop is already one outage, unless the service answered in between, restarted only a part, or was run by an
+earlier release.
+"""
 
 from collections.abc import Iterable, Iterator, Sequence
 
@@ -57,7 +61,7 @@ def _merge_outages(group: Sequence[Outage]) -> Outage:
         from_ms=first.from_ms,
         source=first.source,
         why=first.why,
-        count=len(group),
+        count=sum(one.count for one in group),
         ms=sum(one.ms for one in group),
         unsure_ms=sum(one.unsure_ms for one in group),
         less_ms=sum(one.less_ms for one in group),

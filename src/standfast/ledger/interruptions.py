@@ -25,6 +25,7 @@ from standfast.ledger.service_state import (
     mark_interrupted,
     mark_running,
 )
+from standfast.ledger.unconfirmed_runs import join_unconfirmed_runs
 from standfast.wire import ledger
 from standfast.wire.reason_encoding import encode_reason
 from standfast.wire.reasons import DAEMON_HUNG, EXPULSIONS, ReasonCode
@@ -45,7 +46,7 @@ def find_interruptions(lines: Sequence[ledger.LedgerLine]) -> tuple[Interruption
     fold = _OutageTracker(lines)
     for line in lines:
         fold.apply_event(line)
-    return add_endpoint_outages(fold.list_outages(), lines)
+    return add_endpoint_outages(join_unconfirmed_runs(fold.list_outages(), lines), lines)
 
 
 class _OutageTracker:

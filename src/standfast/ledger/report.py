@@ -41,6 +41,7 @@ from standfast.ledger.storage_periods import StoragePeriod, find_storage_periods
 from standfast.ledger.unknown_time import UNSURE_MS, UnknownPeriod, find_unknown_periods
 from standfast.wire.ledger import (
     DAEMON_STARTED,
+    EARLY_EXIT,
     ENDPOINT_CHECKED,
     ENDPOINT_FAILED,
     PART_DOWN,
@@ -82,7 +83,7 @@ class Outage(Struct, frozen=True, kw_only=True):
     is_planned: bool = (
         False  # all of its time was planned: an operator's action or a failback, and nothing failed
     )
-    count: int = 1  # the number of outages that were merged into this incident
+    count: int = 1  # the number of failed runs, or of the outages that were merged into this one
     shares: tuple[OutageShare, ...] = ()  # `ms` by cause, the root cause first
     planned_ms: int = 0
     running: int = 0  # of a degraded clone: how many copies ran, of `wanted`
@@ -403,10 +404,12 @@ def _build_outage(
     troubles = [line for line in one.lines[1:] if line.event in _TROUBLES]
     is_planned = all(share.is_planned for share in shares)
     setback = troubles[0] if troubles and shares[0].is_planned else None
+    older_exits = set([line.id for line in troubles if line.outcome == EARLY_EXIT][:-1])
     is_full_stop = causes[0].event == "cluster.halting"
     return Outage(
         setback=describe_failure(setback) if setback else "",
         setback_event=describe_failure_with_reason(setback) if setback else "",
+        count=1 + sum(line.outcome == EARLY_EXIT for line in troubles),
         is_planned=is_planned,
         origin="" if is_planned else find_outage_origin(one, causes, lines),
         shares=shares,
@@ -415,7 +418,7 @@ def _build_outage(
         failed_starts=tuple(
             b.node
             for a, b in pairwise(line for line in one.lines if line.event.startswith("service."))
-            if a.event == "service.starting" and b.event in _TROUBLES
+            if (a.event == "service.starting" or b.outcome == EARLY_EXIT) and b.event in _TROUBLES
         ),
         start_error=get_service_reason(one.first)
         if get_reason(one.first).code is ReasonCode.START_FAILED
@@ -439,7 +442,9 @@ def _build_outage(
         source=one.source,
         target=one.target,
         why=shares[0].why,
-        troubles=tuple(Step(line.at_ms, describe_event(line)) for line in troubles),
+        troubles=tuple(
+            Step(line.at_ms, describe_event(line)) for line in troubles if line.id not in older_exits
+        ),
         steps=tuple(Step(line.at_ms, describe_event(line)) for line in one.lines),
     )
 

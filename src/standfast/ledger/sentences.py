@@ -66,6 +66,7 @@ _EVENT_TEMPLATES = {
     "daemon.started": "the daemon of {subject} started",
     "endpoint.failed": "{text}",
     "endpoint.checked": "{text}",
+    "recovery.confirmed": "{it} has recovered on {node}: {text}",
     "part.down": "a resource failed on {node}: {words}",
     "parts.stopping": "resources are being replaced: {text}",
     "parts.started": "{text}",

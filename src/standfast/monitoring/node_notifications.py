@@ -98,7 +98,7 @@ def update_alert_state(
     known = replace(known, shared=shared, is_teller=is_teller)
     if not is_teller:
         return known, news
-    known, events = _update_events(known, occurrences, now_ms)
+    known, events = _update_events(known, _omit_unrecovered(occurrences, status), now_ms)
     return known, [*news, *shared_news, *events]
 
 
@@ -132,6 +132,22 @@ def list_occurrences(lines: Sequence[LedgerLine], since_ms: int) -> tuple[Occurr
         if (one.until_ms or one.from_ms) >= since_ms
     ]
     return (*found, *outages[-EVENTS_MAX:])
+
+
+def _omit_unrecovered(occurrences: Sequence[Occurrence], status: Status) -> list[Occurrence]:
+    """Hold back the outages that may yet continue, because the failed service has neither answered nor stayed up."""
+    since_ms = {
+        str(row.name): row.down_since_s * 1000
+        for row in status.services or ()
+        if row.down_since_s and not row.idle
+    }
+    return [
+        one
+        for one in occurrences
+        if one.is_fencing
+        or one.origin not in since_ms
+        or (one.until_ms or one.from_ms) < since_ms[one.origin] - STABLE_MS
+    ]
 
 
 def _has_fencing(incident: Incident, result: LedgerLine) -> bool:

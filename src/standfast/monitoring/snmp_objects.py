@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence
 
 from msgspec import Struct
 
+from standfast.alerting.conditions import is_started
 from standfast.alerting.status_problems import assess_status
 from standfast.conf.instances import get_configured_name
 from standfast.monitoring.daemon_poll import PollResult
@@ -116,7 +117,7 @@ def _list_services(look: PollResult) -> list[_Service]:
 
 def _is_running(service: ServiceStatus) -> bool:
     """Return True if a service runs. As in RHCS, one that is starting on a node counts."""
-    return service.condition == ServiceCondition.RUNNING or (
+    return is_started(service) or (
         service.condition == ServiceCondition.STARTING and service.state == "starting"
     )
 

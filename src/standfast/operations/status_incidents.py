@@ -17,6 +17,7 @@ from standfast.wire.control.protocol import Status
 from standfast.wire.health import Problem, ProblemKind, RemedyOperation
 from standfast.wire.ledger import DAY_MS, LedgerLine
 from standfast.wire.paths import paths_under
+from standfast.wire.protocol_versions import PROBATION_SINCE
 
 BACK_MS = 7 * DAY_MS  # an older change is not named
 _OUTAGES = (ProblemKind.SERVICE_STOPPED, ProblemKind.SERVICE_RECOVERING, ProblemKind.SERVICE_FAILED)
@@ -49,7 +50,7 @@ class IncidentReader:
 def add_incident_details(status: Status, incidents: Sequence[Incident]) -> Status:
     """Return the status with the details of its incident in each problem of a failing service."""
     problems = (
-        _add_details(one, incidents, status.config_version) if is_service_fault(one) else one
+        _add_details(one, incidents, status) if is_service_fault(one) else one
         for one in status.problems or ()
     )
     return replace(status, problems=tuple(problems))
@@ -67,13 +68,17 @@ def _is_retried(problem: Problem) -> bool:
     return problem.kind == ProblemKind.SERVICE_RECOVERING
 
 
-def _add_details(problem: Problem, incidents: Sequence[Incident], active_version: int) -> Problem:
-    """Return a problem with its incident's details. Without one, omit a time that may be only that of the last retry."""
+def _add_details(problem: Problem, incidents: Sequence[Incident], status: Status) -> Problem:
+    """Return a problem with its incident's details. Without one, omit an earlier release's time of the last retry."""
     service = problem.subjects[0]
     if problem.kind in _OUTAGES:
         found = find_open_outage(incidents, service)
         if found is None or found[1].is_planned:
-            return replace(problem, since_s=0) if _is_retried(problem) else problem
+            return (
+                replace(problem, since_s=0)
+                if status.protocol < PROBATION_SINCE and _is_retried(problem)
+                else problem
+            )
         change, outage = found[0].change, found[1]
         requested_ms = sum(one.ms for one in outage.shares[:1] if one.is_planned)
         problem = replace(problem, since_s=(outage.from_ms + requested_ms) // 1000)
@@ -87,7 +92,7 @@ def _add_details(problem: Problem, incidents: Sequence[Incident], active_version
     if change is None or not change.previous_version or problem.kind == ProblemKind.SERVICE_FAILED:
         return problem
     step = f"undo it (standfast config rollback {change.previous_version}), or"
-    if change.version != active_version:  # a rollback would also undo the later changes
+    if change.version != status.config_version:  # a rollback would also undo the later changes
         step = f"review it (standfast config diff {change.previous_version} {change.version}), then"
     advice = f"this began with {describe_change(change)}; {step} fix the cause and clean up"
     return replace(problem, advice=problem.advice or advice)

@@ -6,6 +6,7 @@ from typing import NamedTuple
 
 from msgspec import Struct
 
+from standfast.alerting.conditions import is_started
 from standfast.cli.fencing.standfast_fence import NodeFencingStatus
 from standfast.cli.ledger import incident_report
 from standfast.cli.ledger.incident_report import Field, ReportFilter, render_fields, wrap_entry
@@ -30,7 +31,7 @@ from standfast.text import format_duration, join_printable_lines
 from standfast.wire.control.protocol import ServiceStatus, Status
 from standfast.wire.control.why_not_elsewhere import AlternativeNode
 from standfast.wire.health import ServiceCondition
-from standfast.wire.ledger import DAY_MS, LedgerLine
+from standfast.wire.ledger import DAY_MS, UNCONFIRMED, LedgerLine
 
 LISTED_MAX = 3  # requests and other incidents; the report has all of them
 STEPS_MAX = 12
@@ -208,7 +209,7 @@ def _describe_state(facts: InstanceFacts, location: ServiceLocation, log: Incide
     if (
         state == ServiceCondition.UNKNOWN
         or location.lost
-        or (location.state == "started" and state != "running")
+        or (location.state == "started" and state not in ("running", "starting"))
     ):
         return (
             f"{facts.name} started{where} at {since}, and its state {'was' if log.is_past else 'is'} unknown"
@@ -231,7 +232,9 @@ def _describe_outage(location: ServiceLocation, outage: Outage, log: IncidentLog
     if state == "disabled" and not outage.is_planned:
         state = "down (disabled)"
     if not log.is_past:
-        return f"{name} has been {state} since {since} ({format_duration(outage.ms)})"
+        is_starting = any(one.id == outage.last_id and one.outcome == UNCONFIRMED for one in location.steps)
+        starting = f", and is starting on {location.node}" if is_starting else ""
+        return f"{name} has been {state} since {since} ({format_duration(outage.ms)}){starting}"
     until = f" until {log.format_time(outage.until_ms)}" if outage.until_ms else ""
     return f"{name} was {state} at {log.format_time(log.at_ms)}, from {since}{until}"
 
@@ -255,7 +258,7 @@ def _describe_start(location: ServiceLocation, log: IncidentLog) -> str:
 
 def _is_running(facts: InstanceFacts, log: IncidentLog) -> bool:
     if facts.row or facts.location is None:
-        return facts.row is not None and facts.row.condition == ServiceCondition.RUNNING
+        return facts.row is not None and is_started(facts.row)
     return facts.location.state == "started" and not any(
         one.node == facts.location.node and one.from_ms <= log.at_ms < (one.until_ms or log.now_ms + 1)
         for one in log.report.absences

@@ -6,7 +6,7 @@ from time import monotonic
 
 from msgspec import Struct, json
 
-from standfast.alerting.conditions import is_caused_by
+from standfast.alerting.conditions import is_caused_by, is_started
 from standfast.alerting.problem_builder import format_names
 from standfast.alerting.status_problems import assess_status
 from standfast.cli.progress_line import ProgressLine
@@ -245,6 +245,8 @@ def assess_progress(
             blocker = f": {one.because}" if one.has_blocker else ""
             state = "being changed" if one.state in SETTLED else _TRANSITIONS.get(one.state, one.state)
             pending.append(f"{one.name} is {state}{blocker}")
+        elif one.is_warming_up and one.condition == ServiceCondition.STARTING:
+            pending += () if one.endpoints else (f"{one.name} must stay up after its repeated failures",)
         elif not _falls_short(one) or (one.idle and one.service not in without_copies):
             continue
         elif _awaits_cluster(one) and one.owner:
@@ -270,9 +272,7 @@ def assess_progress(
         healthy=not pending and not problems,
         pending=tuple(pending),
         problems=tuple(problems),
-        running={
-            one.name: one.owner for one in selected if one.condition == ServiceCondition.RUNNING and one.owner
-        },
+        running={one.name: one.owner for one in selected if is_started(one) and one.owner},
     )
 
 

@@ -8,6 +8,7 @@ from standfast.cluster.entry import Decision, Entry, FenceResult, Observation, R
 from standfast.cluster.explanation.config_lines import build_config_lines, count_wanted_copies
 from standfast.cluster.explanation.endpoint_events import add_endpoint_details
 from standfast.cluster.explanation.local_ledger_lines import extract_agent_message
+from standfast.cluster.explanation.recovery_lines import build_recovery_lines, find_run_outcome
 from standfast.cluster.explanation.request_text import classify_request, describe_request, get_request_subject
 from standfast.cluster.explanation.service_waits import build_wait_lines
 from standfast.cluster.explanation.state_change_text import (
@@ -127,6 +128,7 @@ def build_ledger_lines(applied: AppliedEntry, at_ms: int, late: DetectionDelay) 
     added = (
         *(() if before.config is after.config else build_config_lines(before.config, after.config)),
         *build_wait_lines(before, after, lines),
+        *build_recovery_lines(before, after),
     )
     return (
         *lines,
@@ -329,6 +331,7 @@ def _add_service_details(
         line,
         node="" if owner is None else applied.after.name_of(owner),
         cause=_name_config(applied.after) if old is None else _find_service_cause(old, new, applied),
+        outcome=find_run_outcome(old, new, applied.after) or line.outcome,
         passed=passed,
         wanted=0 if new.pinned_to is None else count_wanted_copies(new.name, applied.after.config),
         source=applied.after.name_of(new.owner) if new.owner is not None and new.owner != owner else "",

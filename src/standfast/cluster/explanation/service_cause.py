@@ -4,6 +4,7 @@ from msgspec.structs import replace
 
 from standfast.alerting.legacy_failures import find_failure_cause
 from standfast.cluster.impairment import find_impairment_cause
+from standfast.cluster.services.probation_end import is_recovery_unconfirmed
 from standfast.cluster.state import ClusterState, is_vacating
 from standfast.conf.instances import is_copy, is_primary, make_primary_name
 from standfast.services.clones.primaries import find_promotion_obstacle
@@ -59,7 +60,7 @@ def find_service_cause(
     if impairment := find_impairment_cause(record, state):
         return impairment
     if record.state is ServiceState.STARTED and not record.is_partial:
-        return None
+        return _find_last_failure(record, state) if is_recovery_unconfirmed(state, record) else None
     is_vacant = record.state in (ServiceState.STOPPED, ServiceState.RECOVERING) and not record.parked
     if is_vacant and (wait := _find_wait(record, state, context)):
         return wait
@@ -73,8 +74,20 @@ def find_service_cause(
     )
     if cause.kind == CauseKind.FAILURE or record.is_partial:
         return replace(cause, is_unproven=record.is_unproven and not is_copy(record.name))
+    if record.down_since_s and record.state is ServiceState.STARTING and record.owner in record.failed_on:
+        return _find_last_failure(record, state)
     # The explanation begins with how the service came to stop, and ends with the present obstacle.
     return Cause(kind=CauseKind.OTHER.value, text=because.removeprefix(f"{record.because}; "))
+
+
+def _find_last_failure(record: ServiceRecord, state: ClusterState) -> Cause:
+    """Return the failure from which an instance is recovering. Its own reason may only say that it is retried."""
+    for last in state.fail_counts:
+        if last.service == record.name and last.nodeid is not None:
+            return convert_reason_to_cause(
+                last.text, state.name_of(last.nodeid), last.agent_failure, state.protocol
+            )
+    return Cause(kind=CauseKind.FAILURE.value, text="it has not served since its last failure")
 
 
 def convert_reason_to_cause(reason: Reason, node: str, failure: AgentFailure | None, protocol: int) -> Cause:

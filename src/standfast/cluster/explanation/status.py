@@ -37,6 +37,7 @@ from standfast.cluster.replication.feature_level import Requirement, find_requir
 from standfast.cluster.replication.replica import get_coordinator, has_epoch_begun
 from standfast.cluster.rollout.rollout_state import format_drained_note_suffix
 from standfast.cluster.services.endpoints import list_endpoint_statuses
+from standfast.cluster.services.probation_end import is_warming_up
 from standfast.cluster.services.scheduler_input import build_scheduler_context
 from standfast.cluster.state import ClusterState, MemberStatus
 from standfast.cluster.store.durable_store import DRAIN, FREEZE
@@ -112,6 +113,7 @@ def build_cluster_status(
                     context,
                     node.transition_times.get(record.name),
                     default=defaults.get(record.name),
+                    time_s=time_s,
                     fail_count=fail_counts.get(record.name, 0),
                 )
                 for record in state.services
@@ -345,6 +347,7 @@ def _build_service_status(
     transition_s: int | None,
     *,
     default: str | None,
+    time_s: int,
     fail_count: int,
 ) -> ServiceStatus:
     """Return the status of one service. A migrating service is shown on its destination.
@@ -362,6 +365,8 @@ def _build_service_status(
         last_owner=None if record.last_owner is None else state.name_of(record.last_owner),
         restarts=record.restarts,
         fail_count=fail_count,
+        down_since_s=record.down_since_s,
+        is_warming_up=is_warming_up(state, record, time_s),
         restarts_counted=len(list_counted_restarts(record, service, context.now_ms)) if service else 0,
         max_restarts=service.max_restarts if service else 0,
         transition_s=record.transition_s if transition_s is None else transition_s,

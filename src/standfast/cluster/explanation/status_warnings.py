@@ -242,9 +242,12 @@ def _list_repeated_failures(state: ClusterState, time_s: int) -> Iterator[Status
             cause = convert_reason_to_cause(fail_count.text, node, fail_count.agent_failure, state.protocol)
             name = get_configured_name(record.name)
             problem = build_unstable_service_problem(name, fail_count.times, cause, text)
-            if name not in worst or fail_count.times > worst[name][0]:
+            outages = fail_count.times - fail_count.repeats
+            if outages < REPEATED_FAILURES_MIN:  # that outage has had its own alarm
+                problem = replace(problem, severity=Severity.HINT)
+            if name not in worst or outages > worst[name][0]:
                 worst[name] = (
-                    fail_count.times,
+                    outages,
                     StatusWarning(record.name, replace(problem, since_s=fail_count.since_s)),
                 )
     yield from (warning for _, warning in worst.values())

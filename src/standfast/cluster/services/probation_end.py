@@ -5,8 +5,9 @@ from collections.abc import Iterable
 from msgspec.structs import replace
 
 from standfast.cluster.services.endpoints import list_endpoint_statuses
-from standfast.cluster.state import ClusterState
+from standfast.cluster.state import ClusterState, MemberStatus
 from standfast.ids import ServiceName
+from standfast.services.instance_index import index_endpoints, index_instances
 from standfast.services.state.probation import end_probation
 from standfast.services.state.record import ServiceRecord, ServiceState
 from standfast.services.state.sorted_records import make_earliest_time_finder, upsert_record
@@ -42,9 +43,47 @@ def end_due_probations(state: ClusterState) -> ClusterState:
 
 
 def end_answered_outages(state: ClusterState, names: Iterable[ServiceName]) -> ClusterState:
-    """End the outage of each of these instances whose endpoints now answer."""
+    """End the outage of each of these instances that is now known to serve."""
     for record in filter(None, map(state.service, sorted(names))):
-        endpoints = list_endpoint_statuses(state, record) if record.down_since_s else ()
-        if endpoints and not any(one.is_pending or one.is_outage for one in endpoints):
+        if record.down_since_s and record.state is ServiceState.STARTED and _is_serving(state, record):
             state = replace(state, services=upsert_record(state.services, replace(record, down_since_s=0)))
     return state
+
+
+def is_recovery_unconfirmed(state: ClusterState, record: ServiceRecord) -> bool:
+    """Return True if an instance has started after a failure, but must still answer or stay up.
+
+    Without an endpoint, the first restart is presumed to work, or every crash would raise an alarm.
+    """
+    if not record.down_since_s or record.state is not ServiceState.STARTED:
+        return False
+    if endpoints := list_endpoint_statuses(state, record):
+        return any(one.is_pending for one in endpoints)
+    return record.early_exits > 0
+
+
+def is_warming_up(state: ClusterState, record: ServiceRecord, time_s: int) -> bool:
+    """Return True if a started instance is not yet known to serve, and still has time. `time_s` is Unix time."""
+    if record.frozen or record.owner is None or state.maintenance is not None:
+        return False
+    if is_recovery_unconfirmed(state, record):
+        return True
+    endpoints = index_endpoints(state.config).get(record.name)
+    if (
+        not endpoints
+        or (owner := state.member(record.owner)) is None
+        or owner.status is not MemberStatus.ONLINE
+    ):
+        return False
+    running_s = time_s - record.transition_s - record.start_ms // 1000
+    return running_s <= max(one.startup_wait_s for one in endpoints) and any(
+        one.is_pending for one in list_endpoint_statuses(state, record)
+    )
+
+
+def _is_serving(state: ClusterState, record: ServiceRecord) -> bool:
+    """Return True if a started instance's endpoints answer. An agent with roles has asked its server itself."""
+    if endpoints := list_endpoint_statuses(state, record):
+        return not any(one.is_pending or one.is_outage for one in endpoints)
+    service = index_instances(state.config).get(record.name)
+    return service is not None and service.clone is not None and service.clone.primaries > 0

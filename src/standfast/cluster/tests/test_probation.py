@@ -2,6 +2,7 @@
 
 import pytest
 
+from standfast.cluster.explanation.status import build_cluster_status
 from standfast.cluster.participant_events import CheckFailed
 from standfast.cluster.tests.constrained_cluster import ConstrainedCluster
 from standfast.cluster.tests.test_bounded_harm import WEB, restart_all_daemons
@@ -82,3 +83,45 @@ def test_follower_moves_its_leader_once_to_each_node_and_only_if_it_has_ever_sta
     cluster.update(FOLLOWER)
     cluster.tell(f"time {healthy_s * 1000}")
     assert crash(cluster, len(nodes)) == nodes
+
+
+def describe_status(cluster):
+    """Return the service's condition and alarms, on which all nodes must agree."""
+    found = set()
+    for machine in cluster.world.machines.values():
+        status = build_cluster_status(machine.daemon, cluster.state.wall_s, addresses={}, clients=0)
+        alarms = (one for one in status.problems if WEB in one.subjects and one.severity.name != "HINT")
+        found.add((status.services[0].condition, *((one.severity.name, one.since_s) for one in alarms)))
+    (agreed,) = found
+    return agreed
+
+
+def test_crash_loop_is_one_alarm_from_the_first_failure_until_the_service_has_stayed_up():
+    cluster = ConstrainedCluster(PLAIN)
+    crash(cluster, 1)
+    began_s = cluster.state.wall_s
+    assert describe_status(cluster) == ("running",)
+    crash(cluster, 3)
+    cluster.tell("time 29000")
+    assert describe_status(cluster) == ("starting", ("DOWN", began_s))
+    cluster.tell("time 1000")
+    assert describe_status(cluster) == ("running",)
+
+
+def test_retry_of_a_failed_start_keeps_the_time_of_the_outage():
+    cluster = ConstrainedCluster(PLAIN)
+    cluster.tell(f"start_fails {WEB} 1,2,3", f"check {WEB} failed")
+    began_s = cluster.state.wall_s
+    cluster.tell("time 72000")
+    assert describe_status(cluster) == ("stopped", ("DOWN", began_s))
+
+
+@pytest.mark.parametrize(("event", "alarms"), [(f"ask -r {WEB} by=1", 0), (f"check {WEB} failed", 1)])
+def test_service_is_starting_until_it_answers_and_only_a_failure_raises_an_alarm(event, alarms):
+    cluster = ConstrainedCluster(write_service())
+    cluster.tell(event)
+    began_s = cluster.state.wall_s
+    cluster.tell("time 180000")
+    assert describe_status(cluster) == ("starting", *[("DOWN", began_s)] * alarms)
+    report(cluster, "+++")
+    assert describe_status(cluster) == ("running",)

@@ -146,6 +146,8 @@ def _has_cause(service: ServiceSummary | ServiceStatus, kind: CauseKind) -> bool
 def get_resource_badge(service: ServiceStatus, kind: str, name: str) -> Badge:
     """Return a resource's badge. Nodes report whole services, so it follows from the service's condition and cause."""
     is_whole, cause = service.condition == ServiceCondition.RUNNING and not service.partial, service.cause
+    if service.is_warming_up and service.condition == ServiceCondition.STARTING:
+        return Badge("busy", "starting")
     if not is_whole and cause and (cause.resource_type, cause.resource) == (kind, name):
         return Badge("bad", "failed")
     if is_whole and not service.frozen:

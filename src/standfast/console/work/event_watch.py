@@ -71,7 +71,7 @@ class EventPoller:
         state = (
             status.view_id,
             bool(status.fencing),
-            [(one.owner, one.transition_s) for one in cluster.services],
+            [(one.owner, one.transition_s, one.down_since_s) for one in cluster.services],
         )
         if state != self._states.get(cluster.id):
             self._states[cluster.id], self._polls_due[cluster.id] = state, _POLLS_PER_CHANGE

@@ -121,6 +121,16 @@ def test_uncertain_outage_is_reported_as_a_range() -> None:
     assert [one.unsure_ms for one in find_absences(lines, 0, lines[-1].at_ms, ())] == [4000]
 
 
+def test_outage_is_not_announced_as_past_until_the_service_has_stayed_up() -> None:
+    ledger = small_ledgers.told(
+        small_ledgers.started(0, "service:web", "vapp1"),
+        (1, "service.recoverable", "service:web", {"node": "vapp1", "text": "status check failed"}),
+        small_ledgers.started(2, "service:web", "vapp1"),
+    )
+    restarted = replace(STARTED, down_since_s=START_MS // 1000 + 1)
+    assert [at_s for at_s, _ in told((0, look(restarted)), (32, look(STARTED)), ledger=ledger)] == [32]
+
+
 def test_crash_loop_is_one_event() -> None:
     lines = [small_ledgers.started(0, "service:web", "vapp1")]
     for at_s in (10, 13, 16, 100):

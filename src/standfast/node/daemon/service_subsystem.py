@@ -123,7 +123,7 @@ class ServiceSubsystem(Subsystem):
             if isinstance(request, ServiceRequest) and request.operation is Operation.CLEANUP:
                 record = state.service(request.service)
                 if record is not None and record.owner == session.me.nodeid:
-                    self.service_manager.get_runner(record.name).reset_backoff()
+                    self.service_manager.get_runner(record.name).end_restart_delays()
 
     async def close(self, _exit_reason: ExitReason) -> None:
         """Stop watching the network links."""

@@ -172,6 +172,11 @@ class ServiceRunner:
         """End the restart delay: the definition has changed, and the new one has not failed yet."""
         self._monitor.reset_backoff()
 
+    def end_restart_delays(self) -> None:
+        """Retry the service or its failed parts now, because an operator has cleaned it up."""
+        self._monitor.reset_backoff()
+        self._monitor.retry_subtrees()
+
     def cancel_operation(self) -> None:
         """Cancel the current operation and terminate its running agent."""
         if not self._cancel.done():

@@ -105,6 +105,12 @@ class StatusMonitor:
         self.backoff.reset()
         self._subtree_backoff.reset()
 
+    def retry_subtrees(self) -> None:
+        """Restart now the subtrees that are waiting for their restart delay."""
+        if self._subtree_timer is not None:
+            self._subtree_timer.cancel()
+            self._end_subtree_delay()
+
     def check_now(self, keys: set[ResourceKey]) -> None:
         """Check these resources now, or as soon as the current round has finished."""
         if self._runner.tree.root is None or self._schedule is None:

@@ -45,6 +45,8 @@ def update_probation(
         return end_probation(after)
     if not isinstance(proposal, Start | FinishOperation):
         return after
+    if before.intent is None and after.owner is None and after.retry_at_ms is None:
+        return end_probation(after)  # it is no longer retried, like a copy that a spare has replaced
     if get_failure_reason(before):
         after = _count_failure(before, after, now_ms, wall_s)
     if after.failing_since_ms is None or after.owner is None:
@@ -84,7 +86,10 @@ def _count_failure(before: ServiceRecord, after: ServiceRecord, now_ms: int, wal
     after = replace(after, down_since_s=before.down_since_s or wall_s - before.stop_ms // 1000)
     if before.failing_since_ms is not None:
         has_exited = before.intent and before.intent.goal is Goal.RECOVER and not before.intent.tried
-        return replace(after, early_exits=before.early_exits + 1) if has_exited else after
+        is_redefined = 0 < before.running_definition < before.definition
+        return (
+            replace(after, early_exits=before.early_exits + 1) if has_exited and not is_redefined else after
+        )
     seen_ms = now_ms - before.stop_ms - before.unchecked_ms
     if before.first_run_ms is not None and seen_ms - before.first_run_ms >= STABLE_AFTER_MS:
         after = replace(after, first_run_ms=None)

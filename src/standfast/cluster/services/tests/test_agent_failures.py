@@ -51,7 +51,7 @@ def fail_twice() -> ClusterStory:
 def test_reworded_failure_is_the_same_problem_on_every_node() -> None:
     for machine in fail_twice().world.machines.values():
         status = build_cluster_status(machine.daemon, 0, addresses={}, clients=0)
-        (problem,) = (one for one in status.problems if one.kind == ProblemKind.SERVICE_UNSTABLE)
+        (problem,) = (one for one in status.problems if one.kind == ProblemKind.SERVICE_RECOVERING)
         assert problem.cause == "disk is gone"
 
 

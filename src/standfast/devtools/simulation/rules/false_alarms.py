@@ -19,6 +19,7 @@ from standfast.devtools.simulation.rules.instances import InstanceRule, Instance
 from standfast.devtools.simulation.rules.interruptions import find_failure
 from standfast.devtools.simulation.rules.node_faults import RECOVERY_MS
 from standfast.ids import NodeId, ServiceName
+from standfast.services.state.probation import PROBATION_MS_MAX
 from standfast.wire.health import Problem, ProblemKind
 
 _REQUESTS: dict[str, tuple[str, ...]] = {
@@ -38,11 +39,16 @@ class FalseAlarm(InstanceRule):
         super().__init__(instances)
         self._config: Cluster | None = None
         self._unfit: frozenset[str] = frozenset()
+        self._now_ms = 0
+        self._started_ms: dict[ServiceName, int] = {}
         self._nodes: dict[str, NodeId] = {}
         self._events: defaultdict[str, set[str]] = defaultdict(set)  # by service or node; "" for the cluster
 
     def check_step(self, step: steps.Step) -> Iterator[str]:
         """Collect the causes, and check each status. That of a faulty node may be out of date."""
+        self._now_ms = step.at_ms
+        if isinstance(step, steps.ServiceActionEnded) and step.start:
+            self._started_ms[get_configured_name(step.service)] = step.at_ms
         match step:
             case steps.ProblemsShown() if self._config and not self._is_faulty(step.nodeid):
                 self._unfit = step.unfit
@@ -107,7 +113,8 @@ class FalseAlarm(InstanceRule):
                 )
                 return is_replicated or "failure" in events
             case ProblemKind.SERVICE_RECOVERING:
-                return "failure" in events and not self._runs_steadily(service, config)
+                is_on_probation = self._now_ms - self._started_ms.get(service, 0) < PROBATION_MS_MAX
+                return "failure" in events and (is_on_probation or not self._runs_steadily(service, config))
             case ProblemKind.SERVICE_FAILED | ProblemKind.SERVICE_UNSTABLE | "fencing limit":
                 return "failure" in events
             case ProblemKind.SERVICE_DISABLED:

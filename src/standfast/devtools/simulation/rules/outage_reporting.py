@@ -21,7 +21,8 @@ from standfast.ledger.freezes import find_maintenance_periods
 from standfast.ledger.interruptions import find_interruptions
 from standfast.ledger.line_fields import get_reason
 from standfast.resources.agent_call import AgentOperation
-from standfast.wire.ledger import FAILED_ALONE, PARTS_STOP, STOPPED_ALONE, LedgerLine
+from standfast.services.state.probation import PROBATION_MS_MAX
+from standfast.wire.ledger import FAILED_ALONE, PARTS_STOP, STOPPED_ALONE, UNCONFIRMED, LedgerLine
 from standfast.wire.reasons import ReasonCode
 
 RULE = "R1"
@@ -219,6 +220,8 @@ def check_outages_reported(history: Sequence[Step], lines: Sequence[LedgerLine],
     for one in told:
         span = OutageSpan(one.from_ms, one.from_ms + one.compute_duration_ms(end_ms))
         longest_ms = one.less_ms + SLACK_MS + (0 if one.first.event in _SEEN else LOST_MS)
+        if one.until_ms is None and one.lines[-1].outcome == UNCONFIRMED:
+            longest_ms += min(end_ms - one.lines[-1].at_ms, PROBATION_MS_MAX)
         if (
             one.from_ms >= known.get(one.service, end_ms)
             and not any(_is_reported_unknown(line) for line in one.lines)

@@ -1,0 +1,36 @@
+"""Records in the event log which starts ended no outage, so that readers need not infer crash loops."""
+
+from collections.abc import Iterator
+
+from standfast.cluster.services.probation_end import is_recovery_unconfirmed
+from standfast.cluster.state import ClusterState
+from standfast.services.instance_index import index_endpoints
+from standfast.services.state.record import Goal, Intent, ServiceRecord, ServiceState
+from standfast.services.state.sorted_records import find_changed_records
+from standfast.wire.ledger import EARLY_EXIT, RECOVERY_CONFIRMED, UNCONFIRMED, LedgerLine
+from standfast.wire.protocol_versions import PROBATION_SINCE
+
+
+def find_run_outcome(old: ServiceRecord | None, new: ServiceRecord, state: ClusterState) -> str:
+    """Return the `outcome` for the event of an instance's start or failure, or ""."""
+    if old is None or state.protocol < PROBATION_SINCE:
+        return ""
+    if (old.state, new.state) == (ServiceState.STARTED, ServiceState.RECOVERABLE):
+        return EARLY_EXIT if old.down_since_s else ""
+    if (old.state, new.state) != (ServiceState.STARTING, ServiceState.STARTED):
+        return ""
+    is_failover = new.intent == Intent(goal=Goal.START) and new.last_owner is not None
+    awaits_answer = is_failover and new.name in index_endpoints(state.config)
+    return UNCONFIRMED if awaits_answer or is_recovery_unconfirmed(state, new) else ""
+
+
+def build_recovery_lines(before: ClusterState, after: ClusterState) -> Iterator[LedgerLine]:
+    """Yield a line for each instance without endpoints that has recovered from a crash loop."""
+    for new in find_changed_records(before.services, after.services):
+        old = before.service(new.name)
+        if old is None or not old.early_exits or new.early_exits or new.name in index_endpoints(after.config):
+            continue
+        if old.down_since_s and new.state is ServiceState.STARTED and new.owner is not None:
+            text = "its failures were reset" if new.down_since_s else "it has stayed up"
+            node = after.name_of(new.owner)
+            yield LedgerLine(id="", at_ms=0, event=RECOVERY_CONFIRMED, subject=new.name, node=node, text=text)
