@@ -63,13 +63,6 @@ def list_checking_members(state: ClusterState, record: ServiceRecord) -> list[Me
     return [owner, *sorted(others, key=lambda one: (one.nodeid in drained, one.nodeid < owner.nodeid))]
 
 
-def is_in_restart_loop(state: ClusterState, record: ServiceRecord) -> bool:
-    """Return True if the instance was last started as a restart after a repeated failure."""
-    return record.restarts > 0 and any(
-        one.service == record.name and one.times > 1 for one in state.fail_counts
-    )
-
-
 def judge_outcomes(own: CheckOutcome | None, observed: Sequence[CheckOutcome | None]) -> EndpointCondition:
     """Return the condition for the outcomes of the owner and of the observers. None is an outstanding result.
 

@@ -6,7 +6,7 @@ from msgspec.structs import replace
 from standfast.cluster.explanation.status import build_cluster_status
 from standfast.cluster.participant_events import EndpointsChecked
 from standfast.cluster.replication.feature_level import describe_unsupported_config
-from standfast.cluster.services.endpoints import is_in_restart_loop, judge_outcomes, list_endpoint_statuses
+from standfast.cluster.services.endpoints import judge_outcomes, list_endpoint_statuses
 from standfast.cluster.tests.constrained_cluster import ConstrainedCluster
 from standfast.cluster.tests.test_bounded_harm import DOMAIN, WEB, restart_all_daemons
 from standfast.cluster.tests.test_impairment import warn
@@ -196,11 +196,3 @@ def test_endpoint_is_refused_while_an_earlier_release_is_a_member():
     assert "cluster.conf has an endpoint" in describe_unsupported_config(
         state.config, replace(state, protocol=4)
     )
-
-
-def test_restart_loop_begins_with_the_second_failure_and_ends_with_a_move():
-    cluster, found = ConstrainedCluster(write_service()), []
-    for event in (f"check {WEB} failed", f"check {WEB} failed", f"ask -r {WEB} by=1"):
-        cluster.tell(event, "time 30000")
-        found.append(is_in_restart_loop(cluster.state, cluster.state.service(WEB)))
-    assert found == [False, True, False]
