@@ -1,15 +1,16 @@
 """Finds a program's listening sockets through the kernel and probes them with the program's protocol.
 
 So no agent has to understand its program's configuration to know whether it works.
-Source: proc_pid_net(5), proc_pid_fd(5).
+Source: proc_pid_net(5), proc_pid_fd(5), sock_diag(7).
 """
 
 import os
 import re
 import socket
+import struct
 import threading
 import time
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from ipaddress import ip_address
 from pathlib import Path
@@ -18,9 +19,14 @@ from queue import Empty, SimpleQueue
 from msgspec import Struct
 
 from standfast.agents.contract import PROBE_S_MIN
+from standfast.linux.netlink_messages import HEADER, parse_messages
 
 _LISTEN = "0A"  # TCP_LISTEN
 _ACCEPTS = 0x10000  # the flag of a listening Unix socket
+_NETLINK_SOCK_DIAG, _SOCK_DIAG_BY_FAMILY = 4, 20
+_DUMP = 0x301  # NLM_F_REQUEST and NLM_F_DUMP
+_DIAG_REQUEST = struct.Struct("=BBxxI48x")  # inet_diag_req_v2: family, protocol, states
+_DIAG_REPLY = struct.Struct("=4xH2x16s44xI")  # inet_diag_msg: local port, local address, inode
 _RESPONSE_BYTES = 1024
 _SOCKET = re.compile(r"socket:\[(\d+)\]")
 
@@ -58,12 +64,38 @@ def list_endpoints(pid: int) -> tuple[Endpoint, ...]:
     """Return the listening sockets of a process."""
     own = _list_socket_inodes(pid)
     found: set[Endpoint] = set()
-    for name in ("tcp", "tcp6"):
+    with suppress(OSError):
+        found = query_tcp_listeners(own)
+    # The kernel may lack sock_diag, or the process may be in another network namespace.
+    for name in () if found else ("tcp", "tcp6"):
         with suppress(OSError):
             found |= parse_tcp_listeners(Path(f"/proc/{pid}/net/{name}").read_text(), own)
     with suppress(OSError):
         found |= parse_unix_listeners(Path(f"/proc/{pid}/net/unix").read_text(errors="replace"), own)
     return tuple(sorted(found))
+
+
+def query_tcp_listeners(own: set[str]) -> set[Endpoint]:
+    """Return the listening TCP sockets with these inodes. Unlike /proc, this scans no connections. Raises OSError."""
+    found = set()
+    for family, size in ((socket.AF_INET, 4), (socket.AF_INET6, 16)):
+        for body in _dump_listeners(family):
+            port, address, inode = _DIAG_REPLY.unpack_from(body)
+            if str(inode) in own:
+                found.add(Endpoint(_format_listen_address(address[:size]), socket.ntohs(port)))
+    return found
+
+
+def _dump_listeners(family: int) -> Iterator[bytes]:
+    request = _DIAG_REQUEST.pack(family, socket.IPPROTO_TCP, 1 << int(_LISTEN, 16))
+    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, _NETLINK_SOCK_DIAG) as kernel:
+        kernel.settimeout(PROBE_S_MIN)
+        kernel.send(HEADER.pack(HEADER.size + len(request), _SOCK_DIAG_BY_FAMILY, _DUMP, 0, 0) + request)
+        while True:
+            for kind, body in parse_messages(kernel.recv(65536)):
+                if kind != _SOCK_DIAG_BY_FAMILY:  # the end of the dump, or an error
+                    return
+                yield body
 
 
 def parse_tcp_listeners(text: str, own: set[str]) -> set[Endpoint]:
@@ -140,12 +172,16 @@ def _probe_endpoint(where: Endpoint, exchange: ProtocolProbe, limit_s: float) ->
 
 def _connect(where: Endpoint, exchange: ProtocolProbe, limit_s: float) -> socket.socket:
     if where.port:
-        source = ("::1" if ":" in where.host else "127.0.0.1", 0) if exchange.from_loopback else None
-        return socket.create_connection((where.host, where.port), limit_s, source)
-    connection = socket.socket(socket.AF_UNIX)
+        # Not create_connection: its name lookup imports a codec in every forked monitor.
+        family, loopback = (socket.AF_INET6, "::1") if ":" in where.host else (socket.AF_INET, "127.0.0.1")
+    else:
+        family, loopback = socket.AF_UNIX, ""
+    connection = socket.socket(family)
     connection.settimeout(limit_s)
     try:
-        connection.connect(where.host)
+        if exchange.from_loopback and loopback:
+            connection.bind((loopback, 0))
+        connection.connect((where.host, where.port) if where.port else where.host)
     except OSError:
         connection.close()
         raise
@@ -165,9 +201,14 @@ def _list_socket_inodes(pid: int) -> set[str]:
 
 
 def _decode_listen_address(text: str) -> str:
-    """Decode an address from /proc/net/tcp, mapping the wildcard address to loopback."""
+    """Decode an address from /proc/net/tcp."""
     words = [int(text[at : at + 8], 16).to_bytes(4, "little") for at in range(0, len(text), 8)]
-    address = ip_address(b"".join(words))
+    return _format_listen_address(b"".join(words))
+
+
+def _format_listen_address(packed: bytes) -> str:
+    """Return an address as text, mapping the wildcard address to loopback."""
+    address = ip_address(packed)
     if address.is_unspecified:
         return "127.0.0.1" if address.version == 4 else "::1"
     return str(address)
