@@ -153,11 +153,21 @@ def test_service_that_has_never_run_is_down_from_its_first_start() -> None:
     cluster.tell("start_fails service:web 1,2,3")
     cluster.update(WEB)
     began_s = cluster.world.now_ms // 1000
+    began_wall_s = cluster.state.wall_s
     cluster.tell("time 400000")
 
     status, incidents = read_status(cluster), build_incidents(cluster.build_report())
     assert add_incident_details(status, incidents).problems[0].since_s == began_s
-    assert add_incident_details(status, ()).problems[0].since_s == 0
+    assert add_incident_details(status, ()).problems[0].since_s == began_wall_s
+    assert add_incident_details(replace(status, protocol=5), ()).problems[0].since_s == 0
+
+
+def test_crash_loop_is_one_outage_that_stays_open_until_the_service_has_stayed_up() -> None:
+    cluster = LoggedCluster(WEB)
+    cluster.tell(*("check service:web failed", "time 10000") * 3)
+    assert [(one.count, one.until_ms) for one in cluster.build_report().outages] == [(3, None)]
+    cluster.tell("time 20000")
+    assert [(one.ms, one.target) for one in cluster.build_report().outages] == [(20_000, "node2")]
 
 
 @pytest.mark.parametrize(

@@ -246,6 +246,7 @@ def _has_cause(world: ExploredWorld, problem: Problem) -> bool:
     is_degraded = bool(
         absent or has_fault or not is_serving(world) or not state or state.drained or _is_held(state, DB)
     )
+    is_on_probation = state and any(record.early_exits for record in state.services)
     causes = {
         ProblemKind.NO_QUORUM: absent,
         ProblemKind.QUORUM_AT_RISK: absent or world.failed_devices,
@@ -263,7 +264,7 @@ def _has_cause(world: ExploredWorld, problem: Problem) -> bool:
         ProblemKind.SERVICE_UNSTABLE: has_failed,
         ProblemKind.SERVICE_STOPPED: is_degraded,
         ProblemKind.SERVICE_WAITING: is_degraded,
-        ProblemKind.SERVICE_RECOVERING: is_degraded,
+        ProblemKind.SERVICE_RECOVERING: is_degraded or (has_failed and is_on_probation),
         ProblemKind.SERVICE_DEGRADED: is_degraded,
         ProblemKind.REPLICATION: is_degraded,
         ProblemKind.WARNING: has_fault or has_failed or ("resource-move" in verbs and world.disturbed),

@@ -47,6 +47,7 @@ LONG_SEARCHES = [
     "qdevice replicated impairments 3",
 ]
 REGRESSIONS = [
+    ("two", "follower", "crash db; crash db"),
     ("two", "clone", "disable web; node-maintenance-on 2; isolate 1; fence 2"),
     ("two", "replicated", "disk-fails 1; relocate db"),
     ("qdevice", "replicated", "disk-fails 1; crash db; wait"),

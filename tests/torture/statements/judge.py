@@ -19,7 +19,8 @@ from tests.torture.postgresql.judge import DatabaseJudge
 from tests.torture.trial import Trial
 from tests.torture.workload import MARKER, map_servers
 
-AGREEMENT_TIMEOUT_S = 45  # the console learns of a change later than the nodes
+# A service is "starting" for 30 s after a crash loop, and the console learns of a change later than the nodes.
+AGREEMENT_TIMEOUT_S = 75
 
 Claims = Mapping[str, object]
 """What a source says, by topic. A source need not cover every topic."""
