@@ -6,6 +6,7 @@ import shutil
 import socket
 import subprocess
 import sys
+import tomllib
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, closing, contextmanager
 from http.client import HTTPConnection
@@ -23,6 +24,7 @@ from standfast.alerting.delivery_failures import read_delivery_failures
 from standfast.alerting.webhook_delivery import HookTarget, post_webhook
 from standfast.alerting.webhook_formats import HookFormat, detect_format
 from standfast.boot.server_programs import is_listening
+from standfast.checksums import compute_checksum
 from standfast.console.store.database import Database
 from standfast.console.work.hooks import WebhookManager
 from standfast.monitoring.alert_dispatcher import SavedAlertState
@@ -57,7 +59,11 @@ def run_alert_service(prefix: Path, hook: str, alert: Alert) -> AbstractContextM
     (prefix / "alerts.toml").write_text(f"[[hook]]\r\n{hook}", encoding="utf-16")
     (prefix / "alerts").mkdir()
     alert = replace(alert, key="node\nDOWN\nnodes\nown", seen_ms=now_ms())
-    memory = SavedAlertState(known=NodeAlertState(cluster="c", node="n1", own={alert.key: alert}))
+    known = NodeAlertState(cluster="c", node="n1", own={alert.key: replace(alert, is_told=True)})
+    queue = compute_checksum(tomllib.loads(hook)["url"].encode(), size=8)
+    memory = SavedAlertState(
+        known=known, waiting={} if alert.is_told else {queue: (News(alert, is_over=False),)}
+    )
     (prefix / "alerts/memory.json").write_bytes(msgspec.json.encode(memory))
     program = (
         "env",

@@ -26,8 +26,9 @@ from tests.support.waiting import eventually
 
 from standfast.console.tests.test_mail import MailServer
 from standfast.ids import ServiceName
+from standfast.monitoring.node_notifications import list_senders
 from standfast.wire.control.fencing import CheckFencing
-from standfast.wire.control.protocol import OperateService
+from standfast.wire.control.protocol import GetStatus, OperateService
 from standfast.wire.operations import Operation
 from standfast.wire.paths import paths_under
 
@@ -197,3 +198,28 @@ def test_survivor_tells_of_a_takeover_though_the_chat_is_away_and_it_is_restarte
             eventually(lambda: all(times_told()) and mails, what="the news", within_s=120)
         assert times_told() == [1, 1, 1]
         assert first.name in message_from_bytes(mails[0], policy=policy.default).get_content()
+
+
+@pytest.mark.long
+def test_other_node_sends_while_the_alert_service_of_the_sender_hangs() -> None:
+    with rig(token_ms=PATIENT_MS) as cluster, serving(Chat) as chat, ExitStack() as stack:
+        start(cluster)
+        cluster.owner("web")
+        for node in cluster.nodes:
+            node.conf.with_name("alerts.toml").write_text(
+                f'[[hook]]\nurl = "http://127.0.0.1:{chat.server_address[1]}/"\n'
+            )
+        services = {node.name: stack.enter_context(alerts_of(node)) for node in cluster.nodes}
+        eventually(lambda: len(list_senders(cluster.nodes[0].ask(GetStatus()))) == 2)
+        first, second = list_senders(cluster.nodes[0].ask(GetStatus()))
+
+        def list_sent() -> list[tuple[str, bool]]:
+            return [(one["node"], one["is_over"]) for one in chat.taken if "alert service" in one["text"]]
+
+        services[first].send_signal(signal.SIGSTOP)
+        try:
+            eventually(list_sent, what="the alert", within_s=90)
+        finally:
+            services[first].send_signal(signal.SIGCONT)
+        eventually(lambda: list_sent()[1:], what="the all-clear", within_s=90)
+        assert list_sent() == [(second, False), (first, True)]

@@ -28,12 +28,14 @@ from standfast.engine.corosync.blocking import call_in_thread_with_timeout
 from standfast.linux.file_replacement import remove_file, replace_file, replace_file_durably
 from standfast.linux.files import read_typed_json
 from standfast.monitoring.alert_settings import AlertSettings
+from standfast.monitoring.background_writer import BackgroundWriter
 from standfast.monitoring.daemon_poll import PollResult, now_ms
-from standfast.monitoring.node_notifications import NodeAlertState, update_alert_state
+from standfast.monitoring.node_notifications import NodeAlertState, drop_unsent_alerts, update_alert_state
 
 POLL_INTERVAL_S = 2.0
 WEBHOOK_RETRY_S = 10.0  # retry interval after a failed webhook delivery
 DELIVERY_S_MAX = 120.0  # overall timeout, for a server that responds very slowly
+FLUSH_S_MAX = 10.0  # how long an exit waits for the disk
 MEMORY_BYTES_MAX = 16 * 1024 * 1024
 _TIMEOUT_MESSAGE = f"timed out after {DELIVERY_S_MAX:g} s"
 
@@ -51,9 +53,10 @@ class SavedAlertState(Struct, frozen=True, kw_only=True):
 def load_alert_state(path: Path, hostname: str) -> SavedAlertState:
     """Load the saved state. If it is missing or damaged, ongoing problems are reported again."""
     try:
-        return read_typed_json(path, SavedAlertState, MEMORY_BYTES_MAX)
+        saved = read_typed_json(path, SavedAlertState, MEMORY_BYTES_MAX)
     except (OSError, UnreadableError):
         return SavedAlertState(known=NodeAlertState(cluster=hostname, node=hostname))
+    return replace(saved, known=drop_unsent_alerts(saved.known))
 
 
 async def send_mail(settings: MailSettings, mail: EmailMessage) -> DeliveryResult:
@@ -97,10 +100,11 @@ class AlertDispatcher:
         self._faults: dict[str, str] = {}
         self._failures: dict[str, str] = {}
         self._failures_file = path.with_name(delivery_failures.FILE_NAME)
+        self._writer = BackgroundWriter()
 
     async def run(self, ready: Callable[[], None]) -> None:
         """Poll and send notifications forever."""
-        remove_file(self._failures_file)
+        self._publish_failures({})
         try:
             async with asyncio.TaskGroup() as tasks:
                 if self._mail is not None:
@@ -112,7 +116,8 @@ class AlertDispatcher:
                     self._process_poll(*await asyncio.to_thread(self._poll))
                     await asyncio.sleep(POLL_INTERVAL_S)
         finally:
-            remove_file(self._failures_file)
+            self._publish_failures({})
+            self._writer.flush(FLUSH_S_MAX)
 
     def _process_poll(self, look: PollResult, events: Sequence[Occurrence]) -> None:
         before = self._known
@@ -186,15 +191,24 @@ class AlertDispatcher:
         """Log the result of a delivery, and publish the failing receivers for `standfast status`."""
         self._log_failure_change(receiver, fault)
         self._failures = {name: text for name, text in {**self._failures, receiver: fault}.items() if text}
-        if not self._failures:
+        self._publish_failures(self._failures)
+
+    def _publish_failures(self, failures: dict[str, str]) -> None:
+        self._writer.submit(self._failures_file, partial(self._write_failures, failures))
+
+    def _write_failures(self, failures: dict[str, str]) -> None:
+        if not failures:
             remove_file(self._failures_file)
             return
         with suppress(OSError):  # the daemon reports a full or read-only disk itself
-            replace_file(self._failures_file, json.encode(self._failures))
+            replace_file(self._failures_file, json.encode(failures))
 
     def _save_state(self) -> None:
         waiting = {key: tuple(news) for key, news in self._waiting.items()}
         memory = SavedAlertState(known=self._known, incident=self._incident, waiting=waiting)
+        self._writer.submit(self._path, partial(self._write_state, memory))
+
+    def _write_state(self, memory: SavedAlertState) -> None:
         try:
             replace_file_durably(self._path, json.encode(memory))
         except OSError as failure:  # keep alerting even if the disk is full

@@ -3,8 +3,8 @@
 import asyncio
 import os
 import sys
+import time
 from collections.abc import Sequence
-from functools import partial
 from pathlib import Path
 from typing import TextIO
 
@@ -16,6 +16,7 @@ from standfast.alerting.webhook_formats import make_test_notification
 from standfast.command_line.declaration import Command, Invocation, Option
 from standfast.command_line.dispatch import run_program
 from standfast.errors import ConfError
+from standfast.linux.process_table import read_start_time
 from standfast.monitoring.alert_dispatcher import AlertDispatcher, call_webhook, load_alert_state, send_mail
 from standfast.monitoring.alert_settings import AlertSettings, read_settings
 from standfast.monitoring.daemon_poll import PollResult, now_ms, poll_daemon
@@ -29,6 +30,7 @@ from standfast.wire.management.ricci import Daemon
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 
 PROGRAM = "standfast alerts"
+BOOT_GRACE_S = 180.0  # for a node to join after a boot, which includes the wait for its network
 _SETTINGS = Option(
     "--settings <file>", "Recipients and webhooks (default: /etc/cluster/alerts.toml)", convert=Path
 )
@@ -63,30 +65,42 @@ def main(args: Invocation) -> int:
     except ConfError as failure:
         args.print_error(failure)
         return USAGE_STATUS
-    look = partial(
-        _poll_node,
-        make_daemon_client(args.environ),
-        paths.planned_stop,
-        LedgerSummaryCache(prefix, EVENTS_BACK_MS, list_occurrences),
-        IncidentReader(prefix),
-    )
+    look = _NodePoller(make_daemon_client(args.environ), prefix).poll
     run_until_signal(
         AlertDispatcher(settings, path, load_alert_state(path, hostname), look).run, args.environ
     )
     return 0
 
 
-def _poll_node(
-    ask: DaemonRequestSender,
-    planned_stop: str,
-    ledger: LedgerSummaryCache[tuple[Occurrence, ...]],
-    incidents: IncidentReader,
-) -> tuple[PollResult, Sequence[Occurrence]]:
-    look = poll_daemon(ask)
-    if look.status is not None:
-        look = replace(look, status=incidents.add_details(look.status))
-    is_planned = look.daemon is Daemon.DOWN and os.access(planned_stop, os.F_OK)
-    return replace(look, is_planned=is_planned), ledger.get_summary(now_ms()) or ()
+class _NodePoller:
+    """Reads the status and the event log, and finds out whether the daemon is absent for a good reason."""
+
+    def __init__(self, ask: DaemonRequestSender, prefix: str) -> None:
+        self._ask = ask
+        self._planned_stop = paths_under(prefix).planned_stop
+        self._ledger = LedgerSummaryCache(prefix, EVENTS_BACK_MS, list_occurrences)
+        self._incidents = IncidentReader(prefix)
+        self._booting_until_s = _read_init_start_s() + BOOT_GRACE_S
+
+    def poll(self) -> tuple[PollResult, Sequence[Occurrence]]:
+        look = poll_daemon(self._ask, sends_alerts=True)
+        if look.status is not None and look.status.services is not None:
+            self._booting_until_s = 0.0
+        look = replace(
+            look,
+            status=look.status and self._incidents.add_details(look.status),
+            is_planned=look.daemon is Daemon.DOWN and os.access(self._planned_stop, os.F_OK),
+            is_booting=time.clock_gettime(time.CLOCK_BOOTTIME) < self._booting_until_s,
+        )
+        return look, self._ledger.get_summary(now_ms()) or ()
+
+
+def _read_init_start_s() -> float:
+    """Return when process 1 started, on CLOCK_BOOTTIME. In a container, that is long after the kernel did."""
+    try:
+        return int(read_start_time(1) or 0) / os.sysconf("SC_CLK_TCK")
+    except OSError:  # /proc is mounted with hidepid
+        return 0.0
 
 
 def _create_queue_directory(path: Path) -> Path:

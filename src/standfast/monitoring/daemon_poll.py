@@ -26,6 +26,7 @@ class PollResult(Struct, frozen=True, kw_only=True):
     daemon: Daemon
     because: str = ""
     is_planned: bool = False  # the daemon was stopped on request
+    is_booting: bool = False  # the machine has just booted, and the node has not joined yet
     took_s: float = 0.0  # until the status request succeeded or failed
     status: Status | None = None
     fencing: FenceReport | None = None
@@ -33,8 +34,8 @@ class PollResult(Struct, frozen=True, kw_only=True):
     report: DaemonReport | None = None
 
 
-def poll_daemon(ask: DaemonRequestSender) -> PollResult:
-    """Poll the daemon, waiting at most LOOK_S_MAX."""
+def poll_daemon(ask: DaemonRequestSender, *, sends_alerts: bool = False) -> PollResult:
+    """Poll the daemon, waiting at most LOOK_S_MAX. `sends_alerts` is as in GetMonitoring."""
     began_s = time.monotonic()
     try:
         status = extract_status(ask(GetStatus(), timeout_s=LOOK_S_MAX))
@@ -53,9 +54,9 @@ def poll_daemon(ask: DaemonRequestSender) -> PollResult:
         daemon=Daemon.RUNNING,
         took_s=took_s,
         status=status,
+        monitoring=more(GetMonitoring(sends_alerts), Monitoring),
         report=more(GetDaemon(), DaemonReport),
         fencing=more(GetFencing(), FenceReport),
-        monitoring=more(GetMonitoring(), Monitoring),
     )
 
 

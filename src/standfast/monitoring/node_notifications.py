@@ -1,7 +1,8 @@
 """Decides what a node reports: its own problems and, while it is the reporting node, those of the cluster.
 
-The reporting node is the longest-standing member, so a returning node does not repeat notifications. A node that
-takes over the role does repeat them, because its predecessor may have failed before delivering them.
+The reporting node is the longest-standing member whose alert service works, so a node that rejoins repeats nothing.
+The others follow the problems silently. One that replaces a failed sender repeats the notifications, because they may
+not have been delivered. One that gets the role back from a working sender does not.
 
 Pure.
 """
@@ -11,7 +12,7 @@ from collections.abc import Iterator, Sequence
 from msgspec import Struct
 from msgspec.structs import replace
 
-from standfast.alerting.alerts import Alert, Key, News, make_alert_key, update_alerts
+from standfast.alerting.alerts import LASTING_MS, Alert, Key, News, make_alert_key, update_alerts
 from standfast.alerting.events import (
     Occurrence,
     build_event,
@@ -31,13 +32,16 @@ from standfast.monitoring.history_metrics import is_node_fenced_event
 from standfast.operations.status_incidents import is_service_fault
 from standfast.wire.control.monitoring import Link
 from standfast.wire.control.protocol import Status
-from standfast.wire.health import Place, Problem, ProblemKind, Severity
-from standfast.wire.ledger import LedgerLine
+from standfast.wire.health import Check, Place, Problem, ProblemKind, Severity
+from standfast.wire.ledger import WOKE, LedgerLine
+from standfast.wire.protocol_versions import ALERT_FAILOVER_SINCE
 
 EVENTS_BACK_MS = 3600 * 1000  # older events are not reported
 EVENTS_MAX = 200  # only the newest fencings and outages are reported
 # A new reporting node looks back this far, because its predecessor's failure is detected late.
 HANDOVER_MS = 120_000
+SILENCE_MS = 40_000  # a stopped or hung alert service is detected within this time
+OVERLAP_MS = 5000  # a node sends this long after losing the role, because the nodes poll at different times
 
 
 class NodeAlertState(Struct, frozen=True, kw_only=True):
@@ -49,6 +53,10 @@ class NodeAlertState(Struct, frozen=True, kw_only=True):
     links: dict[Key, Alert] = {}
     shared: dict[Key, Alert] = {}
     is_teller: bool = False
+    sender: str = ""  # the reporting node at the last poll
+    chosen_ms: int = 0  # when that was last this node
+    was_silent: bool = False  # this node did not count as a sender at the last poll
+    all_clears: tuple[News, ...] = ()  # the recent ones that another node should have sent
     events_since_ms: int = 0
     events: dict[Key, int] = {}
     reported_ms: dict[str, int] = {}  # see `track_reported_outages`
@@ -65,14 +73,31 @@ class _ProblemSource(Struct, frozen=True):
     problems: tuple[Problem, ...]
 
 
-def choose_reporting_node(status: Status) -> str:
-    """Return the node that reports cluster problems, or "" if there is no active member."""
+def list_senders(status: Status) -> list[str]:
+    """Return the active members that can report the cluster's problems. The first one does.
+
+    An earlier release sends if and only if it is the oldest member, and cannot send while its disk hangs.
+    """
     members = sorted(
-        (node.membership.incarnation, node.membership.joined_s, node.nodeid, node.name)
-        for node in status.nodes
-        if node.manager and not node.victim
+        (node for node in status.nodes if node.manager and not node.victim),
+        key=lambda node: (node.membership.incarnation, node.membership.joined_s, node.nodeid),
     )
-    return members[0][-1] if members else ""
+    unable = _find_warned_nodes(status, Check.ALERT_SERVICE)
+    if status.protocol < ALERT_FAILOVER_SINCE:
+        release = next((node.release for node in status.nodes if node.local), "")
+        stalled = _find_warned_nodes(status, Check.DISK_SLOW, Check.DISK_FAILURE)
+        earlier = (node for node in members if node.release != release)
+        unable.update(node.name for node in earlier if node is not members[0] or node.name in stalled)
+    return [node.name for node in members if node.name not in unable]
+
+
+def drop_unsent_alerts(known: NodeAlertState) -> NodeAlertState:
+    """Return a saved state without the problems that were too short to report. They may not have lasted since."""
+    own, links, shared = (
+        {key: alert for key, alert in alerts.items() if alert.is_told}
+        for alerts in (known.own, known.links, known.shared)
+    )
+    return replace(known, own=own, links=links, shared=shared)
 
 
 def update_alert_state(
@@ -88,18 +113,24 @@ def update_alert_state(
     # Each node alerts about its own links, per peer.
     found = assess_status(status, look.fencing).problems or ()
     problems = tuple(_append_remedy_text(one) for one in found if one.kind != ProblemKind.LINK)
-    is_teller = choose_reporting_node(status) == known.node
-    if is_teller and not known.is_teller:
-        untold = {key: replace(alert, is_told=False) for key, alert in known.shared.items()}
-        known = replace(known, shared=untold, events_since_ms=now_ms - HANDOVER_MS)
+    occurrences = _omit_unrecovered(occurrences, status)
+    known, missed = _update_role(known, status, occurrences, now_ms)
     shared, shared_news = update_alerts(
         known.shared, [_ProblemSource("cluster", known.cluster, problems)], now_ms
     )
-    known = replace(known, shared=shared, is_teller=is_teller)
-    if not is_teller:
-        return known, news
-    known, events = _update_events(known, _omit_unrecovered(occurrences, status), now_ms)
-    return known, [*news, *shared_news, *events]
+    known = replace(known, shared=shared)
+    if not known.is_teller:
+        all_clears = (
+            one
+            for one in (*known.all_clears, *shared_news)
+            if one.is_over and now_ms < one.alert.seen_ms + LASTING_MS + SILENCE_MS
+        )
+        if known.node in list_senders(status)[1:2]:  # the sender cannot report that it reaches no receiver
+            key = f"health:{known.sender} {Check.ALERT_DELIVERY}"
+            news += (one for one in shared_news if one.alert.problem == key)
+        return replace(known, all_clears=tuple(all_clears)), news
+    known, events = _update_events(known, occurrences, now_ms)
+    return known, [*news, *missed, *shared_news, *events]
 
 
 def list_occurrences(lines: Sequence[LedgerLine], since_ms: int) -> tuple[Occurrence, ...]:
@@ -150,17 +181,44 @@ def _omit_unrecovered(occurrences: Sequence[Occurrence], status: Status) -> list
     ]
 
 
+def _find_warned_nodes(status: Status, *checks: Check) -> set[str]:
+    return {warning.node for warning in status.health if warning.check in checks}
+
+
+def _update_role(
+    known: NodeAlertState, status: Status, occurrences: Sequence[Occurrence], now_ms: int
+) -> tuple[NodeAlertState, tuple[News, ...]]:
+    """Follow a change of the reporting node. Return the state, and the all-clears that a silent sender has missed."""
+    senders, before = list_senders(status), known
+    known = replace(known, sender=next(iter(senders), ""), was_silent=known.node not in senders)
+    if known.sender != known.node:
+        return replace(known, is_teller=known.is_teller and 0 <= now_ms - known.chosen_ms < OVERLAP_MS), ()
+    known = replace(known, is_teller=True, chosen_ms=now_ms, all_clears=())
+    if before.is_teller:
+        return known, ()
+    known = replace(known, events_since_ms=now_ms - HANDOVER_MS)
+    if before.sender in senders and before.was_silent:  # that node has sent all that is due
+        return _update_events(known, occurrences, now_ms)[0], ()
+    untold = {key: replace(alert, is_told=False) for key, alert in known.shared.items()}
+    has_left = any(node.name == before.sender and not node.manager for node in status.nodes)
+    return replace(known, shared=untold), () if has_left else before.all_clears
+
+
 def _has_fencing(incident: Incident, result: LedgerLine) -> bool:
     nodes = {one.node for one in incident.absences} | {one.node for one in incident.fencings}
     return result.subject in nodes and incident.is_open_at(result.at_ms)
 
 
 def _list_reported_outages(incident: Incident) -> list[Outage]:
-    """Return the unplanned outages, without the repetitions of a crash loop, which is reported as a lasting problem."""
-    repeated = {one.root_id for group in group_repeated_outages(incident.outages) for one in group[1:]}
+    """Return the unplanned outages, without the repetitions of a crash loop, which is reported as a lasting problem.
+
+    A stall that the cluster has tolerated is left out too: the event log has it only as a possible outage.
+    """
+    outages = [one for one in incident.outages if one.ms or one.root_event != WOKE]
+    repeated = {one.root_id for group in group_repeated_outages(outages) for one in group[1:]}
     return [
         one
-        for one in incident.outages
+        for one in outages
         if not one.is_planned and (one.target or one.until_ms is None) and one.root_id not in repeated
     ]
 
@@ -205,6 +263,8 @@ def _update_local_alerts(
     known: NodeAlertState, look: PollResult, now_ms: int
 ) -> tuple[NodeAlertState, list[News]]:
     """Update the alerts that only this node can detect, or that no other node may be available to report."""
+    if look.is_booting and not known.own:
+        return known, []
     own, news = update_alerts(
         known.own,
         [_ProblemSource("node", known.cluster, (*_find_membership_problems(look, known.node),))],

@@ -40,6 +40,7 @@ class Check(StrEnum):
     PACEMAKER_COMMANDS = "pacemaker-commands"
     RESTART = "restart"
     ALERT_DELIVERY = "alert-delivery"
+    ALERT_SERVICE = "alert-service"
 
 
 ADVISORY = frozenset({Check.NAMES, Check.PACEMAKER_COMMANDS, Check.RESTART})

@@ -1,6 +1,7 @@
 """Of all nodes one tells of the cluster, and each of itself."""
 
 import pytest
+from msgspec import json
 from msgspec.structs import replace
 
 from standfast.alerting.alerts import Alert, News
@@ -9,12 +10,18 @@ from standfast.alerting.webhook_formats import format_text
 from standfast.ledger.absences import find_absences
 from standfast.ledger.tests import small_ledgers
 from standfast.ledger.tests.small_ledgers import START_MS, night
+from standfast.monitoring.alert_dispatcher import SavedAlertState, load_alert_state
 from standfast.monitoring.daemon_poll import PollResult
-from standfast.monitoring.node_notifications import NodeAlertState, list_occurrences, update_alert_state
+from standfast.monitoring.node_notifications import (
+    NodeAlertState,
+    list_occurrences,
+    list_senders,
+    update_alert_state,
+)
 from standfast.monitoring.tests.looks import DEAD, look, lose_node, service
 from standfast.wire.control.monitoring import Link, Monitoring
-from standfast.wire.health import Severity
-from standfast.wire.ledger import Cause, CauseKind
+from standfast.wire.health import Check, HealthWarning, Severity
+from standfast.wire.ledger import WOKE, Cause, CauseKind
 
 STOPPED, STARTED = service("service:web", "stopped", None), service("service:web")
 
@@ -188,3 +195,67 @@ def test_all_clear_omits_the_remedy() -> None:
         format_text(News(alert, is_over=True)) == "shop: resolved: db: cannot start: disk full (lasted 42 s)"
     )
     assert "next step" not in format_body([News(alert, is_over=True)], "")
+
+
+def warn(seen: PollResult, check: Check = Check.ALERT_SERVICE) -> PollResult:
+    health = (HealthWarning(node="vapp1", check=check, text=check),)
+    return replace(seen, status=replace(seen.status, health=health))
+
+
+def test_next_node_sends_while_the_alert_service_is_stopped_and_its_return_repeats_nothing() -> None:
+    second = look(STOPPED, me=2)
+    assert told((0, second), (30, warn(second)), (100, second), (120, look(STARTED, me=2))) == [
+        (30, "service:web is not running"),
+        (40, "vapp1: alert-service"),
+    ]
+    assert told((84, warn(look(STOPPED))), (100, look(STOPPED)), (120, look(STARTED)), ledger=night()) == [
+        (109, "resolved: vapp1: alert-service"),
+        (129, "resolved: service:web is not running"),
+    ]
+
+
+def test_all_clear_that_a_silent_sender_has_missed_is_sent() -> None:
+    healthy = look(STARTED, me=2)
+    found = told((0, look(STOPPED, me=2)), (20, healthy), (50, warn(healthy)))
+    assert found[0] == (50, "resolved: service:web is not running")
+
+
+@pytest.mark.parametrize(("me", "sent"), [(2, [(10, "vapp1: alert-delivery")]), (3, [])])
+def test_next_node_reports_that_the_sender_cannot_deliver(me, sent) -> None:
+    assert told((0, warn(look(STOPPED, me=me, joined=(1, 1, 1)), Check.ALERT_DELIVERY))) == sent
+
+
+@pytest.mark.parametrize(
+    ("releases", "check", "sender"),
+    [
+        ("old new new", Check.DNS, "vapp1"),
+        ("old new new", Check.DISK_SLOW, "vapp2"),
+        ("new old new", Check.DISK_SLOW, "vapp1"),
+        ("new old new", Check.ALERT_SERVICE, "vapp3"),
+    ],
+)
+def test_earlier_release_counts_as_a_sender_only_if_it_would_send(releases, check, sender) -> None:
+    status = warn(look(me=3, joined=(1, 1, 1)), check).status
+    nodes = tuple(
+        replace(node, release=name) for node, name in zip(status.nodes, releases.split(), strict=True)
+    )
+    assert list_senders(replace(status, nodes=nodes, protocol=5))[0] == sender
+
+
+def test_tolerated_stall_is_no_event() -> None:
+    stall = (10, WOKE, "vapp1", {"told_by": "vapp1", "silent_ms": 3400})
+    assert (
+        list_occurrences(small_ledgers.told(small_ledgers.started(0, "service:web", "vapp1"), stall), 0) == ()
+    )
+
+
+def test_boot_delays_the_alert_about_the_daemon_but_resolves_none() -> None:
+    booting = replace(DEAD, is_booting=True)
+    assert told((0, booting), (180, DEAD), (200, booting)) == [(190, "host: the daemon is not running")]
+
+
+def test_unsent_alert_does_not_survive_a_restart(tmp_path) -> None:
+    known, _ = update_alert_state(NodeAlertState(cluster="c", node="n"), DEAD, (), START_MS)
+    (tmp_path / "memory").write_bytes(json.encode(SavedAlertState(known=known)))
+    loaded = load_alert_state(tmp_path / "memory", "n").known
+    assert update_alert_state(loaded, DEAD, (), START_MS + 240_000)[1] == []

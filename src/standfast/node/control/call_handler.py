@@ -111,6 +111,7 @@ class CallHandler:
         rollout: RolloutHandler,
         peers: PeerQuestionHandler,
         readiness: ReadinessHandler,
+        record_alert_heartbeat: Callable[[], None],
     ) -> None:
         self._nodeid = nodeid
         self._history = history
@@ -120,7 +121,7 @@ class CallHandler:
         self._fencing = fencing
         self._forecaster = forecaster
         self._support = support
-        self._monitoring = LinkStatisticsHandler(get_participant)
+        self._monitoring = LinkStatisticsHandler(get_participant, record_alert_heartbeat)
         self._rollout = rollout
         self._peers = peers
         self._readiness = readiness
@@ -164,7 +165,7 @@ class CallHandler:
                     nodename, self._daemon.build_doctor_report().engine, count, reply
                 )
             case GetMonitoring():
-                self._monitoring.handle_call(self._daemon.build_doctor_report().engine, reply)
+                self._monitoring.handle_call(call, self._daemon.build_doctor_report().engine, reply)
             case control.GetHistory(last=last):
                 reply(control.History(self._history.list_last(last)))
             case _ if isinstance(call, _ServiceCall):

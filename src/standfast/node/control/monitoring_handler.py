@@ -13,7 +13,7 @@ from standfast.engine.corosync.corosync_settings import read_link_statistics
 from standfast.errors import StandfastError
 from standfast.ids import NodeId
 from standfast.node.control.control_socket import ReplyCallback
-from standfast.wire.control.monitoring import ConfiguredService, Link, Monitoring
+from standfast.wire.control.monitoring import ConfiguredService, GetMonitoring, Link, Monitoring
 
 FRESH_S = 1.0  # cache lifetime of corosync's link statistics
 WAIT_S_MAX = 0.5  # timeout for corosync, after which the answer omits the links
@@ -22,15 +22,20 @@ WAIT_S_MAX = 0.5  # timeout for corosync, after which the answer omits the links
 class LinkStatisticsHandler:
     """Caches corosync's link statistics and queues the clients that wait for a refresh."""
 
-    def __init__(self, get_participant: Callable[[], Participant]) -> None:
+    def __init__(
+        self, get_participant: Callable[[], Participant], record_alert_heartbeat: Callable[[], None]
+    ) -> None:
+        self._record_alert_heartbeat = record_alert_heartbeat
         self._get_participant = get_participant
         self._links: tuple[Link, ...] = ()
         self._fresh_until_s = 0.0
         self._is_querying = False
         self._waiting: list[ReplyCallback] = []
 
-    def handle_call(self, engine: str, reply: ReplyCallback) -> None:
+    def handle_call(self, call: GetMonitoring, engine: str, reply: ReplyCallback) -> None:
         """Reply from the cache, or after querying corosync. `engine` is the value of --engine."""
+        if call.sends_alerts:
+            self._record_alert_heartbeat()
         loop = asyncio.get_running_loop()
         if engine != "corosync" or loop.time() < self._fresh_until_s:
             reply(self._build_answer())

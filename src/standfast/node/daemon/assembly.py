@@ -58,6 +58,7 @@ from standfast.node.daemon.exit_reason import (
 from standfast.node.daemon.exit_sequence import ExitSequence
 from standfast.node.daemon.fencing.fence_subsystem import FenceSubsystem
 from standfast.node.daemon.fencing.self_fencing_subsystem import SelfFencingSubsystem
+from standfast.node.daemon.health.alert_service_watch import AlertServiceWatch
 from standfast.node.daemon.health.health_subsystem import HealthSubsystem
 from standfast.node.daemon.health.link_and_mount_watch import LinkAndMountWatch
 from standfast.node.daemon.health.readiness_subsystem import ReadinessSubsystem
@@ -184,6 +185,7 @@ class Daemon:
         readiness = ReadinessHandler(runtime.get_participant, peers, self._readiness.collect_needs, tasks)
         self._dispatcher.step_listeners.append(peers.handle_event)
         self._config = ConfigSubsystem(runtime)
+        self._alert_service = AlertServiceWatch()
         self._call_handler = CallHandler(
             nodeid=me.nodeid,
             incarnation=me.incarnation,
@@ -204,6 +206,7 @@ class Daemon:
                 is_solo=setup.engine == "solo",
             ),
             fencing=self._fencing.handler,
+            record_alert_heartbeat=self._alert_service.record_heartbeat,
             forecaster=Forecaster(runtime.get_participant, tasks),
             support=SupportSubsystem(runtime).handler,
             rollout=RolloutSubsystem(runtime).handler,
@@ -302,6 +305,7 @@ class Daemon:
             incidents=self._incidents,
             readiness=self._readiness,
             send=self._runtime.send,
+            alert_service=self._alert_service,
             list_attribute_warnings=self._attributes.list_warnings,
             list_watcher_items=self._self_fencing.list_storage_items,
             addresses=self._addresses,

@@ -7,8 +7,10 @@ from standfast.ids import ServiceName
 PORT = 16852  # of `standfast metrics`; RHCS modclusterd used 16851
 
 
-class GetMonitoring(Struct, frozen=True, tag="monitoring"):
+class GetMonitoring(Struct, frozen=True, tag="monitoring", omit_defaults=True):
     """Request the monitoring data. Any local user may do so."""
+
+    sends_alerts: bool = False  # the caller is the alert service, and this is its heartbeat
 
 
 class Link(Struct, frozen=True, kw_only=True):

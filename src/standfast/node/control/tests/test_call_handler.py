@@ -108,6 +108,7 @@ def hearing(said: list[Answer]) -> ReplyCallback:
 
 def desk_of(node: Participant, around: Around, folder: Path) -> CallHandler:
     return CallHandler(
+        record_alert_heartbeat=lambda: None,
         nodeid=ME,
         incarnation=Incarnation("i"),
         history=NodeHistory(folder / "history.log"),

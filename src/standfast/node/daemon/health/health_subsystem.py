@@ -15,6 +15,7 @@ from standfast.engine.corosync.blocking import call_in_background
 from standfast.ids import ServiceName
 from standfast.linux.shortage import probe_shortage
 from standfast.node.daemon.corosync_subsystem import CorosyncSubsystem
+from standfast.node.daemon.health.alert_service_watch import AlertServiceWatch
 from standfast.node.daemon.health.clock_watch import ClockWatch
 from standfast.node.daemon.health.disk_watch import DiskHealthMonitor
 from standfast.node.daemon.health.drift_watch import ConfigDriftMonitor
@@ -171,6 +172,7 @@ class HealthSubsystem(Subsystem):
         drift: ConfigDriftMonitor,
         incidents: IncidentWarnings,
         readiness: ReadinessSubsystem,
+        alert_service: AlertServiceWatch,
         list_attribute_warnings: WarningSource,
         addresses: NodeAddressCache,
         stall_detector: StallDetector,
@@ -192,11 +194,16 @@ class HealthSubsystem(Subsystem):
         self._drift = drift
         self._incidents = incidents
         self._readiness = readiness
+        self._alert_service = alert_service
         self._list_attribute_warnings = list_attribute_warnings
         self._root = SharedRootWatch(read_mount_table())
         self._disks = DiskHealthMonitor(paths_under(setup.paths.prefix), has_corosync=corosync is not None)
         self._probes = ProbeRunner(
-            self._build_probe_context, create_probes(has_corosync=corosync is not None)
+            self._build_probe_context,
+            {
+                Check.ALERT_SERVICE: alert_service.probe_settings,
+                **create_probes(has_corosync=corosync is not None),
+            },
         )
         self._storage = StorageWatch(self._build_probe_context, select_storage_probes)
         self._list_watcher_items = list_watcher_items
@@ -217,6 +224,7 @@ class HealthSubsystem(Subsystem):
             self._storage_items = (*self._list_watcher_items(), *self._storage.list_items(time.monotonic()))
             self._probe_shortage(time.monotonic())
             self._clock.compare_if_due(self._dispatcher.participant)
+            self._alert_service.count_interval(INTERVAL_S)
             self._watch.report_changes()
             self._history.record_warnings(self._list_warnings())
             self._history.record_storage(self._storage_items)
@@ -246,6 +254,7 @@ class HealthSubsystem(Subsystem):
         yield Check.CONFIG_STORAGE, self._boot_copy.warning
         yield Check.AGENTS, self._delays.describe_shortage(time.monotonic())
         yield Check.CLOCK, self._clock.warning
+        yield Check.ALERT_SERVICE, self._alert_service.warning
         yield Check.DNS, self._addresses.warning
         yield Check.CONFIG_DRIFT, self._drift.warning
 

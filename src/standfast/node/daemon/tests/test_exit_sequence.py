@@ -120,6 +120,7 @@ def end(folder: Path, stop_status: int) -> tuple[ExitReason, bool, list[Answer],
             programs = {kind: AgentProgram(kind, "/") for kind in ("service", "script")}
             history = NodeHistory(place.history)
             desk = CallHandler(
+                record_alert_heartbeat=lambda: None,
                 nodeid=ME,
                 incarnation=me.incarnation,
                 history=history,
