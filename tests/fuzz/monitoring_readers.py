@@ -14,6 +14,8 @@ from standfast.monitoring.snmp_objects import ROOT
 from standfast.node.files import name_resolver
 from standfast.resources.endpoint import parse_endpoint
 from standfast.this_machine import endpoint_probe
+from standfast.wire import acknowledgements
+from standfast.wire.attributes import CLUSTER, NodeAttribute
 
 SETTINGS = b"""[mail]
 host = "mail.example.com"
@@ -33,7 +35,22 @@ def _read_failures(path: Path) -> object:
     return delivery_failures.read_delivery_failures(str(path.parent))
 
 
+def _read_acknowledgement(data: bytes) -> object:
+    name = acknowledgements.build_acknowledgement_write("quorum", None).name
+    return acknowledgements.list_acknowledgements(
+        [NodeAttribute(CLUSTER, name, data.decode(errors="replace"))]
+    )
+
+
 MONITORING_READERS = (
+    Reader(
+        name="the acknowledgement of a problem",
+        writer="an administrator",
+        bytes_max=acknowledgements.BYTES_MAX,
+        sound=st.just(b'{"problem":"quorum","reason":"known","until_s":1,"severity":1,"extent":0}'),
+        read=plain(_read_acknowledgement),
+        covers=("wire/acknowledgements.py:list_acknowledgements",),
+    ),
     Reader(
         name="the reply of an endpoint",
         writer="its server",

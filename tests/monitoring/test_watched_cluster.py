@@ -223,3 +223,27 @@ def test_other_node_sends_while_the_alert_service_of_the_sender_hangs() -> None:
             services[first].send_signal(signal.SIGCONT)
         eventually(lambda: list_sent()[1:], what="the all-clear", within_s=90)
         assert list_sent() == [(second, False), (first, True)]
+        assert any("(lasted at least " in one["text"] for one in chat.taken)
+
+
+def test_acknowledgement_is_stored_withdrawn_and_deleted_at_its_expiry() -> None:
+    with rig("vapp1", token_ms=PATIENT_MS) as cluster:
+        start(cluster)
+        node, key = cluster.owner("web"), "frozen:service:web"
+        node.ask(OperateService(operation=Operation.FREEZE, service=ServiceName("service:web")))
+
+        def run(*words: str) -> int:
+            return subprocess.run(
+                [STANDFAST, "problem", *words], env=node.environment, check=False
+            ).returncode
+
+        def list_reasons() -> list[str]:
+            return [
+                one.acknowledgement.reason for one in node.ask(GetStatus()).problems if one.acknowledgement
+            ]
+
+        assert run("acknowledge", "unknown", "--for=1h", "--reason=backup") == 1
+        assert (run("acknowledge", key, "--for=1h", "--reason=backup"), list_reasons()) == (0, ["backup"])
+        assert (run("unacknowledge", key), list_reasons()) == (0, [])
+        assert run("acknowledge", key, "--for=1s", "--reason=backup") == 0
+        eventually(lambda: not node.ask(GetStatus()).attributes, what="the deletion")

@@ -57,6 +57,7 @@ EXCUSES = {
     "it changes no cluster state, and needs a server that can reload; tests/postgresql runs it": "service reload",
     "it is a `service create` or `resource set` that needs IPVS; tests/machines runs it": "balancer *",
     "it only repeats the readiness checks, or accepts a notice": "service check",
+    "it is an `attribute set` that affects only the status and alerts": "problem *",
     "it is a fixed sequence of moves and fencing, with its own verdict": "cluster test",
 }
 

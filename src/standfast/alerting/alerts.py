@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from standfast.alerting.problem_text import describe_problem, summarize_problem
 from standfast.ledger.instance_names import shorten_names
+from standfast.text import format_duration
 from standfast.wire.health import Problem, ProblemKind, Severity
 
 LASTING_MS = 10_000  # a problem must be present, or absent, this long before the change is reported
@@ -50,6 +51,13 @@ class Alert(Struct, frozen=True, kw_only=True):
     problem: str = ""  # the problem's own key; for an event, what its recurrences have in common
     subjects: tuple[str, ...] = ()  # the services or nodes that have the problem
     reported: frozenset[str] = frozenset()  # all subjects and affected services since it was first reported
+    is_acknowledged: bool = False
+    may_be_older: bool = False  # the alert service was not watching before `since_ms`
+
+    @property
+    def duration_text(self) -> str:
+        """How long the problem has lasted."""
+        return f"{'at least ' if self.may_be_older else ''}{format_duration(self.seen_ms - self.since_ms)}"
 
     @property
     def resolved_text(self) -> str:
@@ -80,7 +88,8 @@ def update_alerts(
     """Return the updated alerts and the notifications to send. Hints and planned work raise no alert.
 
     An outage is reported again when it spreads to further services. A problem is not resolved while it has only
-    become, or been merged into, an outage.
+    become, or been merged into, an outage. An acknowledged problem is reported when its acknowledgement ends, and
+    gets an all-clear only if it has been reported.
     """
     found: dict[Key, Alert] = {}
     news: list[News] = []
@@ -91,7 +100,8 @@ def update_alerts(
             alert = _build_alert(cluster, key, problem, before, now_ms)
             if problem.severity is Severity.DOWN:
                 down.update((cluster.id, name) for name in (problem.key, *_list_subjects(problem)) if name)
-            is_due = not alert.is_told and now_ms - alert.since_ms >= LASTING_MS
+            is_new = not alert.is_told or (before is not None and before.is_acknowledged)
+            is_due = is_new and not alert.is_acknowledged and now_ms - alert.since_ms >= LASTING_MS
             found[key] = replace(alert, is_told=True) if is_due else alert
             if is_due or (before is not None and _has_spread(before, alert)):
                 news.append(News(alert, is_over=False))
@@ -149,6 +159,8 @@ def _build_alert(
         since_ms=before.since_ms if before else now_ms,
         seen_ms=now_ms,
         is_told=before is not None and before.is_told,
+        is_acknowledged=problem.acknowledgement is not None,
+        may_be_older=before is not None and before.may_be_older,
         problem=problem.key,
         # The problem of a fence device is merged into that of its node while the fencing fails.
         subjects=(problem.node,) if problem.kind == ProblemKind.FENCE_DEVICE_FAILED else problem.subjects,

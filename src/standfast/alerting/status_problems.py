@@ -21,6 +21,9 @@ from standfast.alerting.problem_builder import (
 )
 from standfast.alerting.resource_problems import find_resource_problems
 from standfast.alerting.service_problems import find_service_problems, merge_fencing_limits
+from standfast.wire.acknowledgements import (
+    mark_acknowledged,
+)
 from standfast.wire.boot_receipt import RAM_ONLY
 from standfast.wire.control.fencing import FenceReport
 from standfast.wire.control.full_stop import FullStop, StopPhase
@@ -89,12 +92,13 @@ def complete_status(status: Status, reported: Iterable[Problem], fencing: FenceR
         if status.quorate  # otherwise they are part of that problem
     )
     problems = sort_problems_by_severity(merge_equal_problems(merge_fencing_limits(found)))
-    return replace(status, problems=tuple(make_keys_unique(problems)))
+    marked = mark_acknowledged(make_keys_unique(problems), status.attributes, status.time_s)
+    return replace(status, problems=tuple(sorted(marked, key=_rank_problem)))
 
 
 def sort_problems_by_severity(found: Iterable[Problem]) -> tuple[Problem, ...]:
     """Return all problems, worst first, with long texts shortened. Alerting treats an omitted one as resolved."""
-    shown = sorted(found, key=lambda problem: problem.severity)
+    shown = sorted(found, key=_rank_problem)
     return tuple(
         replace(
             one, text=_shorten_text(one.text), state=_shorten_text(one.state), cause=_shorten_text(one.cause)
@@ -115,6 +119,10 @@ def describe_node_state(node: NodeStatus, *, quorate: bool) -> str:
     if node.manager:
         return "member"
     return "joining" if quorate else "no quorum"
+
+
+def _rank_problem(problem: Problem) -> tuple[Severity, bool]:
+    return problem.severity, problem.acknowledgement is not None
 
 
 def _shorten_text(text: str) -> str:

@@ -9,7 +9,6 @@ from urllib.parse import urlsplit
 
 from standfast.alerting.alerts import Alert, News
 from standfast.decoding import collapse_to_line
-from standfast.text import format_duration
 from standfast.wire.health import Severity
 
 TEXT_CHARS_MAX = 990  # escaping can double it, and Discord accepts 2000
@@ -60,7 +59,7 @@ def format_text(news: News) -> str:
         return alert.text
     if not news.is_over or news.is_event:
         return f"{alert.cluster}: {news.text}"
-    duration = "" if news.count else f" (lasted {format_duration(alert.seen_ms - alert.since_ms)})"
+    duration = "" if news.count else f" (lasted {alert.duration_text})"
     return f"{alert.cluster}: resolved: {news.text}{duration}"
 
 

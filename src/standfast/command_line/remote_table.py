@@ -44,6 +44,7 @@ REMOTE_FORMS: tuple[tuple[str, RemoteForm], ...] = (
     ("ccs", RemoteForm(_VIEW, "<word>", requires="--json --lsresourceopts")),
     ("standfast status", RemoteForm(_VIEW, f"<service> --summary --all --watch {_CLUSTAT}")),
     ("standfast wait", RemoteForm(_VIEW, "<service> --timeout --json")),
+    ("standfast problem list", RemoteForm(_VIEW, "--json")),
     ("standfast doctor", RemoteForm(_VIEW, "--json")),
     ("standfast report", RemoteForm(_VIEW, _ANY_REPORT)),
     ("standfast history", RemoteForm(_VIEW, "-n --since --until --json")),
@@ -103,6 +104,8 @@ REMOTE_FORMS: tuple[tuple[str, RemoteForm], ...] = (
     ("standfast node unstandby", RemoteForm(_NODE, "<node> --all --yes --json --wait", dry_run="-n")),
     ("standfast node maintenance on", _NODE_MAINTENANCE),
     ("standfast node maintenance off", _NODE_MAINTENANCE),
+    ("standfast problem acknowledge", RemoteForm(_NODE, "<problem> --for --reason --json", dry_run="-n")),
+    ("standfast problem unacknowledge", RemoteForm(_NODE, "<problem> --json", dry_run="-n")),
     ("standfast daemon restart", RemoteForm(_NODE)),
     ("standfast node debug", RemoteForm(_NODE, "<on|off> --json", dry_run="-n")),
     ("standfast quorum expect", RemoteForm(_NODE, "<votes> --yes --json", dry_run="-n")),
@@ -208,7 +211,7 @@ FILE_PLACEHOLDERS = frozenset({"file", "definition"})
 
 SLASH_PLACEHOLDERS = frozenset(
     {"address", "device", "directory", "label", "mountpoint", "name", "node=disk", "options"}
-    | {"node:name=value", "reason", "service", "service=node", "setting", "value"}
+    | {"node:name=value", "problem", "reason", "service", "service=node", "setting", "value"}
     | {"lsn", "shell-command"}  # the latter is only for forms that need the permission to configure
 )
 """Values that may contain a slash, because the command does not show or run a file of that name."""

@@ -32,7 +32,7 @@ from standfast.monitoring.history_metrics import is_node_fenced_event
 from standfast.operations.status_incidents import is_service_fault
 from standfast.wire.control.monitoring import Link
 from standfast.wire.control.protocol import Status
-from standfast.wire.health import Check, Place, Problem, ProblemKind, Severity
+from standfast.wire.health import Acknowledgement, Check, Place, Problem, ProblemKind, Severity
 from standfast.wire.ledger import WOKE, LedgerLine
 from standfast.wire.protocol_versions import ALERT_FAILOVER_SINCE
 
@@ -111,7 +111,8 @@ def update_alert_state(
     if status is None or status.services is None:
         return known, news  # cluster problems stay open while this node cannot see them
     # Each node alerts about its own links, per peer.
-    found = assess_status(status, look.fencing).problems or ()
+    status = assess_status(status, look.fencing)
+    found = status.problems or ()
     problems = tuple(_append_remedy_text(one) for one in found if one.kind != ProblemKind.LINK)
     occurrences = _omit_unrecovered(occurrences, status)
     known, missed = _update_role(known, status, occurrences, now_ms)
@@ -198,10 +199,14 @@ def _update_role(
         return known, ()
     known = replace(known, events_since_ms=now_ms - HANDOVER_MS)
     if before.sender in senders and before.was_silent:  # that node has sent all that is due
-        return _update_events(known, occurrences, now_ms)[0], ()
-    untold = {key: replace(alert, is_told=False) for key, alert in known.shared.items()}
+        shared = {key: replace(alert, may_be_older=True) for key, alert in known.shared.items()}
+        return _update_events(replace(known, shared=shared), occurrences, now_ms)[0], ()
+    repeated = {problem.key for problem in status.problems or () if problem.acknowledgement is None}
+    untold = {
+        key: replace(alert, is_told=False) for key, alert in known.shared.items() if alert.problem in repeated
+    }
     has_left = any(node.name == before.sender and not node.manager for node in status.nodes)
-    return replace(known, shared=untold), () if has_left else before.all_clears
+    return replace(known, shared=known.shared | untold), () if has_left else before.all_clears
 
 
 def _has_fencing(incident: Incident, result: LedgerLine) -> bool:
@@ -272,7 +277,11 @@ def _update_local_alerts(
     )
     if look.monitoring is None or not look.monitoring.links:  # without data, link alerts stay open
         return replace(known, own=own), [*news]
-    down = (*_find_link_problems(look.monitoring.links, known),)
+    acknowledgement = look.status and _find_link_acknowledgement(look.status, known.node)
+    down = tuple(
+        replace(problem, acknowledgement=acknowledgement)
+        for problem in _find_link_problems(look.monitoring.links, known)
+    )
     links, more = update_alerts(known.links, [_ProblemSource("node", known.cluster, down)], now_ms)
     return replace(known, own=own, links=links), [*news, *more]
 
@@ -302,6 +311,16 @@ def _find_link_problems(links: Sequence[Link], known: NodeAlertState) -> Iterato
         )
         if not link.connected and (link.node in heard or make_alert_key("node", problem) in known.links):
             yield problem
+
+
+def _find_link_acknowledgement(status: Status, me: str) -> Acknowledgement | None:
+    """Return an acknowledgement if all of this node's link problems in the status have one."""
+    found = [
+        problem.acknowledgement
+        for problem in status.problems or ()
+        if problem.kind == ProblemKind.LINK and problem.node == me
+    ]
+    return found[0] if found and all(found) else None
 
 
 def _append_remedy_text(problem: Problem) -> Problem:

@@ -274,6 +274,16 @@ class Place(Struct, frozen=True):
     name: str = ""  # of the node, service or device; "": the page as a whole
 
 
+class Acknowledgement(Struct, frozen=True, kw_only=True):
+    """An operator's note that a problem is known. It applies until a Unix time, unless the problem gets worse."""
+
+    problem: str  # its key
+    reason: str
+    until_s: int
+    severity: Severity  # with `extent`, that of the problem when it was acknowledged
+    extent: int
+
+
 class Problem(Struct, frozen=True, kw_only=True):
     """One root cause, with what it affects and its remedy. `text`, `cure` and `about` repeat other fields."""
 
@@ -297,6 +307,17 @@ class Problem(Struct, frozen=True, kw_only=True):
     risk: str = ""  # what else follows from it, such as "one more node failure would lose quorum"
     advice: str = ""  # what to do by hand, before `remedy` or instead of it
     remedy: Remedy | None = None
+    acknowledgement: Acknowledgement | None = None  # with one, it raises no alert
+
+    @property
+    def extent(self) -> int:
+        """The number of services and nodes that have the problem or are affected."""
+        return len(self.subjects) + len(self.affected)
+
+    @property
+    def urgency(self) -> Severity:
+        """The severity for the cluster's overall health. An acknowledged risk does not count, but an outage does."""
+        return Severity.HINT if self.acknowledgement and self.severity is Severity.DANGER else self.severity
 
     @property
     def headline(self) -> str:

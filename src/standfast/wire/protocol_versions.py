@@ -86,3 +86,4 @@ REPLICA_DRY_RUN_SINCE = 4  # a forced promotion and a reseed have a dry run
 DATA_OPTIONS_SINCE = 5  # the steps on a database take its term, its settings and options for pg_upgrade
 PRIMARY_NAMES_SINCE = 4  # commands have their primary names
 ALERT_FAILOVER_SINCE = 6  # its alert service sends in place of one that is stopped or hangs
+ACKNOWLEDGEMENTS_SINCE = 6  # its status and its alerts respect acknowledged problems

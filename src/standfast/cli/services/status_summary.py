@@ -123,7 +123,7 @@ def _render_selected_services(status: Status, style: SummaryStyle) -> str:
 
 def _render_health(status: Status, services: Sequence[ServiceSummary], style: SummaryStyle) -> list[str]:
     running, enabled = count_running_services(services)
-    worst = min((one.severity for one in status.problems or ()), default=Severity.HINT)
+    worst = min((one.urgency for one in status.problems or ()), default=Severity.HINT)
     if not status.quorate:
         word, colour = "no quorum", _RED
     elif status.services is None:
@@ -149,6 +149,8 @@ def _render_health(status: Status, services: Sequence[ServiceSummary], style: Su
     if status.services is not None:
         none = "all services disabled" if services else "no services"
         counts += f", {running} of {enabled} services running" if enabled else f", {none}"
+    if known := sum(one.acknowledgement is not None for one in status.problems or ()):
+        counts += f", {known} {'problem' if known == 1 else 'problems'} acknowledged"
     lines = _wrap(f"Cluster {status.cluster}: {word} ({counts})", style.columns)
     return [line.replace(f": {word} (", f": {style.paint(word, colour)} (", 1) for line in lines]
 
@@ -172,6 +174,11 @@ def _render_problem(problem: Problem, status: Status, style: SummaryStyle) -> li
         "Logs": format_logs_command(problem),
         "Remedy": problem.advice,
     }
+    if known := problem.acknowledgement:
+        fields = {
+            "Acknowledged": f"{known.reason} (until {format_local_time(known.until_s * 1000)})",
+            **fields,
+        }
     for title, text in fields.items():
         lines += (
             indent + line for line in _wrap(text and f"{title}: {shorten_names(text)}", width, indent="  ")

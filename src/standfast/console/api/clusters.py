@@ -18,8 +18,11 @@ from standfast.console.work.commands import build_dry_run
 from standfast.console.work.task import Task
 from standfast.console.work.task_access import mask_arguments
 from standfast.ids import ServiceName
-from standfast.wire.control.protocol import ServiceStatus
-from standfast.wire.health import Problem, ServiceCondition
+from standfast.wire.acknowledgements import (
+    list_acknowledgements,
+)
+from standfast.wire.control.protocol import NOTE_CHARS_MAX, ServiceStatus
+from standfast.wire.health import Acknowledgement, Problem, ServiceCondition
 from standfast.wire.management.ricci import Right
 from standfast.wire.storage_overview import StorageOverview, build_storage_overview
 
@@ -119,6 +122,46 @@ def _build_unknown_row(name: ServiceName) -> ServiceStatus:
 async def _list_problems(visit: RequestContext) -> tuple[Problem, ...]:
     """List a cluster's problems, worst first: one for each root cause, with its remedy."""
     return visit.console.clusters.get_status(visit.cluster).problems
+
+
+class ProblemKey(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """The `key` of a problem."""
+
+    problem: Annotated[str, Meta(pattern="^[^-]")]
+
+
+class NewAcknowledgement(ProblemKey, frozen=True, kw_only=True):
+    """The `key` of a problem, and for how long (such as "2h") and why it is acknowledged."""
+
+    duration: Annotated[str, Meta(pattern="^[1-9][0-9]{0,5}[smhdw]$")]
+    reason: Annotated[str, Meta(min_length=1, max_length=NOTE_CHARS_MAX)]
+
+
+@ENDPOINTS.route("GET", "/clusters/{cluster}/acknowledgements", Right.VIEW)
+async def _list_acknowledgements(visit: RequestContext) -> list[Acknowledgement]:
+    """List a cluster's acknowledgements, including those of problems that are resolved."""
+    status = visit.console.clusters.get_status(visit.cluster).status
+    return [] if status is None else list_acknowledgements(status.attributes)
+
+
+@ENDPOINTS.route("POST", "/clusters/{cluster}/acknowledgements", Right.NODE_CMD)
+async def _acknowledge_problem(visit: RequestContext, new: NewAcknowledgement) -> Task:
+    """Acknowledge a problem, so that it raises no alert for a time."""
+    return _start_problem_command(
+        visit, "acknowledge", new.problem, f"--for={new.duration}", f"--reason={new.reason}"
+    )
+
+
+@ENDPOINTS.route("POST", "/clusters/{cluster}/acknowledgements/withdraw", Right.NODE_CMD)
+async def _withdraw_acknowledgement(visit: RequestContext, key: ProblemKey) -> Task:
+    """Withdraw the acknowledgement of a problem."""
+    return _start_problem_command(visit, "unacknowledge", key.problem)
+
+
+def _start_problem_command(visit: RequestContext, *words: str) -> Task:
+    arguments = ("standfast", "problem", *words)
+    visit.audit_action = " ".join(arguments)
+    return visit.console.commands.start_task(visit.cluster, arguments, visit.requester)
 
 
 @ENDPOINTS.route("GET", "/clusters/{cluster}/services", Right.VIEW)

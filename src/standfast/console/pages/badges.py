@@ -207,7 +207,7 @@ def get_cluster_badge(cluster: ClusterPicture, now_ms: int) -> Badge:
         return Badge("unknown", "Stale")
     if not cluster.quorate:
         return Badge("bad", "No quorum")
-    worst = cluster.problems[0].severity if cluster.problems else Severity.HINT
+    worst = cluster.problems[0].urgency if cluster.problems else Severity.HINT
     if worst is Severity.HINT:
         managed = (
             Badge("busy", "In transition") if has_pending_endpoint(cluster) else Badge("good", "Healthy")

@@ -67,7 +67,7 @@ def pair_problems(
 def sort_all_problems(clusters: Iterable[ClusterPicture]) -> list[tuple[ClusterPicture, Problem]]:
     """Return the problems of these clusters, the most severe and then the most extensive first."""
     pairs = (pair for cluster in clusters for pair in pair_problems(cluster, cluster.problems))
-    return sorted(pairs, key=lambda pair: (pair[1].severity, -len(pair[1].subjects) - len(pair[1].affected)))
+    return sorted(pairs, key=lambda pair: (pair[1].urgency, -pair[1].extent))
 
 
 def collect_explained(problems: Iterable[Problem]) -> set[str]:

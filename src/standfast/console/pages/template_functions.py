@@ -24,6 +24,7 @@ from standfast.console.pages.actions.bulk_actions import (
 )
 from standfast.console.pages.actions.clone_actions import list_clone_actions, list_copy_actions
 from standfast.console.pages.actions.consequences import summarize_interruptions
+from standfast.console.pages.actions.problem_actions import find_acknowledgement_action
 from standfast.console.pages.actions.service_actions import list_service_actions
 from standfast.console.pages.actions.storage_actions import list_storage_actions
 from standfast.console.pages.diagram import truncate_text
@@ -152,7 +153,7 @@ def summarize_health(clusters: Iterable[ClusterPicture]) -> str:
     known = list(clusters)
     if not known:
         return "No clusters yet"
-    found = [problem.severity for cluster in known for problem in cluster.problems]
+    found = [problem.urgency for cluster in known for problem in cluster.problems]
     down, danger = found.count(Severity.DOWN), found.count(Severity.DANGER)
     if down:
         return "1 critical problem" if down == 1 else f"{down} critical problems"
@@ -236,6 +237,7 @@ TEMPLATE_GLOBALS: Mapping[str, object] = {
     "get_cluster_badge": badges.get_cluster_badge,
     "cluster_url": cluster_url,
     "count_service_badges": badges.count_service_badges,
+    "find_acknowledgement_action": find_acknowledgement_action,
     "find_remedy_action": find_remedy_action,
     "truncate_text": truncate_text,
     "describe_daemon_state": describe_daemon_state,

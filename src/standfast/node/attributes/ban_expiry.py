@@ -1,4 +1,4 @@
-"""Deletes expired bans. One node with a trustworthy clock does so, which makes a ban end on all nodes at once."""
+"""Deletes expired bans and acknowledgements. One node with a trustworthy clock does so, for all nodes at once."""
 
 import asyncio
 import time
@@ -10,6 +10,10 @@ from standfast.cluster.participant import Participant
 from standfast.cluster.replication.replica import get_coordinator
 from standfast.errors import RefusedError
 from standfast.node.attributes.writer import AttributeWriter
+from standfast.wire.acknowledgements import (
+    build_acknowledgement_write,
+    list_acknowledgements,
+)
 from standfast.wire.bans import build_ban_write, list_bans
 from standfast.wire.health import Check
 
@@ -36,19 +40,30 @@ class BanExpiry:
             self._schedule_check()
 
     def _schedule_check(self) -> None:
-        self._timer = self._timer or asyncio.get_running_loop().call_later(CHECK_S, self._delete_expired_bans)
+        self._timer = self._timer or asyncio.get_running_loop().call_later(CHECK_S, self._delete_expired)
 
-    def _delete_expired_bans(self) -> None:
+    def _delete_expired(self) -> None:
         self._timer = None
         may_write = (
             self._is_clock_steady() and self._is_responsible() and not self._writer.describe_obstacle()
         )
-        for ban in list_bans(self._writer.list_attributes()):
-            if ban.until_s:
-                self._schedule_check()
-                if may_write and ban.until_s <= time.time():
-                    with suppress(RefusedError):  # the next check retries
-                        self._writer.submit(build_ban_write(ban, is_cleared=True))
+        attributes = self._writer.list_attributes()
+        deletions = [
+            *(
+                (ban.until_s, build_ban_write(ban, is_cleared=True))
+                for ban in list_bans(attributes)
+                if ban.until_s
+            ),
+            *(
+                (one.until_s, build_acknowledgement_write(one.problem, None))
+                for one in list_acknowledgements(attributes)
+            ),
+        ]
+        for until_s, deletion in deletions:
+            self._schedule_check()
+            if may_write and until_s <= time.time():
+                with suppress(RefusedError):  # the next check retries
+                    self._writer.submit(deletion)
 
     def _is_clock_steady(self) -> bool:
         before_s, self._boot_s = self._boot_s, _read_boot_time_s()

@@ -24,6 +24,9 @@ from standfast.node.control.peer_credentials import AccessLevel
 from standfast.services.state.record import ServiceRecord
 from standfast.text import format_duration
 from standfast.wire import attributes
+from standfast.wire.acknowledgements import (
+    list_acknowledgements,
+)
 from standfast.wire.bans import Ban, list_bans
 from standfast.wire.control import config, daemon, fencing, locks, rollout
 from standfast.wire.control import protocol as control
@@ -119,6 +122,10 @@ def _list_attribute_changes(call: attributes.SetAttribute, context: CallContext)
             text = f"clear the ban of {ban.service} from {ban.node}"
         previous = [f"banned{_describe_ban_time(one, context.now_s)}" for one in list_bans(old)]
         yield Change(ban.service, text, "".join(previous) or ("not banned" if state else ""))
+        return
+    for one in list_acknowledgements([write] if write.value else old):
+        text = f"acknowledge {one.problem}: {one.reason}"
+        yield Change(context.session.config.name, text if write.value else f"unacknowledge {one.problem}")
         return
     if write.name == MAINTENANCE_ATTRIBUTE:
         text = f"{'begin' if write.value else 'end'} the maintenance of {write.node}"

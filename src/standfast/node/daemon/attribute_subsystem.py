@@ -26,6 +26,9 @@ from standfast.node.daemon.exit_reason import ExitReason, Left, Told
 from standfast.node.daemon.runtime import DaemonRuntime
 from standfast.node.daemon.startup_inputs import build_helper_environment
 from standfast.node.daemon.subsystem import Subsystem
+from standfast.wire.acknowledgements import (
+    ACKNOWLEDGED_PREFIX,
+)
 from standfast.wire.attributes import (
     CLUSTER,
     AttributeCall,
@@ -201,6 +204,8 @@ def _describe_write(attribute: NodeAttribute) -> str:
         if attribute.value is None:
             return f"the ban of {ban.service} from {ban.node} was cleared"
         return f"{ban.service} was banned from {ban.node}"
+    if attribute.name.startswith(ACKNOWLEDGED_PREFIX):
+        return "a problem was acknowledged" if attribute.value else "an acknowledgement was withdrawn"
     change = "deleted" if attribute.value is None else f"set to {attribute.value!r}"
     return f"{attribute.name} of {attribute.node or 'the cluster'} was {change}"
 

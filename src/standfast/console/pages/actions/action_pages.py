@@ -13,6 +13,7 @@ from standfast.console.pages.actions.action import Action, Values, build_preview
 from standfast.console.pages.actions.ban_actions import map_ban_actions
 from standfast.console.pages.actions.clone_actions import list_clone_actions
 from standfast.console.pages.actions.consequences import PredictedEffects
+from standfast.console.pages.actions.problem_actions import find_acknowledgement_action
 from standfast.console.pages.actions.service_actions import list_service_actions
 from standfast.console.pages.actions.storage_actions import list_storage_actions
 from standfast.console.pages.badges import label_service
@@ -101,6 +102,7 @@ def _find_action(cluster: ClusterPicture, key: str, name: str, values: Values) -
         *actions.list_cluster_actions(cluster, values),
         *actions.list_fencing_actions(cluster),
         *map_ban_actions(cluster).values(),
+        *filter(None, [find_acknowledgement_action(cluster, name, values)]),
         *list_storage_actions(cluster, values),
     ]
     for service in cluster.rows:
