@@ -88,7 +88,9 @@ def list_senders(status: Status) -> list[str]:
         stalled = _find_warned_nodes(status, Check.DISK_SLOW, Check.DISK_FAILURE)
         earlier = (node for node in members if node.release != release)
         unable.update(node.name for node in earlier if node is not members[0] or node.name in stalled)
-    return [node.name for node in members if node.name not in unable]
+    able = [node.name for node in members if node.name not in unable]
+    without_log = _find_warned_nodes(status, Check.DISK_FAILURE)  # these see problems, but no new events
+    return [name for name in able if name not in without_log] or able
 
 
 def drop_unsent_alerts(known: NodeAlertState) -> NodeAlertState:

@@ -231,6 +231,7 @@ def test_next_node_reports_that_the_sender_cannot_deliver(me, sent) -> None:
         ("old new new", Check.DNS, "vapp1"),
         ("old new new", Check.DISK_SLOW, "vapp2"),
         ("new old new", Check.DISK_SLOW, "vapp1"),
+        ("new old new", Check.DISK_FAILURE, "vapp3"),
         ("new old new", Check.ALERT_SERVICE, "vapp3"),
     ],
 )
