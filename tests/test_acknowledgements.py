@@ -23,7 +23,7 @@ NODE = Acknowledgement(
 )
 WEB = replace(NODE, problem="service:web", severity=Severity.DOWN)
 OFFLINE, DOWN = look(STARTED, joined=(1, None)), look(STOPPED)
-TEXT = "service:web is not running"
+TEXT = "web: stopped"
 API = "/api/clusters/votus/acknowledgements"
 REQUEST = {"problem": "node:vapp2", "duration": "2h", "reason": "known"}
 

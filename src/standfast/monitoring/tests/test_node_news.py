@@ -205,19 +205,19 @@ def warn(seen: PollResult, check: Check = Check.ALERT_SERVICE) -> PollResult:
 def test_next_node_sends_while_the_alert_service_is_stopped_and_its_return_repeats_nothing() -> None:
     second = look(STOPPED, me=2)
     assert told((0, second), (30, warn(second)), (100, second), (120, look(STARTED, me=2))) == [
-        (30, "service:web is not running"),
+        (30, "web: stopped"),
         (40, "vapp1: alert-service"),
     ]
     assert told((84, warn(look(STOPPED))), (100, look(STOPPED)), (120, look(STARTED)), ledger=night()) == [
         (109, "resolved: vapp1: alert-service"),
-        (129, "resolved: service:web is not running"),
+        (129, "resolved: web: stopped"),
     ]
 
 
 def test_all_clear_that_a_silent_sender_has_missed_is_sent() -> None:
     healthy = look(STARTED, me=2)
     found = told((0, look(STOPPED, me=2)), (20, healthy), (50, warn(healthy)))
-    assert found[0] == (50, "resolved: service:web is not running")
+    assert found[0] == (50, "resolved: web: stopped")
 
 
 @pytest.mark.parametrize(("me", "sent"), [(2, [(10, "vapp1: alert-delivery")]), (3, [])])
