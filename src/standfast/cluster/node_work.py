@@ -83,6 +83,7 @@ class NodeWork(Struct, frozen=True, kw_only=True):
     epoch_kept: Epoch = Epoch()
     keeping: Epoch | None = None
     keep_again_ms: int | None = None
+    stop_again_ms: dict[ServiceName, int] = {}  # when each failed stop is retried
     asked: tuple[OperatorRequest, ...] = ()
     remarks: tuple[Remark, ...] | None = None  # this node's health warnings; None: not checked yet
     storage: tuple[StorageItem, ...] = ()
@@ -180,7 +181,7 @@ def record_work_result(
     if phase is Phase.STOPPED or (work.phase is Phase.CHANGING and ok and not unchanged):
         done = replace(done, found=(), outdated=False)
     if work.phase is Phase.STOPPING and phase is Phase.STOPPED:
-        done = replace(done, text="", warning=text)
+        done = replace(done, text="", warning=text, retry_delay_ms=0)
     return put_service_work(own_work, done)
 
 
@@ -390,6 +391,7 @@ def _begin_service_work(work: ServiceWork, task: _ServiceWorkTask) -> ServiceWor
                 stopped_failure=work.failure or "",
                 stopped_in_view=task.unstored_view or work.stopped_in_view,
                 retried_for=task.retry_for or work.retried_for,
+                is_retry_due=False,
             )
         case tasks.InitializeService() | tasks.ReleaseService():
             return replace(work, phase=Phase.STOPPING)

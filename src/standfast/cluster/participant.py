@@ -59,6 +59,7 @@ from standfast.cluster.replication.view_opening import OPEN_WAIT_MS
 from standfast.cluster.roles.role_work import record_withdrawals
 from standfast.cluster.services.agent_failures import remember_agent_failure
 from standfast.cluster.services.services_to_reconcile import ServiceComparison, compare_services
+from standfast.cluster.services.stop_retries import update_stop_retries
 from standfast.cluster.services.unreported_failures import list_unreported_failures
 from standfast.cluster.state import GRACE_MS, ClusterState
 from standfast.cluster.store import store_writing
@@ -195,6 +196,7 @@ def next_wake_ms(node: Participant, local_ms: int) -> int | None:
     times = [
         node.gap_until_ms,
         *node.stop_deadlines.values(),
+        *node.own_work.stop_again_ms.values(),
         node.store_work.retry_at_ms,
         *node_work.list_write_and_offer_retry_ms(node.own_work),
     ]
@@ -479,6 +481,8 @@ def _reconcile_local_work(node: Participant, local_ms: int, effects: list[Effect
         effects.append(switch)
     allowed = compute_permission(node)
     own_work = _stop_frozen_services(session, own_work, allowed, effects)
+    if own_work.stop_again_ms:
+        own_work = update_stop_retries(own_work, own_work.stop_again_ms, local_ms)
     if state is not None and allowed.begun:
         services = compare_services(state.services, own_work.services, session.me.nodeid, node.services)
         if services.open and (removed := services.list_removed_services()):
@@ -492,6 +496,8 @@ def _reconcile_local_work(node: Participant, local_ms: int, effects: list[Effect
     if state is not None and state.notifications:
         own_work = record_withdrawals(own_work, wanted.entries)
     own_work = _start_tasks(session, own_work, wanted.tasks, effects)
+    if services is not None and (broken := services.list_failed_stops()):
+        own_work = update_stop_retries(own_work, broken, local_ms)
     node, entries = _collect_reports(node, own_work, wanted)
     if allowed.begun and (entries or node.reported):
         node = _send_reports(node, entries, effects)

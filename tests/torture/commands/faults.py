@@ -33,11 +33,21 @@ def mistype_parameter(trial: CommandTrial, rng: Random) -> None:
 
 
 def fail_stop(trial: CommandTrial, rng: Random) -> None:
-    """Make a crashed service fail to stop. It stays `failed` until it is repaired."""
+    """Make a crashed service fail to stop. Then either repair it, or let the cluster repeat the stop."""
     service = choose_service(trial, rng, ("app", "sidecar", "batch"))
     inject_fault(trial, service, "broken-stop")
     _crash_instance(trial, service)
     trial.workload.clear_fault(service, "broken-stop")
+    if service not in trial.list_failed() or "block" in trial.configuration.policy.services[service].options:
+        return
+    if rng.random() < 0.5:
+        _repair_failed(trial, rng, service)
+        return
+    with trial.run_step("a wait for the next stop attempt") as step:
+        step.disturbed.add(service)  # it continues as after a fencing
+        trial.await_condition(
+            f"the stop of {service} is not repeated", lambda: not list_nodes(service, trial.judge.broken)
+        )
 
 
 def outlast_retries(trial: CommandTrial, rng: Random) -> None:

@@ -34,6 +34,10 @@ class ServiceComparison(Struct, frozen=True, kw_only=True):
         """Return the record and local work of each service that needs reconciliation, sorted by name."""
         return [self.open[name] for name in sorted(self.open)] if self.open else []
 
+    def list_failed_stops(self) -> list[ServiceName]:
+        """Return the services whose last stop on this node has failed."""
+        return [work.name for _, work in self.open.values() if work.phase is Phase.BROKEN]
+
     def list_removed_services(self) -> list[ServiceName]:
         """Return the services that are stopped here and no longer have a record."""
         if not self.open:

@@ -198,7 +198,7 @@ class ServiceSubsystem(Subsystem):
             )
 
     def _may_self_fence(self, service: ServiceName) -> bool:
-        """Return False if the service has already reset a node, or stops because of an endpoint.
+        """Return False if the service has already reset a node, stops because of an endpoint, or repeats a stop.
 
         Without quorum it may always, since the others may take over at any time.
         """
@@ -207,7 +207,11 @@ class ServiceSubsystem(Subsystem):
         return (
             state is None
             or not compute_permission(participant).may_act
-            or not (find_caused_fencing(state, service) or is_interrupted_by_endpoint(state, service))
+            or not (
+                find_caused_fencing(state, service)
+                or is_interrupted_by_endpoint(state, service)
+                or participant.own_work.get_service(service).retry_delay_ms
+            )
         )
 
     def _handle_unit_failure(self, unit: str) -> None:

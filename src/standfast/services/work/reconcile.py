@@ -106,6 +106,8 @@ class ServiceWork(Struct, frozen=True, kw_only=True):
         0  # the definition for which the leftovers were stopped ahead of the rest of the change
     )
     retried_for: int = 0  # the definition for which a failed stop was last retried
+    retry_delay_ms: int = 0  # the last delay that has passed since a failed stop; 0 once a stop succeeds
+    is_retry_due: bool = False  # no stop has begun since that delay ended
     notified: str = ""  # the key of the last notification that began
     notifying: bool = False
     withdrawn: str = ""  # the key of the last phase of a notification barrier that this node withdrew from
@@ -438,7 +440,12 @@ def _reconcile_not_owned(
                 record, work
             )  # the node stays in may_run_on until a stop succeeds
         return CleanupFailed(service=record.name, generation=record.generation, text=work.text)
-    if work.slow and me in record.may_run_on and (me, work.slow) not in record.delays:
+    if (
+        work.slow
+        and not work.retry_delay_ms
+        and me in record.may_run_on
+        and (me, work.slow) not in record.delays
+    ):
         return ProbeDelayed(service=record.name, generation=record.generation, text=work.slow)
     return _stop_if_needed(work, record.generation, "it is not assigned to this node")
 

@@ -1,0 +1,51 @@
+"""Repeats a failed stop with a backoff, so that a service recovers once the cause has gone.
+
+The retry is local work. The record stays failed until the node reports a complete stop, and then continues as after a
+fencing of that node.
+"""
+
+from collections.abc import Iterable
+
+from msgspec.structs import replace
+
+from standfast.cluster.node_work import NodeWork, put_service_work
+from standfast.cluster.state import ClusterState
+from standfast.conf.policy_model import OnFail
+from standfast.ids import NodeId, ServiceName
+from standfast.services.instance_index import index_instances
+from standfast.services.state.on_fail import is_left_untouched
+from standfast.services.state.record import ServiceRecord, ServiceState
+from standfast.services.work.reconcile import Phase, ServiceWork
+from standfast.services.work.tasks import StopService
+
+STOP_RETRY_MS = 30_000  # the first delay, which doubles with each retry
+STOP_RETRY_MS_MAX = 300_000
+
+
+def update_stop_retries(own_work: NodeWork, names: Iterable[ServiceName], local_ms: int) -> NodeWork:
+    """Start the delay of each failed stop that has none, and mark those whose delay has ended as due."""
+    deadlines = {}
+    for work in map(own_work.get_service, names):
+        if work.phase is not Phase.BROKEN or work.is_retry_due:
+            continue
+        delay_ms = min(2 * work.retry_delay_ms or STOP_RETRY_MS, STOP_RETRY_MS_MAX)
+        deadline_ms = own_work.stop_again_ms.get(work.name, local_ms + delay_ms)
+        if deadline_ms > local_ms:
+            deadlines[work.name] = deadline_ms
+        else:
+            own_work = put_service_work(own_work, replace(work, is_retry_due=True, retry_delay_ms=delay_ms))
+    return own_work if deadlines == own_work.stop_again_ms else replace(own_work, stop_again_ms=deadlines)
+
+
+def retry_failed_stop(
+    record: ServiceRecord | None, work: ServiceWork, state: ClusterState, me: NodeId
+) -> StopService | None:
+    """Return the stop for a due retry, unless an operator has blocked, disabled, frozen or locked the service."""
+    if record is None or record.state is not ServiceState.FAILED or record.failed_stop is None:
+        return None
+    if work.phase is not Phase.BROKEN or record.intent is not None or record.frozen or state.locked:
+        return None
+    service = index_instances(state.config).get(record.name)
+    if is_left_untouched(record, me) or (service is not None and service.on_fail is OnFail.BLOCK):
+        return None
+    return StopService(service=record.name, generation=record.generation, because="its last stop failed")
