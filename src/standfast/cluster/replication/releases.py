@@ -129,7 +129,7 @@ FIELDS_SINCE: dict[str, int] = {
     "Evaluated.attempt_on": 4,
     "Remark.fields": 4,
     "ReadinessFinding.kind": 6,
-    "CheckReadiness.nodes": 6,
+    "check-readiness.nodes": 6,
     "WarningFields.blocks_store": 6,
     "ReplicaReport.conditions": 4,
     "ReplicaReport.is_preparing": 4,
