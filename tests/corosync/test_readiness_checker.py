@@ -382,6 +382,18 @@ def test_unit_or_guest_is_a_duplicate_only_while_another_node_runs_its_service(n
     ]
 
 
+def test_mariadb_is_asked_for_its_default_data_directory(node):
+    node.write(
+        "/t/ubuntu/mariadbd",
+        '#!/bin/sh\n/usr/sbin/mariadbd "$@" | sed s,/var/lib/mysql,/var/lib/mariadb,\n',
+        0o755,
+    )
+    node.write("/t/ubuntu/my.cnf", "")
+    request = build_request(build_service("mariadb config_file=/t/ubuntu/my.cnf"))
+    result = run_checker(replace(request, path=f"/t/ubuntu:{request.path}"), node.within)["web"]
+    assert summarize(result) == "not-ready: /var/lib/mariadb is missing"
+
+
 def test_slapd_that_may_not_read_the_temporary_copy_leaves_the_result_unknown(node):
     node.write("/t/confined/slapd", '#!/bin/sh\nexec setpriv --reuid=nobody /usr/sbin/slapd "$@"\n', 0o755)
     request = build_request(build_service("openldap"))

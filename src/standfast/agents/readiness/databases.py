@@ -23,6 +23,7 @@ from standfast.agents.readiness.programs import (
     run_query,
 )
 from standfast.agents.readiness.servers import require_server_program
+from standfast.agents.servers.mysql import query_default_data_directory
 
 _POSTGRES_PROGRAMS = ("usr/lib/postgresql/{}/bin/postgres", "usr/pgsql-{}/bin/postgres")
 _POSTGRES_VERSION = re.compile(r"/(?:etc|var/lib)/postgresql/([\d.]+)/")
@@ -58,7 +59,9 @@ def check_mysql(check: Inspection) -> None:
     settings = {
         name.replace("_", "-"): value for name, _, value in (one.strip().partition("=") for one in words)
     }
-    check.require_data_directory(settings.get("datadir") or "/var/lib/mysql", account)
+    check.require_data_directory(
+        settings.get("datadir") or check.batch.look_up(query_default_data_directory, program), account
+    )
     for directory in settings.get("tmpdir", "").split(":"):
         if directory.startswith("/") and not directory.startswith(("/run/", "/var/run/")):
             check.require_data_directory(directory, account)

@@ -28,12 +28,14 @@ from standfast.agents.servers.default_sockets_and_pid_files import (
 from standfast.agents.servers.listening import ProtocolProbe
 from standfast.agents.servers.server_process import Command, find_main_pid
 from standfast.agents.servers.unit_environment import build_rlimit_at_least, list_login_variables
+from standfast.linux.programs import try_program
 from standfast.this_machine.mysql_handshake import build_login_packet
 from standfast.wire.paths import quote_file_name
 
 PACKAGE = "mariadb-server"
 USER = "mysql"
-DATA = "/var/lib/mysql"
+DATA = "/var/lib/mysql"  # if the server does not name its own default
+HELP_S_MAX = 10.0
 SOCKET_OF_DEBIAN = "/run/mysqld/mysqld.sock"
 SOCKET_OF_RED_HAT = "/var/lib/mysql/mysql.sock"
 PID_FILE = Path("/run/mysqld/mysqld.pid")
@@ -59,8 +61,9 @@ def _build_command(env: Mapping[str, str], out: TextIO) -> Command:
         PACKAGE, "mariadbd", "mysqld", "/usr/libexec/mariadbd", "/usr/libexec/mysqld"
     )
     settings = _read_server_settings(program, config, options)
+    settings["datadir"] = settings.get("datadir") or query_default_data_directory(program)
     try:
-        log_names = build_log_name_options(Path(settings.get("datadir") or DATA), settings)
+        log_names = build_log_name_options(Path(settings["datadir"]), settings)
     except OSError as error:
         raise OperationError(Exit.GENERIC, f"cannot read {error.filename}: {error.strerror}") from None
     own_socket = _choose_socket_option(env, program, settings, out)
@@ -82,6 +85,16 @@ def _build_command(env: Mapping[str, str], out: TextIO) -> Command:
         package=PACKAGE,
         logs=_list_error_logs(settings),
     )
+
+
+def query_default_data_directory(program: str) -> str:
+    """Return the server's built-in data directory. It is asked as nobody, because `--help` creates a file there."""
+    user = ("setpriv", "--reuid=65534", "--regid=65534", "--clear-groups") if os.geteuid() == 0 else ()
+    done = try_program(
+        (*user, program, "--no-defaults", "--skip-grant-tables", "--help", "--verbose"), timeout_s=HELP_S_MAX
+    )
+    found = re.search(r"(?m)^datadir +(/.*?)/?$", done.stdout if done else "")
+    return found[1] if found else DATA
 
 
 def _read_server_settings(program: str, config: str, options: list[str]) -> dict[str, str]:
@@ -120,7 +133,7 @@ def _list_error_logs(settings: Mapping[str, str]) -> tuple[str, ...]:
     if "log-error" not in settings:
         return ()
     log = Path(
-        settings.get("datadir") or DATA,
+        settings["datadir"],
         settings["log-error"] or f"{os.uname().nodename.partition('.')[0]}.err",
     )
     return (str(log if log.suffix else log.with_suffix(".err")),)
