@@ -2,7 +2,7 @@
 
 from msgspec import json
 from msgspec.structs import replace
-from tests.contract.agents.conformance.entry import FREEZE, Entry, Reload
+from tests.contract.agents.conformance.entry import FREEZE, Entry, Reload, Sample
 from tests.processes.agents.applications import SKIP_JARS, ZONE, file
 
 from standfast.wire.replica_agent import ORDER_VARIABLE, ReplicaOrder
@@ -23,16 +23,36 @@ def require_closed(port: int) -> str:
     return f"if bash -c ': </dev/tcp/$ADDRESS/{port}'; then exit 1; fi"
 
 
-def append_to(path: str, valid: str, invalid: str, is_changed: str) -> Reload:
+def append_to(path: str, valid: str, invalid: str, is_changed: str, make_inapplicable: str = "") -> Reload:
     """Return a reload that appends lines to a file."""
     return Reload(
         change=file(f">{path}", f"{valid}\n"),
         is_changed=is_changed,
         invalidate=file(f">{path}", f"{invalid}\n"),
         repair=f"sed -i '$d' {path}",
+        make_inapplicable=make_inapplicable,
     )
 
 
+def list_samples(path: str, *broken: str, valid: str = "") -> tuple[Sample, ...]:
+    """Return samples for one file."""
+    return (*(Sample(path, text) for text in broken), *([Sample(path, valid, starts=True)] if valid else []))
+
+
+def render_tls_hosts(second_key: str) -> str:
+    """Return two Apache hosts, with the certificates a and b."""
+    return "LoadModule ssl_module /usr/lib/apache2/modules/mod_ssl.so\n" + "".join(
+        f"<VirtualHost *:443>\nServerName {name}\nSSLEngine on\n"
+        f"SSLCertificateFile /srv/{name}.crt\nSSLCertificateKeyFile /srv/{key}.key\n</VirtualHost>\n"
+        for name, key in (("a", "a"), ("b", second_key))
+    )
+
+
+CERTIFICATES = """for n in a b; do
+openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=$n -keyout /srv/$n.key -out /srv/$n.crt
+done
+openssl genpkey -algorithm ed25519 -out /srv/other-type.key
+"""
 APACHE_SITE = """Listen 127.0.0.1:8081
 <IfModule absent_module>
 Listen 8082
@@ -46,7 +66,8 @@ ScriptAliasMatch ^/$ /usr/lib/cgi-bin/hang
 APACHE = Entry(
     type="apache",
     logs="/var/log/apache2/*.log",
-    setup="mkdir -p /usr/lib/cgi-bin; cd /usr/lib/cgi-bin\n"
+    setup=CERTIFICATES
+    + "mkdir -p /usr/lib/cgi-bin; cd /usr/lib/cgi-bin\n"
     + file("page", "#!/bin/sh\necho Content-Type: text/plain; echo; echo row\n")
     + file("hang", "#!/bin/sh\nexec sleep 999\n")
     + file("/etc/apache2/sites-enabled/site.conf", APACHE_SITE)
@@ -61,6 +82,13 @@ APACHE = Entry(
         "Nonsense",
         f"{GET} $ADDRESS/new",
     ),
+    samples=list_samples(
+        "/etc/apache2/apache2.conf",
+        "Nonsense",
+        render_tls_hosts("a"),
+        render_tls_hosts("other-type"),
+        valid=render_tls_hosts("b"),
+    ),
     own_unit="apache2",
 )
 
@@ -71,7 +99,21 @@ NGINX = Entry(
     fault=hide("/etc/nginx", "/var/www"),
     slow_down=FREEZE,
     reload=append_to(
-        "/etc/nginx/sites-enabled/new", "server { listen 81; return 200; }", "nonsense;", f"{GET} $ADDRESS:81"
+        "/etc/nginx/sites-enabled/new",
+        "server { listen 81; return 200; }",
+        "nonsense;",
+        f"{GET} $ADDRESS:81",
+        'sed -i "s/listen 81/listen $ADDRESS:81/" /etc/nginx/sites-enabled/new',
+    ),
+    samples=list_samples(
+        "/etc/nginx/sites-available/default",
+        "nonsense;",
+        "proxy_cache_path /gone/cache keys_zone=pages:1m;",
+        "limit_req zone=gone;",
+        "proxy_cache gone;",
+        "server { listen 10.77.0.99:82; }",
+        valid="proxy_cache_path /srv/cache keys_zone=pages:1m; proxy_cache pages; limit_req burst=5 zone=slow;"
+        "limit_req_zone $uri zone=slow:1m rate=9r/s; server { listen 10.77.0.1:82; proxy_cache off; }",
     ),
     own_unit="nginx",
 )
@@ -100,6 +142,7 @@ NAMED = Entry(
         "nonsense;",
         f"{DIG} table.example @$ADDRESS | grep row",
     ),
+    samples=list_samples("/etc/bind/named.conf", "nonsense;"),
     own_unit="named",
 )
 
@@ -116,6 +159,7 @@ SAMBA = Entry(
         "read only = perhaps",
         "smbclient -s /dev/null -N //$ADDRESS/new -c ls",
     ),
+    samples=list_samples("/etc/samba/smb.conf", "[unclosed"),
     own_unit="smbd",
 )
 
@@ -127,6 +171,7 @@ OPENLDAP = Entry(
     },
     serves="for url in ldap://$ADDRESS ldapi:/// ldap://127.0.0.1:390; do ldapwhoami -x -H $url; done\n"
     + require_closed(390),
+    samples=list_samples("/etc/ldap/slapd.d/cn=config.ldif", "olcThreads: many"),
     fault=hide("/etc/ldap", "/var/lib/ldap"),
     slow_down=FREEZE,
 )
@@ -135,6 +180,12 @@ MARIADB = Entry(
     type="mariadb",
     logs="/var/log/cluster/resources/*.log",
     serves="mariadb -e 'SELECT 1'; bash -c ': </dev/tcp/$ADDRESS/3306'",
+    samples=list_samples(
+        "/etc/mysql/my.cnf",
+        "[mysqld]\nnonsense=1",
+        "[mysqld]\ntmpdir=/gone",
+        valid="[mysqld]\nloose-mysqlx=0",
+    ),
     fault=hide("/etc/mysql", "/var/lib/mysql"),
     slow_down=FREEZE,
 )
@@ -144,6 +195,7 @@ POSTGRES = Entry(
     parameters={"config_file": POSTGRESQL_CONF},
     setup="[ -d /etc/postgresql/15/main ] || pg_createcluster 15 main",
     serves=f"pg_isready -h $ADDRESS; {PSQL} 'SELECT 1'",
+    samples=list_samples(POSTGRESQL_CONF, "work_mem = much"),
     # Opening a FIFO blocks, as does any file on a disk that hangs.
     fault="cd /var/lib/postgresql/15/main; rm PG_VERSION; mkfifo PG_VERSION",
     slow_down=FREEZE,
@@ -166,6 +218,8 @@ REDIS = Entry(
     type="redis",
     setup="echo 'requirepass secret' >>/etc/redis/redis.conf",
     serves="redis-cli -a secret -h $ADDRESS set key value | grep OK",
+    # Redis 7 keeps a name with a dot for its modules, as Redis 8 does with every unknown name.
+    samples=list_samples("/etc/redis/redis.conf", "maxmemroy 1gb", "absent.setting 1", valid="maxmemory 1gb"),
     fault=hide("/etc/redis", "/var/lib/redis"),
     slow_down=FREEZE,
 )
@@ -182,6 +236,15 @@ TOMCAT = Entry(
     own_unit="tomcat10",
 )
 
+HAPROXY = Entry(
+    type="systemd",
+    variant="haproxy",
+    parameters={"unit": "haproxy"},
+    setup=file(">/etc/haproxy/haproxy.cfg", "\nfrontend web\n bind :81\n http-request return status 200\n"),
+    serves=f"{GET} $ADDRESS:81",
+    samples=list_samples("/etc/haproxy/haproxy.cfg", "mistyped line"),
+)
+
 ENTRIES = (
     APACHE,
     NGINX,
@@ -189,6 +252,7 @@ ENTRIES = (
         NGINX, variant="unit", parameters={"unit": "nginx.service"}, slow_down="", own_unit="", is_long=True
     ),
     NAMED,
+    HAPROXY,
     SAMBA,
     OPENLDAP,
     MARIADB,

@@ -1,5 +1,6 @@
 """What the conformance suite needs to know about an agent, and the freshly booted node on which it runs one."""
 
+import shlex
 import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager, nullcontext
@@ -7,6 +8,7 @@ from contextlib import AbstractContextManager, contextmanager, nullcontext
 from msgspec import Struct
 from tests.contract.agents.fork_server import ForkServer
 from tests.corosync.booted import BootedMachine, some_machines
+from tests.support.readiness_checks import build_request, build_service, run_checker, summarize
 from tests.support.waiting import eventually
 
 from standfast.resources.builtin import DECLARATIONS
@@ -28,6 +30,15 @@ class Reload(Struct, frozen=True, kw_only=True):
     is_changed: str  # succeeds once clients get that change
     invalidate: str  # makes the configuration invalid
     repair: str  # undoes that
+    make_inapplicable: str = ""  # a valid change that the server discards at a reload
+
+
+class Sample(Struct, frozen=True):
+    """Text that is appended to a configuration file, and whether the server then starts."""
+
+    path: str
+    text: str
+    starts: bool = False
 
 
 class Entry(Struct, frozen=True, kw_only=True):
@@ -44,6 +55,7 @@ class Entry(Struct, frozen=True, kw_only=True):
     slow_down: str = ""  # delays the next answer to the deepest monitor by more than 5 seconds
     logs: str = ""  # the files to which no monitor may add a line, as a shell pattern
     reload: Reload | None = None
+    samples: tuple[Sample, ...] = ()  # for each, the readiness check must predict the start
     own_unit: str = ""  # the distribution's unit, under which `serves` must succeed too
     linger_s: float = 0  # how long a process that serves no client may outlive the stop
     is_stateless: bool = False  # the agent runs nothing, so its monitor and `serves` also pass after a stop
@@ -96,6 +108,12 @@ class Node:
         status, output = self.run_agent(entry, action, depth)
         assert status == 0, f"{action} of {entry.type} returned {status}: {output}"
         return output
+
+    def check_readiness(self, entry: Entry) -> str:
+        """Return the verdict of the readiness check, and its first cause."""
+        words = (entry.type, *(f"{name}={value}" for name, value in entry.parameters.items()))
+        service = build_service(f"ip address={ADDRESS} --resource {shlex.join(words)}")
+        return summarize(run_checker(build_request(service), self.machine.within)[service.name])
 
     def list_processes_and_mounts(self) -> set[str]:
         """Return the node's mount points and live processes, except for those of systemd itself."""

@@ -9,9 +9,10 @@ from importlib import import_module
 from pathlib import Path
 
 import pytest
-from tests.contract.agents.conformance.entry import Entry, Node, Reload, boot_node
+from tests.contract.agents.conformance.entry import Entry, Node, Reload, Sample, boot_node
 from tests.contract.agents.conformance.kernel_entries import KERNEL_ENTRIES
 from tests.corosync.booted import reason_against
+from tests.processes.agents.applications import file
 from tests.support.waiting import eventually
 
 from standfast.resources.builtin import DECLARATIONS
@@ -96,6 +97,21 @@ def check_reload(node: Node, entry: Entry, reload: Reload) -> None:
     node.run_script(f"{entry.serves}\n{reload.is_changed}\n{reload.repair}")
     assert record.read_text() == main_process
 
+    if reload.make_inapplicable:
+        node.run_script(reload.make_inapplicable)
+        status, output = node.run_agent(entry, RELOAD_ACTION.name)
+        assert (status, "still serves its old configuration" in output) == (1, True), output
+
+
+def check_sample(node: Node, entry: Entry, sample: Sample) -> None:
+    node.run_script(f"cp {sample.path} /root/original\n" + file(f">{sample.path}", f"{sample.text}\n"))
+    verdict = node.check_readiness(entry)
+    status, output = node.run_agent(entry, "start")
+    expected = ("ready" if sample.starts else "not-ready", sample.starts)
+    assert (verdict.partition(":")[0], status == 0) == expected, (sample.text, verdict, output)
+    node.require(entry, "stop")
+    node.run_script(f"cp /root/original {sample.path}; systemctl reset-failed")
+
 
 def test_every_agent_has_an_entry() -> None:
     assert {entry.type for entry in (*ENTRIES, *KERNEL_ENTRIES)} == set(DECLARATIONS)
@@ -122,6 +138,28 @@ def test_started_resource_serves_and_stopped_resource_leaves_nothing(node: Node,
         running = node.list_processes_and_mounts()
         node.run_script(entry.fault)
         check_stop(node, entry, idle | (node.list_processes_and_mounts() - running))
+
+
+@for_entries(lambda entry: entry.samples, lambda entry: not entry.is_long)
+def test_readiness_check_predicts_the_start(node: Node, entry: Entry) -> None:
+    assert node.check_readiness(entry) == "ready"  # the test above starts these files
+    for sample in entry.samples:
+        check_sample(node, entry, sample)
+
+
+@pytest.mark.parametrize(
+    "entry", [Entry(type="systemd", parameters={"unit": "frail"}, serves="true")], ids=["systemd"]
+)
+def test_reload_that_ends_a_unit_fails_even_if_systemd_restarts_it(node: Node, entry: Entry) -> None:
+    server = """sh -c 'trap "sleep 0.3; exit 1" USR2; touch /run/frail; sleep 999 & wait'"""
+    for restart in ("no", "always"):
+        unit = f"[Service]\nExecStart={server}\nExecReload=kill -USR2 $MAINPID\nRestart={restart}\nRestartSec=0\n"
+        node.run_script(file("/etc/systemd/system/frail.service", unit) + "systemctl daemon-reload")
+        node.require(entry, "start")
+        eventually(lambda: node.succeeds("rm /run/frail"), what="it handles the signal")
+        status, output = node.run_agent(entry, RELOAD_ACTION.name)
+        assert (status, "frail.service exited during the reload" in output) == (1, True), output
+        node.require(entry, "stop")
 
 
 @for_entries(lambda entry: entry.slow_down, lambda entry: entry.type == "redis")
