@@ -132,7 +132,7 @@ class ReasonCode(Enum):
     LOST_IN_MIGRATION = "it was lost during the migration and has been restarted"
 
     # Why a service starts, stops or moves
-    NEVER_STARTED = "it was never started"
+    NEVER_STARTED = "it has not run since the cluster started"
     AUTOSTART_OFF = "autostart is off"
     BEST_NODE = "it is enabled, and this is the best node"
     FOUND_RUNNING = "it was found running"

@@ -194,7 +194,7 @@ def _hold_election(state: ClusterState, replicas: ReplicaSet, view: CloneView) -
     expected = silent + [node for node, report in reports.items() if report.state is ReplicaState.RECOVERING]
     expected += [node for node, copy in view.copies.items() if copy.intent and node not in reports]
     if record is None or not replicas.is_verified or not record.identity:
-        election = elect_by_comparison(view.nodes, reports)
+        election = elect_by_comparison(view.nodes, reports, state.protocol)
     else:
         accepts_loss = view.settings.policy is ReplicationPolicy.ASYNC and record.primary.node not in expected
         election = elect_by_record(record, reports, accepts_loss=accepts_loss and not silent)

@@ -110,3 +110,9 @@ def test_asynchronous_standby_beyond_the_lag_limit_cannot_take_over():
         ("b",),
         (),
     ]
+
+
+@pytest.mark.parametrize(("protocol", "nodes"), [(5, "a, b"), (6, "a")])
+def test_comparison_names_only_the_absent_copies(protocol, nodes):
+    election = elect_by_comparison("ab", {"b": ReplicaReport()}, protocol)
+    assert election.obstacle == ReasonCode.REPLICA_AWAITS_ALL(nodes=nodes)

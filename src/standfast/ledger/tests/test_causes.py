@@ -82,7 +82,7 @@ def test_first_start_of_a_service_is_not_explained_by_its_being_the_first() -> N
     is_new, runs = locate_service(told(new), WEB), locate_service(told(new, up), WEB)
     assert is_new is not None
     assert runs is not None
-    assert describe_state_cause(is_new) == "it was never started"
+    assert describe_state_cause(is_new) == "it has not run since the cluster started"
     assert describe_state_cause(runs) == "it was enabled, and vapp1 was the best node for it"
 
 
