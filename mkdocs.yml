@@ -64,6 +64,7 @@ nav:
       - reference/commands.md
       - reference/cluster-conf.md
       - reference/agents.md
+      - reference/automatic-actions.md
       - reference/readiness-checks.md
       - reference/errors.md
       - reference/metrics.md
