@@ -1,9 +1,12 @@
-"""Decides when to notify: a persistent problem is reported once when it begins and once when it is resolved.
+"""Decides when to notify: an incident is reported when it begins, when its severity changes and when it is resolved.
+
+One fault shows as several problems, such as a monitor that does not answer and then a recovery. Each problem has an
+alert, and those of one service that follow each other form an incident. Only one of them is open at the receivers.
 
 Pure.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Protocol
 
 from msgspec import Struct
@@ -15,6 +18,12 @@ from standfast.text import format_duration
 from standfast.wire.health import Problem, ProblemKind, Severity
 
 LASTING_MS = 10_000  # a problem must be present, or absent, this long before the change is reported
+GROUPING_MS = 120_000  # how long an incident takes in further problems, and how long one stays unreported
+
+# These last until an operator acts, so they would keep the incident of a recovered service open.
+_STANDING_KINDS = frozenset(
+    {ProblemKind.SERVICE_UNSTABLE, ProblemKind.SERVICE_NOT_READY, ProblemKind.FILE_DIFFERS}
+)
 
 Key = str
 """Identifies an alert: one problem of one cluster at one severity, however its text changes."""
@@ -36,6 +45,13 @@ class MonitoredCluster(Protocol):
         """The cluster's current problems."""
 
 
+class IncidentId(Struct, frozen=True):
+    """Identifies an incident by its first alert."""
+
+    key: Key
+    since_ms: int
+
+
 class Alert(Struct, frozen=True, kw_only=True):
     """A current or recent problem. `seen_ms` is when it was last observed. Times are Unix milliseconds."""
 
@@ -53,11 +69,19 @@ class Alert(Struct, frozen=True, kw_only=True):
     reported: frozenset[str] = frozenset()  # all subjects and affected services since it was first reported
     is_acknowledged: bool = False
     may_be_older: bool = False  # the alert service was not watching before `since_ms`
+    continues: IncidentId | None = None  # set if an earlier problem began the incident
+    is_standing: bool = False  # it shares its incident with no other problem
+
+    @property
+    def incident(self) -> IncidentId:
+        """The incident that the problem belongs to."""
+        return self.continues or IncidentId(self.key, self.since_ms)
 
     @property
     def duration_text(self) -> str:
-        """How long the problem has lasted."""
-        return f"{'at least ' if self.may_be_older else ''}{format_duration(self.seen_ms - self.since_ms)}"
+        """How long the incident has lasted."""
+        duration = format_duration(self.seen_ms - self.incident.since_ms)
+        return f"at least {duration}" if self.may_be_older else duration
 
     @property
     def resolved_text(self) -> str:
@@ -75,6 +99,7 @@ class News(Struct, frozen=True):
     is_redundant: bool = (
         False  # an event whose outages were all reported as a problem, which has an all-clear
     )
+    is_replaced: bool = False  # no all-clear: it only closes a key, and the incident continues under another
 
     @property
     def text(self) -> str:
@@ -91,30 +116,29 @@ def update_alerts(
     become, or been merged into, an outage. An acknowledged problem is reported when its acknowledgement ends, and
     gets an all-clear only if it has been reported.
     """
-    found: dict[Key, Alert] = {}
-    news: list[News] = []
+    current: dict[Key, Alert] = {}
     down: set[tuple[str, str]] = set()  # by cluster: the keys and subjects of the outages
     for cluster in clusters:
-        for key, problem in _assign_keys(known, cluster).items():
-            before = known.get(key)
-            alert = _build_alert(cluster, key, problem, before, now_ms)
-            if problem.severity is Severity.DOWN:
-                down.update((cluster.id, name) for name in (problem.key, *_list_subjects(problem)) if name)
-            is_new = not alert.is_told or (before is not None and before.is_acknowledged)
-            is_due = is_new and not alert.is_acknowledged and now_ms - alert.since_ms >= LASTING_MS
-            found[key] = replace(alert, is_told=True) if is_due else alert
-            if is_due or (before is not None and _has_spread(before, alert)):
-                news.append(News(alert, is_over=False))
-    for key, alert in known.items():
-        if key in found:
-            continue
-        is_superseded = any((alert.cluster_id, name) in down for name in (alert.problem, *alert.subjects))
-        if now_ms - alert.seen_ms < LASTING_MS:
-            found[key] = alert
-        elif alert.is_told and is_superseded:
-            found[key] = replace(alert, seen_ms=now_ms)
-        elif alert.is_told:
-            news.append(News(alert, is_over=True))
+        problems = _assign_keys(known, cluster)
+        current |= _build_alerts(known, cluster, problems, now_ms)
+        for problem in (one for one in problems.values() if one.severity is Severity.DOWN):
+            down.update((cluster.id, name) for name in (problem.key, *_list_subjects(problem)) if name)
+    ended = {key: replace(alert, key=key) for key, alert in known.items() if key not in current}
+    found: dict[Key, Alert] = {}
+    news: list[News] = []
+    for alerts in _group_by_incident(current, ended, now_ms):
+        recent = [one for one in alerts if now_ms - one.seen_ms < LASTING_MS]
+        told = next((one for one in alerts if one.is_told), None)
+        found.update((one.key, one) for one in recent)
+        if recent:
+            lasting = [one for one in recent if one.key in current and _has_lasted(one, LASTING_MS, now_ms)]
+            changed, more = _update_incident(told, recent, lasting, known, now_ms)
+            found.update((one.key, one) for one in changed)
+            news += more
+        elif told and any((told.cluster_id, name) in down for name in (told.problem, *told.subjects)):
+            found[told.key] = replace(told, seen_ms=now_ms)
+        elif told:
+            news.append(News(told, is_over=True))
     return found, tuple(news)
 
 
@@ -145,6 +169,97 @@ def _assign_keys(known: Mapping[Key, Alert], cluster: MonitoredCluster) -> dict[
     return found
 
 
+def _build_alerts(
+    known: Mapping[Key, Alert], cluster: MonitoredCluster, problems: Mapping[Key, Problem], now_ms: int
+) -> dict[Key, Alert]:
+    """Return the alerts for a cluster's current problems. A new one joins the incident that it continues."""
+    earlier = [one for one in known.values() if one.cluster_id == cluster.id]
+    found: dict[Key, Alert] = {}
+    for key, problem in problems.items():
+        alert = _build_alert(cluster, key, problem, known.get(key), now_ms)
+        if key not in known and not alert.is_standing:
+            related = (
+                one
+                for one in (*earlier, *found.values())
+                if _is_related(one, problem)
+                and (
+                    now_ms - one.incident.since_ms < GROUPING_MS
+                    or (one.key not in problems and one.severity <= problem.severity)
+                )
+            )
+            if first := min(related, key=lambda one: (not one.is_told, one.severity), default=None):
+                alert = replace(alert, continues=first.incident, may_be_older=first.may_be_older)
+        found[key] = alert
+    return found
+
+
+def _is_related(alert: Alert, problem: Problem) -> bool:
+    """Return True if a problem is that of the alert at another severity, or is about one of the alert's services."""
+    if alert.is_standing or alert.is_acknowledged or not problem.key:
+        return False
+    shares_service = problem.place.page == "services" and not alert.reported.isdisjoint(problem.subjects)
+    return shares_service or alert.problem == problem.key
+
+
+def _group_by_incident(
+    current: Mapping[Key, Alert], ended: Mapping[Key, Alert], now_ms: int
+) -> Iterable[list[Alert]]:
+    """Return the alerts of each incident. A problem that persists beside the reported one becomes an incident itself."""
+    reported = {one.incident: one for one in current.values() if one.is_told}
+    groups: dict[IncidentId, list[Alert]] = {}
+    for one in (*current.values(), *ended.values()):
+        told = reported.get(one.incident)
+        is_hidden = told is not None and (told.severity >= one.severity or told.subjects != one.subjects)
+        is_separate = one.is_acknowledged or (is_hidden and _has_lasted(one, GROUPING_MS, now_ms))
+        alert = one
+        if (
+            is_separate and not one.is_told
+        ):  # with a suffix, because the incident may be named after this alert
+            alert = replace(one, continues=IncidentId(f"{one.key}\nseparate", one.since_ms))
+        groups.setdefault(alert.incident, []).append(alert)
+    return groups.values()
+
+
+def _update_incident(
+    told: Alert | None,
+    recent: Sequence[Alert],
+    lasting: Sequence[Alert],
+    known: Mapping[Key, Alert],
+    now_ms: int,
+) -> tuple[list[Alert], list[News]]:
+    """Return the changed alerts of an unresolved incident, and its notifications.
+
+    `told` is open at the receivers. Of the `recent` alerts, the `lasting` ones are old enough to be reported.
+    """
+    worst = min(lasting, key=lambda one: (one.severity, not one.is_told, one.since_ms), default=None)
+    if told is None:
+        return ([replace(worst, is_told=True)], [News(worst, is_over=False)]) if worst else ([], [])
+    seen_ms = max(one.seen_ms for one in (told, *recent) if one.severity <= told.severity)
+    told = replace(told, seen_ms=seen_ms)
+    if worst is None:
+        return [told], []
+    has_improved = now_ms - seen_ms >= LASTING_MS
+    is_outdated = (
+        not worst.is_told and worst.severity is told.severity and _has_lasted(worst, GROUPING_MS, now_ms)
+    )
+    if worst.severity < told.severity or has_improved or is_outdated:
+        update = replace(worst, text=f"no longer critical: {worst.text}") if has_improved else worst
+        news = [News(update, is_over=False), News(told, is_over=True, is_replaced=True)]
+        return [replace(told, is_told=False), replace(worst, is_told=True)], news
+    before = known[told.key]
+    if (before.is_acknowledged and worst.is_told) or _has_spread(before, told):
+        return [told], [News(told, is_over=False)]
+    for one in lasting:
+        if one.severity is Severity.DOWN and not one.reported <= told.reported:
+            told = replace(told, text=one.text, reported=told.reported | one.reported)
+            return [told], [News(told, is_over=False)]
+    return [told], []
+
+
+def _has_lasted(alert: Alert, duration_ms: int, now_ms: int) -> bool:
+    return not alert.is_acknowledged and now_ms - alert.since_ms >= duration_ms
+
+
 def _build_alert(
     cluster: MonitoredCluster, key: Key, problem: Problem, before: Alert | None, now_ms: int
 ) -> Alert:
@@ -161,6 +276,8 @@ def _build_alert(
         is_told=before is not None and before.is_told,
         is_acknowledged=problem.acknowledgement is not None,
         may_be_older=before is not None and before.may_be_older,
+        continues=before.continues if before else None,
+        is_standing=problem.kind in _STANDING_KINDS,
         problem=problem.key,
         # The problem of a fence device is merged into that of its node while the fencing fails.
         subjects=(problem.node,) if problem.kind == ProblemKind.FENCE_DEVICE_FAILED else problem.subjects,

@@ -51,6 +51,9 @@ def add_notifications(incident: Incident, news: Sequence[News], now_ms: int) -> 
         key, damping_key = one.alert.key, _get_damping_key(one)
         is_occurrence = one.is_event or not (one.is_over or key in lasting)
         (lasting.discard if one.is_over else lasting.add)(key)
+        if one.is_replaced:
+            pending.pop((key, False), None)
+            continue
         count = recurrences.get(damping_key, Recurrence(0, now_ms)).count
         recurrences[damping_key] = Recurrence(count + is_occurrence, now_ms)
         if not one.is_over and count >= FLAPPING_COUNT and (key, True) in pending:

@@ -65,8 +65,9 @@ def format_text(news: News) -> str:
 
 def select_notifications(kind: HookFormat, news: Sequence[News]) -> list[News]:
     """Return what a receiver gets. A program gets every event, but in a chat the all-clear is the last message."""
-    is_program = kind in (HookFormat.JSON, HookFormat.ALERTMANAGER)
-    return [one for one in news if is_program or not one.is_redundant]
+    if kind is HookFormat.ALERTMANAGER:  # the only receiver that tracks keys
+        return list(news)
+    return [one for one in news if not one.is_replaced and (kind is HookFormat.JSON or not one.is_redundant)]
 
 
 def build_body(kind: HookFormat, batch: Sequence[News], node: str, now_ms: int) -> object:
@@ -101,7 +102,9 @@ def _build_json(news: News, node: str) -> dict[str, Any]:
     body: dict[str, Any] = {"text": format_text(news)}
     if alert.key != _TEST_KEY:
         severity = alert.severity.name.lower()
-        body.update(cluster=alert.cluster, severity=severity, is_over=news.is_over, since_ms=alert.since_ms)
+        body.update(
+            cluster=alert.cluster, severity=severity, is_over=news.is_over, since_ms=alert.incident.since_ms
+        )
     if news.is_event:
         body.update(is_event=True, subjects=alert.subjects)
     return {**body, "node": node} if node else body

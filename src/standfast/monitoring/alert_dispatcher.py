@@ -122,7 +122,7 @@ class AlertDispatcher:
     def _process_poll(self, look: PollResult, events: Sequence[Occurrence]) -> None:
         before = self._known
         self._known, news = update_alert_state(before, look, events, now_ms())
-        for one in news:
+        for one in select_notifications(HookFormat.JSON, news):
             logger.info("alerts.news", extra={"text": format_text(one)})
         for key, (_, hook) in self._hooks.items():
             waiting = self._waiting[key]

@@ -191,7 +191,7 @@ def _find_warned_nodes(status: Status, *checks: Check) -> set[str]:
 def _update_role(
     known: NodeAlertState, status: Status, occurrences: Sequence[Occurrence], now_ms: int
 ) -> tuple[NodeAlertState, tuple[News, ...]]:
-    """Follow a change of the reporting node. Return the state, and the all-clears that a silent sender has missed."""
+    """Follow a change of the reporting node. Return the state, and what the previous one may not have sent."""
     senders, before = list_senders(status), known
     known = replace(known, sender=next(iter(senders), ""), was_silent=known.node not in senders)
     if known.sender != known.node:
@@ -204,11 +204,14 @@ def _update_role(
         shared = {key: replace(alert, may_be_older=True) for key, alert in known.shared.items()}
         return _update_events(replace(known, shared=shared), occurrences, now_ms)[0], ()
     repeated = {problem.key for problem in status.problems or () if problem.acknowledgement is None}
-    untold = {
-        key: replace(alert, is_told=False) for key, alert in known.shared.items() if alert.problem in repeated
-    }
+    incidents = {alert.incident for alert in known.shared.values() if alert.problem in repeated}
+    ongoing = tuple(
+        News(alert, is_over=False)
+        for alert in known.shared.values()
+        if alert.is_told and alert.incident in incidents
+    )
     has_left = any(node.name == before.sender and not node.manager for node in status.nodes)
-    return replace(known, shared=known.shared | untold), () if has_left else before.all_clears
+    return known, ongoing if has_left else (*before.all_clears, *ongoing)
 
 
 def _has_fencing(incident: Incident, result: LedgerLine) -> bool:

@@ -115,8 +115,8 @@ def test_outage_is_told_again_when_it_spreads_but_not_when_it_shrinks() -> None:
     assert told(*steps) == [(10, "a down", False), (20, "a b down", False)]
 
 
-@pytest.mark.parametrize("worse", [outage("a", "a"), outage("node:vapp1", "vapp1", affected=("a",))])
-def test_problem_that_becomes_an_outage_is_resolved_only_with_it(worse: Problem) -> None:
+def test_problem_that_becomes_part_of_a_node_failure_is_resolved_only_with_it() -> None:
+    worse = outage("node:vapp1", "vapp1", affected=("a",), place=Place("fencing"))
     risk = having(outage("a", "a", severity=Severity.DANGER))
     steps = ((0, risk), (10, risk), (20, having(worse)), (30, having(worse)), (40, having()))
     assert [(at_s, is_over) for at_s, _, is_over in told(*steps)] == [

@@ -92,8 +92,9 @@ class AlertNotifier:
             await asyncio.sleep(LOOK_S)
 
     def _save_sent_alerts(self, before: dict[str, Alert], known: dict[str, Alert]) -> None:
-        for key in before.keys() - known.keys():
-            self._told.remove(key)
+        for key, alert in before.items():
+            if alert.is_told and not (key in known and known[key].is_told):
+                self._told.remove(key)
         for key, alert in known.items():
             old = before.get(key)
             if alert.is_told and (old is None or not old.is_told or old.reported != alert.reported):
