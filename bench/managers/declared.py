@@ -7,9 +7,9 @@ link, because `IPaddr2` does not. Source: the metadata of Debian 12's resource-a
 import re
 from collections.abc import Iterator
 from pathlib import Path
+from xml.etree import ElementTree as ET
 
 from bench.managers.pacemaker import render_attributes, render_empty_cib
-from lxml import etree
 from tests.corosync.booted import BootedMachine
 from tests.scorecard.lab import Lab, run_in_parallel
 from tests.scorecard.workloads import Workload
@@ -46,6 +46,7 @@ AGENTS = {
             "config": "/etc/postgresql/{version}/main/postgresql.conf",
             "tmpdir": "/var/lib/postgresql/tmp",
             "socketdir": "/var/run/postgresql",
+            "xlog_check_count": "0",  # the default delays an election by three monitor intervals
             "rep_mode": "sync",
             "node_list": "{nodes}",
             "master_ip": "{address}",
@@ -202,12 +203,12 @@ then="{name}-ip" then-action="{then}" kind="{kind}" symmetrical="false"/>"""
 
 
 def _render_primitive(node: BootedMachine, name: str, agent: str, /, **parameters: str) -> str:
-    metadata = etree.fromstring(node.must("crm_resource", "--show-metadata", agent).encode())
+    metadata = ET.fromstring(node.must("crm_resource", "--show-metadata", agent))
     operations = ""
     for number, action in enumerate(metadata.iter("action")):
         is_monitor = action.get("name") == "monitor" and action.get("interval")
         if is_monitor or action.get("name") in ("start", "stop", "promote", "demote", "notify"):
-            values = {"id": f"{name}-{number}", "interval": "0", **dict(action.items())}
+            values = {"id": f"{name}-{number}", "interval": "0", **action.attrib}
             depth = values.pop("depth", "0")
             level = "" if depth == "0" else render_attributes(values["id"], OCF_CHECK_LEVEL=depth)
             attributes = " ".join(f'{key}="{value}"' for key, value in values.items())
