@@ -112,6 +112,7 @@ class DeclaredPacemaker:
     )
     standby = f"crm_standby --node {{node}} --update on; {_WAIT}"
     unstandby = "crm_standby --node {node} --delete"
+    cleanup = "crm_resource --cleanup"
     status = "crm_mon --one-shot --inactive --show-node-attributes --failcounts"
 
     def __init__(self, packages: Path) -> None:
@@ -152,7 +153,7 @@ class DeclaredPacemaker:
             for node in lab.nodes if workload.name == "postgresql" and primaries else ():
                 if node not in primaries:
                     lab.run_script(node, _RESEED.format(primary=primaries[0].name))
-        lab.run_script(lab.spare, "crm_resource --cleanup")
+        lab.run_script(lab.spare, self.cleanup)
 
     def is_healthy(self, lab: Lab) -> bool:
         """Read the output of `crm_mon`."""

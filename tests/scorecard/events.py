@@ -49,6 +49,12 @@ def _clear_fault(lab: Lab) -> None:
     lab.set_fault(Fault.NONE)
 
 
+def _repair_servers(lab: Lab) -> None:
+    """Only the operator knows that a server would start again on a node that it has left."""
+    _clear_fault(lab)
+    lab.run_script(lab.spare, lab.manager.cleanup)
+
+
 def _set_service_link(lab: Lab, state: str) -> None:
     if lab.owner.is_on:
         lab.run_on_switch(f"ip link set port{lab.owner.init_pid} {state}")
@@ -118,7 +124,7 @@ EVENTS = (
         outage_s_max=90,
     ),
     Event("disk-freeze", _freeze_disks),
-    Event("crash-loop", _crash_at_each_start, _clear_fault, is_harmful=True, outage_s_max=60),
+    Event("crash-loop", _crash_at_each_start, _repair_servers, is_harmful=True, outage_s_max=60),
     Event("package-upgrade", _upgrade_packages),
     Event(
         "lost-link",

@@ -53,6 +53,7 @@ class Manager(Protocol):
     standby: str
     unstandby: str
     status: str
+    cleanup: str
 
     def install(self, lab: "Lab", node: BootedMachine) -> None:
         """Write the files of a machine before its first boot."""

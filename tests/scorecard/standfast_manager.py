@@ -35,6 +35,7 @@ class Standfast:
     restart = "standfast service restart {service} --yes --wait --timeout 120"
     standby = "standfast node standby {node} --yes"
     unstandby = "standfast node unstandby {node} --yes"
+    cleanup = "standfast service cleanup --all"
     status = "standfast status"
 
     def __init__(self) -> None:
@@ -66,7 +67,7 @@ class Standfast:
 
     def forget_failures(self, lab: Lab) -> None:
         """Also empty the state of the alert service, which holds repeated alerts back."""
-        lab.run_script(lab.spare, "standfast service cleanup --all")
+        lab.run_script(lab.spare, self.cleanup)
         reset = "systemctl stop {0}; rm -f /var/lib/standfast/alerts/*; systemctl start {0}".format(
             "standfast-alerts"
         )

@@ -161,7 +161,9 @@ def _judge_service_alerts(lab: Lab, event: Event, workload: Workload) -> Iterato
     alerts = []
     for alert in (one for one in lab.alerts if one.since_ms >= lab.began_ms or not one.is_event):
         named = [one for one in lab.workloads if _names_service(" ".join((alert.text, *alert.subjects)), one)]
-        if workload in named or not (named or event.is_harmful):
+        # The all-clear for a lost node does not name its services again.
+        is_update = any(one.since_ms == alert.since_ms and not one.is_event for one in alerts)
+        if workload in named or (not named and (is_update or not event.is_harmful)):
             alerts.append(alert)
     if lab.manager.sends_alerts:
         yield from judge_alerts(alerts, is_harmful=event.is_harmful)
