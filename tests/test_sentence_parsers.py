@@ -8,7 +8,11 @@ import pytest
 
 ROOT = Path(__file__).resolve().parents[1] / "src/standfast"
 ALLOWED = {
-    r"\bshorten_agent_calls\b": {"ledger/agent_call_line.py", "ledger/instance_names.py"},  # a frozen layout
+    r"\breword_crashes\b": {"messages/instance_names.py"},
+    r"\bshorten_agent_calls\b": {
+        "messages/agent_call_line.py",
+        "messages/instance_names.py",
+    },  # a frozen layout
     r"\b(?:split_remedy|parse_warning_text)\b": {"wire/health.py"},
     r"\bfind_failure_cause\b": {"cluster/explanation/service_cause.py"},  # if the protocol has no fields
     r"\bdecode_agent_message\b": {  # where an agent's output enters the daemon
@@ -29,7 +33,7 @@ LEGACY = {
     "alerting/legacy_failures.py",
     "alerting/legacy_status.py",
     "ledger/legacy/causes.py",
-    "ledger/legacy/plain_words.py",
+    "messages/legacy_crashes.py",
     "ledger/legacy/report.py",
     "ledger/legacy/text.py",
     "wire/legacy/reasons.py",
@@ -47,7 +51,6 @@ FALLBACKS = {
     "ledger/causes.py": {"infer_service_cause", "is_operator_decision", "parse_attribute_name"},
     "ledger/incident_text.py": {"is_operator_decision"},
     "ledger/incidents.py": {"complete_report"},
-    "ledger/instance_names.py": {"reword_crashes"},
     "ledger/line_fields.py": {"text"},
     "node/control/caller_identity.py": {"parse_requester"},
 }

@@ -26,9 +26,9 @@ from standfast.conf.example import EXAMPLE
 from standfast.conf.load import load
 from standfast.conf.syntax.parse import parse
 from standfast.ledger.incident_text import describe_action
-from standfast.ledger.instance_names import shorten_names
 from standfast.ledger.line_fields import format_operation
 from standfast.ledger.report import OperatorAction
+from standfast.messages.instance_names import shorten_names
 from standfast.node.debug_start import AgentCallFormatter
 from standfast.operations.services.refusal_text import explain_refusal
 from standfast.operations.services.service_operation import ServiceOperation

@@ -13,7 +13,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.alerting.problem_text import describe_problem, summarize_problem
-from standfast.ledger.instance_names import shorten_names
+from standfast.messages.instance_names import shorten_names
 from standfast.text import format_duration
 from standfast.wire.health import Problem, ProblemKind, Severity
 

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from msgspec import Struct
 
 from standfast.alerting.alerts import LASTING_MS, Alert, Key, News
-from standfast.ledger.instance_names import shorten_names
+from standfast.messages.instance_names import shorten_names
 from standfast.wire.health import Severity
 
 HOLD_MS_MAX = 60_000  # how long an event waits for the other services that its cause has stopped

@@ -6,7 +6,7 @@ Pure.
 import shlex
 
 from standfast.alerting.problem_builder import NAMES_SHOWN, format_names
-from standfast.ledger.instance_names import shorten_names
+from standfast.messages.instance_names import shorten_names
 from standfast.wire.health import Problem
 
 

@@ -184,7 +184,7 @@ class Invocation:
         """Return the text of a message or error; if `is_brief`, with the names that the user chose."""
         if not self.is_brief:
             return str(message)
-        from standfast.ledger.instance_names import shorten_names
+        from standfast.messages.instance_names import shorten_names
 
         return shorten_names(getattr(message, "brief", "") or str(message))
 

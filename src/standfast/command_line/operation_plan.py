@@ -7,7 +7,7 @@ from msgspec import json, to_builtins
 
 from standfast.alerting.problem_builder import format_names
 from standfast.conf.instances import is_primary
-from standfast.ledger.instance_names import label_instance, label_instance_on_node, shorten_names
+from standfast.messages.instance_names import label_instance, label_instance_on_node, shorten_names
 from standfast.text import join_printable_lines, replace_unprintable
 from standfast.wire.control.protocol import Move, Moves
 from standfast.wire.reasons import ReasonCode

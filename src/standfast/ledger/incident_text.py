@@ -10,13 +10,13 @@ from standfast.ids import ServiceName
 from standfast.ledger.absences import Absence
 from standfast.ledger.causes import NODE_RETURNS
 from standfast.ledger.incidents import GAP_MS, Incident
-from standfast.ledger.instance_names import label_instance, shorten_names
 from standfast.ledger.legacy.text import is_operator_decision
 from standfast.ledger.partial_periods import PartialPeriod
 from standfast.ledger.report import Fencing, NewConfig, OperatorAction, Outage, QuorumLoss, Step, is_selected
 from standfast.ledger.sentences import describe_event, describe_step
 from standfast.ledger.service_state import FAILURE_EVENTS
 from standfast.ledger.unknown_time import UNSURE_MS
+from standfast.messages.instance_names import label_instance, shorten_names
 from standfast.text import format_duration
 from standfast.wire import ledger
 

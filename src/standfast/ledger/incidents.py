@@ -16,7 +16,6 @@ from standfast.conf.instances import get_configured_name
 from standfast.ids import ServiceName
 from standfast.ledger.absences import Absence
 from standfast.ledger.crash_loops import STABLE_MS, merge_repeated_outages
-from standfast.ledger.instance_names import is_named_in
 from standfast.ledger.legacy.report import complete_report
 from standfast.ledger.partial_periods import PartialPeriod
 from standfast.ledger.report import (
@@ -29,6 +28,7 @@ from standfast.ledger.report import (
     list_downtimes,
 )
 from standfast.ledger.storage_periods import StoragePeriod
+from standfast.messages.instance_names import is_named_in
 
 GAP_MS = 3000  # periods with one origin that are this close have the same cause
 DETECTION_MS = 60_000  # maximum time from a node's failure to the loss of quorum that it causes

@@ -16,9 +16,9 @@ from standfast.conf.load import load_services
 from standfast.conf.model import Cluster, EventScript, FailoverDomain
 from standfast.conf.syntax.parse import BYTES_MAX
 from standfast.errors import UnreachableError
-from standfast.ledger.instance_names import shorten_names
 from standfast.linux.command_wrapper import run_cli_main
 from standfast.linux.programs import FULL_PATH
+from standfast.messages.instance_names import shorten_names
 from standfast.node.agents.installed_agents import (
     InstalledAgents,
     add_ocf_agents,

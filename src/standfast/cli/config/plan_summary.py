@@ -6,7 +6,7 @@ from standfast.alerting.problem_builder import format_names
 from standfast.conf.instances import get_configured_name, is_copy, is_primary
 from standfast.conf.syntax.element_names import format_resource_type
 from standfast.ids import ServiceName
-from standfast.ledger.instance_names import label_instance, label_instance_on_node, shorten_names
+from standfast.messages.instance_names import label_instance, label_instance_on_node, shorten_names
 from standfast.text import format_duration, replace_unprintable
 from standfast.wire.control.config_plan import ROLLING_ORDER, Plan, ServicePlan
 from standfast.wire.reasons import ReasonCode

@@ -15,7 +15,6 @@ from standfast.ledger import incident_text
 from standfast.ledger.absences import Absence
 from standfast.ledger.fencing_timeline import find_last_fencing
 from standfast.ledger.incidents import Incident
-from standfast.ledger.instance_names import is_named_in, label_instance, shorten_names
 from standfast.ledger.report import (
     OperatorAction,
     Outage,
@@ -24,6 +23,7 @@ from standfast.ledger.report import (
     follow_renames,
     is_selected,
 )
+from standfast.messages.instance_names import is_named_in, label_instance, shorten_names
 from standfast.text import format_duration, join_printable_lines
 from standfast.wire.ledger import DAY_MS, LedgerLine
 

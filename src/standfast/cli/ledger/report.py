@@ -38,12 +38,12 @@ from standfast.ledger.clone_outages import get_outage_subject
 from standfast.ledger.crash_loops import merge_repeated_outages
 from standfast.ledger.incident_text import build_timeline
 from standfast.ledger.incidents import Incident, build_incidents
-from standfast.ledger.instance_names import shorten_names
 from standfast.ledger.isolation import NO_DAEMON, cut_rows, mark_unknown, mark_unknown_without_quorum
 from standfast.ledger.report import Report, build_report, is_selected
 from standfast.ledger.service_location import list_known_nodes
 from standfast.ledger.timeline_rows import build_node_rows, build_rows
 from standfast.linux.control_client import parse_status
+from standfast.messages.instance_names import shorten_names
 from standfast.operations.ledger_files import (
     find_last_heartbeat_ms,
     find_ledger_start_ms,

@@ -8,11 +8,11 @@ from standfast.cli.ledger import report_text
 from standfast.ledger.crash_loops import merge_repeated_outages
 from standfast.ledger.incident_text import summarize_incident
 from standfast.ledger.incidents import Incident
-from standfast.ledger.instance_names import describe_instance, replace_instance_names
 from standfast.ledger.isolation import cut_rows
 from standfast.ledger.report import Outage, QuorumLoss, Report, Step, list_downtimes
 from standfast.ledger.storage_periods import StoragePeriod
 from standfast.ledger.timeline_rows import TimelineRow, TimelineSegment, build_node_rows, build_service_rows
+from standfast.messages.instance_names import describe_instance, replace_instance_names
 from standfast.text import format_duration
 from standfast.wire.ledger import LedgerLine
 

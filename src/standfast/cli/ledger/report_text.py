@@ -8,11 +8,11 @@ from standfast.conf.instances import get_configured_name, is_primary
 from standfast.ids import ServiceName
 from standfast.ledger.absences import UNWATCHED_MS, Absence
 from standfast.ledger.crash_loops import merge_repeated_outages
-from standfast.ledger.instance_names import replace_instance_names
 from standfast.ledger.isolation import ISOLATION_REASONS, get_known_end_ms
 from standfast.ledger.report import Fencing, Outage, QuorumLoss, Report, Step, follow_renames, list_downtimes
 from standfast.ledger.storage_periods import StoragePeriod
 from standfast.ledger.unknown_time import UNSURE_MS, UnknownPeriod
+from standfast.messages.instance_names import replace_instance_names
 from standfast.text import format_duration, replace_unprintable
 from standfast.wire.ledger import Gap
 

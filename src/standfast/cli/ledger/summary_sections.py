@@ -20,11 +20,11 @@ from standfast.ledger.incident_text import (
     omit_further_requests,
 )
 from standfast.ledger.incidents import Incident
-from standfast.ledger.instance_names import label_instance, shorten_names
 from standfast.ledger.isolation import cut_rows, get_known_end_ms
 from standfast.ledger.report import Report, Step, is_selected
 from standfast.ledger.timeline_rows import build_rows
 from standfast.ledger.unknown_time import FROZEN, MAINTENANCE
+from standfast.messages.instance_names import label_instance, shorten_names
 from standfast.text import format_duration
 from standfast.wire.ledger import LedgerLine
 

@@ -32,7 +32,6 @@ from standfast.command_line.declaration import JSON, Argument, Command, Invocati
 from standfast.conf.instances import get_configured_name, is_copy, make_copy_name
 from standfast.errors import UnreachableError
 from standfast.ids import ServiceName
-from standfast.ledger.instance_names import replace_instance_names, shorten_names
 from standfast.ledger.line_fields import describe_operation, find_start_node, get_requester_fields
 from standfast.ledger.sentences import (
     describe_event,
@@ -50,6 +49,7 @@ from standfast.ledger.service_location import (
     list_known_nodes,
     locate_service,
 )
+from standfast.messages.instance_names import replace_instance_names, shorten_names
 from standfast.operations.daemon_client import DaemonRequestSender, make_daemon_client
 from standfast.text import join_printable_lines, replace_unprintable
 from standfast.wire.control import protocol as control

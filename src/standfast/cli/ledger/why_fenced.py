@@ -14,8 +14,8 @@ from standfast.cli.times import TimeError, format_local_time
 from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option
 from standfast.errors import UnreachableError
 from standfast.ledger.fencing_timeline import FencingTimeline, find_last_fencing
-from standfast.ledger.instance_names import replace_instance_names
 from standfast.ledger.service_location import list_known_nodes
+from standfast.messages.instance_names import replace_instance_names
 from standfast.operations.daemon_client import DaemonRequestSender, make_daemon_client
 from standfast.operations.ledger_files import read_back_until_enough
 from standfast.text import (

@@ -18,7 +18,6 @@ from standfast.ledger import incident_text
 from standfast.ledger.causes import trace_causes
 from standfast.ledger.incident_text import describe_incident_cause
 from standfast.ledger.incidents import GAP_MS, Incident
-from standfast.ledger.instance_names import label_instance, shorten_names
 from standfast.ledger.report import Outage, Report, Step
 from standfast.ledger.sentences import describe_root_cause
 from standfast.ledger.service_location import (
@@ -27,6 +26,7 @@ from standfast.ledger.service_location import (
     describe_wait,
     find_freeze_requester,
 )
+from standfast.messages.instance_names import label_instance, shorten_names
 from standfast.text import format_duration, join_printable_lines
 from standfast.wire.control.protocol import ServiceStatus, Status
 from standfast.wire.control.why_not_elsewhere import AlternativeNode

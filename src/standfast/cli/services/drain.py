@@ -17,7 +17,7 @@ from standfast.cli.services.operation_runner import (
 from standfast.cli.services.readiness import refresh_readiness
 from standfast.command_line.declaration import YES, Argument, Command, Invocation, Option
 from standfast.command_line.operation_plan import describe_move, render_moves
-from standfast.ledger.instance_names import shorten_names
+from standfast.messages.instance_names import shorten_names
 from standfast.operations.daemon_client import DaemonRequestSender, make_daemon_client
 from standfast.operations.services.standby import SetStandby, StandbyPlan, StandbyResult, list_standby_nodes
 from standfast.text import replace_unprintable

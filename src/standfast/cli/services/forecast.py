@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from standfast.command_line.declaration import JSON, Argument, Command, Invocation
 from standfast.ids import ServiceName
-from standfast.ledger.instance_names import label_instance
+from standfast.messages.instance_names import label_instance
 from standfast.operations.daemon_client import DaemonRequestSender, make_daemon_client
 from standfast.text import join_printable_lines
 from standfast.wire.control.forecast import (

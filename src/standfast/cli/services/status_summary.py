@@ -21,7 +21,7 @@ from standfast.alerting.service_summary import (
 from standfast.alerting.status_problems import assess_status
 from standfast.cli.times import format_local_time
 from standfast.errors import StandfastError
-from standfast.ledger.instance_names import shorten_names
+from standfast.messages.instance_names import shorten_names
 from standfast.operations.services.selection import require_services, select_services
 from standfast.text import format_bytes, format_duration, replace_unprintable
 from standfast.wire.bans import Ban

@@ -13,8 +13,8 @@ from standfast.cli.progress_line import ProgressLine
 from standfast.cli.service_state import qualify_service_name
 from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option
 from standfast.errors import UnreachableError
-from standfast.ledger.instance_names import label_instance_on_node
 from standfast.linux.waiting import pause
+from standfast.messages.instance_names import label_instance_on_node
 from standfast.operations.daemon_client import DaemonRequestSender, extract_status, make_daemon_client
 from standfast.operations.services.selection import SETTLED, require_services, select_services
 from standfast.operations.services.standby import ANSWER_S_MAX, PAUSE_S

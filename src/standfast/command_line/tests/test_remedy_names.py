@@ -24,7 +24,7 @@ ROOT = Path(standfast.__file__).parent
 EXEMPT_PATHS = {
     "the RHCS programs": "command_line/rhcs.py cli/rhcs/c cli/rhcs/fence_tool.py ricci/old/",
     "the names themselves": "command_line/table.py command_line/remote_table.py wire/remedy_names.py conf/redact_output.py",
-    "it recognizes commands in other texts": "ledger/instance_names.py",
+    "it recognizes commands in other texts": "messages/instance_names.py",
     "command lines for an earlier release": "lab/ devtools/demos/ devtools/emulated/ boot/running_nodes.py",
     "stored texts": (
         "wire/legacy/reasons.py node/control/caller_identity.py steps/takeover_files.py wire/steps/takeover_steps.py"

@@ -19,7 +19,7 @@ from standfast.console.cluster_picture import ClusterPicture, NodePicture
 from standfast.console.work.boot_servers import BootServerPicture
 from standfast.console.work.task import TaskState
 from standfast.ids import ServiceName
-from standfast.ledger.instance_names import render_message
+from standfast.messages.instance_names import render_message
 from standfast.wire.control.fencing import Proof
 from standfast.wire.control.protocol import NodeStatus, ServiceStatus
 from standfast.wire.health import CauseKind, NodeCondition, Problem, ServiceCondition, Severity

@@ -2,7 +2,7 @@
 
 from msgspec.structs import replace
 
-from standfast.ledger.agent_call_line import describe_monitor_result
+from standfast.messages.agent_call_line import describe_monitor_result
 from standfast.node.agents.executor import AgentOutcome
 from standfast.node.agents.output import extract_last_line
 from standfast.node.services.outcome import Outcome

@@ -14,9 +14,9 @@ from typing import Protocol, TextIO
 from msgspec import json
 
 from standfast.errors import RefusedError, StandfastError
-from standfast.ledger.instance_names import shorten_names
 from standfast.linux.file_replacement import remove_file
 from standfast.linux.waiting import retry
+from standfast.messages.instance_names import shorten_names
 from standfast.node.files.node_paths import NodePaths
 
 FAILED = 1

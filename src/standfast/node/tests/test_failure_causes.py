@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 
 from standfast.agents.program_output import output_path
-from standfast.ledger.agent_call_line import shorten_agent_calls
 from standfast.linux.process_table import read_start_time
+from standfast.messages.agent_call_line import shorten_agent_calls
 from standfast.node.tests.test_runner_safety import A, run_on_host
 from standfast.wire.paths import paths_under
 

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from standfast.alerting.status_problems import assess_status
 from standfast.conf.instances import get_configured_name, get_copy_node, make_copy_name
 from standfast.ids import ServiceName
-from standfast.ledger.instance_names import label_instance, label_instance_on_node
+from standfast.messages.instance_names import label_instance, label_instance_on_node
 from standfast.operations.services.selection import find_unfreeze_command, select_services
 from standfast.operations.services.service_operation import ServiceOperation, describe_failure
 from standfast.wire.bans import list_bans

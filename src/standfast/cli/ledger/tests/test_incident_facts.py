@@ -12,8 +12,8 @@ from standfast.cli.ledger.tests.test_report import keep, run
 from standfast.cli.ledger.tests.test_terminal_answers import ask_report, ask_why, clock
 from standfast.cli.ledger.why_incidents import explain_missing_state
 from standfast.cli.tests.daemon_double import STATUS
-from standfast.ledger.instance_names import shorten_names
 from standfast.ledger.tests.small_ledgers import UNANSWERED, started, told
+from standfast.messages.instance_names import shorten_names
 from standfast.wire.ledger import Cause, CauseKind, WaitKind
 from standfast.wire.reason_encoding import encode_reason
 from standfast.wire.reasons import ReasonCode

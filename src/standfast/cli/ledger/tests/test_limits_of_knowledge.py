@@ -20,13 +20,13 @@ from standfast.cli.ledger.why import summarize_services
 from standfast.cli.tests.daemon_double import Answers, seen
 from standfast.console.pages.timeline import TimelineReport, build_chart
 from standfast.errors import UnreachableError
-from standfast.ledger.instance_names import replace_instance_names
 from standfast.ledger.isolation import NO_DAEMON, NO_QUORUM, cut_rows, mark_unknown_without_quorum
 from standfast.ledger.report import build_report
 from standfast.ledger.sentences import describe_failure
 from standfast.ledger.service_location import describe_state_cause, locate_service
 from standfast.ledger.tests.small_ledgers import START_MS, started, told
 from standfast.ledger.timeline_rows import build_rows
+from standfast.messages.instance_names import replace_instance_names
 from standfast.wire.ledger import HEARTBEAT_FILE, NODE_REMOVED, STOPPED_ALONE
 from standfast.wire.paths import paths_under
 from standfast.wire.reason_encoding import encode_reason

@@ -5,8 +5,8 @@ from collections.abc import Callable
 
 from standfast.conf.instances import get_configured_name, get_copy_node, is_primary
 from standfast.ids import ServiceName
-from standfast.ledger.agent_call_line import shorten_agent_calls
-from standfast.ledger.legacy.plain_words import reword_crashes
+from standfast.messages.agent_call_line import shorten_agent_calls
+from standfast.messages.legacy_crashes import reword_crashes
 
 _COMMAND = r"\b(?:standfast|clusvcadm) [^;,)\n]*"
 _COPY_WITH_NODE = r"copy:(?P<clone>[\w.-]+)@(?P<node>[\w.-]+)(?= (?:\w+ ){0,4}on (?P=node)\b)"
