@@ -28,6 +28,7 @@ from standfast.console.tests.test_mail import MailServer
 from standfast.ids import ServiceName
 from standfast.monitoring.node_notifications import list_senders
 from standfast.wire.control.fencing import CheckFencing
+from standfast.wire.control.monitoring import GetMonitoring
 from standfast.wire.control.protocol import GetStatus, OperateService
 from standfast.wire.operations import Operation
 from standfast.wire.paths import paths_under
@@ -210,6 +211,7 @@ def test_other_node_sends_while_the_alert_service_of_the_sender_hangs() -> None:
                 f'[[hook]]\nurl = "http://127.0.0.1:{chat.server_address[1]}/"\n'
             )
         services = {node.name: stack.enter_context(alerts_of(node)) for node in cluster.nodes}
+        eventually(lambda: all(one.has_alert_service for one in cluster.nodes[0].ask(GetStatus()).nodes))
         eventually(lambda: len(list_senders(cluster.nodes[0].ask(GetStatus()))) == 2)
         first, second = list_senders(cluster.nodes[0].ask(GetStatus()))
 
@@ -224,6 +226,16 @@ def test_other_node_sends_while_the_alert_service_of_the_sender_hangs() -> None:
         eventually(lambda: list_sent()[1:], what="the all-clear", within_s=90)
         assert list_sent() == [(second, False), (first, True)]
         assert any("(lasted at least " in one["text"] for one in chat.taken)
+
+
+def test_only_node_with_an_alert_service_is_the_sender() -> None:
+    with rig(token_ms=PATIENT_MS) as cluster:
+        start(cluster)
+        node = cluster.owner("web")
+        eventually(lambda: len(list_senders(node.ask(GetStatus()))) == 2)
+        _, second = list_senders(node.ask(GetStatus()))
+        next(one for one in cluster.nodes if one.name == second).ask(GetMonitoring(sends_alerts=True))
+        eventually(lambda: list_senders(node.ask(GetStatus())) == [second])
 
 
 def test_acknowledgement_is_stored_withdrawn_and_deleted_at_its_expiry() -> None:

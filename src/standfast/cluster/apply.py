@@ -230,9 +230,8 @@ def _apply_health_report(state: ClusterState, member: Member, fact: HealthReport
     if state.protocol < HEALTH_SINCE:
         return state
     health = reset_newer_protocol_fields(fact, state.protocol)
-    return membership.replace_member(
-        state, replace(member, remarks=health.remarks, storage=health.storage, resources=health.resources)
-    )
+    member = replace(member, remarks=health.remarks, storage=health.storage, resources=health.resources)
+    return membership.replace_member(state, replace(member, has_alert_service=health.has_alert_service))
 
 
 def _apply_epoch_persisted(state: ClusterState, fact: entries.EpochPersisted, sender: NodeId) -> ClusterState:

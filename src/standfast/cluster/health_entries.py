@@ -27,6 +27,7 @@ class HealthReported(Struct, frozen=True, tag="Remarked", kw_only=True, omit_def
     remarks: tuple[Remark, ...]
     storage: tuple[StorageItem, ...] = ()
     resources: tuple[ResourceState, ...] = ()
+    has_alert_service: bool = False
 
 
 class LinksAndMountsReported(Struct, frozen=True, tag="Surrounded", kw_only=True):

@@ -25,17 +25,22 @@ def reconcile_member_record(step: Reconciliation) -> None:
     Each report waits until every node of the view can read it.
     """
     member, own_work, protocol = step.member, step.own_work, step.protocol
-    reported = member.remarks, member.storage, member.resources
+    reported = member.remarks, member.storage, member.resources, member.has_alert_service
     if (
         own_work.remarks is not None
-        and (own_work.remarks, own_work.storage, own_work.resources) != reported
+        and (own_work.remarks, own_work.storage, own_work.resources, own_work.has_alert_service) != reported
         and protocol >= HEALTH_SINCE
     ):
         report = reset_newer_protocol_fields(
-            HealthReported(remarks=own_work.remarks, storage=own_work.storage, resources=own_work.resources),
+            HealthReported(
+                remarks=own_work.remarks,
+                storage=own_work.storage,
+                resources=own_work.resources,
+                has_alert_service=own_work.has_alert_service,
+            ),
             step.state.protocol,
         )
-        if (report.remarks, report.storage, report.resources) != reported:
+        if (report.remarks, report.storage, report.resources, report.has_alert_service) != reported:
             step.facts.append(report)
     if own_work.links_and_mounts not in {"", member.links_and_mounts} and protocol >= HEALTH_SINCE:
         step.facts.append(LinksAndMountsReported(seen=own_work.links_and_mounts))

@@ -88,6 +88,7 @@ class NodeWork(Struct, frozen=True, kw_only=True):
     remarks: tuple[Remark, ...] | None = None  # this node's health warnings; None: not checked yet
     storage: tuple[StorageItem, ...] = ()
     resources: tuple[ResourceState, ...] = ()
+    has_alert_service: bool = False
     # a fingerprint of the local links and mounts; "": not checked yet
     links_and_mounts: str = field(default="", name="surroundings")
     manager_stopped: bool = False
@@ -238,7 +239,13 @@ def record_node_health_change(
     if isinstance(event, ManagerSwitched):
         return replace(own_work, manager_stopped=event.stopped)
     if isinstance(event, HealthChecked):
-        return replace(own_work, remarks=event.remarks, storage=event.storage, resources=event.resources)
+        return replace(
+            own_work,
+            remarks=event.remarks,
+            storage=event.storage,
+            resources=event.resources,
+            has_alert_service=event.has_alert_service,
+        )
     return replace(own_work, links_and_mounts=event.seen)
 
 

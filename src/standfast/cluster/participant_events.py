@@ -189,6 +189,7 @@ class HealthChecked(Struct, frozen=True, tag="Noticed", kw_only=True, omit_defau
     remarks: tuple[Remark, ...]
     storage: tuple[StorageItem, ...] = ()
     resources: tuple[ResourceState, ...] = ()
+    has_alert_service: bool = False
 
 
 class ReadinessChecked(Struct, frozen=True, tag=True, kw_only=True):

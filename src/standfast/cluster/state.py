@@ -74,6 +74,7 @@ class Member(Struct, frozen=True, kw_only=True):
     remarks: tuple[Remark, ...] = ()
     storage: tuple[StorageItem, ...] = ()
     resources: tuple[ResourceState, ...] = ()
+    has_alert_service: bool = False  # it is configured or running
     # the last reported fingerprint of its links and mounts
     links_and_mounts: str = field(default="", name="surroundings")
     endpoints: dict[ServiceName, EndpointResults] = {}  # of the instances that it checks

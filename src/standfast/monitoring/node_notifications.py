@@ -2,7 +2,7 @@
 
 The reporting node is the longest-standing member whose alert service works, so a node that rejoins repeats nothing.
 The others follow the problems silently. One that replaces a failed sender repeats the notifications, because they may
-not have been delivered. One that gets the role back from a working sender does not.
+not have been delivered. One that takes over from a working sender, as at a planned stop, does not.
 
 Pure.
 """
@@ -31,7 +31,7 @@ from standfast.monitoring.daemon_poll import PollResult, get_local_node_name
 from standfast.monitoring.history_metrics import is_node_fenced_event
 from standfast.operations.status_incidents import is_service_fault
 from standfast.wire.control.monitoring import Link
-from standfast.wire.control.protocol import Status
+from standfast.wire.control.protocol import NodeState, Status
 from standfast.wire.health import Acknowledgement, Check, Place, Problem, ProblemKind, Severity
 from standfast.wire.ledger import WOKE, LedgerLine
 from standfast.wire.protocol_versions import ALERT_FAILOVER_SINCE
@@ -55,6 +55,7 @@ class NodeAlertState(Struct, frozen=True, kw_only=True):
     is_teller: bool = False
     sender: str = ""  # the reporting node at the last poll
     chosen_ms: int = 0  # when that was last this node
+    delivering_ms: int = 0  # when a reporting node was last seen that could reach its receivers
     was_silent: bool = False  # this node did not count as a sender at the last poll
     all_clears: tuple[News, ...] = ()  # the recent ones that another node should have sent
     events_since_ms: int = 0
@@ -90,7 +91,11 @@ def list_senders(status: Status) -> list[str]:
         unable.update(node.name for node in earlier if node is not members[0] or node.name in stalled)
     able = [node.name for node in members if node.name not in unable]
     without_log = _find_warned_nodes(status, Check.DISK_FAILURE)  # these see problems, but no new events
-    return [name for name in able if name not in without_log] or able
+    unconfigured = {node.name for node in members if not node.has_alert_service}
+    leaving = {node.name for node in members if node.membership.state is NodeState.LEAVING}
+    for avoided in (unconfigured, leaving, without_log):
+        able = [name for name in able if name not in avoided] or able
+    return able
 
 
 def drop_unsent_alerts(known: NodeAlertState) -> NodeAlertState:
@@ -194,6 +199,8 @@ def _update_role(
     """Follow a change of the reporting node. Return the state, and what the previous one may not have sent."""
     senders, before = list_senders(status), known
     known = replace(known, sender=next(iter(senders), ""), was_silent=known.node not in senders)
+    if senders and known.sender not in _find_warned_nodes(status, Check.ALERT_DELIVERY):
+        known = replace(known, delivering_ms=now_ms)
     if known.sender != known.node:
         return replace(known, is_teller=known.is_teller and 0 <= now_ms - known.chosen_ms < OVERLAP_MS), ()
     known = replace(known, is_teller=True, chosen_ms=now_ms, all_clears=())
@@ -203,6 +210,9 @@ def _update_role(
     if before.sender in senders and before.was_silent:  # that node has sent all that is due
         shared = {key: replace(alert, may_be_older=True) for key, alert in known.shared.items()}
         return _update_events(replace(known, shared=shared), occurrences, now_ms)[0], ()
+    if now_ms - before.delivering_ms < LASTING_MS and _is_stopped_as_planned(before.sender, status):
+        # It may have stopped just before its poll, so what has only now become due is still sent.
+        return _update_events(known, occurrences, now_ms - OVERLAP_MS)[0], _list_latest_news(before, now_ms)
     repeated = {problem.key for problem in status.problems or () if problem.acknowledgement is None}
     incidents = {alert.incident for alert in known.shared.values() if alert.problem in repeated}
     ongoing = tuple(
@@ -212,6 +222,24 @@ def _update_role(
     )
     has_left = any(node.name == before.sender and not node.manager for node in status.nodes)
     return known, ongoing if has_left else (*before.all_clears, *ongoing)
+
+
+def _is_stopped_as_planned(name: str, status: Status) -> bool:
+    """Return True if a node is leaving or has left without failing, or if a rollout is restarting its daemon."""
+    node = next((one for one in status.nodes if one.name == name), None)
+    if node is None or node.was_fenced or node.impairment:
+        return False
+    if node.victim:
+        return node.in_rollout and node.online
+    return not node.manager or node.membership.state is NodeState.LEAVING
+
+
+def _list_latest_news(known: NodeAlertState, now_ms: int) -> tuple[News, ...]:
+    """Return the alerts and all-clears that became due within the last OVERLAP_MS."""
+    since_ms = now_ms - LASTING_MS - OVERLAP_MS
+    begun = (one for one in known.shared.values() if one.is_told and one.since_ms >= since_ms)
+    ended = (one for one in known.all_clears if one.alert.seen_ms >= since_ms)
+    return (*ended, *(News(one, is_over=False) for one in begun))
 
 
 def _has_fencing(incident: Incident, result: LedgerLine) -> bool:

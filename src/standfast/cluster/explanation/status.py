@@ -263,6 +263,7 @@ def _build_node_statuses(
                 standby_reason="".join(d.reason for d in state.drained if d.nodeid == nodeid)
                 if state
                 else "",
+                has_alert_service=member is not None and member.has_alert_service,
                 manager_stopped=member is not None and member.manager_stopped,
                 drain_lifetime=find_freeze_or_drain_lifetime(state, DRAIN, str(nodeid))
                 if state and drained

@@ -120,6 +120,8 @@ FIELDS_SINCE: dict[str, int] = {
     "Member.endpoints": 5,
     "Member.resources": 5,
     "Remarked.resources": 5,
+    "Member.has_alert_service": 6,
+    "Remarked.has_alert_service": 6,
     "ServiceRecord.attempted_on": 4,
     "ServiceRecord.failed_at_ms": 4,
     "ServiceRecord.awaited_nodes": 4,

@@ -6,6 +6,7 @@ from msgspec.structs import replace
 
 from standfast.alerting.alerts import Alert, News
 from standfast.alerting.mail_message import format_body
+from standfast.alerting.status_problems import assess_status
 from standfast.alerting.webhook_formats import format_text
 from standfast.ledger.absences import find_absences
 from standfast.ledger.tests import small_ledgers
@@ -20,6 +21,7 @@ from standfast.monitoring.node_notifications import (
 )
 from standfast.monitoring.tests.looks import DEAD, look, lose_node, service
 from standfast.wire.control.monitoring import Link, Monitoring
+from standfast.wire.control.protocol import Membership, NodeState
 from standfast.wire.health import Check, HealthWarning, Severity
 from standfast.wire.ledger import WOKE, Cause, CauseKind
 
@@ -50,10 +52,47 @@ def test_node_that_came_later_tells_nothing_of_the_cluster() -> None:
     assert told((0, look(STOPPED, joined=(5, 1))), (30, look(STARTED, joined=(5, 1))), ledger=night()) == []
 
 
-def test_next_teller_tells_again_what_lasts() -> None:
-    assert told((0, look(STOPPED, me=2)), (30, look(STOPPED, me=2, joined=(None, 1)))) == [
-        (30, "web: stopped"),
-        (40, "vapp1 is down; next step on vapp1: standfast node start"),
+def change_node(seen: PollResult, name: str, **fields) -> PollResult:
+    nodes = tuple(replace(node, **fields) if node.name == name else node for node in seen.status.nodes)
+    return replace(seen, status=replace(seen.status, nodes=nodes))
+
+
+def hand_over(at_s: int, before: PollResult, **sender) -> list[str]:
+    """Return the beginning of each notification that vapp2 sends at the moment when vapp1 changes."""
+    after = change_node(look(STOPPED, me=2), "vapp1", **sender)
+    after = replace(
+        after, status=replace(after.status, problems=assess_status(look(STOPPED).status).problems)
+    )
+    return [text[:12] for sent_s, text in told((0, before), (at_s, after), ledger=night()) if sent_s == at_s]
+
+
+GONE = {"online": False, "manager": False}
+REPEATED = ["web: stopped", "event: vapp1", "event: web w"]
+
+
+@pytest.mark.parametrize(
+    ("at_s", "sender", "sent"),
+    [
+        (80, GONE | {"victim": True}, REPEATED),
+        (80, GONE | {"was_fenced": True}, REPEATED),
+        (80, GONE, []),
+        (80, {"membership": Membership(state=NodeState.LEAVING)}, []),
+        (80, {"manager": False, "victim": True, "in_rollout": True}, []),
+        (12, GONE, ["web: stopped"]),
+        (63, {"membership": Membership(state=NodeState.LEAVING)}, ["event: web w"]),
+    ],
+)
+def test_next_sender_repeats_only_what_may_not_have_been_sent(at_s, sender, sent) -> None:
+    assert hand_over(at_s, look(STOPPED, me=2), **sender) == sent
+
+
+def test_planned_stop_of_a_sender_that_could_not_deliver_loses_nothing() -> None:
+    assert hand_over(80, warn(look(STOPPED, me=2), Check.ALERT_DELIVERY), **GONE) == REPEATED
+
+
+def test_oldest_member_without_an_alert_service_is_passed_over() -> None:
+    assert told((0, change_node(look(STOPPED, me=2), "vapp2", has_alert_service=True))) == [
+        (10, "web: stopped")
     ]
 
 

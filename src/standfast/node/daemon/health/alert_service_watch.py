@@ -20,6 +20,7 @@ class AlertServiceWatch:
 
     def __init__(self) -> None:
         self._is_configured = False
+        self._is_polling = False
         self._silent_s = 0.0
         self._heartbeats_due = 0
 
@@ -28,6 +29,10 @@ class AlertServiceWatch:
         """The current warning, if any."""
         return _WARNING if self._heartbeats_due else None
 
+    def is_present(self) -> bool:
+        """Return True if the node has an alerts.toml, or an alert service that runs with other settings."""
+        return self._is_configured or self._is_polling
+
     def probe_settings(self, context: ProbeContext) -> tuple[()]:
         """Note whether alerts are configured. It runs as a probe, because the disk may hang."""
         self._is_configured = Path(context.prefix or "/", ALERTS_FILE).exists()
@@ -35,12 +40,14 @@ class AlertServiceWatch:
 
     def record_heartbeat(self) -> None:
         """Note a poll by the alert service."""
+        self._is_polling = True
         self._silent_s, self._heartbeats_due = 0.0, max(0, self._heartbeats_due - 1)
 
     def count_interval(self, interval_s: float) -> None:
         """Count one interval of the daemon's checks. Unlike a clock, this omits a stall of the daemon or the machine."""
         self._silent_s += interval_s
-        if not self._is_configured:
+        self._is_polling = self._is_polling and self._silent_s < SILENT_S_MAX
+        if not self.is_present():
             self._silent_s, self._heartbeats_due = 0.0, 0
         elif self._silent_s >= SILENT_S_MAX:
             self._heartbeats_due = RECOVERY_HEARTBEATS

@@ -14,6 +14,7 @@ from standfast.decoding import collapse_to_line
 from standfast.engine.corosync.blocking import call_in_background
 from standfast.ids import ServiceName
 from standfast.linux.shortage import probe_shortage
+from standfast.node.control.status_line import is_leaving
 from standfast.node.daemon.corosync_subsystem import CorosyncSubsystem
 from standfast.node.daemon.health.alert_service_watch import AlertServiceWatch
 from standfast.node.daemon.health.clock_watch import ClockWatch
@@ -65,13 +66,15 @@ class WarningReporter:
         dispatch: Callable[[Event], None],
         *sources: WarningSource,
         get_storage: Callable[[], tuple[StorageItem, ...]] = tuple,
+        has_alert_service: Callable[[], bool] = bool,
     ) -> None:
         """`warnings` come from resource agents; `sources` are about the node itself."""
         self._warnings = warnings
         self._dispatch = dispatch
         self._sources = sources
         self._get_storage = get_storage
-        self._reported: frozenset[Remark | StorageItem | ResourceState] | None = None
+        self._has_alert_service = has_alert_service
+        self._reported: tuple[frozenset[Remark | StorageItem | ResourceState], bool] | None = None
         self._reported_ms = 0
 
     def report_changes(self) -> None:
@@ -79,9 +82,14 @@ class WarningReporter:
         warnings, now_ms = self._collect_warnings(), read_boottime_ms()
         storage, resources = self._get_storage(), tuple(self._warnings.states.values())
         subjects = frozenset(map(_strip_numbers_from_warning, warnings)).union(storage).union(resources)
-        if subjects != self._reported or now_ms - self._reported_ms >= REFRESH_MS:
-            self._reported, self._reported_ms = subjects, now_ms
-            self._dispatch(HealthChecked(remarks=warnings, storage=storage, resources=resources))
+        has_alerts = self._has_alert_service()
+        if (subjects, has_alerts) != self._reported or now_ms - self._reported_ms >= REFRESH_MS:
+            self._reported, self._reported_ms = (subjects, has_alerts), now_ms
+            self._dispatch(
+                HealthChecked(
+                    remarks=warnings, storage=storage, resources=resources, has_alert_service=has_alerts
+                )
+            )
 
     def _collect_warnings(self) -> tuple[Remark, ...]:
         """Return the warnings, most urgent first, so that the limit drops the least urgent."""
@@ -209,7 +217,11 @@ class HealthSubsystem(Subsystem):
         self._list_watcher_items = list_watcher_items
         self._storage_items: tuple[StorageItem, ...] = ()
         self._watch = WarningReporter(
-            warnings, dispatcher.dispatch, self._list_warnings, get_storage=lambda: self._storage_items
+            warnings,
+            dispatcher.dispatch,
+            self._list_warnings,
+            get_storage=lambda: self._storage_items,
+            has_alert_service=alert_service.is_present,
         )
         boot_copy.on_change = drift.on_change = readiness.on_change = self._watch.report_changes
         warnings.on_state_change = self._watch.report_changes
@@ -224,7 +236,8 @@ class HealthSubsystem(Subsystem):
             self._storage_items = (*self._list_watcher_items(), *self._storage.list_items(time.monotonic()))
             self._probe_shortage(time.monotonic())
             self._clock.compare_if_due(self._dispatcher.participant)
-            self._alert_service.count_interval(INTERVAL_S)
+            if not is_leaving(self._dispatcher.participant):  # a shutdown stops the alert service first
+                self._alert_service.count_interval(INTERVAL_S)
             self._watch.report_changes()
             self._history.record_warnings(self._list_warnings())
             self._history.record_storage(self._storage_items)
