@@ -82,7 +82,7 @@ def get_action_timeout_s(node: ResourceNode, operation: AgentOperation, depth: i
 
     A timeout from cluster.conf applies exactly. A timeout declared by the agent can only extend the default limit,
     unless `__enforce_timeouts` is set, or the action is a built-in agent's RESPONSE_CHECK, or it is `notify` or
-    `replicate`, for which other copies wait.
+    `replicate` or an OCF agent's `demote`, for which other copies wait.
     """
     # Differs from rgmanager, where an agent may run forever: a hung agent must result in a reported failure.
     longest_s = STATUS_S_MAX if operation is AgentOperation.STATUS else RUN_S_MAX
@@ -94,6 +94,7 @@ def get_action_timeout_s(node: ResourceNode, operation: AgentOperation, depth: i
         or node.place.enforce_timeouts
         or (node.type.lower(), depth, action.timeout_s) in _RESPONSE_CHECKS
         or operation in (AgentOperation.NOTIFY, AgentOperation.REPLICATE)
+        or (operation is AgentOperation.DEMOTE and node.type.startswith(PREFIX))
     )
     return action.timeout_s if is_exact else max(action.timeout_s, longest_s)
 

@@ -196,3 +196,15 @@ def test_start_does_not_wait_for_a_disabled_monitor(disabled: str, expected: str
         f'<action name="status" depth="{disabled}" interval="0"/></fs></service>'
     ).children
     assert ("STANDFAST_START_DEPTH", expected) in build_agent_environment(fs, START, is_builtin=True)
+
+
+@pytest.mark.parametrize(("kind", "limit_s"), [("ocf.heartbeat.redis", 120), ("drbd", 600)])
+def test_demotion_by_an_ocf_agent_has_its_declared_timeout(kind: str, limit_s: int) -> None:
+    node = ResourceNode(
+        key=_resource("ip").key,
+        type=kind,
+        name="db",
+        parameters=(),
+        actions=(Action(name="demote", timeout_s=120),),
+    )
+    assert get_action_timeout_s(node, AgentOperation.DEMOTE) == limit_s
