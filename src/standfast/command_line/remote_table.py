@@ -27,6 +27,7 @@ _ANY_CONFIG = "-n --json --yes"  # every subcommand of `standfast config` accept
 _ANY_REPORT = "--since --until --u --service --node --user --incident --summary --verbose --json --html"
 _ANY_FENCE = "--json --last --yes"
 _SERVICE_OPERATION = RemoteForm(_SERVICE, f"<service> {_CHANGE}", dry_run="-n")
+_INTERRUPTION = RemoteForm(_SERVICE, f"<service> --force {_CHANGE}", dry_run="-n")
 _DRAIN = RemoteForm(_NODE, "<node> --yes --json --wait", dry_run="-n")
 _NODE_MAINTENANCE = RemoteForm(_NODE, "<node> --yes --json", dry_run="-n")
 
@@ -77,10 +78,10 @@ REMOTE_FORMS: tuple[tuple[str, RemoteForm], ...] = (
     # A script may print secrets that cluster.conf does not name.
     ("standfast history", RemoteForm(_SERVICE, "-n --json", requires="--output")),
     ("standfast service logs", RemoteForm(_SERVICE, "<service> --node --lines --json")),
-    ("standfast move", RemoteForm(_SERVICE, f"<service> <node> -m --preferred {_CHANGE}", dry_run="-n")),
+    ("standfast move", RemoteForm(_SERVICE, f"<service> <node> -m --preferred --force {_CHANGE}", dry_run="-n")),
     ("standfast service enable", RemoteForm(_SERVICE, f"<service> --node {_CHANGE}", dry_run="-n")),
-    ("standfast service disable", _SERVICE_OPERATION),
-    ("standfast service restart", _SERVICE_OPERATION),
+    ("standfast service disable", _INTERRUPTION),
+    ("standfast service restart", _INTERRUPTION),
     ("standfast service reload", RemoteForm(_SERVICE, "<service> --force --yes --json", dry_run="-n")),
     ("standfast service cleanup", RemoteForm(_SERVICE, f"<service> --all {_CHANGE}", dry_run="-n")),
     ("standfast service repair", _SERVICE_OPERATION),
@@ -89,7 +90,7 @@ REMOTE_FORMS: tuple[tuple[str, RemoteForm], ...] = (
     ("standfast service confirm-stopped", RemoteForm(_NODE, "<service> --node -n --yes --json", dry_run="-n")),
     ("standfast service freeze", _SERVICE_OPERATION),
     ("standfast service unfreeze", _SERVICE_OPERATION),
-    ("standfast service ban", RemoteForm(_SERVICE, f"<service> <node> --for {_CHANGE}", dry_run="-n")),
+    ("standfast service ban", RemoteForm(_SERVICE, f"<service> <node> --for --force {_CHANGE}", dry_run="-n")),
     ("standfast service clear", RemoteForm(_SERVICE, f"<service> <node> {_CHANGE}", dry_run="-n")),
 
     ("fence_node", RemoteForm(_NODE, "<node> -U -v -O --json")),
@@ -98,9 +99,9 @@ REMOTE_FORMS: tuple[tuple[str, RemoteForm], ...] = (
     ("standfast down", RemoteForm(_NODE, "--remove --force --services-only --keep-services --if-leaving --yes --json")),
     ("standfast leave", RemoteForm(_NODE, "--yes --json")),
     ("standfast reboot", RemoteForm(_NODE)),
-    ("standfast drain", _DRAIN),
+    ("standfast drain", RemoteForm(_NODE, "<node> --force --yes --json --wait", dry_run="-n")),
     ("standfast undrain", _DRAIN),
-    ("standfast node standby", RemoteForm(_NODE, "<node> --reason --yes --json --wait", dry_run="-n")),
+    ("standfast node standby", RemoteForm(_NODE, "<node> --reason --force --yes --json --wait", dry_run="-n")),
     ("standfast node unstandby", RemoteForm(_NODE, "<node> --all --yes --json --wait", dry_run="-n")),
     ("standfast node maintenance on", _NODE_MAINTENANCE),
     ("standfast node maintenance off", _NODE_MAINTENANCE),

@@ -39,6 +39,7 @@ NODE_PLACEHOLDER = "{node}"  # stands for the node that runs the service or the 
 OBSERVERS_MAX = 2
 VALUE_CHARS_MAX = 4096
 STARTUP_WAIT_S = 240  # a unit or a process counts as started before it has warmed up
+REPLICATION_WAIT_S = 30  # for a secondary to connect to a new primary
 REPLY_TIMEOUT_S = 10  # two checks in a row still report a hung server within 30 s
 CONNECT_TIMEOUT_S = 2  # the kernel accepts a connection even for a busy server
 STALL_S_MAX = 40  # without recover_after, a shorter outage, such as a snapshot's freeze, causes no recovery
@@ -97,6 +98,7 @@ class Endpoint(Struct, frozen=True, kw_only=True):
     connect_timeout_s: int = CONNECT_TIMEOUT_S
     startup_wait_s: int = 0
     observers: int = 0
+    checks_replication: bool = False  # it applies only to a secondary whose clone has a primary
     recover: bool = False
     recover_after_s: int = 0  # from the report of a failure
     stall_s_max: int = 0  # from the first failed check; a recovery waits for both
@@ -135,6 +137,9 @@ def list_endpoints(rm: ResourceManager) -> dict[ServiceName, tuple[Endpoint, ...
                 values = dict((*defaults, *shared.get(element.get("ref") or "", element).attributes))
                 if any(name in values for name in _TARGETS):  # otherwise it belongs to a site's own agent
                     endpoint = parse_endpoint(values)
+                    if endpoint.checks_replication and not (service.clone and service.clone.primaries == 1):
+                        error = "replication applies only to a clone with one primary; remove it"
+                        endpoint = Endpoint(name=endpoint.name, error=error)
                     found.setdefault(service.name, {}).setdefault(endpoint.name, endpoint)
     return {service: tuple(endpoints.values()) for service, endpoints in found.items()}
 
@@ -147,6 +152,7 @@ def parse_endpoint(attributes: Mapping[str, str]) -> Endpoint:
             return Endpoint(name=given["name"], error=error)
     values = {one.name: one.default or "" for one in ENDPOINT.parameters} | given
     address = next((_parse_address(key, given[key]) for key in _FORMS if key in given), None)
+    checks_replication = bool(read_flag(values["replication"]))
     return Endpoint(
         name=values["name"],
         address=address,
@@ -160,9 +166,12 @@ def parse_endpoint(attributes: Mapping[str, str]) -> Endpoint:
         interval_s=int(values["interval"]),
         timeout_s=int(values["timeout"]),
         connect_timeout_s=int(given.get("timeout", CONNECT_TIMEOUT_S)),
-        startup_wait_s=int(values["startup_wait"]),
-        observers=0 if address and address.is_loopback else int(values["observers"]),
-        recover=bool(read_flag(values["recover"])),
+        startup_wait_s=int(
+            given.get("startup_wait", REPLICATION_WAIT_S if checks_replication else STARTUP_WAIT_S)
+        ),
+        checks_replication=checks_replication,
+        observers=0 if checks_replication or (address and address.is_loopback) else int(values["observers"]),
+        recover=bool(read_flag(values["recover"])) and not checks_replication,
         recover_after_s=int(values["recover_after"]),
         stall_s_max=0 if "recover_after" in given else STALL_S_MAX,
     )
@@ -264,6 +273,11 @@ ENDPOINT = AgentDeclaration(
         _declare_number(
             "observers", "Number of nodes besides the owner that check it, 0 to 2", OBSERVERS_MAX
         ),
+        declare_boolean_parameter(
+            "replication",
+            "Check on each secondary of a clone that it replicates; a switchover requires it",
+            default="0",
+        ),
         declare_boolean_parameter("recover", "Recover the service after a lasting failure", default="0"),
         _declare_number("recover_after", "Seconds that a failure must last before a recovery", 20),
     ),
@@ -283,7 +297,7 @@ ENDPOINT = AgentDeclaration(
         ),
         "ca_file": _declare_rule(PATH),
         "user": _declare_rule(expect_pattern(r"[^\s:]+", "a user name"), only_with="command"),
-        **dict.fromkeys(("verify", "recover"), _declare_rule(_FLAG)),
+        **dict.fromkeys(("verify", "recover", "replication"), _declare_rule(_FLAG)),
         **dict.fromkeys(("interval", "timeout", "recover_after"), _declare_rule(_PERIOD)),
         "startup_wait": _declare_rule(SECONDS),
         "observers": _declare_rule(expect_number(OBSERVERS_MAX)),

@@ -42,6 +42,7 @@ class EndpointCondition(StrEnum):
     ANSWERS = "answers"
     CHECKING = "checking"  # results are outstanding, or the service is within its startup_wait
     DOWN = "down"
+    STALE = "stale"  # a replication check fails; the primary still serves the clients
     LOCAL_ONLY = "local-only"  # the owner gets an answer, and both observers get none, or the router decides
     UNCONFIRMED = "unconfirmed"  # likewise with a single observer, whose own network may be at fault
     UNKNOWN = "unknown"
@@ -50,6 +51,7 @@ class EndpointCondition(StrEnum):
 _PHRASES: dict[str, str] = {
     EndpointCondition.CHECKING: "has not answered yet",
     EndpointCondition.DOWN: "does not answer",
+    EndpointCondition.STALE: "reports stopped replication",
     EndpointCondition.LOCAL_ONLY: "answers only locally",
     EndpointCondition.UNCONFIRMED: "answers only locally (unconfirmed)",
     EndpointCondition.UNKNOWN: "cannot be checked",
@@ -73,6 +75,7 @@ class EndpointStatus(Struct, frozen=True, kw_only=True):
     condition: str  # an EndpointCondition
     checks: tuple[EndpointCheck, ...]  # the owner's first
     recoveries: int = 0  # of its service, unless it has answered for an hour since
+    checks_replication: bool = False
 
     @property
     def is_outage(self) -> bool:

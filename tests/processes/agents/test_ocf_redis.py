@@ -1,5 +1,6 @@
 """The example of docs/operate/clones.md, with the unmodified `redis` OCF agent and real servers."""
 
+import shlex
 import shutil
 from pathlib import Path
 
@@ -44,14 +45,23 @@ def write_and_replicate(cluster: OcfCluster, key: str, nodes: set[str]) -> str:
 def test_redis_keeps_its_data_through_switchover_node_loss_and_cold_start():
     services, settings = read_example("redis-services"), read_example("redis-settings")
     settings += "appendfsync always\nrepl-diskless-sync-delay 0\n"
-    with open_ocf_cluster(services) as cluster:
+    check = "/etc/redis/check-redis"  # each node has its own /etc
+    with open_ocf_cluster(services.replace("/usr/local/bin/check-redis", check)) as cluster:
         nodes = set(cluster.nodes)
         for node in nodes:
             cluster.run(node, "rm -rf /var/lib/redis/*", f"echo '{settings}' >> /etc/redis/redis.conf")
+            cluster.run(
+                node, f"echo {shlex.quote(read_example('redis-check'))} > {check}", f"chmod +x {check}"
+            )
         cluster.start()
         first = write_and_replicate(cluster, "start", nodes)
 
         lost = min(nodes - {first})
+        assert query(cluster, lost, f"replicaof {first} 1") == "OK"  # a closed port
+        for command in (f"standfast service move db {lost}", f"clusvcadm -r db -m {lost}"):
+            assert "may lose writes" in cluster.run(first, f"! {command} 2>&1")
+        assert query(cluster, lost, f"replicaof {first} 6379") == "OK"
+        assert write_and_replicate(cluster, "repaired", nodes) == first
         cluster.run(first, f"standfast move db {lost}")
         assert write_and_replicate(cluster, "switchover", nodes) == lost
 

@@ -19,6 +19,7 @@ from standfast.operations.daemon_client import DaemonRequestSender, make_daemon_
 from standfast.operations.operation import Context
 from standfast.operations.services.lock import SetServiceLock, fetch_service_lock
 from standfast.operations.services.service_operation import STATUS_S_MAX, ServiceAnswer, ServiceOperation
+from standfast.operations.services.switchover import iter_switchover_risks
 from standfast.release import release
 from standfast.text import match_node_name
 from standfast.wire.control import protocol as control
@@ -185,7 +186,11 @@ def _execute_request(
     out.write(format_progress(order))
     out.flush()
     try:
-        answer = order.execute(context)
+        if risk := next(iter_switchover_risks(context, status, order.plan_switchovers(context, status)), ""):
+            text = f"{risk}; fix the replication, or accept the loss with: standfast service move|restart|disable --force"
+            answer: ServiceAnswer = control.ServiceOperationResult(code=Code.FAIL, text=text)
+        else:
+            answer = order.execute(context)
     except UnreachableError as error:
         if error.code == "not-our-protocol" and error.__cause__ is None:  # readable, but not an outcome
             raise

@@ -3,7 +3,7 @@
 from msgspec import json
 
 from standfast.cli.service_state import qualify_service_name
-from standfast.cli.services.operation_runner import DRY_RUN, confirm_moves, run_operation
+from standfast.cli.services.operation_runner import DRY_RUN, FORCE, confirm_moves, run_operation
 from standfast.cli.services.service import PROGRAM
 from standfast.cli.services.status import describe_ban
 from standfast.cli.services.wait import WAIT_OPTIONS
@@ -28,6 +28,7 @@ _OPTIONS = (DRY_RUN, YES, JSON, *WAIT_OPTIONS)
         key="duration_s",
         convert=parse_duration_s,
     ),
+    FORCE,
     *_OPTIONS,
     description="The service leaves the node and does not start there, even if no other node is available. "
     "The ban survives a cold start.",
@@ -35,7 +36,9 @@ _OPTIONS = (DRY_RUN, YES, JSON, *WAIT_OPTIONS)
 def _ban_service(args: Invocation) -> int:
     name = ServiceName(qualify_service_name(args.service))
     try:
-        return _change_bans(args, BanService(service=name, node=args.node, duration_s=args.duration_s or 0))
+        return _change_bans(
+            args, BanService(service=name, node=args.node, duration_s=args.duration_s or 0, force=args.force)
+        )
     except NodeRequiredError as error:
         raise UsageError(str(error)) from error
 

@@ -8,6 +8,7 @@ from msgspec import json
 from standfast.cli.services.bulk import selects_all
 from standfast.cli.services.objections import render_warnings
 from standfast.cli.services.operation_runner import (
+    FORCE,
     NEVER_ASKS,
     PLAN_ONLY,
     CommandReporter,
@@ -34,13 +35,15 @@ _PARAMETERS = (
 _EXIT_STATUS = "0 if all planned moves succeeded, otherwise 1."
 
 
-@Command("standfast drain", *_PARAMETERS, exit_status=_EXIT_STATUS, getopt=True)
+@Command("standfast drain", *_PARAMETERS, FORCE, exit_status=_EXIT_STATUS, getopt=True)
 @Command("standfast undrain", *_PARAMETERS, exit_status=_EXIT_STATUS, getopt=True)
 def main(args: Invocation, ask: DaemonRequestSender | None = None) -> int:
     """Print the plan, drain or undrain the node, and wait for the services."""
     return run_operation(
         args,
-        SetStandby(nodes=tuple(args.node), standby=args.subcommand == "drain"),
+        SetStandby(
+            nodes=tuple(args.node), standby=args.subcommand == "drain", force=bool(args.values.get("force"))
+        ),
         show_plan=_show_drain_plan,
         show_result=lambda args, _plan, result: _show_error(args, result),
         ask=ask,
@@ -73,6 +76,7 @@ def _parse_reason(text: str) -> str:
     "standfast node standby",
     _NODES,
     Option("--reason <reason>", "A note that the status shows until the standby ends", convert=_parse_reason),
+    FORCE,
     *_STANDBY_PARAMETERS,
     exit_status=_EXIT_STATUS,
 )
@@ -98,6 +102,7 @@ def set_standby(args: Invocation, ask: DaemonRequestSender | None = None) -> int
             nodes=tuple(args.node),
             standby=args.subcommand == "standby",
             must_run=args.wait,
+            force=bool(args.values.get("force")),
             reason=args.values.get("reason") or "",
         ),
         show_plan=_show_standby_plan,

@@ -19,6 +19,7 @@ from standfast.cli.services.bulk import (
     run_bulk_operation,
 )
 from standfast.cli.services.operation_runner import (
+    FORCE,
     NEVER_ASKS,
     PLAN_ONLY,
     CommandReporter,
@@ -63,6 +64,7 @@ PROGRAM = "standfast move"
     Option(
         "--preferred", "Return the services (default: all) to their preferred nodes", can_abbreviate=False
     ),
+    FORCE,
     PLAN_ONLY,
     NEVER_ASKS,
     JSON,
@@ -89,7 +91,7 @@ def main(args: Invocation, ask: DaemonRequestSender | None = None) -> int:
     if given.is_bulk:
         return run_bulk_operation(
             args,
-            ControlServices(operation=Operation.RELOCATE, services=given.names, node=node),
+            ControlServices(operation=Operation.RELOCATE, services=given.names, node=node, force=args.force),
             given.names,
             ask,
         )
@@ -101,6 +103,7 @@ def main(args: Invocation, ask: DaemonRequestSender | None = None) -> int:
             services=given.names,
             node=node,
             needs_forecast=needs_forecast,
+            force=args.force,
         ),
         show_plan=partial(_show_plan, ask),
         show_result=partial(_show_result, ask),
@@ -118,7 +121,9 @@ def _return_to_preferred_nodes(args: Invocation, ask: DaemonRequestSender) -> in
             args, f"{'None of these services' if named else 'No service'} is off its preferred node"
         )
     refresh_readiness(args, ask, targets)
-    request = ControlServices(operation=Operation.RELOCATE, services=tuple(targets), targets=targets)
+    request = ControlServices(
+        operation=Operation.RELOCATE, services=tuple(targets), targets=targets, force=args.force
+    )
     return run_bulk_operation(args, request, named, ask)
 
 

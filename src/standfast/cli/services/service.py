@@ -14,6 +14,7 @@ from standfast.cli.services.bulk import (
 )
 from standfast.cli.services.operation_runner import (
     DRY_RUN,
+    FORCE,
     NEVER_ASKS,
     print_side_effects,
     report_interruption,
@@ -55,10 +56,10 @@ Command(
     Option("-m, --node <node>", "Try this node first; by default the failover domain decides"),
     *_PARAMETERS,
 )
-@Command(f"{PROGRAM} disable", *_PARAMETERS)
+@Command(f"{PROGRAM} disable", *_PARAMETERS, FORCE)
 @Command(f"{PROGRAM} freeze", *_PARAMETERS)
 @Command(f"{PROGRAM} unfreeze", *_PARAMETERS)
-@Command(f"{PROGRAM} restart", *_PARAMETERS, description="A clone is restarted one copy at a time.")
+@Command(f"{PROGRAM} restart", *_PARAMETERS, FORCE, description="A clone is restarted one copy at a time.")
 @Command(
     f"{PROGRAM} repair",
     *_PARAMETERS,
@@ -74,7 +75,7 @@ Command(
 )
 def _run_operation(args: Invocation) -> int:
     operation = Operation.CONVALESCE if args.subcommand == "repair" else Operation(args.subcommand)
-    node = args.values.get("node")
+    node, force = args.values.get("node"), bool(args.values.get("force"))
     try:
         if selects_all(args, "service"):
             if not (names := list_services_with_failures(make_daemon_client(args.environ))):
@@ -85,7 +86,9 @@ def _run_operation(args: Invocation) -> int:
         expected = () if operation is Operation.UNFREEZE else given.names
         if given.is_bulk:
             return run_bulk_operation(
-                args, ControlServices(operation=operation, services=given.names, node=node), expected
+                args,
+                ControlServices(operation=operation, services=given.names, node=node, force=force),
+                expected,
             )
         return run_operation(
             args,
@@ -93,6 +96,7 @@ def _run_operation(args: Invocation) -> int:
                 operation=operation,
                 services=given.names,
                 node=node,
+                force=force,
                 needs_forecast=args.dry_run or args.is_for_terminal,
             ),
             show_plan=partial(_show_plan, expected),

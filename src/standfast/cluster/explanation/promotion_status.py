@@ -1,4 +1,4 @@
-"""Reports the clones whose agents have barred every secondary from promotion."""
+"""Reports the clones whose agents have barred every secondary from promotion, or would not notice a stale one."""
 
 from collections.abc import Iterable, Iterator
 
@@ -6,15 +6,40 @@ from msgspec.structs import replace
 
 from standfast.alerting.problem_builder import build_warning, format_names
 from standfast.cluster.state import ClusterState
+from standfast.conf.model import Cluster, walk_resources
 from standfast.ids import ServiceName
+from standfast.resources.endpoint import list_endpoints
+from standfast.services.identity_cache import cache_by_identity
 from standfast.services.scheduler.placement import PlacementContext, get_promotion_scores
 from standfast.wire.control.protocol import CloneStatus
-from standfast.wire.health import Problem, WarningFields
+from standfast.wire.health import Problem, Severity, WarningFields
 
 SCORES_SETTLED_AFTER_S = 60  # after a start or promotion, agents need a few monitors to raise the scores
 
 _STATE = "no failover is possible"
 _ADVICE = "fix the replication, then check the scores with: standfast node attribute list"
+_UNCHECKED = WarningFields(
+    "its agent does not notice stopped replication, so a switchover can lose writes",
+    "add an endpoint with replication=1, as in the manual; see: standfast agent describe endpoint",
+)
+_AGENTS_WITHOUT_CHECK = frozenset({"ocf.heartbeat.mariadb", "ocf.heartbeat.redis"})
+
+
+@cache_by_identity
+def list_unchecked_clones(config: Cluster) -> tuple[Problem, ...]:
+    """Return a notice for each clone that needs a replication check and has none."""
+    clones = [
+        service.name
+        for service in config.rm.services
+        if service.clone is not None and service.clone.primaries == 1
+        if any(one.type.lower() in _AGENTS_WITHOUT_CHECK for one in walk_resources((service.element,)))
+    ]
+    endpoints = list_endpoints(config.rm) if clones else {}
+    return tuple(
+        build_warning(name, _UNCHECKED, topic="replication check", page="services", severity=Severity.HINT)
+        for name in clones
+        if not any(one.checks_replication for one in endpoints.get(name, ()))
+    )
 
 
 def list_promotion_problems(

@@ -2,9 +2,9 @@
 
 from collections.abc import Iterator
 
+from standfast.cluster.services.endpoints import judge_endpoints
 from standfast.cluster.services.probation_end import is_recovery_unconfirmed
 from standfast.cluster.state import ClusterState
-from standfast.services.instance_index import index_endpoints
 from standfast.services.state.record import Goal, Intent, ServiceRecord, ServiceState
 from standfast.services.state.sorted_records import find_changed_records
 from standfast.wire.ledger import EARLY_EXIT, RECOVERY_CONFIRMED, UNCONFIRMED, LedgerLine
@@ -20,7 +20,7 @@ def find_run_outcome(old: ServiceRecord | None, new: ServiceRecord, state: Clust
     if (old.state, new.state) != (ServiceState.STARTING, ServiceState.STARTED):
         return ""
     is_failover = new.intent == Intent(goal=Goal.START) and new.last_owner is not None
-    awaits_answer = is_failover and new.name in index_endpoints(state.config)
+    awaits_answer = is_failover and bool(judge_endpoints(state, new))
     return UNCONFIRMED if awaits_answer or is_recovery_unconfirmed(state, new) else ""
 
 
@@ -28,7 +28,7 @@ def build_recovery_lines(before: ClusterState, after: ClusterState) -> Iterator[
     """Yield a line for each instance without endpoints that has recovered from a crash loop."""
     for new in find_changed_records(before.services, after.services):
         old = before.service(new.name)
-        if old is None or not old.early_exits or new.early_exits or new.name in index_endpoints(after.config):
+        if old is None or not old.early_exits or new.early_exits or judge_endpoints(after, new):
             continue
         if old.down_since_s and new.state is ServiceState.STARTED and new.owner is not None:
             text = "its failures were reset" if new.down_since_s else "it has stayed up"

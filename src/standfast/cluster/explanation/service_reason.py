@@ -10,6 +10,7 @@ from standfast.cluster.state import ClusterState
 from standfast.cluster.store.fencing_limit import find_caused_fencing
 from standfast.conf.instances import get_configured_name, is_primary
 from standfast.ids import ServiceName
+from standfast.services.clones.agent_election import explain_missing_scores
 from standfast.services.clones.notify_barrier import describe_barrier_wait
 from standfast.services.clones.primaries import find_promotion_obstacle
 from standfast.services.identity_cache import cache_by_identity
@@ -98,7 +99,9 @@ def _assess_role_wait(record: ServiceRecord, state: ClusterState, context: Sched
     """Return which notification or other copy an instance of a clone is waiting for. The text may be ""."""
     is_vacant = record.state in (ServiceState.STOPPED, ServiceState.RECOVERING) and not record.parked
     if is_vacant and is_primary(record.name):
-        return Explanation(str(find_promotion_obstacle(record, context)))
+        return Explanation(
+            str(find_promotion_obstacle(record, context) or explain_missing_scores(record, context))
+        )
     barrier = find_barrier(state, record.name)
     text = "" if barrier is None else describe_barrier_wait(barrier, record)
     return Explanation(text, has_blocker=bool(text))

@@ -14,7 +14,7 @@ from standfast.cluster.explanation.cman_status import (
 )
 from standfast.cluster.explanation.fence_status import build_fence_report
 from standfast.cluster.explanation.full_stop_status import describe_full_stop
-from standfast.cluster.explanation.promotion_status import list_promotion_problems
+from standfast.cluster.explanation.promotion_status import list_promotion_problems, list_unchecked_clones
 from standfast.cluster.explanation.readiness_status import list_readiness_problems, list_service_readiness
 from standfast.cluster.explanation.replica_status import list_replica_statuses, list_replica_warnings
 from standfast.cluster.explanation.service_cause import find_preferred_node, find_service_cause, is_planned
@@ -51,6 +51,7 @@ from standfast.conf.redact import redact_value
 from standfast.decoding import collapse_to_line
 from standfast.fencing.device_checks import filter_current_reports
 from standfast.ids import NodeId
+from standfast.services.clones.agent_election import is_election_pending
 from standfast.services.clones.copy_set import CopySet
 from standfast.services.clones.rolling_change import explain_change_obstacle, is_change_pending
 from standfast.services.defects import DefectBoundary
@@ -173,7 +174,13 @@ def build_cluster_status(
     )
     return complete_status(
         add_local_facts(status),
-        (*devices, *(one.problem for one in warnings), *not_ready, *unpromotable),
+        (
+            *devices,
+            *(one.problem for one in warnings),
+            *not_ready,
+            *unpromotable,
+            *list_unchecked_clones(config),
+        ),
         build_fence_report(node, (), time_s),
     )
 
@@ -378,7 +385,7 @@ def _build_service_status(
         resources=_list_resource_states(record, state),
         has_blocker=explanation.has_blocker,
         has_remedy=has_suggested_command(record, context),
-        under_way=record.intent is not None,
+        under_way=record.intent is not None or is_election_pending(record, context, time_s),
         waits_for=find_awaited_event(record),
         state_lifetime=find_state_lifetime(state, record, default),
         freeze_lifetime=find_freeze_or_drain_lifetime(state, FREEZE, record.name) if record.frozen else "",

@@ -21,7 +21,11 @@ from standfast.conf.instances import get_configured_name, get_copy_node, is_copy
 from standfast.ids import ServiceName
 from standfast.resources.builtin import AUXILIARY_TYPES
 from standfast.services.clones.copy_set import CopySet
-from standfast.services.clones.rolling_change import is_change_pending, list_awaited_copies
+from standfast.services.clones.rolling_change import (
+    describe_awaited_copy,
+    is_change_pending,
+    list_awaited_copies,
+)
 from standfast.services.dependencies import build_dependency_graph, iter_dependencies
 from standfast.services.instance_index import index_instances
 from standfast.services.scheduler.operator_advice import format_service_command
@@ -72,7 +76,7 @@ def _iter_deferred_copies(after: ClusterState) -> Iterator[tuple[str, str]]:
         if record.pinned_to is not None and not record.removed and is_change_pending(record):
             copies = CopySet(record.name, build_scheduler_context(after, after.now_ms))
             for awaited in list_awaited_copies(record, copies)[:1]:
-                when = f"as soon as {awaited.name} has caught up; see: standfast replica status"
+                when = f"as soon as {describe_awaited_copy(awaited, copies)}"
                 yield record.name, f"{record.name} is interrupted too, {when}"
 
 

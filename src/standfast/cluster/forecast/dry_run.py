@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from standfast.cluster import apply as folding
 from standfast.cluster import node_work
+from standfast.cluster.attributes.facts import write_attribute
 from standfast.cluster.decide import CoordinatorView, decide
 from standfast.cluster.entry import Decision, EpochPersisted, Observation, Request
 from standfast.cluster.forecast.assumed_attributes import assume_scores
@@ -29,6 +30,7 @@ from standfast.cluster.proposal import Proposal
 from standfast.cluster.reconcile import reconcile
 from standfast.cluster.reconciliation import Permission
 from standfast.cluster.replication.replica import Identity
+from standfast.cluster.services.copy_checks import index_stale_secondaries
 from standfast.cluster.services.scheduler_input import SchedulerContextCache, update_context_cache
 from standfast.cluster.services.services_to_reconcile import ServiceComparison, compare_services
 from standfast.cluster.state import ClusterState, Member, MemberStatus, OperatorRequest
@@ -37,13 +39,14 @@ from standfast.conf.instances import get_configured_name, is_copy, is_primary
 from standfast.fencing.domain import StartAttempt
 from standfast.ids import NodeId, ServiceName
 from standfast.resources.delta import remove_resources
+from standfast.services.clones.agent_election import list_election_candidates
 from standfast.services.clones.promotion_score import index_score_attributes
 from standfast.services.defects import SCHEDULING, DefectBoundary
 from standfast.services.scheduler.coordinator_decisions import MIN_BATCH_SIZE
 from standfast.services.scheduler.targets import is_stuck
 from standfast.services.state.proposal import KeepPlacement, ServiceFact, Start
 from standfast.services.state.record import ServiceState, get_migration_target
-from standfast.services.state.sorted_records import replace_subset, select_by_names
+from standfast.services.state.sorted_records import replace_subset, select_by_names, select_by_prefix
 from standfast.services.work.reconcile import Phase, ServiceWork
 from standfast.services.work.tasks import (
     ChangeService,
@@ -54,6 +57,7 @@ from standfast.services.work.tasks import (
     ServiceTask,
     StartService,
 )
+from standfast.wire.attributes import NodeAttribute
 
 ROUNDS_MAX = 10_000  # rounds over all nodes; a cluster that needs more never settles
 BATCH = 100  # services are processed in batches of this size, to avoid copying all records for each one
@@ -102,6 +106,7 @@ class DryRunCluster:
         self._decisions_max = decisions_max
         self._unloadable = unloadable
         self._failing_starts: set[tuple[NodeId, ServiceName]] = set()
+        self._stale_secondaries = index_stale_secondaries(state)
         self.state = state
         self.activated = state  # the first state that had the present configuration
         self.works = {m.nodeid: _derive_node_work(state, m) for m in state.members if _is_online(m)}
@@ -153,8 +158,21 @@ class DryRunCluster:
                     break
             if replace(self.state, index=before[0].index) != before[0] or self.works != before[1]:
                 continue
-            if not self._advance_time():
+            if not (self._advance_time() or self._assume_election()):
                 return
+
+    def _assume_election(self) -> bool:
+        """Give a score to a copy whose agents would now elect a primary. Return False if no election is due."""
+        if self._services is None:
+            return False
+        context, before = self._services.situation, self.state
+        for role in select_by_prefix(self.state.services, "primary"):
+            if candidates := list_election_candidates(role, context):
+                stale = self._stale_secondaries.get(role.name, {})
+                winner = self.state.name_of(min(candidates, key=stale.__contains__))
+                for name in context.placement.score_attributes[get_configured_name(role.name)]:
+                    self.state = write_attribute(self.state, NodeAttribute(winner, name, "0"))
+        return self.state.attributes != before.attributes
 
     def _reconcile_node(self, nodeid: NodeId) -> None:
         member = self.state.member(nodeid)
@@ -252,6 +270,12 @@ class DryRunCluster:
         cached, self._services = self._services, None
         with DefectBoundary(SCHEDULING):
             self._services = update_context_cache(self.state, self.now_ms, cached)
+            if (
+                unserving := self._services.situation.unserving_copies
+            ):  # outstanding checks are assumed to pass
+                failed = {name: failure for name, failure in unserving.items() if failure}
+                situation = replace(self._services.situation, unserving_copies=failed)
+                self._services = replace(self._services, situation=situation)
         proposals = decide(self.state, view, synced[0], self.now_ms, self._services)
         if not is_reconciled and not _has_only_placements(proposals):
             return ()  # a stop would cancel the starts of dependents that the nodes have not begun yet
@@ -359,6 +383,7 @@ def _derive_node_work(state: ClusterState, member: Member) -> NodeWork:
         disk_version=state.config.config_version,
         epoch_kept=state.current_epoch,
         manager_stopped=member.manager_stopped,
+        endpoints={name: results for name, results in member.endpoints.items() if is_copy(name)},
     )
     return node_work.mark_services_probed(
         own_work, [r.name for r in state.services if r.is_allowed_on(member.nodeid)]

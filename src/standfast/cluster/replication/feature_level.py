@@ -59,6 +59,7 @@ from standfast.wire.protocol_versions import (
     MANAGER_SINCE,
     NODE_MAINTENANCE_SINCE,
     POWER_PROBE_SINCE,
+    REPLICATION_CHECK_SINCE,
     STORAGE_SINCE,
     STORE_SINCE,
 )
@@ -144,6 +145,8 @@ def _list_config_features(config: Cluster) -> Iterator[Requirement]:
         yield Requirement(POWER_PROBE_SINCE, "cluster.conf sets power_probe")
     if index_endpoints(config):
         yield Requirement(ENDPOINTS_SINCE, "cluster.conf has an endpoint")
+    if any(one.checks_replication for endpoints in index_endpoints(config).values() for one in endpoints):
+        yield Requirement(REPLICATION_CHECK_SINCE, "cluster.conf has a replication check")
     if any(service.failback_delay_s for service in config.rm.services):
         yield Requirement(FAILBACK_DELAY_SINCE, "cluster.conf sets failback_delay")
     if setting := find_protocol_5_setting(config.rm):

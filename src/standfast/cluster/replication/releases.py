@@ -132,6 +132,7 @@ FIELDS_SINCE: dict[str, int] = {
     "Remark.fields": 4,
     "ReadinessFinding.kind": 6,
     "check-readiness.nodes": 6,
+    "objections.promotes": 6,
     "WarningFields.blocks_store": 6,
     "ReplicaReport.conditions": 4,
     "ReplicaReport.is_preparing": 4,

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from standfast.cluster.health_entries import EndpointsReported
 from standfast.cluster.state import ClusterState, Member, MemberStatus
+from standfast.conf.instances import get_configured_name, make_primary_name
 from standfast.ids import NodeId, ServiceName
 from standfast.resources.endpoint import Endpoint
 from standfast.services.instance_index import index_endpoints
@@ -25,7 +26,7 @@ from standfast.wire.endpoints import (
     EndpointResults,
     EndpointStatus,
 )
-from standfast.wire.protocol_versions import ENDPOINTS_SINCE
+from standfast.wire.protocol_versions import COPY_RESULTS_SINCE, ENDPOINTS_SINCE
 
 REPORTED_INSTANCES_MAX = 200  # per log entry
 
@@ -63,6 +64,18 @@ def list_checking_members(state: ClusterState, record: ServiceRecord) -> list[Me
     return [owner, *sorted(others, key=lambda one: (one.nodeid in drained, one.nodeid < owner.nodeid))]
 
 
+def find_replication_source(state: ClusterState, copy: ServiceRecord) -> ServiceRecord | None:
+    """Return the primary role that a copy should replicate from; None unless it is started on another live node."""
+    role = state.service(make_primary_name(get_configured_name(copy.name)))
+    return role if role and role.owner != copy.owner and list_checking_members(state, role) else None
+
+
+def get_checked_definition(state: ClusterState, record: ServiceRecord) -> int:
+    """Return the definition that results must refer to. A rolling change needs results from after a copy's turn."""
+    is_rolling = record.pinned_to is not None and state.protocol >= COPY_RESULTS_SINCE
+    return record.running_definition if is_rolling else record.definition
+
+
 def judge_outcomes(own: CheckOutcome | None, observed: Sequence[CheckOutcome | None]) -> EndpointCondition:
     """Return the condition for the outcomes of the owner and of the observers. None is an outstanding result.
 
@@ -86,13 +99,19 @@ def judge_endpoints(state: ClusterState, record: ServiceRecord) -> list[Endpoint
     members = list_checking_members(state, record) if endpoints else []
     verdicts = []
     for endpoint in endpoints if members else ():
-        results = {m.nodeid: _get_result(m, record, endpoint) for m in members[: 1 + endpoint.observers]}
+        if endpoint.checks_replication and find_replication_source(state, record) is None:
+            continue
+        results = {
+            m.nodeid: _get_result(state, m, record, endpoint) for m in members[: 1 + endpoint.observers]
+        }
         own, *observed = (one.outcome if one else None for one in results.values())
         verdict = EndpointVerdict(endpoint, judge_outcomes(own, observed), results)
         if verdict.is_disputed and [one.reaches_router for one in results.values() if one] == [False, True]:
             verdict = replace(
                 verdict, condition=EndpointCondition.LOCAL_ONLY
             )  # the router is the second observer
+        if endpoint.checks_replication and verdict.failures:
+            verdict = replace(verdict, condition=EndpointCondition.STALE)
         verdicts.append(verdict)
     return verdicts
 
@@ -112,6 +131,7 @@ def build_endpoint_status(
         target=verdict.endpoint.bind_to_node(checks[0].node).target,
         condition=verdict.condition.value,
         checks=checks,
+        checks_replication=verdict.endpoint.checks_replication,
         recoveries=record.endpoint_recoveries if verdict.endpoint.recover else 0,
     )
 
@@ -146,9 +166,12 @@ def apply_endpoint_report(state: ClusterState, fact: EndpointsReported, member: 
     return state
 
 
-def _get_result(member: Member, record: ServiceRecord, endpoint: Endpoint) -> EndpointResult | None:
+def _get_result(
+    state: ClusterState, member: Member, record: ServiceRecord, endpoint: Endpoint
+) -> EndpointResult | None:
     found = member.endpoints.get(record.name) if member.status is MemberStatus.ONLINE else None
-    if found is None or (found.generation, found.definition) != (record.generation, record.definition):
+    run = record.generation, get_checked_definition(state, record)
+    if found is None or (found.generation, found.definition) != run:
         return None
     return found.by_name.get(endpoint.name)
 

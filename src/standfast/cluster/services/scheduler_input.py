@@ -14,6 +14,7 @@ from standfast.cluster.attributes.values import build_placement_attributes
 from standfast.cluster.impairment import find_epoch_obstacle, index_agent_shortages, index_impairments
 from standfast.cluster.maintenance.freeze_requests import list_scheduler_requests
 from standfast.cluster.replicas.replica_set import ReplicaSet
+from standfast.cluster.services.copy_checks import index_stale_secondaries, index_unserving_copies
 from standfast.cluster.services.failback_delay import index_membership_times_ms
 from standfast.cluster.services.readiness import index_obstacles
 from standfast.cluster.services.stop_obstacles import index_stop_obstacles
@@ -155,6 +156,9 @@ def _build_base_context(state: ClusterState, now_ms: int, context: PlacementCont
             online.append(member.nodeid)
         if stops or member.leaving or member.nodeid not in context.names:
             leaving.append(member.nodeid)
+    obstacles = index_obstacles(state)
+    if unserving := index_unserving_copies(state):
+        obstacles = {**obstacles, **index_stale_secondaries(state)}
     return SchedulerContext(
         placement=replace(
             context,
@@ -163,7 +167,7 @@ def _build_base_context(state: ClusterState, now_ms: int, context: PlacementCont
             drained=(),
             without_manager=without_manager,
             places=None,
-            obstacles=index_obstacles(state),
+            obstacles=obstacles,
             impaired=index_impairments(state) if state.protocol >= IMPAIRMENT_SINCE else {},
             unchecked=tuple([m.nodeid for m in state.members if m.awaits_readiness]),
             membership_times_ms=index_membership_times_ms(state),
@@ -181,6 +185,7 @@ def _build_base_context(state: ClusterState, now_ms: int, context: PlacementCont
         replica_obstacles={name: one.obstacle for name, one in state.replicas.items()},
         start_obstacle=find_epoch_obstacle(state),
         stop_obstacles=index_stop_obstacles(state),
+        unserving_copies=unserving,
         node_obstacles=index_agent_shortages(state),
     )
 

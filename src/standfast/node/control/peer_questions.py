@@ -10,9 +10,11 @@ from standfast.cluster.participant_events import EntryDelivered, Event
 from standfast.cluster.replicas.availability import list_replica_objections
 from standfast.cluster.replication.query_entries import PeerAnswer, PeerAnswered, PeerAsked, PeerQuestion
 from standfast.cluster.replication.releases import get_min_protocol_for_type
+from standfast.cluster.services.copy_checks import list_switchover_objections
 from standfast.ids import NodeId
 from standfast.node.control.control_socket import ReplyCallback
 from standfast.node.control.storage_inspector import StorageInspector
+from standfast.node.services.objections import collect_promotion_blockers
 from standfast.wire.control.objections import NODE_S_MAX, GetObjections, Objection, Objections
 from standfast.wire.control.readiness import (
     ANSWER_MARGIN_S,
@@ -86,10 +88,18 @@ class PeerQuestionHandler:
             self._deliver_answer(entry.id, entry.answer)
 
     async def _answer_locally(self, question: PeerQuestion, reply: Callable[[PeerAnswer], None]) -> None:
-        if isinstance(question, GetObjections):
+        if isinstance(question, GetObjections) and question.promotes:
+            session = self._get_participant().session
+            reply(
+                Objections(
+                    await collect_promotion_blockers(session.state, session.me.nodeid, question.promotes)
+                )
+            )
+        elif isinstance(question, GetObjections):
             objections, session = await self._collect_objections(), self._get_participant().session
             if session.state is not None:
                 objections += tuple(list_replica_objections(session.state, session.me.nodeid))
+                objections += tuple(list_switchover_objections(session.state, session.me.nodeid))
             reply(Objections(objections))
         elif isinstance(question, ReadinessQuestion):
             reply(await self._check_readiness(question))
@@ -117,6 +127,9 @@ def _build_substitute_answers(question: PeerQuestion, name: str) -> tuple[PeerAn
     if isinstance(question, ReadinessQuestion):
         silent = ReadinessAnswer(silent_nodes=(name,))
         return silent, silent
+    if isinstance(question, GetObjections) and question.promotes:
+        unchecked = Objections((Objection("", f"{name} did not answer"),))
+        return unchecked, unchecked
     if isinstance(question, GetObjections):
         text = f"{name} did not report within {NODE_S_MAX:.0f} s whether it can be taken down safely"
         return Objections(), Objections((Objection("", text),))

@@ -8,7 +8,12 @@ from contextlib import suppress
 from msgspec.structs import replace
 
 from standfast.cluster.participant_events import EndpointsChecked
-from standfast.cluster.services.endpoints import judge_endpoints, list_checking_members
+from standfast.cluster.services.endpoints import (
+    find_replication_source,
+    get_checked_definition,
+    judge_endpoints,
+    list_checking_members,
+)
 from standfast.cluster.state import ClusterState
 from standfast.engine.corosync.blocking import call_in_background
 from standfast.ids import ServiceName
@@ -41,8 +46,8 @@ class EndpointSubsystem(Subsystem):
         self._monitor = EndpointMonitor(self._wake_from_thread)
         self._state: ClusterState | None = None
         self._checks: dict[
-            tuple[ServiceName, int, Endpoint], MonitoredEndpoint
-        ] = {}  # the number is the generation
+            tuple[ServiceName, int, int, Endpoint], MonitoredEndpoint
+        ] = {}  # the numbers are the generations of the instance and of its replication source
         self._reported: dict[ServiceName, EndpointResults] = {}
 
     def handle_state_change(self) -> None:
@@ -81,14 +86,21 @@ class EndpointSubsystem(Subsystem):
         results: dict[ServiceName, EndpointResults] = {}
         if (state := self._state) is not None:
             for record, endpoint in self._iter_assignments(state):
-                key = record.name, record.generation, endpoint
-                check = self._checks[key] = earlier.get(key) or self._create_check(state, record, endpoint)
+                source = find_replication_source(state, record) if endpoint.checks_replication else record
+                if source is None:
+                    continue
+                key = record.name, record.generation, source.generation, endpoint
+                check = earlier.get(key) or self._create_check(state, record, source, endpoint)
+                definition, last = get_checked_definition(state, record), self._reported.get(record.name)
+                if key in earlier and record.pinned_to is not None and last and last.definition != definition:
+                    check = check.begin_new_run(time.monotonic())  # the change may have restarted the server
+                self._checks[key] = check
                 check.is_managed = not record.frozen and state.maintenance is None
                 check.was_recovered = record.endpoint_recoveries > 0
                 if (result := check.result) is not None:
-                    empty = EndpointResults(record.generation, record.definition, {})
+                    empty = EndpointResults(record.generation, definition, {})
                     results.setdefault(record.name, empty).by_name[endpoint.name] = result
-                elif _has_reported_result(state, record, endpoint):
+                elif source is record and _has_reported_result(state, record, endpoint):
                     check.shorten_startup(time.monotonic())
         if self._checks.keys() != earlier.keys():
             self._monitor.assign(tuple(self._checks.values()))
@@ -117,14 +129,15 @@ class EndpointSubsystem(Subsystem):
                 yield from ((record, one) for one in endpoints if me in nodes[: 1 + one.observers])
 
     def _create_check(
-        self, state: ClusterState, record: ServiceRecord, endpoint: Endpoint
+        self, state: ClusterState, record: ServiceRecord, source: ServiceRecord, endpoint: Endpoint
     ) -> MonitoredEndpoint:
         assert record.owner is not None
         setup, node = self._runtime.setup, state.node(record.owner)
         if (path := setup.agents.programs[ENDPOINT.type].path) != ENDPOINT.type:
             endpoint = Endpoint(name=endpoint.name, error=f"{path} replaces the built-in endpoint agent")
         # A new daemon or observer must not grant the startup_wait of a service that has run for long.
-        running_s = max(0, state.wall_s - record.transition_s - record.start_ms // 1000 - 1)
+        started_s = max(one.transition_s + one.start_ms // 1000 for one in (record, source))
+        running_s = max(0, state.wall_s - started_s - 1)
         return MonitoredEndpoint(
             endpoint.bind_to_node((node and node.address) or state.name_of(record.owner)),
             is_owner=record.owner == setup.me.nodeid,
@@ -135,4 +148,5 @@ class EndpointSubsystem(Subsystem):
 def _has_reported_result(state: ClusterState, record: ServiceRecord, endpoint: Endpoint) -> bool:
     """Return True if any node has a result for the endpoint from this run of the instance."""
     reports = filter(None, (member.endpoints.get(record.name) for member in state.members))
-    return any(one.generation == record.generation and endpoint.name in one.by_name for one in reports)
+    run = record.generation, get_checked_definition(state, record)
+    return any((one.generation, one.definition) == run and endpoint.name in one.by_name for one in reports)

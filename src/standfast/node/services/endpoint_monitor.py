@@ -43,6 +43,11 @@ class MonitoredEndpoint:
         self._streak_began_s = 0.0  # of the checks that all passed, or all did not
         self._result_since_s = 0.0
 
+    def begin_new_run(self, now_s: float) -> "MonitoredEndpoint":
+        """Return a check of the same endpoint without a result, and with a full startup period."""
+        until_s = now_s + self.endpoint.startup_wait_s
+        return MonitoredEndpoint(self.endpoint, is_owner=not self._lag_s, startup_until_s=until_s)
+
     def shorten_startup(self, now_s: float) -> None:
         """End the startup period soon, because another check has shown that the service is no longer warming up."""
         self._startup_until_s = min(self._startup_until_s, now_s + SETTLE_S)

@@ -1,10 +1,13 @@
-"""Runs the agent action `can-spare` for the resources of all configured services, wherever those services run."""
+"""Asks this node's resources whether it can be shut down (`can-spare`), or whether one of its copies can be promoted."""
 
 import asyncio
 from collections.abc import Iterator
 from functools import partial
 
-from standfast.ids import ServiceName
+from standfast.cluster.state import ClusterState
+from standfast.conf.instances import make_copy_name
+from standfast.engine.corosync.blocking import call_in_thread_with_timeout
+from standfast.ids import NodeId, ServiceName
 from standfast.node.agents.output import extract_last_line
 from standfast.node.services.all_services import LocalServiceManager
 from standfast.node.services.walker import WalkContext
@@ -13,6 +16,8 @@ from standfast.resources.builtin_storage import DRBD
 from standfast.resources.drbd_config import LINBIT_AGENT, RESOURCE_PARAMETERS
 from standfast.resources.resource import ResourceNode, iter_subtree
 from standfast.resources.walk import RunAgent
+from standfast.services.instance_index import index_endpoints
+from standfast.this_machine.endpoint_probe import probe_endpoint
 from standfast.wire.control.objections import AGENTS_S_MAX, Objection
 
 OBJECTIONS_MAX = 100  # the answer has to fit into one log entry
@@ -49,6 +54,24 @@ async def collect_shutdown_blockers(service_manager: LocalServiceManager) -> tup
         return tuple(filter(None, await asyncio.gather(*questions)))[:OBJECTIONS_MAX]
     finally:
         timer.cancel()
+
+
+async def collect_promotion_blockers(
+    state: ClusterState | None, nodeid: NodeId, clone: str
+) -> tuple[Objection, ...]:
+    """Run the replication checks of this node's copy of a clone, and return the first failure."""
+    if state is None or (node := state.node(nodeid)) is None:
+        return (Objection(clone, "the node is not an active member"),)
+    endpoints = index_endpoints(state.config).get(make_copy_name(ServiceName(clone), node.name), ())
+    for endpoint in (one for one in endpoints if one.checks_replication):
+        probe = partial(probe_endpoint, endpoint.bind_to_node(node.address or node.name))
+        try:
+            result = await call_in_thread_with_timeout(probe, AGENTS_S_MAX)
+        except TimeoutError:
+            return (Objection(clone, f"endpoint {endpoint.name} timed out"),)
+        if not result.has_passed:
+            return (Objection(clone, f"endpoint {endpoint.name} fails: {result.text}"),)
+    return ()
 
 
 def _list_resources_to_ask(root: ResourceNode) -> Iterator[tuple[ResourceNode, ResourceNode]]:

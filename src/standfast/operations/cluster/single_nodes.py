@@ -152,7 +152,7 @@ def _predict_stop(context: ClusterContext, status: Status, nodes: tuple[str, ...
         if one.owner in nodes
     }
     with suppress(StandfastError):  # the local daemon need not run
-        forecast = SetStandby(nodes=nodes, standby=True).plan(context).forecast
+        forecast = SetStandby(nodes=nodes, standby=True, force=True).plan(context).forecast
         lines |= {
             one.service: _describe_move(one) for one in forecast.moves if one.source and not one.keeps_running
         }

@@ -11,6 +11,7 @@ from standfast.operations.daemon_client import extract_status
 from standfast.operations.operation import Context
 from standfast.operations.services.attributes import ANSWER_S_MAX, forecast_writes, write_attribute
 from standfast.operations.services.selection import require_services, resolve_node_name, select_services
+from standfast.operations.services.switchover import check_switchovers
 from standfast.wire.attributes import NodeAttribute
 from standfast.wire.bans import Ban, build_ban_write, list_bans
 from standfast.wire.control.maintenance import MAINTENANCE_NOTE
@@ -36,6 +37,7 @@ class BanService(Struct, frozen=True, kw_only=True):
     service: ServiceName
     node: str | None = None
     duration_s: int = 0
+    force: bool = False  # proceed even if writes may be lost
 
     def plan(self, context: Context) -> BanPlan:
         """Return the ban and the moves that it causes. Raises StandfastError."""
@@ -53,6 +55,7 @@ class BanService(Struct, frozen=True, kw_only=True):
         ban = Ban(subject, resolve_node_name(status, node), until_s)
         writes = () if ban in list_bans(status.attributes) else (build_ban_write(ban),)
         moves = forecast_writes(context.ask, writes).moves
+        check_switchovers(context, status, moves, force=self.force)
         return BanPlan(subject=subject, bans=(ban,), writes=writes, moves=moves)
 
     def execute(self, context: Context, plan: BanPlan) -> None:

@@ -7,9 +7,10 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.alerting.problem_builder import shorten_service_name
-from standfast.conf.instances import get_configured_name, make_copy_name
+from standfast.conf.instances import get_configured_name, make_copy_name, make_primary_name
 from standfast.errors import StandfastError, UnreachableError
 from standfast.ids import InstanceKind, ServiceName, get_instance_kind
+from standfast.linux.waiting import pause
 from standfast.operations.daemon_client import (
     DaemonRequestSender,
     describe_unexpected_response,
@@ -27,6 +28,8 @@ from standfast.operations.services.service_operation import (
     describe_failure,
     is_success,
 )
+from standfast.operations.services.standby import PAUSE_S, QUIET_POLLS
+from standfast.operations.services.switchover import check_switchovers, index_checked_secondaries
 from standfast.wire.control.protocol import (
     PERMANENT,
     Failure,
@@ -81,6 +84,7 @@ class Step(Struct, frozen=True, kw_only=True):
     service: ServiceName  # the instance that the request acts on
     changed: bool = True
     is_deleted: bool = False  # it is no longer configured, and its stop has failed
+    needs_primary: bool = False  # it restarts a clone whose agents choose the next primary
     answer: ServiceOperationResult | None = None
 
     def describe(self, answer: ServiceAnswer) -> str:
@@ -140,6 +144,7 @@ class ControlServices(Struct, frozen=True, kw_only=True):
     targets: dict[ServiceName, str] = {}  # for moves to different nodes
     is_bulk: bool = False
     needs_forecast: bool = True
+    force: bool = False  # proceed even if writes may be lost
 
     def plan(self, context: Context) -> ControlPlan:
         """Check the names, and predict the effects. Raises StandfastError."""
@@ -160,6 +165,10 @@ class ControlServices(Struct, frozen=True, kw_only=True):
             else _plan_change(self.operation, name, target, rows, status)
             for name in dict.fromkeys(self.services)
         )
+        for step in steps:
+            if step.answer is None:
+                moves = step.request.plan_switchovers(context, status)
+                check_switchovers(context, status, moves, force=self.force)
         if self.is_bulk:
             return _forecast_steps(context, steps)
         (step,) = steps
@@ -174,6 +183,8 @@ class ControlServices(Struct, frozen=True, kw_only=True):
             for step in plan.steps:
                 began_ms = int(time() * 1000)
                 answers.append(step.answer or step.request.execute(context))
+                if step.needs_primary and is_success(answers[-1]):
+                    answers[-1] = _await_election(context, step.service) or answers[-1]
                 if context.is_brief:
                     answers[-1] = _explain_answer(context, step.request, answers[-1], began_ms)
                 if self.is_bulk:
@@ -209,6 +220,20 @@ def find_preferred_targets(
         for one in select_services(status, services or None)
         if one.preferred_node
     }
+
+
+def _await_election(context: Context, clone: ServiceName) -> ServiceOperationResult | None:
+    """Wait while the agents elect a primary, and return a failure if the clone is left without one."""
+    role = make_primary_name(clone)
+    quiet_polls = 0
+    while quiet_polls < QUIET_POLLS:
+        status = extract_status(context.ask(GetStatus(), timeout_s=STATUS_S_MAX))
+        rows = [row for row in status.services or () if row.name == role]
+        if any(row.state == "started" for row in rows):
+            return None
+        quiet_polls = 0 if any(row.under_way for row in rows) else quiet_polls + 1
+        pause(PAUSE_S)
+    return ServiceOperationResult(code=Code.FAIL, text=f"no copy was promoted; see: standfast why {role}")
 
 
 def _explain_answer(
@@ -282,7 +307,10 @@ def _plan_change(
     ):
         whole = ServiceOperationResult(code=Code.RUNNING, text=f"{service} has no stopped resource to repair")
         return Step(request=request, service=service, changed=False, answer=whole)
-    return Step(request=request, service=service, changed=changed, is_deleted=is_deleted)
+    needs_primary = operation is Operation.RESTART and service in index_checked_secondaries(status)
+    return Step(
+        request=request, service=service, changed=changed, is_deleted=is_deleted, needs_primary=needs_primary
+    )
 
 
 def _plan_move(

@@ -2,6 +2,7 @@
 
 from msgspec import Struct
 
+from standfast.conf.instances import get_configured_name, make_primary_name
 from standfast.errors import UnreachableError
 from standfast.ids import ServiceName
 from standfast.operations.daemon_client import (
@@ -10,18 +11,22 @@ from standfast.operations.daemon_client import (
     make_mismatch_error,
 )
 from standfast.operations.operation import Context
+from standfast.operations.services.switchover import index_checked_secondaries
 from standfast.wire.control.protocol import (
     Failure,
+    Move,
     Moves,
     OperatePermanently,
     OperateService,
     PlanOperation,
     ServiceOperationResult,
+    Status,
 )
 from standfast.wire.operations import RESULTS, Code, Operation
 
 STATUS_S_MAX = 5.0  # longest wait for the member list; the operation itself may take as long as it takes
 PLAN_S_MAX = 10.0  # longest wait for the plan of one operation
+_INTERRUPTIONS = (Operation.RELOCATE, Operation.RESTART, Operation.STOP, Operation.DISABLE)
 
 
 ServiceAnswer = ServiceOperationResult | Failure
@@ -49,6 +54,23 @@ class ServiceOperation(Struct, frozen=True, kw_only=True):
     def plan(self, context: Context) -> Moves | str:
         """Return the moves that the operation would cause, or why they cannot be predicted."""
         return fetch_planned_moves(self.dry_run_call, context.ask)
+
+    def plan_switchovers(self, context: Context, status: Status) -> tuple[Move, ...]:
+        """Return the moves to test against replication checks. A rolling restart awaits those checks itself."""
+        clones = index_checked_secondaries(status)
+        is_rolling = self.service in clones and self.operation is Operation.RESTART and self.target is None
+        if not clones or is_rolling or self.operation not in _INTERRUPTIONS:
+            return ()
+        forecast = self.plan(context)
+        if isinstance(forecast, Moves):
+            return forecast.moves
+        # Without a forecast, only a named successor can be tested.
+        role = make_primary_name(get_configured_name(self.service))
+        return (
+            (Move(service=role, source="", target=self.target),)
+            if self.operation is Operation.RELOCATE
+            else ()
+        )
 
     def execute(self, context: Context, _plan: Moves | str = "") -> ServiceAnswer:
         """Request the operation and wait for its outcome. The cluster decides again. Raises UnreachableError."""

@@ -16,6 +16,7 @@ from standfast.operations.daemon_client import (
 )
 from standfast.operations.operation import Context
 from standfast.operations.services.selection import SETTLED
+from standfast.operations.services.switchover import check_switchovers
 from standfast.text import match_node_name
 from standfast.wire.control.objections import CALL_S_MAX, GetObjections, Objection, Objections
 from standfast.wire.control.protocol import (
@@ -60,6 +61,7 @@ class SetStandby(Struct, frozen=True, kw_only=True):
     standby: bool
     must_run: bool = False
     reason: str = ""  # "" keeps the present one
+    force: bool = False  # proceed even if writes may be lost
 
     def plan(self, context: Context) -> StandbyPlan:
         """Return the moves, and the reasons why the nodes must stay up. Raises StandfastError."""
@@ -75,6 +77,7 @@ class SetStandby(Struct, frozen=True, kw_only=True):
                 "a node runs an earlier release, which cannot store a reason; see: standfast cluster version"
             )
             raise StandfastError(text, code="upgrade-needed")
+        check_switchovers(context, status, forecast.moves, force=self.force or not self.standby)
         for peer in () if self.standby else _list_spared_peers(status, names):
             context.reporter.warn(
                 f"{peer} is lost, and may be fenced once this standby ends; its services then fail over"

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Collection, Iterable
 from functools import cached_property
+from shlex import quote
 
 from msgspec.structs import replace
 
@@ -10,7 +11,15 @@ from standfast.conf.model import Service
 from standfast.conf.policy_model import Role
 from standfast.ids import NodeId, ServiceName
 from standfast.services.clones.standby_condition import make_condition_name, make_stall_name
-from standfast.services.scheduler.placement import NodeVerdict, Score, evaluate_nodes, get_counts
+from standfast.services.scheduler.placement import (
+    NodeVerdict,
+    Score,
+    check_promotion_score,
+    evaluate_nodes,
+    get_counts,
+    get_promotion_scores,
+    make_constraints,
+)
 from standfast.services.scheduler.scheduler_context import SchedulerContext
 from standfast.services.state.handover import Handovers
 from standfast.services.state.proposal import ServiceProposal, ServiceRequest, Start
@@ -52,6 +61,11 @@ class CopySet:
         reachable = self.context.reachable
         found = (r for r in self.records if r.state is ServiceState.STARTED and r.owner in reachable)
         return sorted(found, key=self.is_promoted)
+
+    @property
+    def recovery_verb(self) -> str:
+        """What a restarted copy must do before the next one is interrupted, for messages."""
+        return "catch up" if self.clone.replication else "serve again"
 
     def is_promoted(self, copy: ServiceRecord) -> bool:
         """Return True if the copy is a primary, or is being promoted or demoted."""
@@ -124,17 +138,25 @@ class CopySet:
         )
 
     def is_settled(self, decide: Decide) -> bool:
-        """Return True if the copies, and those of other clones that need them, have recovered from the last step.
+        """Return True if the copies, their roles and the copies that need them have recovered from the last step.
 
         A copy that waits for a handover is not awaited, because the next step may be what releases the resource.
         """
         index = self.context.overview
         watchers = () if index is None else index.dependents.get(self.service.name, ())
         handovers = Handovers(self.context.placement.records)
+        if not self.clone.replication and any(
+            self._is_role_changing(role, decide) and not handovers.must_wait(role) for role in self.primaries
+        ):
+            return False
         return not any(
             self.is_in_transition(record, decide) and not handovers.must_wait(record)
             for record in filter(None, map(self._counts.get_record, watchers))
         )
+
+    def list_unserving_copies(self, among: Iterable[ServiceRecord]) -> list[ServiceRecord]:
+        """Return the started copies that their own endpoints do not confirm, or that lack a role meant for them."""
+        return [r for r in among if r.name in self.context.unserving_copies or self._find_vacant_role(r)]
 
     def list_lagging_standbys(self, among: Iterable[ServiceRecord]) -> list[ServiceRecord]:
         """Return the started copies of a replicated clone that have not caught up with a running primary."""
@@ -144,7 +166,13 @@ class CopySet:
         return [r for r in among if r.owner is not None and name in attributes.get(r.owner, ())]
 
     def describe_stall(self, copy: ServiceRecord) -> str:
-        """Return why a started copy of a replicated clone will not catch up unaided, with a remedy, or ""."""
+        """Return why a started copy will not catch up or serve unaided, with a remedy, or ""."""
+        if failure := self.context.unserving_copies.get(copy.name):
+            return failure
+        if copy.owner is not None and (role := self._find_vacant_role(copy)):
+            score = get_promotion_scores(role.name, self.context.placement).get(copy.owner)
+            cause = "its promotion has failed" if role.retry_at_ms else check_promotion_score(score)
+            return f"{cause}; see: standfast why {quote(role.name)}" if cause else ""
         values = {} if copy.owner is None else self.context.placement.attributes.get(copy.owner, {})
         if copy.frozen and make_condition_name(self.name) in values:  # its agent gets no orders
             if MAINTENANCE_ATTRIBUTE in values and copy.owner is not None:
@@ -152,6 +180,27 @@ class CopySet:
                 return f"its node is in maintenance; run: standfast node maintenance off {node}"
             return f"it is frozen; run: standfast service unfreeze {self.name}"
         return values.get(make_stall_name(self.name), "")
+
+    def _find_vacant_role(self, copy: ServiceRecord) -> ServiceRecord | None:
+        """Return an enabled role that this secondary should have, while other copies serve as primaries.
+
+        Some agents, such as Galera's, run a server only on a primary.
+        """
+        if copy.owner is None or self.is_promoted(copy) or not any(map(self.is_promoted, self.started)):
+            return None
+        constraints = make_constraints(self.context.placement)
+        vacant = (role for role in self.primaries if role.state is ServiceState.STOPPED and not role.parked)
+        return next(
+            (role for role in vacant if not constraints.find_refusals(role.name, (copy.owner,))), None
+        )
+
+    def _is_role_changing(self, role: ServiceRecord, decide: Decide) -> bool:
+        """Return True if a promotion or a demotion is in progress on a reachable node, or is about to begin."""
+        if role.owner is not None:
+            is_busy = role.intent is not None or role.state is ServiceState.STARTING
+            return is_busy and role.owner in self.context.reachable
+        step = decide(role, self.context.placement.services[role.name], None, self.context)
+        return isinstance(step, Start) or (step is not None and role.intent is not None)
 
     def _can_start(self, record: ServiceRecord, decide: Decide) -> bool:
         if record.state is not ServiceState.STOPPED or record.intent is not None:

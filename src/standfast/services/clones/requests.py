@@ -264,9 +264,13 @@ def _restart_next_copy(request: ServiceRequest, copies: CopySet, decide: Decide)
         (r for r in copies.started if r.name not in done),
         key=lambda copy: (not copy.may_change, copy.frozen or not copies.describe_stall(copy)),
     )
-    if remaining and (lagging := copies.list_lagging_standbys(r for r in copies.started if r.name in done)):
+    restarted = [copy for copy in copies.started if copy.name in done]
+    if lagging := copies.list_unserving_copies(restarted) + copies.list_lagging_standbys(
+        restarted if remaining else ()
+    ):
         if stalled := next(filter(copies.describe_stall, lagging), None):
-            text = f"it does not catch up, so the remaining copies were not restarted: {copies.describe_stall(stalled)}"
+            effect = ", so the remaining copies were not restarted" if remaining else ""
+            text = f"it does not {copies.recovery_verb}{effect}: {copies.describe_stall(stalled)}"
             return answer_request(request, Code.FAIL, _attribute(stalled.name, text))
         return None
     return _add_steps(request, remaining[:1]) or _summarize(request)

@@ -81,7 +81,7 @@ def explain_pending_change(record: ServiceRecord, copies: CopySet) -> str:
     if stall := _explain_stalled_change(record, copies):
         return f"it keeps its previous definition because {stall}"
     if lagging := list_awaited_copies(record, copies):
-        return f"it applies the current definition when {lagging[0].name} has caught up; see: standfast replica status"
+        return f"it applies the current definition when {describe_awaited_copy(lagging[0], copies)}"
     changing = _find_changing_copy(copies)
     return f"it applies the current definition after {changing.name if changing else 'the other copies'}"
 
@@ -105,13 +105,26 @@ def _explain_stalled_change(record: ServiceRecord, copies: CopySet) -> str:
     """Return which stalled secondary keeps a copy from applying the current definition, why and what to do, or ""."""
     awaited = list_awaited_copies(record, copies) if is_change_pending(record) else ()
     stalled = next(filter(copies.describe_stall, awaited), None)
-    return f"{stalled.name} does not catch up: {copies.describe_stall(stalled)}" if stalled else ""
+    return (
+        f"{stalled.name} does not {copies.recovery_verb}: {copies.describe_stall(stalled)}" if stalled else ""
+    )
 
 
 def list_awaited_copies(record: ServiceRecord, copies: CopySet) -> list[ServiceRecord]:
-    """Return the secondaries that have had their turn, and must catch up before this copy is interrupted."""
-    changed = (copy for copy in copies.started if not is_change_pending(copy))
-    return copies.list_lagging_standbys(changed) if record.change_interrupts else []
+    """Return the copies that have had their turn, and must serve or catch up before this copy is interrupted."""
+    changed = [copy for copy in copies.started if not is_change_pending(copy)]
+    if (
+        copies.primaries and not record.change_interrupts
+    ):  # the mark is not kept for a copy that nothing needs
+        return []
+    return copies.list_unserving_copies(changed) + copies.list_lagging_standbys(changed)
+
+
+def describe_awaited_copy(copy: ServiceRecord, copies: CopySet) -> str:
+    """Return the event that ends the wait for a copy, and the command that shows its progress."""
+    if copies.clone.replication:
+        return f"{copy.name} has caught up; see: standfast replica status"
+    return f"{copy.name} serves again; see: standfast status"
 
 
 def _find_changing_copy(copies: CopySet) -> ServiceRecord | None:

@@ -22,6 +22,7 @@ class GetObjections(Struct, frozen=True, tag="objections"):
     """Ask the resources on a node (None: the local one) whether it can be shut down now."""
 
     nodename: str | None = None
+    promotes: str = ""  # a clone: ask instead whether the node's copy passes its replication checks now
 
 
 class Objections(Struct, frozen=True, tag="objections"):

@@ -1,0 +1,157 @@
+"""Planned operations on clones whose OCF agents manage the replication, with real participants."""
+
+import pytest
+
+from standfast.cluster.explanation.status import build_cluster_status
+from standfast.cluster.forecast.move_plan import forecast_moves
+from standfast.cluster.participant_events import EndpointsChecked
+from standfast.cluster.services.copy_checks import list_switchover_objections
+from standfast.cluster.state import DrainRequest
+from standfast.cluster.tests.constrained_cluster import EMPTY_NODES, ConstrainedCluster, load_config
+from standfast.resources.endpoint import list_endpoints
+from standfast.services.state.proposal import ServiceRequest
+from standfast.wire.endpoints import CheckOutcome, EndpointResult, EndpointResults
+from standfast.wire.health import Severity
+from standfast.wire.operations import Operation
+
+CHECK = '<endpoint name="check" replication="1" command="/bin/check"/>'
+GALERA = {"agent": "galera", "clone": 'primaries="all" notify="0"', "check": ""}
+WEB = {"agent": "nginx", "clone": "", "check": '<endpoint name="check" tcp="localhost:80"/>'}
+RESTART = "ask -R service:db by=1"
+
+
+def write_clone(agent="redis", clone='primaries="1"', check=CHECK, port=1):
+    server = f'<ocf.heartbeat.{agent} name="db" port="{port}"/>'
+    return f'<clone copies="all" {clone}><service name="db">{server}{check}</service></clone>'
+
+
+def start_cluster(scored=(1, 2, 3), **settings):
+    cluster = ConstrainedCluster(write_clone(**settings))
+    for node in scored:
+        cluster.write(node, "master-db", "1")
+    return cluster
+
+
+def report(cluster, node, *, passes):
+    copy = cluster.state.service(f"copy:db@node{node}")
+    result = EndpointResult(CheckOutcome.PASSED) if passes else EndpointResult(CheckOutcome.FAILED, "no link")
+    results = EndpointResults(copy.generation, copy.running_definition, {"check": result})
+    cluster.world.feed(cluster.world.machines[node], EndpointsChecked(results={copy.name: results}))
+    return cluster.tell("settle")
+
+
+def build_status(cluster, after_s=0):
+    return build_cluster_status(
+        cluster.world.machines[1].daemon, cluster.state.wall_s + after_s, addresses={}, clients=0
+    )
+
+
+def list_problems(cluster):
+    return [(one.severity, one.state) for one in build_status(cluster).problems if one.subject == "db"]
+
+
+def begin_rolling(cluster, how, **settings):
+    cluster.world.agents.tasks.clear()
+    return cluster.tell(RESTART) if how == "restart" else cluster.update(write_clone(port=2, **settings))
+
+
+def list_interrupted_nodes(cluster):
+    kinds = ("StopService", "ChangeService")
+    return {node for node, task in cluster.world.agents.tasks if type(task).__name__ in kinds}
+
+
+def test_stopped_replication_is_a_risk_and_the_primary_is_not_checked():
+    cluster = start_cluster()
+    for node in (1, 2, 3):
+        report(cluster, node, passes=node == 3)
+    assert list_problems(cluster) == [
+        (Severity.DANGER, "endpoint check reports stopped replication on node2")
+    ]
+    assert [len(list(list_switchover_objections(cluster.state, node))) for node in (1, 2, 3)] == [1, 0, 0]
+
+
+def test_notice_ends_with_a_check_that_restarts_nothing():
+    cluster = start_cluster(check="")
+    assert [severity for severity, _ in list_problems(cluster)] == [Severity.HINT]
+    role = cluster.state.service("primary:db")
+    cluster.update(write_clone())
+    assert list_problems(cluster) == []
+    assert cluster.state.service("primary:db").generation == role.generation
+    assert not any(row.waits_for for row in build_status(cluster).services)
+
+
+@pytest.mark.parametrize(("agent", "scored"), [("redis", (1, 2, 3)), ("mariadb", (1,))])
+@pytest.mark.parametrize("good", [2, 3])
+def test_standby_plans_for_the_good_secondary(agent, scored, good):
+    cluster = start_cluster(scored, agent=agent)
+    for node in (2, 3):
+        report(cluster, node, passes=node == good)
+    plan = forecast_moves(cluster.state, DrainRequest(id="plan", asked_by=1, nodeid=1, drained=True))
+    assert [one.target for one in plan.moves if one.service == "primary:db"] == [f"node{good}"]
+
+
+def test_election_is_in_progress_for_a_limited_time():
+    cluster = start_cluster((2,), agent="mariadb")
+    cluster.tell("ask -d copy:db@node2 by=1")
+    assert [build_status(cluster, after_s).clones[0].under_way for after_s in (30, 100)] == [True, False]
+
+
+@pytest.mark.parametrize("how", ["restart", "change"])
+def test_primary_is_kept_if_a_secondary_does_not_replicate_again(how):
+    cluster = start_cluster()
+    begin_rolling(cluster, how)
+    assert list_interrupted_nodes(cluster) == {2}
+    report(cluster, 2, passes=True)
+    answer = report(cluster, 3, passes=False)
+    assert list_interrupted_nodes(cluster) == {2, 3}
+    assert "no link" in (answer if how == "restart" else cluster.explain("copy:db@node1"))
+
+
+@pytest.mark.parametrize("how", ["restart", "change"])
+def test_next_copy_waits_for_a_new_answer(how):
+    cluster = start_cluster((), **WEB)
+    for node in (1, 2, 3):
+        report(cluster, node, passes=True)
+    begin_rolling(cluster, how, **WEB)
+    assert list_interrupted_nodes(cluster) == {1}
+    report(cluster, 1, passes=True)
+    assert list_interrupted_nodes(cluster) == {1, 2}
+
+
+def test_plan_of_a_restart_assumes_that_the_checks_pass():
+    request = ServiceRequest(id="plan", asked_by=1, operation=Operation.RESTART, service="service:db")
+    plan = forecast_moves(start_cluster().state, request)
+    assert (plan.refusal, len(plan.moves)) == ("", 4)
+
+
+@pytest.mark.parametrize("how", ["restart", "change"])
+def test_only_one_of_several_primaries_is_down_at_a_time(how):
+    cluster = start_cluster(**GALERA)
+    cluster.tell("agents by hand")
+    begin_rolling(cluster, how, **GALERA)
+    for node, task in cluster.world.agents.tasks:  # grows with each step
+        assert len(build_status(cluster).clones[0].primaries) >= 2
+        cluster.tell(f"ended {node} {task.service} ok")
+    assert (list_interrupted_nodes(cluster), len(cluster.placed)) == ({1, 2, 3}, 3)
+
+
+@pytest.mark.parametrize("how", ["restart", "change"])
+@pytest.mark.parametrize("cause", ["promotion has failed", "no promotion score"])
+def test_other_primaries_are_kept_if_a_copy_is_not_promoted_again(how, cause):
+    cluster = start_cluster(**GALERA)
+    cluster.tell(*(f"start_fails {role} 1" for role in cluster.placed))
+    cluster.write(1, "master-db", None if "score" in cause else "1")
+    answer = begin_rolling(cluster, how, **GALERA)
+    assert list_interrupted_nodes(cluster) == {1}
+    assert cause in (answer or cluster.explain("copy:db@node2"))
+
+
+def test_status_names_the_node_that_the_agents_may_wait_for():
+    cluster = start_cluster(())
+    cluster.tell("dies 3", "time 60000")
+    assert "waiting for the data on node3" in cluster.explain("primary:db")
+
+
+def test_replication_check_outside_a_clone_with_one_primary_is_invalid():
+    (endpoint,) = list_endpoints(load_config(write_clone(clone=""), EMPTY_NODES).cluster.rm)["service:db"]
+    assert "only to a clone with one primary" in endpoint.error

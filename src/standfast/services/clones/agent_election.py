@@ -1,0 +1,54 @@
+"""Clones whose agents give a secondary a promotion score only once the primary has gone.
+
+A missing score cannot tell such an agent from one that bars its copy, so the agents are known by name.
+Source: `attempt_to_set_master` in the mariadb agent of resource-agents 4.12.
+"""
+
+from standfast.conf.instances import is_primary
+from standfast.conf.model import walk_resources
+from standfast.ids import NodeId
+from standfast.services.clones.copy_set import CopySet
+from standfast.services.scheduler.placement import get_promotion_scores
+from standfast.services.scheduler.scheduler_context import SchedulerContext
+from standfast.services.state.record import ServiceRecord, ServiceState
+
+ELECTION_S_MAX = 90  # the agents vote in their monitors, by default every 30 s
+_ELECTING_AGENT = "ocf.heartbeat.mariadb"
+
+
+def is_election_pending(role: ServiceRecord, context: SchedulerContext, time_s: int) -> bool:
+    """Return True while the agents still have time to elect a successor. `time_s` is Unix time."""
+    return time_s - role.transition_s <= ELECTION_S_MAX and bool(list_election_candidates(role, context))
+
+
+def list_election_candidates(role: ServiceRecord, context: SchedulerContext) -> list[NodeId]:
+    """Return the nodes whose agents are about to elect the successor of a primary; none if no election is due."""
+    is_vacant = role.state is ServiceState.STOPPED and not (role.parked or role.frozen or role.removed)
+    if not (is_vacant and is_primary(role.name)) or role.last_owner is None:
+        return []
+    copies = CopySet(role.name, context)
+    if all(one.type.lower() != _ELECTING_AGENT for one in walk_resources((copies.service.element,))):
+        return []
+    nodes = [copy.owner for copy in copies.started if copy.owner is not None]
+    has_winner = not get_promotion_scores(role.name, context.placement).keys().isdisjoint(nodes)
+    return [] if has_winner or len(nodes) < copies.clone.copies - 1 else nodes
+
+
+def explain_missing_scores(role: ServiceRecord, context: SchedulerContext) -> str:
+    """Return what the agents may be waiting for while no running copy has a promotion score, or ""."""
+    if role.removed:
+        return ""
+    if list_election_candidates(role, context):
+        return "no copy has a promotion score until the agents have elected the next primary"
+    copies, placement = CopySet(role.name, context), context.placement
+    scores = get_promotion_scores(role.name, placement)
+    absent = [name for nodeid, name in placement.names.items() if nodeid not in placement.online]
+    is_waiting = 0 < len(copies.started) < copies.clone.copies and not any(
+        copy.owner in scores or copies.is_promoted(copy) for copy in copies.started
+    )
+    if copies.clone.replication or not (absent and is_waiting):
+        return ""
+    return (
+        f"no copy has a promotion score, and the agents may be waiting for the data on {', '.join(absent)}; "
+        'return it to service, or see "Starting without a node" in the manual'
+    )
