@@ -44,6 +44,7 @@ from standfast.cluster.rollout.rollout_state import RolloutReported, apply_rollo
 from standfast.cluster.services.agent_failures import record_agent_failure
 from standfast.cluster.services.endpoint_recovery import withhold_fencing
 from standfast.cluster.services.endpoints import apply_endpoint_report
+from standfast.cluster.services.guest_disks import record_guest_disks
 from standfast.cluster.services.probation_end import end_answered_outages, end_due_probations
 from standfast.cluster.services.readiness import ReadinessReported, apply_readiness_report
 from standfast.cluster.services.scheduler_input import build_scheduler_context, has_start_requirements
@@ -230,6 +231,7 @@ def _apply_health_report(state: ClusterState, member: Member, fact: HealthReport
     if state.protocol < HEALTH_SINCE:
         return state
     health = reset_newer_protocol_fields(fact, state.protocol)
+    state = record_guest_disks(state, member.nodeid, health.resources)
     member = replace(member, remarks=health.remarks, storage=health.storage, resources=health.resources)
     return membership.replace_member(state, replace(member, has_alert_service=health.has_alert_service))
 

@@ -9,6 +9,7 @@ from standfast.cluster.participant_events import DlmPhase
 from standfast.cluster.reconciliation import Reconciliation
 from standfast.cluster.replication.releases import reset_newer_protocol_fields
 from standfast.cluster.services.endpoints import build_endpoint_report
+from standfast.cluster.services.guest_disks import record_guest_disks
 from standfast.cluster.services.readiness import build_readiness_report
 from standfast.wire.protocol_versions import (
     ENDPOINTS_SINCE,
@@ -25,7 +26,9 @@ def reconcile_member_record(step: Reconciliation) -> None:
     Each report waits until every node of the view can read it.
     """
     member, own_work, protocol = step.member, step.own_work, step.protocol
-    reported = member.remarks, member.storage, member.resources, member.has_alert_service
+    reported: object = (member.remarks, member.storage, member.resources, member.has_alert_service)
+    if record_guest_disks(step.state, member.nodeid, own_work.resources) is not step.state:
+        reported = None  # a guest's disks may have been reported before this node became its owner
     if (
         own_work.remarks is not None
         and (own_work.remarks, own_work.storage, own_work.resources, own_work.has_alert_service) != reported

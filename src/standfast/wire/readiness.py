@@ -8,6 +8,8 @@ from enum import StrEnum
 
 from msgspec import Struct
 
+from standfast.wire.guest_disks import GuestDisks
+
 CHECKER_MODULE = "standfast.agents.readiness"
 FINDINGS_MAX = 5  # for one service
 FINDING_LENGTH_MAX = 300  # of a cause or a remedy, in characters
@@ -52,6 +54,7 @@ class ServiceToCheck(Struct, frozen=True, kw_only=True, omit_defaults=True):
     is_active_here: bool = False  # it runs, starts or stops on this node, or has failed to stop there
     providers: tuple[ResourceToCheck, ...] = ()  # of the services that start before it, also indirectly
     listeners: tuple[Listener, ...] = ()  # `ServiceResult.listeners` of the node that runs it
+    disks: tuple[GuestDisks, ...] = ()  # what the cluster knows about its guests
 
 
 class CheckRequest(Struct, frozen=True, kw_only=True):

@@ -7,6 +7,7 @@ from msgspec import Struct, json
 
 from standfast.decoding import UnreadableError, collapse_to_line, from_json
 from standfast.ids import ServiceName
+from standfast.wire.guest_disks import GuestDisks
 
 STATE_PREFIX = "state: "
 PARTS_MAX = 300
@@ -32,6 +33,7 @@ class ResourceState(Struct, frozen=True, kw_only=True, omit_defaults=True):
     remedy: str = ""
     is_outage: bool = False
     is_pending: bool = False  # only the next monitor can tell whether it serves clients
+    disks: GuestDisks | None = None  # of a virtual machine
     # The daemon fills in the remaining fields.
     service: ServiceName = ServiceName("")
     resource: str = ""  # TYPE:NAME
@@ -62,6 +64,7 @@ def find_resource_state(output: str) -> ResourceState | None:
         remedy=_limit_text(state.remedy),
         is_outage=state.is_outage and bool(state.problem),
         is_pending=state.is_pending,
+        disks=state.disks,
     )
 
 

@@ -7,13 +7,16 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from msgspec import json
 from tests.contract.agents.fork_server import ForkServer
 from tests.contract.agents.standing import Bench
 from tests.support.waiting import eventually
 
 from standfast.linux.process_table import read_start_time
 from standfast.wire.agent_calls import TARGET_VARIABLE, RunAgent
+from standfast.wire.guest_disks import DISKS_VARIABLE
 from standfast.wire.paths import paths_under
+from standfast.wire.resource_state import find_resource_state
 
 NO_DAEMON = (
     "Cannot connect to the Docker daemon at unix:///var/run/docker.sock. Is the docker daemon running?"
@@ -122,6 +125,50 @@ def test_guest_of_which_libvirt_does_not_know_yet_that_it_died_does_not_run(benc
     note.parent.mkdir(parents=True)
     note.write_text(f"{os.getpid()} 1\n")  # a process of that number began at another time
     assert bench.agent("vm", "status", name="guest1")[0] == 7
+
+
+def define_guest(disk: str) -> str:
+    return f"<domain><name>guest1</name><devices><disk>{disk}<target dev='vda'/></disk></devices></domain>"
+
+
+BASE = "<source file='/base'/>"
+SNAPSHOT = f"<source file='/overlay'/><backingStore>{BASE}<backingStore/></backingStore>"
+
+
+@pytest.mark.parametrize(
+    ("operation", "running", "defined", "is_refused"),
+    [
+        ("status", SNAPSHOT, BASE, True),
+        ("stop", SNAPSHOT, BASE, True),
+        ("status", SNAPSHOT, "<source file='/overlay'/>", False),
+        ("status", SNAPSHOT, "<source file='/restored'/>", False),
+        ("status", f"{SNAPSHOT}<transient/>", BASE, False),
+    ],
+)
+def test_guest_does_not_start_from_an_outdated_image(
+    bench: Bench, server: ForkServer, operation: str, running: str, defined: str, *, is_refused: bool
+) -> None:
+    bench.set_state({"guest1": "paused (user)", "xml": define_guest(running)})
+    state = find_resource_state(bench.agent("vm", operation, name="guest1")[1])
+    assert state is not None
+    assert not state.problem
+    bench.set_state({"guest1": "shut off (unknown)", "xml": define_guest(defined)})
+    environment = bench.environment("vm", name="guest1") | {
+        DISKS_VARIABLE: json.encode([state.disks]).decode()
+    }
+    _, exited, text = server.run(
+        RunAgent(id=1, agent="vm", operation="start", environment=tuple(environment.items()))
+    )
+    assert ("/base is outdated: the guest last wrote to /overlay" in text) is is_refused
+    assert (exited.status, bench.state["guest1"] != "running (booted)") == (is_refused, is_refused)
+
+
+def test_guest_paused_by_an_io_error_is_an_outage_that_fails_no_monitor(bench: Bench) -> None:
+    bench.set_state({"guest1": "paused (I/O error)"})
+    status, text = bench.agent("vm", "status", 10, name="guest1", status_program="false")
+    state = find_resource_state(text)
+    assert state is not None
+    assert (status, state.summary, state.is_outage) == (0, "paused (I/O error)", True)
 
 
 def test_guest_of_xen_migrates_to_xen(bench: Bench, server: ForkServer) -> None:

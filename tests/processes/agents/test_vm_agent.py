@@ -1,6 +1,7 @@
 """The vm agent by hand, on a host with the real libvirt and QEMU. It does not know the cluster."""
 
 import os
+import re
 import sys
 import time
 from collections.abc import Iterator
@@ -13,6 +14,7 @@ from tests.processes.agents.shared_disk_pair import FIRST, SECOND
 from tests.support.waiting import eventually
 
 from standfast.wire.agent_calls import DEADLINE_VARIABLE
+from standfast.wire.resource_state import STATE_PREFIX
 
 pytestmark = [
     pytest.mark.lab,
@@ -32,7 +34,7 @@ class Agent:
         self.file = small_guest.define(made.disks, guest, features=features)
 
     def run(self, operation: str, *target: str, time_s: float = 300, **parameters: str) -> tuple[int, str]:
-        """Run an operation; returns its exit code, and what was said."""
+        """Run an operation; returns its exit code, and its output without the reported state."""
         given = {
             "name": self.guest,
             "path": str(self.made.disks),
@@ -45,7 +47,7 @@ class Agent:
         done = self.made.command(
             FIRST, "env", f"OCF_RESOURCE_INSTANCE=vm:{self.guest}", deadline, *words, *program
         )
-        return done.returncode, done.stdout + done.stderr
+        return done.returncode, re.sub(f"(?m)^{STATE_PREFIX}.*\n", "", done.stdout) + done.stderr
 
     def count(self, *, boots: int) -> None:
         """Wait until the guest counts in its so manieth boot."""

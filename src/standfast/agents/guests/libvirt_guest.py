@@ -22,6 +22,7 @@ ENDED = frozenset(("", "shut off"))  # a guest that has crashed may be kept, wit
 _UNKNOWN = ("failed to get domain", "domain not found")
 _AWAY = re.compile("failed to connect socket .*(connection refused|no such file)", re.IGNORECASE)
 _MIGRATING = "migrating)"  # reported on both the source and the destination
+_IO_ERROR = "I/O error)"
 _HALF = (_MIGRATING, "starting up)")  # the latter also before a migration transfers memory
 _INCOMING = "only on the source host"  # domjobinfo's error on the destination of a migration
 
@@ -31,6 +32,7 @@ class GuestState(Struct, frozen=True):
 
     state: str
     libvirt_error: str = ""
+    has_io_error: bool = False  # the hypervisor has paused it for that reason
 
 
 def get_guest_name(env: Mapping[str, str]) -> str:
@@ -70,7 +72,7 @@ def read_guest_state(env: Mapping[str, str]) -> GuestState:
     if ended.returncode == 0:
         state, _, reason = ended.stdout.strip().partition(" (")
         if state != "paused" or reason not in _HALF:
-            return GuestState(state)
+            return GuestState(state, has_io_error=reason == _IO_ERROR)
         refusal = run_virsh(env, "domjobinfo", name) if reason == _MIGRATING else _INCOMING
         if any(text in refusal.lower() for text in _UNKNOWN):
             return read_guest_state(env)  # it has gone since
@@ -112,7 +114,7 @@ def find_definition_file(env: Mapping[str, str]) -> str:
 
     Raises OperationError if the file has another guest name: that guest could be started twice.
     """
-    file = parameter(env, "xmlfile") or _search_definition_path(env)
+    file = locate_definition_file(env)
     if not file:
         return ""
     try:
@@ -131,7 +133,10 @@ def find_definition_file(env: Mapping[str, str]) -> str:
     return file
 
 
-def _search_definition_path(env: Mapping[str, str]) -> str:
+def locate_definition_file(env: Mapping[str, str]) -> str:
+    """Return the guest's XML file without reading it, or "" if the guest is defined in libvirt."""
+    if xmlfile := parameter(env, "xmlfile"):
+        return xmlfile
     name = get_guest_name(env)
     for directory in parameter(env, "path").split(":"):
         for file in (Path(directory, name), Path(directory, f"{name}.xml")):

@@ -8,6 +8,9 @@ from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import TextIO
+from xml.etree import ElementTree
+
+from msgspec.structs import replace
 
 from standfast.agents.contract import (
     Exit,
@@ -21,8 +24,15 @@ from standfast.agents.contract import (
     log_line,
     parameter,
     perform_operation,
+    report_state,
     run,
     time_left_s,
+)
+from standfast.agents.guests.guest_definition import (
+    UPDATE_REMEDY,
+    describe_outdated_image,
+    fetch_definition,
+    parse_disks,
 )
 from standfast.agents.guests.libvirt_guest import (
     ARRIVING,
@@ -34,6 +44,7 @@ from standfast.agents.guests.libvirt_guest import (
     find_definition_file,
     find_qemu_pid,
     get_guest_name,
+    locate_definition_file,
     prevent_resume_at_boot,
     read_guest_state,
     run_virsh,
@@ -44,8 +55,11 @@ from standfast.agents.servers.server_process import (
     has_main_process_ended,
     record_main_process,
 )
+from standfast.decoding import from_json
 from standfast.linux.waiting import poll, repeat_until, wait_until
-from standfast.wire.agent_calls import TARGET_VARIABLE
+from standfast.wire.agent_calls import PACKET_BYTES_MAX, TARGET_VARIABLE
+from standfast.wire.guest_disks import DISKS_VARIABLE, GuestDisks
+from standfast.wire.resource_state import ResourceState
 
 STOP_S_MAX = 60.0  # default shutdown timeout
 SHUTDOWN_SHARE = 0.75  # share of the stop timeout; the rest is for forcing the guest off
@@ -67,10 +81,30 @@ def main(operation: str, env: Mapping[str, str], out: TextIO) -> int:
 
 def _start(env: Mapping[str, str], out: TextIO) -> None:
     name = get_guest_name(env)
-    if _await_stable_state(env, time_left_s(env)).state not in RUNNING:
+    seen = _await_stable_state(env, time_left_s(env))
+    if seen.state not in RUNNING:
         _boot_guest(env)
     record_main_process(env, find_qemu_pid(name) or 0)
+    _report_guest(env, seen, out)
     log_line(out, f"guest {name} is running")
+
+
+def _report_guest(env: Mapping[str, str], seen: GuestState, out: TextIO) -> None:
+    """Report a running guest's disks, and an I/O error. Without libvirt, the last report remains valid."""
+    if seen.libvirt_error:
+        return
+    state = ResourceState()
+    if seen.has_io_error:
+        name = get_guest_name(env)
+        state = ResourceState(
+            summary="paused (I/O error)",
+            problem=f"guest {name} is paused by an I/O error",
+            remedy=f"free or repair its storage, then run on its node: virsh resume {shlex.quote(name)}",
+            is_outage=True,
+        )
+    with suppress(OperationError):
+        state = replace(state, disks=parse_disks(fetch_definition(env, min(RUN_S_MAX, time_left_s(env) / 2))))
+    report_state(out, state)
 
 
 def _await_stable_state(env: Mapping[str, str], limit_s: float) -> GuestState:
@@ -99,11 +133,23 @@ def _boot_guest(env: Mapping[str, str]) -> None:
     if parameter(env, "snapshot") and snapshot.exists():
         run_checked(build_virsh_command(env, "restore", str(snapshot)), package=PACKAGE, limit_s=limit_s)
         snapshot.unlink()
-    elif file := find_definition_file(env):
+        return
+    file = find_definition_file(env)
+    _refuse_outdated_images(env, file)
+    if file:
         run_checked(build_virsh_command(env, "create", file), package=PACKAGE, limit_s=limit_s)
     else:
         # A local managed save no longer matches the disks once the guest has run on another node.
         run_checked(build_virsh_command(env, "start", "--force-boot", name), package=PACKAGE, limit_s=limit_s)
+
+
+def _refuse_outdated_images(env: Mapping[str, str], file: str) -> None:
+    """Raise OperationError if the definition in `file`, or else in libvirt, has an image that lacks writes."""
+    known = from_json(env.get(DISKS_VARIABLE, "[]"), tuple[GuestDisks, ...], bytes_max=PACKET_BYTES_MAX)
+    if any(disks.outdated for disks in known):
+        domain = ElementTree.parse(file).getroot() if file else fetch_definition(env, time_left_s(env))
+        if cause := describe_outdated_image(domain, known):
+            raise OperationError(Exit.GENERIC, f"{cause}; {UPDATE_REMEDY}")
 
 
 def _run_status_program(env: Mapping[str, str], program: str) -> bool:
@@ -117,7 +163,10 @@ def _get_timeout_s(env: Mapping[str, str]) -> float:
 
 def _stop(env: Mapping[str, str], out: TextIO) -> None:
     name = get_guest_name(env)
-    state = read_guest_state(env).state
+    seen = read_guest_state(env)
+    state = seen.state
+    if state in RUNNING:
+        _report_guest(env, seen, out)
     if state not in ENDED and not _save_guest_memory(env, state, out):
         why = _NOT_FOR_SHUTDOWN.get(state) or _shut_down(env)
         if why and is_parameter_true(env, "no_kill") and state not in {"crashed", ARRIVING}:
@@ -184,6 +233,9 @@ def _status(env: Mapping[str, str], out: TextIO) -> None:
     if seen.libvirt_error:  # an update restarts libvirt, and leaves the guests running
         log_line(out, f"{seen.libvirt_error}; the guest is running")
     record_main_process(env, find_qemu_pid(name) or 0)
+    _report_guest(env, seen, out)
+    if seen.has_io_error:  # a restart would discard the writes that it still holds
+        return
     program = parameter(env, "status_program")
     if program and get_check_depth(env) >= PROGRAM_DEPTH and not _run_status_program(env, program):
         raise NotReadyError(f"the guest is running, but {program} failed")
@@ -193,7 +245,7 @@ def _migrate(env: Mapping[str, str], out: TextIO) -> int:
     """Move the guest to another node while it runs."""
     try:
         name, target = get_guest_name(env), _resolve_migration_host(env)
-        if read_guest_state(env).state not in RUNNING:
+        if (seen := read_guest_state(env)).state not in RUNNING:
             raise OperationError(Exit.NOT_CONFIGURED, f"guest {name} is not running here")
         uri = parameter(env, "migration_uri")
         scheme = "xen" if parameter(env, "hypervisor") == "xen" else "qemu"
@@ -201,6 +253,9 @@ def _migrate(env: Mapping[str, str], out: TextIO) -> int:
         live = ("--live",) if parameter(env, "migrate") in {"", "live"} else ()
         tunnel = ("--p2p", "--tunnelled") if is_parameter_true(env, "tunnelled") else ()
         options = (*live, *tunnel, *shlex.split(parameter(env, "migrate_options")))
+        if not locate_definition_file(env) and "--persistent" not in options:
+            options += ("--persistent",)  # or the next start there would use the target's old definition
+        _report_guest(env, seen, out)
         refusal = _run_migration(env, *options, name, destination)
         if not refusal:
             forget_main_process(env)

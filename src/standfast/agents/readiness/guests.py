@@ -1,5 +1,6 @@
 """Checks the images, volumes and networks of containers and virtual machines."""
 
+import math
 import re
 import shlex
 import shutil
@@ -7,17 +8,20 @@ from itertools import pairwise
 from pathlib import Path
 from xml.etree import ElementTree
 
+from standfast.agents.guests.guest_definition import UPDATE_REMEDY, describe_outdated_image, parse_disks
 from standfast.agents.guests.libvirt_guest import build_virsh_command, find_definition_file
 from standfast.agents.network.kernel_interfaces import interfaces
 from standfast.agents.readiness.inspection import Inspection
 from standfast.agents.readiness.programs import require_program, run_query
 from standfast.agents.readiness.servers import require_server_program
 from standfast.agents.readiness.storage import DEVICE_PROVIDERS
+from standfast.wire.guest_disks import merge_disk_history
 
 _BUILTIN_NETWORKS = frozenset(("bridge", "default", "host", "none", "pasta", "private", "slirp4netns"))
 _LIBVIRT_SOCKETS = tuple(
     f"{name}-ro.socket" for name in ("libvirtd", "virtqemud", "virtxend", "virtnetworkd")
 )
+_MIB = {"KiB": 1 / 1024, "MiB": 1, "M": 1, "GiB": 1024, "G": 1024}
 _QEMU_DEFINITIONS = "/etc/libvirt/qemu"
 
 
@@ -112,6 +116,9 @@ def check_virtual_machine(check: Inspection) -> None:
         active = check.batch.look_up(run_query, build_virsh_command(env, "--readonly", "list", "--name"))
         if name in map(str.strip, active.stdout.splitlines()):
             check.report_duplicate(f'the guest "{name}"', f"virsh destroy {shlex.quote(name)}")
+    running = _fetch_running_definition(check) if check.is_running_here and not is_inactive else None
+    if running is not None:
+        _record_hardware(check, running)
     if any(map(check.defer_if_mounted, places)):
         return
     if check.get("xmlfile") and not check.require_file(check.get("xmlfile")):
@@ -133,7 +140,36 @@ def check_virtual_machine(check: Inspection) -> None:
             )
             return
         definition = done.stdout
-    _check_definition(check, definition, None if networks.returncode else networks.stdout.splitlines())
+    _check_definition(
+        check, definition, None if networks.returncode else networks.stdout.splitlines(), running
+    )
+
+
+def _fetch_running_definition(check: Inspection) -> ElementTree.Element | None:
+    words = build_virsh_command(check.build_agent_environment(), "--readonly", "dumpxml", check.resource.name)
+    try:
+        return ElementTree.fromstring(run_query(words).stdout)
+    except ElementTree.ParseError:
+        return None
+
+
+def _record_hardware(check: Inspection, domain: ElementTree.Element) -> None:
+    """Record for comparison the parts of a definition that stay the same when libvirt expands it."""
+    parts: dict[str, object] = {
+        "disk list": [(image.target, image.source) for image in parse_disks(domain).current],
+        "network interface count": len(domain.findall("devices/interface")),
+        "CPU count": domain.findtext("vcpu", "1").strip(),
+    }
+    memory = domain.find("memory")
+    # libvirt rounds the size up, and derives it from the NUMA cells if there are any.
+    if (
+        memory is not None
+        and domain.find("cpu/numa") is None
+        and (unit := _MIB.get(memory.get("unit", "KiB")))
+    ):
+        parts["memory size"] = math.ceil(int(memory.text or 0) * unit)
+    for part, value in parts.items():
+        check.record_digest(f"the {part} in the definition of {check.resource.name}", str(value).encode())
 
 
 def _check_guest_without_libvirt(check: Inspection, file: str, uri: str) -> None:
@@ -146,13 +182,24 @@ def _check_guest_without_libvirt(check: Inspection, file: str, uri: str) -> None
         _check_definition(check, Path(file).read_text(errors="replace"), None)
 
 
-def _check_definition(check: Inspection, definition: str, networks: list[str] | None) -> None:
-    """Check a guest's XML. `networks` are libvirt's active networks, if they are known."""
+def _check_definition(
+    check: Inspection, definition: str, networks: list[str] | None, running: ElementTree.Element | None = None
+) -> None:
+    """Check a guest's XML, given libvirt's active networks if they are known, and the guest if it runs here."""
     try:
         domain = ElementTree.fromstring(definition)
     except ElementTree.ParseError:
         check.report_unknown(f'libvirt does not show the definition of "{check.resource.name}"')
         return
+    if not check.service.is_active_here:
+        _record_hardware(check, domain)
+    known = check.service.disks
+    if running is not None:  # it may have changed since the last monitor
+        seen = parse_disks(running)
+        earlier = next((disks for disks in known if disks.guest == seen.guest), seen)
+        known = (merge_disk_history(earlier, seen),)
+    if cause := describe_outdated_image(domain, known):
+        check.report_fault(cause, UPDATE_REMEDY)
     if domain.get("type") in {"kvm", "qemu"}:
         _check_guest_devices(check, domain, networks)
 

@@ -38,6 +38,7 @@ SOFTWARE_CHECKS: Mapping[str, Check] = {
     "tomcat": servers.check_tomcat,
     "tomcat-5": servers.check_tomcat,
     "tomcat-6": servers.check_tomcat,
+    "vm": guests.check_virtual_machine,
 }
 """The checks that also run on the owner, where a running server hides that it would not start again."""
 
@@ -57,7 +58,6 @@ IDLE_NODE_CHECKS: Mapping[str, Check] = {
     "netfs": storage.check_network_file_system,
     "podman": guests.check_container,
     "route": network.check_route,
-    "vm": guests.check_virtual_machine,
 }
 """The checks that the owner leaves to the agents' monitors, except in the plan of an edit."""
 

@@ -2,6 +2,8 @@
 
 from collections.abc import Callable
 
+from msgspec.structs import replace
+
 from standfast.alerting.problem_text import describe_remedy
 from standfast.alerting.status_problems import complete_status
 from standfast.cluster.attributes.values import list_attributes
@@ -213,7 +215,8 @@ def _list_resource_states(record: ServiceRecord, state: ClusterState) -> tuple[R
     owner = None if record.owner is None else state.member(record.owner)
     if owner is None or record.frozen or state.maintenance is not None:
         return ()
-    return tuple(one for one in owner.resources if one.service == record.name)
+    reports = (replace(report, disks=None) for report in owner.resources if report.service == record.name)
+    return tuple(report for report in reports if report.summary or report.parts or report.problem)
 
 
 def _list_capacity_usage(config: Cluster, context: SchedulerContext) -> tuple[CapacityUsage, ...]:

@@ -175,6 +175,9 @@ FIELDS_SINCE: dict[str, int] = {
     "ServiceRecord.early_exits": 6,
     "ServiceRecord.down_since_s": 6,
     "ServiceRecord.first_run_ms": 6,
+    "ServiceRecord.disks": 6,
+    "ResourceState.disks": 6,
+    "ServiceToCheck.disks": 6,
     "FailCount.repeats": 6,
     "ServiceRecord.running_digest": 6,
     "FenceResult.deferral": 6,
@@ -328,6 +331,8 @@ KINDS_SINCE: dict[str, int] = {
     "CancelHaltRequest": 5,
     "RemovalRequest": 5,
     "DebugStartRequest": 5,
+    "GuestDisks": 6,
+    "DiskImage": 6,
     "RollbackPoint": 6,
 }
 """The version that added a record type, an enumeration or one of its values ("ServiceState.paused").

@@ -96,6 +96,7 @@ _SERVICE_RECORD: Mapping[str, Lifetime] = {
     "passed_over": STORED,
     "failed_on": STORED,
     "attempted_on": STORED,
+    "disks": Stored(is_permanent=True),
     "is_unproven": Stored(is_permanent=True),
     "failed_at_ms": Stored(unit=Unit.CLUSTER_TIME),
     "awaited_nodes": STORED,
@@ -134,6 +135,8 @@ LIFETIMES: Mapping[str, Mapping[str, Lifetime]] = {
     "ServiceRecord": _SERVICE_RECORD,
     "Intent": {**_declare(STORED, "goal target origin tried last_resort for_endpoint"), "request": _REQUEST},
     "AgentFailure": _declare(STORED, "text action resource_type resource result agent_message"),
+    "GuestDisks": _declare(STORED, "guest current outdated nodeid"),
+    "DiskImage": _declare(STORED, "target source"),
     "FailedStop": _declare(STORED, "goal owner"),
     "Dependency": _declare(STORED, "service role is_local is_required is_hard stops_last"),
     "FailCount": _declare(
@@ -157,7 +160,9 @@ LIFETIMES: Mapping[str, Mapping[str, Lifetime]] = {
     "ReadinessFinding": _declare(_REPORT, "readiness resource cause remedy kind"),
     "NodeFact": _declare(_REPORT, "kind name value"),
     "Listener": _declare(_REPORT, "address port"),
-    "ResourceState": _declare(_REPORT, "summary parts problem remedy is_outage is_pending service resource"),
+    "ResourceState": _declare(
+        _REPORT, "summary parts problem remedy is_outage is_pending disks service resource"
+    ),
     "ResourcePart": _declare(_REPORT, "name state detail has_failed"),
     "Remark": _declare(_REPORT, "service text check fields"),
     "RollbackPoint": _declare(_ROLLBACK, "version decisions disabled"),

@@ -37,6 +37,7 @@ from standfast.wire.health import AgentFailure
 from standfast.wire.protocol_versions import (
     DESCRIPTION_SINCE,
     DISABLE_REASON_SINCE,
+    GUEST_DISKS_SINCE,
     PROBATION_SINCE,
     ROLLBACK_SINCE,
     STORED_RECORDS_SINCE,
@@ -113,7 +114,7 @@ def add_failure(
     }
     if agent_failure is not None:
         values["agent_failure"] = agent_failure
-    record = StoredRecord(FIELDS, service, temporary=_encode_json(values))
+    record = StoredRecord(FIELDS, service, permanent=old.permanent, temporary=_encode_json(values))
     return store if record.value == old.value else put_record(store, record, RecordVersion())
 
 
@@ -171,6 +172,7 @@ def _decode_record(state: ClusterState, service: ServiceRecord, record: StoredRe
                 values[name] = service.definition if is_current else _EARLIER_DEFINITION
         stored = convert({**values, "name": service.name}, ServiceRecord, dec_hook=decode_reason_hook)
         stored = stored if state.protocol >= ROLLBACK_SINCE else replace(stored, running_digest="")
+        stored = stored if state.protocol >= GUEST_DISKS_SINCE else replace(stored, disks=())
         stored = stored if state.protocol >= PROBATION_SINCE else end_probation(stored)
         return stored if state.protocol >= UNPROVEN_SINCE else replace(stored, is_unproven=False)
     except (ValidationError, TypeError):

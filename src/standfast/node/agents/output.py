@@ -10,6 +10,7 @@ from typing import Protocol
 from standfast.decoding import collapse_to_line, strip_terminal_codes
 from standfast.resources.ocf_agents import EXIT_REASON_PREFIX
 from standfast.wire.paths import make_failure_output_name
+from standfast.wire.resource_state import STATE_PREFIX
 
 OUTPUT_BYTES_MAX = 64 * 1024  # how much of an agent's output is kept, from its end
 LINE_CHARS_MAX = 500  # longest line quoted in a message
@@ -114,7 +115,7 @@ def extract_last_line(output: str) -> str:
 
     An OCF agent's exit reasons take precedence, because the agent or its server may print more after them.
     """
-    lines = output.splitlines()
+    lines = [line for line in output.splitlines() if not line.startswith(STATE_PREFIX + "{")]
     reasons = [line for line in lines if line.startswith(EXIT_REASON_PREFIX)]
     texts = (line.removeprefix(EXIT_REASON_PREFIX) for line in reversed(lines + reasons))
     return collapse_to_line(next((text for text in texts if text.strip()), ""), LINE_CHARS_MAX)

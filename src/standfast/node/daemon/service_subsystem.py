@@ -42,6 +42,7 @@ from standfast.node.services.unitwatch import SystemdUnitMonitor, get_systemd_un
 from standfast.node.services.walker import ResourceTreeWalker
 from standfast.services.state.proposal import ServiceRequest
 from standfast.services.work import tasks as service_tasks
+from standfast.wire.guest_disks import GuestDisks
 from standfast.wire.operations import Operation
 
 
@@ -100,6 +101,7 @@ class ServiceSubsystem(Subsystem):
         self.replicas = ReplicaDriver(self.service_manager, get_participant)
         self.service_manager.walker.get_replica_order = self.replicas.get_order
         self.service_manager.walker.may_self_fence = self._may_self_fence
+        self.service_manager.walker.get_guest_disks = self._get_guest_disks
         self._links = LinkWatch(
             lambda gone: self.service_manager.check_now(lambda node: is_affected_by_link_change(gone, node))
         )
@@ -213,6 +215,11 @@ class ServiceSubsystem(Subsystem):
                 or participant.own_work.get_service(service).retry_delay_ms
             )
         )
+
+    def _get_guest_disks(self, service: ServiceName) -> tuple[GuestDisks, ...]:
+        state = self._get_participant().session.state
+        record = None if state is None else state.service(service)
+        return () if record is None else record.disks
 
     def _handle_unit_failure(self, unit: str) -> None:
         self.service_manager.check_now(lambda node: get_systemd_unit(node) == unit)

@@ -70,9 +70,15 @@ class ResourceWarnings:
     ) -> None:
         """Update a resource's own state from its agent's output, and add each change of its problem to the history."""
         name = f"{call.agent}:{call.name}"
-        if call.operation is AgentOperation.STOP or exit_code not in (0, RUNNING_PROMOTED):
-            self.states.pop((service, name), None)
-        elif (state := find_resource_state(output)) is not None:
+        state, has_failed = find_resource_state(output), exit_code not in (0, RUNNING_PROMOTED)
+        if has_failed or call.operation in (AgentOperation.STOP, AgentOperation.MIGRATE):
+            if state is not None and state.disks is not None:  # they may have changed since the last monitor
+                last = self.states.get((service, name), ResourceState(service=service, resource=name))
+                self.states[service, name] = replace(last, disks=state.disks)
+                self.on_state_change()
+            if self.states.pop((service, name), ResourceState()).disks is not None:
+                self.on_state_change()
+        elif state is not None:
             earlier = self.states.get((service, name), ResourceState())
             self.states[service, name] = replace(state, service=service, resource=name)
             if self.states[service, name] != earlier:

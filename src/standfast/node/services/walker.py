@@ -54,6 +54,7 @@ from standfast.wire.agent_calls import (
     PRECAUTION_VARIABLE,
     SHORTAGES,
 )
+from standfast.wire.guest_disks import DISKS_VARIABLE, GuestDisks
 from standfast.wire.health import AgentFailure
 from standfast.wire.ledger import PART_DOWN
 from standfast.wire.paths import PREFIX_VARIABLE, quote_file_name
@@ -182,6 +183,7 @@ class ResourceTreeWalker:
         self.nodes: Mapping[str, int] = {}  # the id of each configured node, in file order
         self.get_replica_order: Callable[[ServiceName], ReplicaOrder] | None = None  # None outside a cluster
         self.may_self_fence: Callable[[ServiceName], bool] = lambda _: True
+        self.get_guest_disks: Callable[[ServiceName], tuple[GuestDisks, ...]] = lambda _: ()
         self.resource_warnings = ResourceWarnings()
         self._slow_s = slow_s
         self._path = append_own_bin_directory(agent_call.AGENT_PATH)
@@ -520,6 +522,8 @@ class ResourceTreeWalker:
             if node.clone.replication is not None and self.get_replica_order is not None:
                 order = context.order or self.get_replica_order(context.service)
                 surroundings += ((ORDER_VARIABLE, json.encode(order).decode()),)
+        if call.operation in _STARTING and (disks := self.get_guest_disks(context.service)):
+            surroundings += ((DISKS_VARIABLE, json.encode(disks).decode()),)
         addresses = " ".join(_list_service_addresses(context.root))
         if addresses:
             surroundings = (*surroundings, (ADDRESSES_VARIABLE, addresses))

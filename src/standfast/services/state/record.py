@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from standfast.conf.policy_model import Amounts
 from standfast.conf.resource_identity import Identifier
 from standfast.ids import InstanceKind, NodeId, ServiceName, get_instance_kind
+from standfast.wire.guest_disks import GuestDisks
 from standfast.wire.health import AgentFailure
 from standfast.wire.reasons import DISABLING_FAILURES, NO_REASON, Reason
 
@@ -157,6 +158,7 @@ class ServiceRecord(Struct, frozen=True, kw_only=True):
     delays: tuple[
         tuple[NodeId, str], ...
     ] = ()  # nodes in may_run_on that are slow to answer, each with the agent call
+    disks: tuple[GuestDisks, ...] = ()  # of its guests, as their owner last reported them
     debug_node: NodeId | None = None  # the node in may_run_on where an operator has run debug-start
     pinned_to: NodeId | None = None  # for a copy of a clone: the only node that can run it
     joins_primary: bool = False  # this copy is starting, and a primary has served since that start began

@@ -271,6 +271,7 @@ class ReadinessSubsystem(Subsystem):
                     needs.services[service.name],
                     is_active_here=me.nodeid in record.may_run_on and not is_only_probed,
                     listeners=owner.listeners,
+                    disks=record.disks,
                 )
                 has_started = record.owner == me.nodeid and record.state is ServiceState.STARTED
                 # An operator may move a frozen service by hand.

@@ -1,0 +1,28 @@
+"""Copies the disks that a guest's owner reports into the service's record, which outlasts that node."""
+
+from collections.abc import Iterable
+
+from msgspec.structs import replace
+
+from standfast.cluster.state import ClusterState
+from standfast.ids import NodeId
+from standfast.services.state.sorted_records import upsert_record
+from standfast.wire.guest_disks import merge_disk_history
+from standfast.wire.protocol_versions import GUEST_DISKS_SINCE
+from standfast.wire.resource_state import ResourceState
+
+
+def record_guest_disks(state: ClusterState, sender: NodeId, reports: Iterable[ResourceState]) -> ClusterState:
+    """Return the state with the disks of the guests that `sender` owns; the same object if they are known."""
+    for report in reports if state.protocol >= GUEST_DISKS_SINCE else ():
+        if (
+            report.disks is None
+            or (record := state.service(report.service)) is None
+            or record.owner != sender
+        ):
+            continue
+        seen, guests = replace(report.disks, nodeid=sender), {disks.guest: disks for disks in record.disks}
+        guests[seen.guest] = merge_disk_history(guests.get(seen.guest, seen), seen)
+        if (merged := tuple(guests.values())) != record.disks:
+            state = replace(state, services=upsert_record(state.services, replace(record, disks=merged)))
+    return state
