@@ -87,6 +87,13 @@ def test_container_gets_its_stop_signal_without_its_daemon(bench: Bench) -> None
         assert container.wait() == -signal.SIGUSR1
 
 
+def test_unhealthy_container_is_a_warning(bench: Bench) -> None:
+    bench.agent("docker", "start", name="web", image="nap", run_opts="--publish 80:80")
+    bench.set_state({**bench.state, "health": {"Status": "unhealthy"}})
+    status, text = bench.agent("docker", "status", name="web")
+    assert (status, "warning: container web fails its own health check" in text) == (0, True)
+
+
 def test_paused_container_fails_its_monitor(bench: Bench) -> None:
     bench.agent("docker", "start", name="web", image="nap", run_opts="--publish 80:80")
     bench.set_state({**bench.state, "status": "paused"})

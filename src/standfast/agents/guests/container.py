@@ -67,11 +67,16 @@ _NAME_IN_USE = "is already in use"
 _OURS = ("--detach", "--restart=no", "--rm=false", "--name")
 
 
+class _Health(Struct, frozen=True, rename="pascal"):
+    status: str = ""
+
+
 class _State(Struct, frozen=True, rename="pascal"):
     status: str = ""
     running: bool = False
     pid: int = 0
     exit_code: int = 0
+    health: _Health | None = None
 
     @property
     def is_running(self) -> bool:
@@ -280,6 +285,8 @@ class _Engine(Struct, frozen=True):
             ending = "" if found is None else found.state.exit_description
             raise OperationError(Exit.NOT_RUNNING, f"container {name} is not running{ending}")
         _record_container(env, found)
+        if found.state.health == _Health("unhealthy"):
+            warn(out, f"container {name} fails its own health check; see: {self.program} inspect {name}")
         if get_check_depth(env) >= COMMAND_DEPTH:
             self.run_monitor_command(env)
 
