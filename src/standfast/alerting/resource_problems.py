@@ -13,8 +13,17 @@ from standfast.wire.health import Problem, ProblemKind, Severity, WarningFields
 
 
 def find_resource_problems(status: Status) -> Iterator[Problem]:
-    """Yield a warning for each degraded resource, and a critical problem for each that serves no client."""
+    """Yield a warning for each degraded resource or stuck guest, and a critical problem for each outage."""
     for row in status.services or ():
+        if row.waits_for == "migration":
+            yield build_warning(
+                row.name,
+                WarningFields(f"it still runs on {row.owner}: {row.because}"),
+                topic="migration",
+                page="services",
+                kind=ProblemKind.RESOURCE_DEGRADED,
+                severity=Severity.DANGER,
+            )
         for state in (one for one in row.resources if one.problem):
             topic = f"{state.resource} on {row.owner}" if row.is_copy else state.resource
             problem = build_warning(

@@ -15,12 +15,19 @@ from standfast.cluster.state import ClusterState, Drained
 from standfast.conf.instances import get_configured_name
 from standfast.ids import NodeId
 from standfast.membership.quorum import MemberRemoved, apply_quorum_event
+from standfast.services.scheduler.migration import is_held_in_standby
 from standfast.services.scheduler.operator_advice import describe_hold, format_clusvcadm_command
 from standfast.services.scheduler.placement import make_constraints
 from standfast.services.scheduler.planned_stops import find_departure_obstacle
 from standfast.services.state import transitions
 from standfast.services.state.record import ServiceState
-from standfast.wire.protocol_versions import CANCELLABLE_STOP_SINCE, MANAGER_SINCE, STANDBY_REASON_SINCE
+from standfast.services.state.sorted_records import upsert_record
+from standfast.wire.protocol_versions import (
+    CANCELLABLE_STOP_SINCE,
+    GUEST_STANDBY_SINCE,
+    MANAGER_SINCE,
+    STANDBY_REASON_SINCE,
+)
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 
 
@@ -49,6 +56,10 @@ def set_leaving(state: ClusterState, nodeid: NodeId, *, leaving: bool, remove: b
 
 def set_drained(state: ClusterState, nodeid: NodeId, *, drained: bool) -> ClusterState:
     """Drain or undrain a node. A drain stays in effect even if the node leaves or restarts."""
+    for record in filter(is_held_in_standby, state.services if state.protocol >= GUEST_STANDBY_SINCE else ()):
+        if record.owner == nodeid:  # a repeated standby tries its migration again
+            released = replace(record, because=ReasonCode.TEXT(text="its last migration failed"))
+            state = replace(state, services=upsert_record(state.services, released))
     if drained == any(other.nodeid == nodeid for other in state.drained):
         return state
     others = tuple(other for other in state.drained if other.nodeid != nodeid)

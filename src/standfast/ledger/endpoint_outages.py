@@ -6,7 +6,7 @@ from operator import attrgetter
 from msgspec.structs import replace
 
 from standfast.ledger.service_state import DOWN, FAILURE_EVENTS, Interruption, begin_interruption
-from standfast.wire.ledger import ENDPOINT_CHECKED, ENDPOINT_FAILED, PLANNED, LedgerLine
+from standfast.wire.ledger import ENDPOINT_CHECKED, ENDPOINT_FAILED, GUEST_PAUSED, PLANNED, LedgerLine
 
 _ENDS = DOWN | {ENDPOINT_CHECKED, "service.starting", "service.forgotten"}
 
@@ -31,6 +31,8 @@ def _iter_endpoint_outages(lines: Sequence[LedgerLine]) -> Iterator[Interruption
     started_ms: dict[str, int] = {}  # of the services that have not answered since
     for line in lines:
         if line.event == ENDPOINT_FAILED:
+            if line.detail == GUEST_PAUSED:  # it has served until now
+                started_ms.pop(line.subject, None)
             outage = begin_interruption(line.subject, line, line.node)
             ongoing.setdefault(
                 line.subject, replace(outage, from_ms=started_ms.get(line.subject, outage.from_ms))

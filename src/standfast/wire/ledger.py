@@ -32,6 +32,7 @@ PARTS_STOP = "parts.stopping"  # some resources of a service stop for a new clus
 PART_DOWN = "part.down"  # a resource of a running service failed and will restart in place
 ENDPOINT_FAILED = "endpoint.failed"  # a running service does not serve its clients
 ENDPOINT_CHECKED = "endpoint.checked"  # all its endpoints have been checked, and none shows an outage
+GUEST_PAUSED = "paused by an I/O error"  # the `detail` of an ENDPOINT_FAILED that a guest's agent reports
 PLANNED = "planned"  # the `outcome` of ENDPOINT_FAILED during a freeze or maintenance
 UNCONFIRMED = "unconfirmed"  # the `outcome` of a start after which the service must still answer or stay up
 EARLY_EXIT = "early exit"  # the `outcome` of a failure before the service had recovered from the previous one

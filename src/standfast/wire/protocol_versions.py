@@ -68,6 +68,7 @@ DISABLE_REASON_SINCE = 6  # a restart of all daemons keeps the failure that has 
 ROUTER_VERDICT_SINCE = 6  # the router decides between the owner of an endpoint and its only observer
 PROBATION_SINCE = 6  # a failed service has recovered only when it answers or has stayed up
 GUEST_DISKS_SINCE = 6  # the cluster stores which disk images of a guest are outdated
+GUEST_STANDBY_SINCE = 6  # a standby does not stop a guest whose migration has failed
 JOIN_TIMES_SINCE = 6  # a failback delay continues over a restart of all daemons
 MANUAL_STARTS_SINCE = 6  # a frozen service counts as possibly running on every member
 UNPROVEN_SINCE = (

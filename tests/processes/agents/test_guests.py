@@ -102,6 +102,10 @@ def test_guest_leaves_a_drained_node_while_it_runs_and_comes_back() -> None:
         assert made.host("guest1", boots=1) != home
         assert made.command(FIRST, "standfast", "undrain", home).returncode == 0
         assert made.host("guest1", boots=1) == home
+        made.kill_libvirtd(SECOND if home == FIRST else FIRST)
+        failed = made.command(FIRST, "standfast", "drain", home)
+        assert (failed.returncode, f"{GUEST} still runs on {home}" in failed.stdout) == (1, True)
+        assert made.host("guest1", boots=1) == home
 
 
 @pytest.mark.long

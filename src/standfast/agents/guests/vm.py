@@ -149,7 +149,10 @@ def _refuse_outdated_images(env: Mapping[str, str], file: str) -> None:
     if any(disks.outdated for disks in known):
         domain = ElementTree.parse(file).getroot() if file else fetch_definition(env, time_left_s(env))
         if cause := describe_outdated_image(domain, known):
-            raise OperationError(Exit.GENERIC, f"{cause}; {UPDATE_REMEDY}")
+            override = (
+                "if the image is valid again, disable the service, start the guest with virsh, and enable it"
+            )
+            raise OperationError(Exit.GENERIC, f"{cause}; {UPDATE_REMEDY}, or {override}")
 
 
 def _run_status_program(env: Mapping[str, str], program: str) -> bool:

@@ -157,6 +157,14 @@ class NodeRolloutRunner:
             )
             return
         status = self._cluster.fetch_status()
+        for row in status.services or ():
+            if row.owner == self._name and row.waits_for == "migration":
+                self._cluster.drain(self._name, drained=False)
+                text = (
+                    f"{row.name} could not migrate, so the standby has ended; see: standfast why {row.name}"
+                )
+                self._stop(rollout, text, RolloutPhase.WAITING)
+                return
         here = (f"{name} is still here" for name in obstacles.list_running_services(status, on=self._name))
         if found := obstacles.describe_service_in_transition(status) or next(here, ""):
             self._report_waiting(rollout, found)

@@ -1,19 +1,34 @@
-"""The events for the beginning and the end of an outage that only endpoints show."""
+"""The events for the beginning and the end of an outage that only endpoints show, or a paused guest."""
 
 from collections.abc import Iterable, Iterator
 
 from msgspec.structs import replace
 
 from standfast.cluster.services.endpoints import judge_endpoints, list_endpoint_statuses
+from standfast.cluster.services.guest_disks import index_paused_guests
 from standfast.cluster.state import ClusterState
 from standfast.ids import ServiceName
 from standfast.services.instance_index import index_endpoints
 from standfast.wire.endpoints import EndpointCondition
-from standfast.wire.ledger import ENDPOINT_CHECKED, ENDPOINT_FAILED, PLANNED, Cause, CauseKind, LedgerLine
+from standfast.wire.ledger import (
+    ENDPOINT_CHECKED,
+    ENDPOINT_FAILED,
+    GUEST_PAUSED,
+    PLANNED,
+    Cause,
+    CauseKind,
+    LedgerLine,
+)
 
 
 def list_endpoint_events(before: ClusterState, after: ClusterState) -> Iterator[tuple[str, ServiceName, str]]:
     """Yield the event, instance and text for each instance whose endpoints have reached a new verdict."""
+    was_paused, paused = index_paused_guests(before), index_paused_guests(after)
+    for name in sorted((was_paused.keys() ^ paused.keys()) - index_endpoints(after.config).keys()):
+        if name in paused:
+            yield ENDPOINT_FAILED, name, paused[name].problem
+        else:
+            yield ENDPOINT_CHECKED, name, "it no longer reports an I/O error"
     for name in sorted(_list_affected_instances(before, after)):
         if name in index_endpoints(after.config):
             event, text = _summarize_endpoints(after, name)
@@ -31,15 +46,16 @@ def add_endpoint_details(line: LedgerLine, state: ClusterState) -> LedgerLine:
     line = replace(line, node=state.name_of(record.owner))
     if line.event != ENDPOINT_FAILED:
         return line
-    verdicts = judge_endpoints(state, record)
-    silent_ms, interval_s = min((one.delay_ms, v.endpoint.interval_s) for v in verdicts for one in v.failures)
-    return replace(
+    line = replace(
         line,
-        silent_ms=silent_ms,
-        unsure_ms=interval_s * 1000,
         cause=Cause(CauseKind.FAILURE, ""),
         outcome=PLANNED if record.frozen or state.maintenance is not None else "",
     )
+    if record.name not in index_endpoints(state.config):
+        return replace(line, detail=GUEST_PAUSED)
+    verdicts = judge_endpoints(state, record)
+    silent_ms, interval_s = min((one.delay_ms, v.endpoint.interval_s) for v in verdicts for one in v.failures)
+    return replace(line, silent_ms=silent_ms, unsure_ms=interval_s * 1000)
 
 
 def _list_affected_instances(before: ClusterState, after: ClusterState) -> Iterable[ServiceName]:

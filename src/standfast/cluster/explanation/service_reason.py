@@ -14,6 +14,7 @@ from standfast.services.clones.agent_election import explain_missing_scores
 from standfast.services.clones.notify_barrier import describe_barrier_wait
 from standfast.services.clones.primaries import find_promotion_obstacle
 from standfast.services.identity_cache import cache_by_identity
+from standfast.services.scheduler.migration import is_held_in_standby
 from standfast.services.scheduler.operator_advice import (
     explain_blocked_start,
     explain_failed_service,
@@ -131,6 +132,11 @@ def assess_service_state(
         return Explanation(impairment.text, has_blocker=True)
     if (role_wait := _assess_role_wait(record, state, context)).text:
         return role_wait
+    if is_held_in_standby(record):
+        return Explanation(
+            f"{record.because}; fix the cause and repeat the standby, or restart it on another node with: "
+            f"{format_service_command('restart', record.name)}"
+        )
     if record.is_partial and record.state is ServiceState.STARTED:
         return Explanation(
             f"a resource is stopped ({record.because}); start it again with: "
@@ -176,6 +182,8 @@ def find_awaited_event(record: ServiceRecord) -> str:
         return ""
     if record.removed and is_stuck(record):
         return "removal"
+    if is_held_in_standby(record):
+        return "migration"
     match record.state:
         case ServiceState.STARTED if record.removed or record.running_definition not in (
             0,

@@ -11,6 +11,7 @@ from standfast.cluster.services.endpoints import (
     judge_endpoints,
     list_endpoint_statuses,
 )
+from standfast.cluster.services.guest_disks import index_paused_guests
 from standfast.cluster.state import ClusterState, MemberStatus
 from standfast.conf.instances import get_configured_name, is_copy, make_copy_prefix
 from standfast.conf.model import Cluster, Recovery
@@ -87,7 +88,7 @@ def _is_recoverable_now(state: ClusterState, record: ServiceRecord) -> bool:
     """Return False if the instance is busy, frozen or at its limit, or if the fault may lie with another one."""
     if record.endpoint_recoveries >= ENDPOINT_RECOVERIES_MAX or record.frozen or record.intent is not None:
         return False
-    if record.running_definition != record.definition:
+    if record.running_definition != record.definition or record.name in index_paused_guests(state):
         return False
     if is_copy(record.name):
         # If the restart of one copy has not helped, the cause is probably shared.

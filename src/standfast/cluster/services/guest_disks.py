@@ -1,15 +1,25 @@
-"""Copies the disks that a guest's owner reports into the service's record, which outlasts that node."""
+"""What a guest's owner reports about its disks: their images, which the service's record keeps, and I/O errors."""
 
 from collections.abc import Iterable
 
 from msgspec.structs import replace
 
 from standfast.cluster.state import ClusterState
-from standfast.ids import NodeId
+from standfast.ids import NodeId, ServiceName
 from standfast.services.state.sorted_records import upsert_record
 from standfast.wire.guest_disks import merge_disk_history
 from standfast.wire.protocol_versions import GUEST_DISKS_SINCE
 from standfast.wire.resource_state import ResourceState
+
+
+def index_paused_guests(state: ClusterState) -> dict[ServiceName, ResourceState]:
+    """Return the reports of the guests that an I/O error has paused, by service."""
+    return {
+        report.service: report
+        for member in state.members
+        for report in member.resources
+        if report.is_outage and report.resource.startswith("vm:")
+    }
 
 
 def record_guest_disks(state: ClusterState, sender: NodeId, reports: Iterable[ResourceState]) -> ClusterState:

@@ -40,7 +40,7 @@ from standfast.services.scheduler.scheduler_context import SchedulerContext
 from standfast.services.state.sorted_records import find_incremental_changes
 from standfast.wire.attributes import NodeAttribute
 from standfast.wire.bans import BAN_PREFIX
-from standfast.wire.protocol_versions import IMPAIRMENT_SINCE, UNIT_PLACEMENT_SINCE
+from standfast.wire.protocol_versions import GUEST_STANDBY_SINCE, IMPAIRMENT_SINCE, UNIT_PLACEMENT_SINCE
 from standfast.wire.reasons import LAST_SEEN_STOPPING
 
 _nodeid = attrgetter("nodeid")
@@ -179,6 +179,7 @@ def _build_base_context(state: ClusterState, now_ms: int, context: PlacementCont
         now_ms=now_ms,
         drained=frozenset(drained.intersection(online)),
         locked=state.locked,
+        holds_guests=state.protocol >= GUEST_STANDBY_SINCE,
         returning=returning,
         is_cluster_stopped=len(state.members) == 1
         and any(v.told == LAST_SEEN_STOPPING for v in state.fence.victims),

@@ -36,6 +36,7 @@ class StoryAgents:
         self._network = network
         self._tell = tell
         self.by_hand = False
+        self.migration_fails = False
         self.outdated: set[ServiceName] = set()  # what a new daemon finds running with old parameters
         self.slow_notify: set[NodeId] = set()  # nodes whose notifications do not end by themselves
         self.slow_survey: set[NodeId] = set()  # nodes whose surveys do not end by themselves
@@ -134,7 +135,7 @@ class StoryAgents:
     def _migrate(self, machine: Machine, task: MigrateService) -> None:
         """The guest arrives where it is to go, if that machine is there."""
         aim = self._machines[task.target]
-        goes = aim.nodeid in self._network.hosts and aim.frozen_at_ms is None
+        goes = aim.nodeid in self._network.hosts and aim.frozen_at_ms is None and not self.migration_fails
         if goes:
             aim.truth[task.service] = machine.truth.pop(task.service)
         how = "" if goes else ": it stays"

@@ -1,5 +1,7 @@
 """Virtual machines on the complete state machine: disk images, I/O errors and failed migrations."""
 
+import pytest
+
 from standfast.cluster.participant_events import HealthChecked
 from standfast.cluster.tests.test_daemon_restarts import Cluster
 from standfast.cluster.tests.test_readiness import read_status
@@ -59,3 +61,48 @@ def test_disks_are_recorded_only_while_no_earlier_release_is_a_member():
     assert (cluster.state.protocol, list_outdated(cluster)) == (5, [])
     cluster.tell("leave 3", "daemon 3 starts speaks=1-6")
     assert list_outdated(cluster) == ["/base"]
+
+
+def test_io_error_begins_and_ends_an_outage():
+    cluster = Cluster(GUEST)
+    assert "endpoint.failed vm:g: it is paused" in report(cluster, 1, problem="it is paused", is_outage=True)
+    assert "endpoint.checked vm:g" in report(cluster, 1)
+
+
+def fail_standby():
+    cluster = Cluster(GUEST)
+    cluster.world.agents.migration_fails = True
+    assert "stops vm:g" not in cluster.tell("drain 1 by=1")
+    return cluster
+
+
+def test_guest_that_cannot_migrate_keeps_running_in_standby():
+    cluster = fail_standby()
+    assert "stops vm:g" not in cluster.tell("ask -M vm:g by=1 on=2", "ask -Z vm:g by=1", "ask -U vm:g by=1")
+    assert not cluster.restart()
+    assert cluster.record("vm:g").owner == 1
+    assert any("it still runs on node1" in problem.text for problem in read_status(cluster).problems)
+
+
+@pytest.mark.parametrize(
+    ("command", "stays", "stops"),
+    [("drain 1 by=1", False, False), ("undrain 1 by=1", True, False), ("ask -R vm:g by=1", False, True)],
+)
+def test_operator_resolves_a_failed_migration(command, stays, stops):
+    cluster = fail_standby()
+    cluster.world.agents.migration_fails = False
+    assert ("stops vm:g" in cluster.tell(command)) is stops
+    (row,) = read_status(cluster).services
+    assert (row.state, row.owner == "node1", row.waits_for) == ("started", stays, "")
+
+
+def test_copy_that_a_guest_needs_stops_only_after_its_migration():
+    cluster = Cluster(
+        '<clone><service name="fs"><script name="fs" file="/fs"/></service></clone>',
+        '<vm name="g"><colocate service="fs"/><after service="fs"/></vm>',
+    )
+    cluster.world.agents.migration_fails = True
+    assert " stops " not in cluster.tell("drain 1 by=1")
+    cluster.world.agents.migration_fails = False
+    assert "stops vm:g" not in cluster.tell("drain 1 by=1")
+    assert not cluster.world.machines[1].truth

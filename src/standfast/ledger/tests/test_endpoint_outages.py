@@ -2,6 +2,7 @@
 
 from standfast.ledger.report import build_report
 from standfast.ledger.tests.small_ledgers import START_MS, started, told
+from standfast.wire.ledger import GUEST_PAUSED
 
 WEB = "service:web"
 FAILED = {"node": "vapp1", "silent_ms": 4000, "text": "endpoint front does not answer"}
@@ -24,6 +25,15 @@ def test_restart_that_does_not_help_is_part_of_one_outage():
         (39, "endpoint.failed", WEB, FAILED),
         (60, "endpoint.checked", WEB, {"node": "vapp1"}),
     ) == [(50_000, False, FAILED["text"])]
+
+
+def test_outage_of_a_paused_guest_does_not_begin_at_its_start():
+    ((duration_ms, _, _),) = list_outages(
+        started(2, "vm:g", "vapp1"),
+        (40, "endpoint.failed", "vm:g", {"node": "vapp1", "detail": GUEST_PAUSED}),
+        (60, "endpoint.checked", "vm:g", {"node": "vapp1"}),
+    )
+    assert duration_ms == 20_000
 
 
 def test_cause_that_a_monitor_finds_later_is_named():

@@ -6,7 +6,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.errors import StandfastError
-from standfast.ids import InstanceKind, get_instance_kind
+from standfast.ids import InstanceKind, ServiceName, get_instance_kind
 from standfast.linux.waiting import pause
 from standfast.operations.daemon_client import (
     DaemonRequestSender,
@@ -145,6 +145,7 @@ def wait_for_moves(moves: Sequence[Move], nodes: Sequence[str], context: Context
     }
     waiting = dict(planned)
     has_begun: set[str] = set()
+    started_s: dict[ServiceName, int] = {}  # a live migration does not change this time
     is_complete, quiet_polls = True, 0
     while waiting:
         seen = context.ask(GetStatus(), timeout_s=ANSWER_S_MAX)
@@ -154,7 +155,11 @@ def wait_for_moves(moves: Sequence[Move], nodes: Sequence[str], context: Context
             waiting = {one.name: waiting[one.name] for one in services if one.name in waiting}
         busy = {one.name for one in services if one.state not in SETTLED or one.under_way}
         has_begun |= busy
-        is_due = any(
+        is_held = any(
+            service.waits_for == "migration" for service in services
+        )  # with the copies that it needs
+        started_s = {service.name: service.transition_s for service in services} | started_s
+        is_due = not is_held and any(
             _is_move_pending(one, planned[one.name], nodes) for one in services if one.name not in has_begun
         )
         quiet_polls = 0 if busy or is_due or known is None else quiet_polls + 1
@@ -165,7 +170,14 @@ def wait_for_moves(moves: Sequence[Move], nodes: Sequence[str], context: Context
             if not _has_left_source(service, move) and quiet_polls < QUIET_POLLS:
                 continue
             del waiting[service.name]
-            if not service.owner == move.source == move.target:
+            if (
+                move.keeps_running
+                and service.state == "started"
+                and service.transition_s != started_s[service.name]
+            ):
+                context.reporter.report(f"{service.name} was restarted on {service.owner}: {service.because}")
+                is_complete = False
+            elif not service.owner == move.source == move.target:
                 context.reporter.report(_describe_result(service, move))
             is_complete &= _has_succeeded(service, move, nodes, must_run=must_run)
         if waiting:
@@ -190,6 +202,8 @@ def _is_move_pending(service: ServiceStatus, move: Move, nodes: Sequence[str]) -
 
 
 def _describe_result(service: ServiceStatus, move: Move) -> str:
+    if service.waits_for == "migration":
+        return f"{service.name} still runs on {service.owner}: {service.because}"
     if service.state == "started":
         deviation = "" if move.target in (None, service.owner) else f", not on {move.target} as planned"
         return f"{service.name} runs on {service.owner}{deviation}"

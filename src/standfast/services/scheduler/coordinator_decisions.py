@@ -43,7 +43,9 @@ from standfast.services.scheduler.migration import (
     get_request_result,
     has_migration_capacity,
     has_migration_failed,
+    is_held_in_standby,
     propose_move,
+    supports_live_migration,
 )
 from standfast.services.scheduler.operator_advice import explain_blocked_start, explain_failed_service
 from standfast.services.scheduler.pending_services import prepare_scheduler_context
@@ -55,7 +57,7 @@ from standfast.services.scheduler.placement import (
     is_dependency_met,
     rank_candidate_nodes,
 )
-from standfast.services.scheduler.planned_stops import review_planned_stop
+from standfast.services.scheduler.planned_stops import must_stop, review_planned_stop
 from standfast.services.scheduler.requests import (
     START_OPERATIONS,
     handle_immediate_request,
@@ -85,7 +87,7 @@ from standfast.services.state.record import (
     is_guest,
 )
 from standfast.services.state.recovery import abandon_start, continue_after_stop
-from standfast.services.state.sorted_records import make_earliest_time_finder
+from standfast.services.state.sorted_records import make_earliest_time_finder, select_by_prefix
 from standfast.wire.operations import Code, Operation
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 
@@ -324,7 +326,7 @@ def _decide_started(
         )
     if record.intent is not None:
         code, text = get_request_result(record.intent, owner, record.because)
-        return _stop_after_failed_migration(record, service, record.intent, context) or FinishOperation(
+        finish = FinishOperation(
             service=record.name,
             generation=record.generation,
             request=record.intent.request,
@@ -332,6 +334,7 @@ def _decide_started(
             text=text,
             because=record.because,
         )
+        return _handle_failed_migration(record, service, finish, context)
     if owner not in context.reachable:
         # The owner's daemon is down or the owner awaits fencing; requests that can be answered were handled
         # earlier.
@@ -347,6 +350,8 @@ def _decide_started(
     stop = _reason_to_stop(service, owner, context)
     if stop is not None:
         intent, because = stop
+        if because.code is ReasonCode.OWNER_DRAINED and _is_standby_deferred(record, service, context):
+            return None
         if service is not None and intent.goal is Goal.RELOCATE and not context.locked:
             return propose_move(
                 record, service, intent, because, placement=context.placement, leaving=context.leaving
@@ -362,23 +367,48 @@ def _decide_started(
     return move or propose_preferred_move(record, service, context)
 
 
-def _stop_after_failed_migration(
-    record: ServiceRecord, service: Service | None, intent: Intent, context: SchedulerContext
-) -> Stop | None:
-    """Propose to stop a guest that must leave its node but failed to migrate, so that it can start elsewhere."""
-    owner = record.owner
+def _handle_failed_migration(
+    record: ServiceRecord, service: Service | None, finish: FinishOperation, context: SchedulerContext
+) -> FinishOperation | Stop:
+    """Return `finish`, or a stop for a guest that has failed to migrate and cannot remain on its node."""
+    owner, intent = record.owner, record.intent
     assert owner is not None
-    if (
-        intent.request is not None
-        or intent.goal is not Goal.RELOCATE
-        or not has_migration_failed(intent, owner)
-    ):
-        return None
-    reason = _reason_to_stop(service, owner, context)
-    if reason is None or owner not in context.reachable:
-        return None
-    because = ReasonCode.MIGRATION_FAILED(reason=reason[1], cause=record.because)
-    return Stop(service=record.name, generation=record.generation, intent=reason[0], because=because)
+    assert intent is not None
+    if not has_migration_failed(intent, owner) or (stop := _reason_to_stop(service, owner, context)) is None:
+        return finish
+    because = ReasonCode.MIGRATION_FAILED(reason=stop[1], cause=record.because)
+    if _may_stay_in_standby(record, service, context):
+        return replace(finish, because=because)
+    if intent.request is not None or intent.goal is not Goal.RELOCATE or owner not in context.reachable:
+        return finish
+    return Stop(service=record.name, generation=record.generation, intent=stop[0], because=because)
+
+
+def _is_standby_deferred(record: ServiceRecord, service: Service | None, context: SchedulerContext) -> bool:
+    """Return True for a guest that cannot migrate now, and for the copies of a node whose guests need any."""
+    if record.pinned_to is None:
+        # A node that has yet to report may be the only target, and without one the guest would stop.
+        must_wait = is_held_in_standby(record) or len(record.may_run_on) > 1
+        return must_wait and _may_stay_in_standby(record, service, context)
+    services = context.placement.services
+    return any(
+        _may_stay_in_standby(guest, services.get(guest.name), context)
+        and any(needed.is_local for needed in iter_dependencies(services[guest.name]))
+        for guest in select_by_prefix(context.placement.records, "vm:")
+        if guest.owner == record.owner and not guest.frozen
+    ) and not must_stop(record, record.pinned_to, context)
+
+
+def _may_stay_in_standby(record: ServiceRecord, service: Service | None, context: SchedulerContext) -> bool:
+    """Return True for a guest that can migrate, if its node is in standby but can keep running it."""
+    return (
+        context.holds_guests
+        and record.owner is not None
+        and record.owner in context.drained
+        and service is not None
+        and supports_live_migration(service)
+        and not must_stop(record, record.owner, context)
+    )
 
 
 def _reason_to_stop(

@@ -13,7 +13,7 @@ from standfast.ids import NodeId
 from standfast.services.scheduler.occupancy import PlacementCounts
 from standfast.services.scheduler.placement import PlacementContext, rank_candidate_nodes
 from standfast.services.state.proposal import Migrate, Stop
-from standfast.services.state.record import Goal, Intent, ServiceRecord
+from standfast.services.state.record import Goal, Intent, ServiceRecord, ServiceState
 from standfast.wire.operations import Code
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 
@@ -61,6 +61,11 @@ def propose_move(
 def has_migration_failed(intent: Intent, owner: NodeId) -> bool:
     """Return True if a migration was attempted and the service still runs on its original node."""
     return owner == intent.origin and bool(intent.tried) and not intent.last_resort
+
+
+def is_held_in_standby(record: ServiceRecord) -> bool:
+    """Return True if a guest keeps running on a node in standby, because its migration has failed."""
+    return record.state is ServiceState.STARTED and record.because.code is ReasonCode.MIGRATION_FAILED
 
 
 def get_request_result(intent: Intent, owner: NodeId, because: Reason) -> tuple[Code, Reason]:

@@ -43,7 +43,7 @@ def review_planned_stop(
     if not isinstance(proposal, Stop | Migrate) or proposal.intent.goal not in _PLANNED_GOALS:
         return proposal
     intent = proposal.intent
-    if record.intent is not None or _must_stop(record, record.owner, context):
+    if record.intent is not None or must_stop(record, record.owner, context):
         return proposal
     target = proposal.target if isinstance(proposal, Migrate) else intent.target
     shortage = context.node_obstacles.get(record.owner, NO_REASON)
@@ -114,7 +114,7 @@ def _find_move_obstacle(record: ServiceRecord, target: NodeId | None, context: S
     return NO_REASON if chosen is None else context.node_obstacles.get(chosen, NO_REASON)
 
 
-def _must_stop(record: ServiceRecord, owner: NodeId, context: SchedulerContext) -> bool:
+def must_stop(record: ServiceRecord, owner: NodeId, context: SchedulerContext) -> bool:
     """Return True if the instance cannot keep running, so that a delay would only block its node or its leader."""
     placement = context.placement
     if owner in context.leaving or owner in placement.without_manager or record.interrupted:

@@ -316,6 +316,7 @@ class ServiceStatus(Struct, frozen=True, kw_only=True):
     has_remedy: bool | None = None  # if disabled: `because` names a command; None from an earlier release
     # "change": its new definition is not applied yet; "retry": it failed and is in a back-off;
     # "operator": an operator stopped it; "repair": its recovery policy disabled it;
+    # "migration": it keeps running on a node in standby, because its migration has failed;
     # "removal": it is no longer configured, but its stop has failed.
     waits_for: str = ""
     fail_count: int = 0  # failures since an operator last acted on the service
