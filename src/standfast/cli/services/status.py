@@ -272,6 +272,8 @@ def _list_service_notes(service: ServiceStatus, time_s: int) -> list[str]:
     if service.state == "started":
         notes += [one.description for one in service.endpoints if one.has_problem]
         notes += [one.problem for one in service.resources if one.problem]
+        if service.waits_for == "migration":
+            notes.append(service.because)
         if service.restarts_counted and service.max_restarts:
             notes.append(
                 f"{service.restarts_counted} of {service.max_restarts} restarts used; "
