@@ -3,6 +3,7 @@
 import os
 import signal
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -23,6 +24,11 @@ from standfast.linux.process_table import read_start_time
 from standfast.wire.replica_agent import ReplicaState
 
 pytestmark = MARKS
+
+# Keeps a process stopped until it is killed. Unlike SIGSTOP, PTRACE_ATTACH cannot be undone by a signal.
+HOLD_PROCESS = (
+    "import ctypes, os; ctypes.CDLL(None).ptrace(16, {}, 0, 0); os.wait(); print(flush=True); os.wait()"
+)
 
 
 def demote_for_switchover(primary: Copy) -> None:
@@ -89,6 +95,24 @@ def test_session_that_ignores_the_shutdown_delays_it_only_for_the_stall_timeout(
             finally:
                 session.kill()
         a.promote()
+
+
+def test_server_that_has_failed_as_unresponsive_is_not_awaited_again(template: Path) -> None:
+    with open_copies(template, 1) as (a,):
+        a.query("insert into t values (1)")
+        server = int((a.data / "postmaster.pid").read_text().split()[0])
+        with subprocess.Popen(
+            (sys.executable, "-c", HOLD_PROCESS.format(server)), stdout=subprocess.PIPE
+        ) as holder:
+            try:
+                assert holder.stdout.readline()
+                assert "not responding" in a.call("status", 1)
+                a.parameters["stall_timeout"], a.given_s = "3000", 7200  # longer than the test's timeout
+                a.call("demote")
+            finally:
+                holder.kill()
+        a.promote()
+        assert a.query("select count(*) from t") == "1"
 
 
 @pytest.mark.parametrize("process", ["walsender", "walreceiver"])

@@ -18,7 +18,7 @@ from standfast.agents.contract import (
 )
 from standfast.agents.postgresql import sql
 from standfast.agents.postgresql.instance import Instance, Postmaster, read_text
-from standfast.agents.postgresql.processes import list_children
+from standfast.agents.postgresql.processes import list_children, mark_unresponsive
 from standfast.agents.postgresql.progress import DEFAULT_TIMEOUT_S, read_activity
 from standfast.agents.servers.server_agent import ANSWER_DEPTH
 
@@ -64,6 +64,7 @@ def check_liveness(instance: Instance) -> None:
         limit_s = get_hang_timeout_s(instance.env, max(DEFAULT_TIMEOUT_S, stall_s))
         answer = ping_server(instance, math.ceil(limit_s))
         if answer == Ping.NO_RESPONSE:
+            mark_unresponsive(instance)
             raise OperationError(Exit.GENERIC, "PostgreSQL is running but not responding")
         if answer != Ping.REJECTED or server is None:
             with suppress(OSError):

@@ -14,7 +14,14 @@ from collections.abc import Sequence
 from contextlib import AbstractContextManager, suppress
 from typing import TextIO
 
-from standfast.agents.contract import Exit, OperationError, build_helper_environment, warn
+from standfast.agents.contract import (
+    Exit,
+    OperationError,
+    build_helper_environment,
+    locate_resource_run_file,
+    warn,
+    write_file_atomically,
+)
 from standfast.agents.postgresql import history_files, layout, restore_filter, settings, slots, wal_spool
 from standfast.agents.postgresql.file_settings import read_settings
 from standfast.agents.postgresql.instance import (
@@ -42,6 +49,8 @@ SIGNAL_INTERVAL_S = 0.5  # for repeating the signal to those senders
 QUIT_S_MAX = 7.0  # an immediate shutdown kills unresponsive children after 5 s
 STALLED_STOP_S = 9.0  # the timeout for stopping a stalled server; a quarter of it is the wait after SIGKILL
 ARCHIVE_HUNG_S = 5.0  # a switchover does not wait for an archive_command that is older
+REACT_S_MAX = 3.0  # for a server that has failed as unresponsive to begin its shutdown
+_UNRESPONSIVE = "unresponsive"  # a run file, from such a failure until the next stop
 DEFERRED_MARK = "start-deferred"  # in the work directory, while an election delays the start of the server
 
 
@@ -163,13 +172,24 @@ def shut_down(instance: Instance, limit_s: float) -> None:
         wait_until(has_exited, QUIT_S_MAX, POLL_S)
 
 
+def mark_unresponsive(instance: Instance) -> None:
+    """Record that a monitor has waited for the server in vain, so that the stop does not wait as long again."""
+    with switch_to_root(), suppress(OSError):
+        write_file_atomically(locate_resource_run_file(instance.env, _UNRESPONSIVE), b"")
+
+
 def stop_server(instance: Instance, out: TextIO, limit_s: float) -> None:
     """Stop every server process in the data directory, including those that the cluster did not start."""
+    was_unresponsive = False
+    with switch_to_root(), suppress(OSError):
+        locate_resource_run_file(instance.env, _UNRESPONSIVE).unlink()
+        was_unresponsive = True
     if server := instance.find_postmaster():
         with switch_to_root():
             server_process.record_main_process(instance.env, server.pid)
             resume_processes(instance.env)
-        shut_down(instance, limit_s)
+        if not (was_unresponsive and _ignores_shutdown(instance)):
+            shut_down(instance, limit_s)
     for pid in postgres_8.find_orphaned_backends(instance.data):
         with suppress(ProcessLookupError):
             os.kill(pid, signal.SIGQUIT)
@@ -207,6 +227,16 @@ def signal_children(instance: Instance, kind: str, number: int) -> None:
     for pid in list_children(server.pid, kind) if server else ():
         with suppress(ProcessLookupError):
             os.kill(pid, number)
+
+
+def _ignores_shutdown(instance: Instance) -> bool:
+    """Request a fast shutdown, and return True if the server does not begin it."""
+    _signal_server(instance, signal.SIGINT)
+    return not wait_until(
+        lambda: (server := instance.find_postmaster()) is None or server.status == "stopping",
+        REACT_S_MAX,
+        POLL_S,
+    )
 
 
 def _await_shutdown_checkpoint(instance: Instance, limit_s: float) -> None:
