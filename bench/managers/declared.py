@@ -88,6 +88,11 @@ else
     runuser -u postgres -- pg_basebackup --host vapp1 --checkpoint fast --pgdata /var/lib/postgresql/$PG/main
 fi
 """
+# Skips the first election, which takes several monitor intervals.
+_PROMOTE = """
+until attrd_updater --query --name postgresql-server-status | grep HS:alone; do sleep 1; done
+crm_attribute --lifetime reboot --name master-postgresql-server --update 1000
+"""
 _RESEED = """
 [ -e /var/lib/postgresql/tmp/PGSQL.lock ] || exit 0
 rm -r /var/lib/postgresql/$PG/main
@@ -146,6 +151,8 @@ class DeclaredPacemaker:
             lambda: f"Online: [ {_join_names(lab)} ]" in first.run("crm_mon", "-1").stdout, what="the cluster"
         )
         first.must("cibadmin", "--modify", "--allow-create", "--scope=configuration", f"--xml-text={text}")
+        if any(one.name == "postgresql" for one in lab.workloads):
+            lab.run_script(first, _PROMOTE)
 
     def forget_failures(self, lab: Lab) -> None:
         """Also seed a demoted primary again, which the agent leaves to the operator."""

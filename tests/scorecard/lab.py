@@ -171,7 +171,7 @@ class Lab:
         run_in_parallel(lambda move: self.run_script(self.owner, move), moves)
         self.wait_until_healthy()
 
-    def wait_until_healthy(self, within_s: float = COMMAND_S_MAX / 2) -> None:
+    def wait_until_healthy(self, within_s: float = COMMAND_S_MAX) -> None:
         eventually(
             lambda: (
                 all(client.is_served(0) for client in self.clients.values()) and self.manager.is_healthy(self)

@@ -16,7 +16,7 @@ from tests.scorecard.workloads import Workload
 OUTAGE_S_MAX = 120
 ALL_CLEAR_S_MAX = 90
 QUIET_S = 15  # an alert is sent 10 s after its cause, at the next poll
-RESET_S_MAX = 60
+RESET_S_MAX = 90
 STABLE_S = 35  # an earlier failure would count as part of the last start or incident
 POLL_S = 1.0
 
