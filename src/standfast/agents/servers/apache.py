@@ -225,7 +225,6 @@ main = server_agent.build_server_agent(
         type="apache",
         command=_build_command,
         probe=CLOSE_PROBE,
-        startup_wait_s=30,
         reload_signal=signal.SIGUSR1,
         orphans_s=0.5,  # orphaned workers hold the port forever and have nothing to save
         units=lambda env: UNITS.get(str(_find_server_root(env)), ()),

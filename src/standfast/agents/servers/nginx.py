@@ -72,7 +72,6 @@ _run_server_agent = server_agent.build_server_agent(
         by_port=lambda env: {
             int(port): ProtocolProbe() for port in _read_recorded_setting(env, "ports").split()
         },
-        startup_wait_s=30,
         reload_signal=signal.SIGHUP,
         check_config=_check_config,
         signals=(signal.SIGQUIT, signal.SIGTERM),

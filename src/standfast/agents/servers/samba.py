@@ -81,7 +81,6 @@ _smbd = build_server_agent(
         type="samba",
         command=lambda env, _out: _build_command(env, "smbd"),
         probe=ProtocolProbe(request=_NEGOTIATE, responses=(b"",)),
-        startup_wait_s=30,
         reload_signal=signal.SIGHUP,
         check_config=_check_config,
         units=lambda env: UNITS if contract.parameter(env, "config_file") == USUAL else (),

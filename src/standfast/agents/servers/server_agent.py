@@ -84,7 +84,7 @@ class ServerDefinition(Struct, frozen=True, kw_only=True):
     probe: ProtocolProbe
     by_port: Callable[[Mapping[str, str]], Mapping[int, ProtocolProbe]] = lambda _env: {}
     is_ready: Callable[[Mapping[str, str]], bool] = lambda _env: True
-    startup_wait_s: int = 60
+    startup_wait_s: int = 90  # systemd's default for the same server
     signals: tuple[int, int] = (signal.SIGTERM, 0)
     recovers: bool = False
     lock: Callable[[Mapping[str, str]], Path] | None = None
