@@ -22,6 +22,8 @@ from standfast.alerting.events import (
 )
 from standfast.alerting.problem_text import describe_remedy
 from standfast.alerting.status_problems import assess_status
+from standfast.conf.instances import get_configured_name, is_copy, is_primary
+from standfast.ids import ServiceName
 from standfast.ledger.causes import trace_causes
 from standfast.ledger.crash_loops import STABLE_MS, group_repeated_outages
 from standfast.ledger.incidents import Incident, build_incidents
@@ -251,14 +253,19 @@ def _list_reported_outages(incident: Incident) -> list[Outage]:
     """Return the unplanned outages, without the repetitions of a crash loop, which is reported as a lasting problem.
 
     A stall that the cluster has tolerated is left out too: the event log has it only as a possible outage.
+    So is a copy that failed with its primary: it can return much later, and is reported as a problem until then.
     """
     outages = [one for one in incident.outages if one.ms or one.root_event != WOKE]
     repeated = {one.root_id for group in group_repeated_outages(outages) for one in group[1:]}
-    return [
+    reported = [
         one
         for one in outages
         if not one.is_planned and (one.target or one.until_ms is None) and one.root_id not in repeated
     ]
+    names = [ServiceName(one.service) for one in reported]
+    clones = {get_configured_name(name) for name in names if is_primary(name)}
+    copies = {name for name in names if is_copy(name) and get_configured_name(name) in clones}
+    return [one for one in reported if one.service not in copies]
 
 
 def _build_outage_occurrence(outage: Outage, incident: int, *, is_latest: bool) -> Occurrence:

@@ -77,6 +77,13 @@ def test_dependent_of_a_crash_loop_adds_no_events() -> None:
     assert [(at_s, one.alert.subjects) for at_s, one in collect(*RUNNING, *loop)] == [(22, (DB, APP))]
 
 
+def test_failover_is_one_event_however_late_the_failed_copy_returns() -> None:
+    copy, primary = "copy:db@vapp1", "primary:db"
+    running = started(0, copy, "vapp1"), started(0, "copy:db@vapp2", "vapp2"), started(0, primary, "vapp1")
+    news = collect(*running, *fail(10, copy, 100), fail(10, primary)[0], started(12, primary, "vapp2"))
+    assert [(at_s, one.alert.subjects) for at_s, one in news] == [(22, (primary,))]
+
+
 def test_event_waits_for_a_slow_service_but_not_for_ever() -> None:
     def list_events(app_start_s):
         restarts = started(12, DB, "vapp2"), started(app_start_s, APP, "vapp2")
