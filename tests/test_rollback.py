@@ -3,12 +3,14 @@
 import pytest
 from tests.test_problems import get_status
 
-from standfast.cli.services.wait import assess_progress
+from standfast.cli.services.wait import SettleTracker, assess_progress
+from standfast.cluster.explanation.status import build_cluster_status
 from standfast.cluster.participant_events import RequestSubmitted
 from standfast.cluster.state import ConfigRequest
-from standfast.cluster.tests.constrained_cluster import load_config
+from standfast.cluster.tests.constrained_cluster import ConstrainedCluster, load_config
 from standfast.cluster.tests.test_bans import change_ban
 from standfast.cluster.tests.test_daemon_restarts import NODES, Cluster, make_service
+from standfast.cluster.tests.test_endpoints import write_service
 from standfast.cluster.tests.test_impairment import warn
 from standfast.cluster.tests.test_renamed_services import cold_start, list_running
 from standfast.errors import ConfError
@@ -182,3 +184,18 @@ def test_removed_service_is_frozen_again_unless_it_was_unfrozen(removed, command
     assert cluster.placed
     cold_start(cluster)
     assert {record.frozen for record in cluster.state.services} == {not commands}
+
+
+@pytest.mark.parametrize(
+    ("setting", "waited_s", "expected"),
+    [("", 30, (1, True)), ("", 5, (3, False)), ('startup_wait="60"', 30, (3, False))],
+)
+def test_late_first_answer_is_a_failure_once_the_wait_times_out(setting, waited_s, expected):
+    cluster = ConstrainedCluster(write_service(endpoint=f'tcp="a:80" {setting}'))
+    daemon, tracker = cluster.world.machines[1].daemon, SettleTracker(None)
+    tracker.note_status(
+        build_cluster_status(daemon, cluster.state.wall_s + waited_s, addresses={}, clients=0)
+    )
+    assert (tracker.is_final, tracker.has_failure(["service:web"])) == (False, False)
+    tracker.note_timeout()
+    assert (tracker.outcome.exit_status, tracker.has_failure(["service:web"])) == expected

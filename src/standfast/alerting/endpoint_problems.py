@@ -48,6 +48,7 @@ def _build_problem(row: ServiceStatus, endpoint: EndpointStatus, advice: str) ->
         about=topic,
         cause=cause,
         node=row.owner or "",
+        since_s=row.down_since_s if endpoint.is_outage else 0,
     )
 
 

@@ -45,7 +45,11 @@ from standfast.cluster.services.agent_failures import record_agent_failure
 from standfast.cluster.services.endpoint_recovery import withhold_fencing
 from standfast.cluster.services.endpoints import apply_endpoint_report
 from standfast.cluster.services.guest_disks import record_guest_disks
-from standfast.cluster.services.probation_end import end_answered_outages, end_due_probations
+from standfast.cluster.services.probation_end import (
+    end_answered_outages,
+    end_due_probations,
+    keep_outage_open,
+)
 from standfast.cluster.services.readiness import ReadinessReported, apply_readiness_report
 from standfast.cluster.services.scheduler_input import build_scheduler_context, has_start_requirements
 from standfast.cluster.state import (
@@ -392,6 +396,7 @@ def _apply_service_proposal(state: ClusterState, proposal: ServiceProposal) -> C
         changed = update_node_lists(record, changed, proposal, state.member, state.now_ms)
     if changed is not None and state.protocol >= PROBATION_SINCE:
         changed = update_probation(record, changed, proposal, state.now_ms, state.wall_s)
+        changed = keep_outage_open(state, record, changed, proposal)
     state = _replace_service(_update_fail_count(state, record, proposal), record, changed)
     if (
         isinstance(proposal, service_proposal.FinishOperation | service_proposal.Stop)

@@ -187,7 +187,8 @@ def _omit_unrecovered(occurrences: Sequence[Occurrence], status: Status) -> list
         for one in occurrences
         if one.is_fencing
         or one.origin not in since_ms
-        or (one.until_ms or one.from_ms) < since_ms[one.origin] - STABLE_MS
+        or one.until_ms is None  # it is not sent, but the fencing that caused it waits for it
+        or one.until_ms < since_ms[one.origin] - STABLE_MS
     ]
 
 

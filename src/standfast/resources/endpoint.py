@@ -40,6 +40,7 @@ OBSERVERS_MAX = 2
 VALUE_CHARS_MAX = 4096
 STARTUP_WAIT_S = 240  # a unit or a process counts as started before it has warmed up
 REPLICATION_WAIT_S = 30  # for a secondary to connect to a new primary
+LATE_AFTER_S = 10  # without startup_wait, a command that stops waiting after this long reports a failure
 REPLY_TIMEOUT_S = 10  # two checks in a row still report a hung server within 30 s
 CONNECT_TIMEOUT_S = 2  # the kernel accepts a connection even for a busy server
 STALL_S_MAX = 40  # without recover_after, a shorter outage, such as a snapshot's freeze, causes no recovery
@@ -97,6 +98,7 @@ class Endpoint(Struct, frozen=True, kw_only=True):
     timeout_s: int = REPLY_TIMEOUT_S  # for the whole check
     connect_timeout_s: int = CONNECT_TIMEOUT_S
     startup_wait_s: int = 0
+    late_after_s: int = 0
     observers: int = 0
     checks_replication: bool = False  # it applies only to a secondary whose clone has a primary
     recover: bool = False
@@ -168,6 +170,9 @@ def parse_endpoint(attributes: Mapping[str, str]) -> Endpoint:
         connect_timeout_s=int(given.get("timeout", CONNECT_TIMEOUT_S)),
         startup_wait_s=int(
             given.get("startup_wait", REPLICATION_WAIT_S if checks_replication else STARTUP_WAIT_S)
+        ),
+        late_after_s=int(
+            given.get("startup_wait", REPLICATION_WAIT_S if checks_replication else LATE_AFTER_S)
         ),
         checks_replication=checks_replication,
         observers=0 if checks_replication or (address and address.is_loopback) else int(values["observers"]),

@@ -1,6 +1,7 @@
 """An endpoint of a real web server on three nodes, whose owner stops answering the other machines."""
 
 import json
+import shlex
 
 import pytest
 from tests.corosync.machines import short_folder
@@ -61,3 +62,21 @@ def test_blocked_service_is_reported_everywhere_and_moved_on_request() -> None:
             assert outage["why"].startswith("endpoint front answers only locally")
             assert outage["until_ms"]
             assert "hunter2" not in lab.place.log("all").read_text()
+
+
+def test_server_that_a_change_restarts_may_warm_up_again() -> None:
+    with short_folder() as directory:
+        server = directory.parent / "server"
+        server.write_text('#!/bin/sh\nrm -f "$0.ready"; sleep "$1"; touch "$0.ready"; sleep 7000\n')
+        server.chmod(0o755)
+        commands = (
+            (
+                f"service create slow --resource process command='{server} 0' "
+                f"--resource endpoint command='/usr/bin/test -e {server}.ready' interval=1"
+            ),
+            f"resource set slow process command='{server} 7'",
+        )
+        with Lab.up(LabOptions(directory=directory.parent / "lab", nodes=1)) as lab:
+            for command in ("wait", *(f"{one} --yes --wait" for one in commands)):
+                lab.node("vapp1").run(["standfast", *shlex.split(command)], timeout_s=100, check=True)
+            assert server.with_suffix(".ready").exists()

@@ -429,9 +429,10 @@ def _describe_current_location(
     by = find_freeze_requester(known.lines, service.name) or "an operator"
     frozen = f"; {by} has frozen it" if service.frozen else ""
     partial = f"; it runs only partly: {service.because}" if service.partial else ""
+    starting = "; it is still starting, and not yet known to serve" if service.is_warming_up else ""
     return (
         f"{service.name} has been running on {service.owner} since "
-        f"{format_local_time(then.since_ms)}, because {describe_state_cause(then)}{frozen}{partial}"
+        f"{format_local_time(then.since_ms)}, because {describe_state_cause(then)}{frozen}{partial}{starting}"
     )
 
 

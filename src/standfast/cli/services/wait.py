@@ -5,6 +5,7 @@ from collections.abc import Collection, Iterator
 from time import monotonic
 
 from msgspec import Struct, json
+from msgspec.structs import replace
 
 from standfast.alerting.conditions import is_caused_by, is_started
 from standfast.alerting.problem_builder import format_names
@@ -135,7 +136,10 @@ def track_services(
                 require_services(status, must_exist)
                 tracker.note_status(status)
                 action = describe_awaited_action(status, services)
-            if tracker.is_final or monotonic() >= deadline:
+            if tracker.is_final:
+                return tracker
+            if monotonic() >= deadline:
+                tracker.note_timeout()
                 return tracker
             pending = tracker.outcome.pending
             if progress.is_shown and not is_quiet:
@@ -175,6 +179,7 @@ class SettleTracker:
         self._states: object = None
         self._quiet_since = monotonic()
         self._lowest_restarts: dict[str, int] = {}
+        self._has_timed_out = False
 
     def note_unavailable(self, reason: str) -> None:
         """Record that there is no status at the moment."""
@@ -192,11 +197,26 @@ class SettleTracker:
             self._states, self._quiet_since = states, monotonic()
         self.is_final = bool(loops) or (self.outcome.settled and monotonic() - self._quiet_since >= QUIET_S)
 
+    def note_timeout(self) -> None:
+        """Give up on the endpoints whose first answer is late. Scripts rely on a failure, and on its rollback."""
+        if self._status is None or self._states is None:
+            return
+        late = tuple(
+            f"{row.name}: endpoint {name} does not answer; if the service needs longer to start, raise --timeout"
+            for row in select_services(self._status, self._services)
+            for name in row.late_endpoints
+        )
+        self._has_timed_out = True
+        self.outcome = replace(self.outcome, problems=self.outcome.problems + late)
+
     def has_failure(self, services: Collection[str]) -> bool:
         """Return True if one of these services has caused a problem of the outcome."""
         if self._status is None or self._status.maintenance is not None:
             return False
-        loops = _detect_crash_loops(select_services(self._status, services), self._lowest_restarts)
+        rows = select_services(self._status, services)
+        if self._has_timed_out and any(row.late_endpoints for row in rows):
+            return True
+        loops = _detect_crash_loops(rows, self._lowest_restarts)
         return any(loops) or bool(assess_progress(self._status, services, needs_all_nodes=False).problems)
 
 

@@ -15,6 +15,7 @@ from standfast.cluster.fencing.fence_delays import apply_new_fence_delays
 from standfast.cluster.proposal import ActivateConfig, BeginHalt, FinishDistribution
 from standfast.cluster.replication.feature_level import find_stored_feature_level
 from standfast.cluster.replication.initial_state import create_service_records
+from standfast.cluster.services.probation_end import mark_restarting_changes
 from standfast.cluster.services.service_order import get_dependency_graph
 from standfast.cluster.state import (
     OUTCOMES_MAX,
@@ -136,7 +137,7 @@ def _carry_over_state(
             rollback.cancel_reverted_changes(old, new, changes), restores, changes
         )
         new = replace(new, rollback_point=rollback.build_rollback_point(old, new, changes, renames))
-    return carry_over_decisions(new, renames)
+    return carry_over_decisions(mark_restarting_changes(old, new, changes), renames)
 
 
 def _carry_over_order(old: ClusterState, new: ClusterState, changes: DefinitionChanges) -> ClusterState:

@@ -83,11 +83,13 @@ def find_service_cause(
 def _find_last_failure(record: ServiceRecord, state: ClusterState) -> Cause:
     """Return the failure from which an instance is recovering. Its own reason may only say that it is retried."""
     for last in state.fail_counts:
-        if last.service == record.name and last.nodeid is not None:
+        if last.service == record.name and last.nodeid is not None and last.last_s >= record.down_since_s:
             return convert_reason_to_cause(
                 last.text, state.name_of(last.nodeid), last.agent_failure, state.protocol
             )
-    return Cause(kind=CauseKind.FAILURE.value, text="it has not served since its last failure")
+    return Cause(
+        kind=CauseKind.FAILURE.value, text="it has been started again, but is not yet known to serve"
+    )
 
 
 def convert_reason_to_cause(reason: Reason, node: str, failure: AgentFailure | None, protocol: int) -> Cause:

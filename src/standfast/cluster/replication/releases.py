@@ -174,6 +174,7 @@ FIELDS_SINCE: dict[str, int] = {
     "ServiceRecord.unchecked_ms": 6,
     "ServiceRecord.early_exits": 6,
     "ServiceRecord.down_since_s": 6,
+    "ServiceRecord.restart_definition": 6,
     "ServiceRecord.first_run_ms": 6,
     "ServiceRecord.disks": 6,
     "ResourceState.disks": 6,

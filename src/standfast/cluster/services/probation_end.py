@@ -4,13 +4,20 @@ from collections.abc import Iterable
 
 from msgspec.structs import replace
 
-from standfast.cluster.services.endpoints import list_endpoint_statuses
+from standfast.cluster.services.endpoints import judge_endpoints, list_endpoint_statuses
 from standfast.cluster.state import ClusterState, MemberStatus
 from standfast.ids import ServiceName
 from standfast.services.instance_index import index_endpoints, index_instances
+from standfast.services.state.definition_changes import DefinitionChanges
 from standfast.services.state.probation import end_probation
-from standfast.services.state.record import ServiceRecord, ServiceState
+from standfast.services.state.proposal import ServiceProposal, Start, Stop
+from standfast.services.state.record import Goal, ServiceRecord, ServiceState
 from standfast.services.state.sorted_records import make_earliest_time_finder, upsert_record
+from standfast.wire.protocol_versions import PROBATION_SINCE
+from standfast.wire.reasons import ReasonCode
+
+_NODE_FAILURES = (ReasonCode.OWNER_FENCED, ReasonCode.OWNER_DECLARED_OFF, ReasonCode.OWNER_REBOOTED)
+_RESTARTING_GOALS = (Goal.RESTART, Goal.RELOCATE, Goal.FAILBACK, Goal.RECONFIGURE)
 
 
 def _get_probation_end_ms(record: ServiceRecord) -> int | None:
@@ -38,8 +45,55 @@ def list_stable_instances(state: ClusterState, now_ms: int) -> list[ServiceRecor
 def end_due_probations(state: ClusterState) -> ClusterState:
     """Return the state without the probations of the instances that have stayed up."""
     for record in list_stable_instances(state, state.now_ms):
-        state = replace(state, services=upsert_record(state.services, end_probation(record)))
+        down_since_s = record.down_since_s if _has_endpoint_outage(state, record) else 0
+        ended = replace(end_probation(record), down_since_s=down_since_s)
+        state = replace(state, services=upsert_record(state.services, ended))
     return state
+
+
+def keep_outage_open(
+    state: ClusterState, before: ServiceRecord, after: ServiceRecord, proposal: ServiceProposal
+) -> ServiceRecord:
+    """Return the record that a proposal has produced, marked as down if it restarts an instance that was not serving.
+
+    Otherwise the wait for its endpoints' first answer would pass for a planned warm-up, which raises no alarm.
+    """
+    if before.name not in index_endpoints(state.config):
+        return after
+    was_down = before.state is ServiceState.FAILED
+    if isinstance(proposal, Stop):
+        was_down |= before.down_since_s > 0 or _has_endpoint_outage(state, before)
+        will_run = proposal.intent.goal in _RESTARTING_GOALS
+    elif isinstance(proposal, Start):
+        was_down |= before.because.code in _NODE_FAILURES and before.pinned_to is None
+        will_run = True
+    else:
+        will_run = after.state is ServiceState.STOPPED and not after.parked
+    if not (was_down and will_run):
+        return after
+    return replace(after, down_since_s=before.down_since_s or state.wall_s)
+
+
+def mark_restarting_changes(old: ClusterState, new: ClusterState, changes: DefinitionChanges) -> ClusterState:
+    """Mark the running services that must warm up again after a change. An outage stays open meanwhile.
+
+    A copy needs no mark, because each step of a rolling change begins its checks again.
+    """
+    if new.protocol < PROBATION_SINCE:
+        return new
+    for name in sorted(changes.redefined.intersection(index_endpoints(new.config))):
+        before, record = old.service(name), new.service(name)
+        if before and record and record.owner and record.pinned_to is None and changes.may_interrupt(name):
+            since_s = record.down_since_s or (new.wall_s if _has_endpoint_outage(old, before) else 0)
+            record = replace(record, restart_definition=record.definition, down_since_s=since_s)
+            new = replace(new, services=upsert_record(new.services, record))
+    return new
+
+
+def is_restarting_in_place(state: ClusterState, record: ServiceRecord) -> bool:
+    """Return True while a change restarts an instance's resources, so that its endpoints cannot answer."""
+    is_held = record.frozen or state.locked or state.maintenance is not None
+    return record.awaits_restart and not is_held
 
 
 def end_answered_outages(state: ClusterState, names: Iterable[ServiceName]) -> ClusterState:
@@ -75,15 +129,36 @@ def is_warming_up(state: ClusterState, record: ServiceRecord, time_s: int) -> bo
         or owner.status is not MemberStatus.ONLINE
     ):
         return False
-    running_s = time_s - record.transition_s - record.start_ms // 1000
-    return running_s <= max(one.startup_wait_s for one in endpoints) and any(
+    return _compute_running_s(record, time_s) <= max(one.startup_wait_s for one in endpoints) and any(
         one.is_pending for one in list_endpoint_statuses(state, record)
     )
+
+
+def list_late_endpoints(state: ClusterState, record: ServiceRecord, time_s: int) -> tuple[str, ...]:
+    """Return the endpoints whose first answer is late, although the cluster still waits for it."""
+    if not is_warming_up(state, record, time_s):
+        return ()
+    running_s = _compute_running_s(record, time_s)
+    return tuple(
+        verdict.endpoint.name
+        for verdict in judge_endpoints(state, record)
+        if running_s > verdict.endpoint.late_after_s and not any(verdict.results.values())
+    )
+
+
+def _compute_running_s(record: ServiceRecord, time_s: int) -> int:
+    return time_s - record.transition_s - record.start_ms // 1000
+
+
+def _has_endpoint_outage(state: ClusterState, record: ServiceRecord) -> bool:
+    return any(one.is_outage for one in list_endpoint_statuses(state, record))
 
 
 def _is_serving(state: ClusterState, record: ServiceRecord) -> bool:
     """Return True if a started instance's endpoints answer. An agent with roles has asked its server itself."""
     if endpoints := list_endpoint_statuses(state, record):
         return not any(one.is_pending or one.is_outage for one in endpoints)
+    if record.failing_since_ms is None:  # it only awaited an endpoint that has been removed
+        return True
     service = index_instances(state.config).get(record.name)
     return service is not None and service.clone is not None and service.clone.primaries > 0

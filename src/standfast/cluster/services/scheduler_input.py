@@ -37,6 +37,7 @@ from standfast.services.scheduler.placement import (
 )
 from standfast.services.scheduler.rule_index import index_rules
 from standfast.services.scheduler.scheduler_context import SchedulerContext
+from standfast.services.state.on_fail import list_services_with_max_restarts
 from standfast.services.state.sorted_records import find_incremental_changes
 from standfast.wire.attributes import NodeAttribute
 from standfast.wire.bans import BAN_PREFIX
@@ -170,6 +171,7 @@ def _build_base_context(state: ClusterState, now_ms: int, context: PlacementCont
             obstacles=obstacles,
             impaired=index_impairments(state) if state.protocol >= IMPAIRMENT_SINCE else {},
             unchecked=tuple([m.nodeid for m in state.members if m.awaits_readiness]),
+            with_max_restarts=list_services_with_max_restarts(state.config),
             membership_times_ms=index_membership_times_ms(state),
             places_units=state.protocol >= UNIT_PLACEMENT_SINCE,
         ),

@@ -8,6 +8,7 @@ from collections.abc import Iterable
 
 from msgspec.structs import replace
 
+from standfast.cluster.maintenance.node_marks import list_active_marks
 from standfast.cluster.node_work import NodeWork, put_service_work
 from standfast.cluster.state import ClusterState
 from standfast.conf.policy_model import OnFail
@@ -44,6 +45,8 @@ def retry_failed_stop(
     if record is None or record.state is not ServiceState.FAILED or record.failed_stop is None:
         return None
     if work.phase is not Phase.BROKEN or record.intent is not None or record.frozen or state.locked:
+        return None
+    if me in list_active_marks(state):  # node maintenance does not freeze a failed service
         return None
     service = index_instances(state.config).get(record.name)
     if is_left_untouched(record, me) or (service is not None and service.on_fail is OnFail.BLOCK):

@@ -110,6 +110,7 @@ _SERVICE_RECORD: Mapping[str, Lifetime] = {
     **_declare(Rebuilt("the inventories and the stored versions of handovers"), "removed_in added_in"),
     "may_change": Rebuilt("the next decision; an unfinished turn is stored as `failed_change`"),
     "joins_primary": Lost("a daemon restart interrupts the start that it describes"),
+    "restart_definition": Lost("its loss only denies the endpoints of a changing service their startup_wait"),
     "transition_s": Lost("it breaks ties between surplus copies, and its loss only prolongs a fencing limit"),
     **_declare(Lost("it only refines forecasts, and is measured again"), "start_ms stop_ms"),
 }

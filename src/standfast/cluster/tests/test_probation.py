@@ -7,6 +7,7 @@ from standfast.cluster.participant_events import CheckFailed
 from standfast.cluster.tests.constrained_cluster import ConstrainedCluster
 from standfast.cluster.tests.test_bounded_harm import WEB, restart_all_daemons
 from standfast.cluster.tests.test_endpoints import report, write_service
+from standfast.wire.health import ProblemKind
 
 PLAIN = '<service name="web"/>'
 FOLLOWER = '<service name="db"/><service name="web"><colocate service="db"/></service>'
@@ -38,6 +39,13 @@ def crash(cluster, times, run_s=10, instance=WEB, unseen_ms=0):
 )
 def test_early_exits_try_each_node_in_turn_unless_the_service_has_its_own_limit(settings, run_s, nodes):
     assert crash(ConstrainedCluster(f'<service name="web" {settings}/>'), len(nodes), run_s) == nodes
+
+
+def test_unlimited_restarts_may_be_set_on_a_shared_definition():
+    cluster = ConstrainedCluster(
+        '<resources><service name="web" max_restarts="0"/></resources><service ref="web"/>'
+    )
+    assert crash(cluster, 4) == "1111"
 
 
 def test_failure_of_the_first_status_check_is_early_although_that_check_is_rare():
@@ -125,3 +133,73 @@ def test_service_is_starting_until_it_answers_and_only_a_failure_raises_an_alarm
     assert describe_status(cluster) == ("starting", *[("DOWN", began_s)] * alarms)
     report(cluster, "+++")
     assert describe_status(cluster) == ("running",)
+
+
+WATCHED = write_service(endpoint='tcp="a:80"')
+FAIL_STOP = (f"stop_fails {WEB} 2", f"check {WEB} failed", f"works {WEB}")
+
+
+def list_alarms(cluster):
+    status = build_cluster_status(
+        cluster.world.machines[1].daemon, cluster.state.wall_s, addresses={}, clients=0
+    )
+    return [one.kind for one in status.problems if WEB in one.subjects and one.severity.name == "DOWN"]
+
+
+@pytest.mark.parametrize(
+    ("outcomes", "events", "alarms"),
+    [
+        ("---", [f"ask -R {WEB} by=1"], 1),
+        ("---", [f"ask -R {WEB} by=1", f"ask -r {WEB} by=1"], 1),
+        ("---", ["drain 2 by=1"], 1),
+        ("+++", ["dies 2"], 1),
+        ("+++", FAIL_STOP, 1),
+        ("+++", [*FAIL_STOP, f"ask cleanup {WEB} by=1"], 1),
+        ("+++", ["drain 2 by=1"], 0),
+        ("+++", ["leave 2"], 0),
+        ("---", [f"ask -d {WEB} by=1", f"ask -e {WEB} by=1"], 0),
+    ],
+)
+def test_start_does_not_end_an_outage_before_the_first_answer(outcomes, events, alarms):
+    cluster = ConstrainedCluster(WATCHED)
+    cluster.tell(f"ask -r {WEB} by=1 on=2")
+    report(cluster, outcomes)
+    cluster.tell(*events, "time 100000")
+    assert list_alarms(cluster) == [ProblemKind.SERVICE_RECOVERING] * alarms
+
+
+def test_outage_keeps_its_time_while_the_endpoint_stays_down():
+    cluster = ConstrainedCluster(WATCHED)
+    crash(cluster, 1)
+    began_s = cluster.state.wall_s
+    cluster.tell("time 240000")
+    report(cluster, "---")
+    assert describe_status(cluster) == ("running", ("DOWN", began_s))
+    cluster.tell(f"ask -R {WEB} by=1")
+    assert describe_status(cluster) == ("starting", ("DOWN", began_s))
+
+
+@pytest.mark.parametrize("end", [lambda one: report(one, "+++"), lambda one: one.update(PLAIN)])
+def test_outage_ends_with_an_answer_or_the_removal_of_the_endpoint(end):
+    cluster = ConstrainedCluster(WATCHED)
+    report(cluster, "---")
+    cluster.tell(f"ask -R {WEB} by=1")
+    end(cluster)
+    assert (describe_status(cluster), cluster.state.service(WEB).down_since_s) == (("running",), 0)
+
+
+@pytest.mark.parametrize(
+    ("outcomes", "change", "expected"),
+    [
+        ("+++", ("/old", "/new"), ("starting", 0)),
+        ("---", ("/old", "/new"), ("starting", 1)),
+        ("+++", ("a:80", "a:81"), ("running", 0)),
+    ],
+)
+def test_change_that_restarts_a_resource_begins_a_warm_up(outcomes, change, expected):
+    service = WATCHED.replace("<endpoint", '<process name="web" command="/old"/><endpoint')
+    cluster = ConstrainedCluster(service)
+    report(cluster, outcomes)
+    cluster.tell("time 400000")
+    cluster.update(service.replace(*change))
+    assert (describe_status(cluster)[0], len(list_alarms(cluster))) == expected

@@ -14,6 +14,7 @@ from standfast.cluster.services.endpoints import (
     judge_endpoints,
     list_checking_members,
 )
+from standfast.cluster.services.probation_end import is_restarting_in_place
 from standfast.cluster.state import ClusterState
 from standfast.engine.corosync.blocking import call_in_background
 from standfast.ids import ServiceName
@@ -45,9 +46,7 @@ class EndpointSubsystem(Subsystem):
         self._changed = asyncio.Event()
         self._monitor = EndpointMonitor(self._wake_from_thread)
         self._state: ClusterState | None = None
-        self._checks: dict[
-            tuple[ServiceName, int, int, Endpoint], MonitoredEndpoint
-        ] = {}  # the numbers are the generations of the instance and of its replication source
+        self._checks: dict[tuple[ServiceName, tuple[int, ...], Endpoint], MonitoredEndpoint] = {}
         self._reported: dict[ServiceName, EndpointResults] = {}
 
     def handle_state_change(self) -> None:
@@ -87,9 +86,10 @@ class EndpointSubsystem(Subsystem):
         if (state := self._state) is not None:
             for record, endpoint in self._iter_assignments(state):
                 source = find_replication_source(state, record) if endpoint.checks_replication else record
-                if source is None:
+                if source is None or is_restarting_in_place(state, record):
                     continue
-                key = record.name, record.generation, source.generation, endpoint
+                run = record.generation, source.generation, record.restart_definition, record.awaits_restart
+                key = record.name, run, endpoint
                 check = earlier.get(key) or self._create_check(state, record, source, endpoint)
                 definition, last = get_checked_definition(state, record), self._reported.get(record.name)
                 if key in earlier and record.pinned_to is not None and last and last.definition != definition:

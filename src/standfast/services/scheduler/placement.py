@@ -75,6 +75,7 @@ class PlacementContext(Struct, frozen=True):
     unchecked: tuple[NodeId, ...] = ()  # nodes whose first readiness check is due
     impaired: Mapping[NodeId, str] = {}  # the cause for each impaired node
     membership_times_ms: Mapping[NodeId, int] = {}  # how long each node has been a member
+    with_max_restarts: frozenset[ServiceName] = frozenset()  # the instances that set it, even to 0
 
 
 def cache_placement_counts(context: PlacementContext) -> PlacementContext:

@@ -1,9 +1,11 @@
 """`on_fail="fence"` and `on_fail="block"`: a failed status check makes the service failed, and nothing stops it."""
 
+from collections.abc import Iterator
+
 from msgspec.structs import replace
 
 from standfast.conf.instances import is_primary, list_instances
-from standfast.conf.model import Cluster, Service
+from standfast.conf.model import Cluster, ResourceElement, Service
 from standfast.conf.policy_model import OnFail
 from standfast.conf.syntax.values import read_flag
 from standfast.ids import NodeId, ServiceName
@@ -23,15 +25,28 @@ def is_fenced_on_failed_stop(service: Service) -> bool:
 @cache_by_identity
 def list_hard_recovery_services(config: Cluster) -> tuple[ServiceName, ...]:
     """Return the instances whose failed stop gets their node fenced. `hardrecovery` may be on a shared definition."""
+    return tuple(
+        service.name
+        for service, element in _iter_policy_elements(config)
+        if is_fenced_on_failed_stop(service) or read_flag(element.get("hardrecovery") or "0")
+    )
+
+
+@cache_by_identity
+def list_services_with_max_restarts(config: Cluster) -> frozenset[ServiceName]:
+    """Return the instances for which `max_restarts` is set, even to 0, or on a shared definition."""
+    return frozenset(
+        service.name
+        for service, element in _iter_policy_elements(config)
+        if element.get("max_restarts") is not None
+    )
+
+
+def _iter_policy_elements(config: Cluster) -> Iterator[tuple[Service, ResourceElement]]:
     rm = config.rm
     shared = {(element.type, element.get("name")): element for element in rm.resources if element.get("name")}
-    elements = (
+    return (
         (s, shared.get((s.element.type, s.element.get("ref")), s.element)) for s in list_instances(config)
-    )
-    return tuple(
-        s.name
-        for s, element in elements
-        if is_fenced_on_failed_stop(s) or read_flag(element.get("hardrecovery") or "0")
     )
 
 

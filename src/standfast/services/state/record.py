@@ -138,6 +138,7 @@ class ServiceRecord(Struct, frozen=True, kw_only=True):
     endpoint_recoveries: int = 0  # 1 after an endpoint has caused a restart; the maximum after a move
     definition: int = 0
     running_definition: int = 0
+    restart_definition: int = 0  # the last one that may restart resources in place; only with endpoints
     running_digest: str = ""  # of the definition that it runs, while it has not begun to apply a newer one
     start_ms: int = 0  # durations of the last start and stop; 0: not measured yet
     stop_ms: int = 0
@@ -185,6 +186,11 @@ class ServiceRecord(Struct, frozen=True, kw_only=True):
     def is_disabled_by_failure(self) -> bool:
         """Whether the cluster has disabled the service after a failure."""
         return self.state is ServiceState.DISABLED and self.because.code in DISABLING_FAILURES
+
+    @property
+    def awaits_restart(self) -> bool:
+        """Whether it has yet to apply a change after which its endpoints get their `startup_wait` again."""
+        return 0 < self.running_definition < self.restart_definition <= self.definition
 
     @property
     def is_new(self) -> bool:

@@ -108,7 +108,7 @@ def _leave_crash_loop(
     record: ServiceRecord, service: Service, intent: Intent, context: SchedulerContext
 ) -> Start | FinishOperation | None:
     """Give up on the node after repeated early exits, unless the service has its own limit or no other node."""
-    has_own_limit = service.max_restarts or service.element.get("max_restarts") is not None
+    has_own_limit = service.max_restarts or record.name in context.placement.with_max_restarts
     if has_own_limit or service.recovery is not Recovery.RESTART or intent.for_endpoint:
         return None
     if not is_in_crash_loop(record, context.now_ms):

@@ -202,6 +202,8 @@ def _apply_running_report(
         case service_proposal.DefinitionApplied():
             if fact.definition != record.definition:
                 return record
+            if record.awaits_restart:
+                record = replace(record, transition_s=wall_s)
             return replace(record, running_definition=fact.definition, restarts=0, failures_ms=())
         case service_proposal.StatusCheckFailed():
             if record.frozen:

@@ -162,6 +162,14 @@ def test_service_with_a_stopped_resource_runs_only_partly() -> None:
     assert summarize_services(known)[DB].endswith("; it runs only partly: a resource is stopped")
 
 
+def test_service_that_warms_up_is_still_starting() -> None:
+    status = replace(seen(), services=(replace(service(DB, "started", "vapp1"), is_warming_up=True),))
+    known = FactsAtTime(
+        at_ms=START_MS, is_past=False, lines=tuple(FROZEN), services=(DB,), notes=(), status=status
+    )
+    assert "it is still starting" in summarize_services(known)[DB]
+
+
 def test_configuration_change_is_listed_once_and_its_move_is_planned(tmp_path: Path) -> None:
     lines = told(
         started(0, DB, "vapp1"),

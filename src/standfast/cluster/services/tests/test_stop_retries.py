@@ -4,6 +4,7 @@ import pytest
 
 from standfast.cluster.tests.constrained_cluster import ConstrainedCluster
 from standfast.cluster.tests.test_constraints import define
+from standfast.cluster.tests.test_fence_deferral import switch_maintenance
 from standfast.cluster.tests.test_roles import Database
 
 WEB = "service:web"
@@ -63,3 +64,12 @@ def test_primary_returns_after_a_failed_stop_that_may_fence_no_node():
     assert db.state.service("copy:db@node1").state == "failed"
     db.run("works copy:db@node1", "works primary:db", "time 31000")
     assert (db.state.service("primary:db").state, db.state.fence.history) == ("started", ())
+
+
+def test_retry_waits_for_the_end_of_node_maintenance():
+    cluster = fail_stop()
+    switch_maintenance(cluster, is_on=True)
+    cluster.tell(f"works {WEB}")
+    assert count_tasks(cluster, 600_000) == 0
+    switch_maintenance(cluster, is_on=False)
+    assert cluster.state.service(WEB).state == "started"
