@@ -14,7 +14,7 @@ from standfast.wire.acknowledgements import (
     build_acknowledgement_write,
     list_acknowledgements,
 )
-from standfast.wire.health import Acknowledgement, Severity
+from standfast.wire.health import Acknowledgement, ProblemKind, Severity
 from standfast.wire.management.ricci import Right
 from standfast.wire.protocol_versions import ACKNOWLEDGEMENTS_SINCE
 
@@ -39,6 +39,15 @@ def test_acknowledged_risk_leaves_the_cluster_healthy_but_an_outage_does_not():
         part in text for part in (": healthy (", "1 problem acknowledged", "Acknowledged: <new> board")
     )
     assert ": down (" in render_summary(acknowledge(DOWN, WEB).status, SummaryStyle())
+
+
+@pytest.mark.parametrize(
+    ("kind", "is_covered"), [(ProblemKind.SERVICE_DEGRADED, True), (ProblemKind.SERVICE_UNSTABLE, False)]
+)
+def test_acknowledgement_of_past_failures_does_not_cover_a_stopped_resource(kind, is_covered):
+    stored = replace(WEB, severity=Severity.DANGER, kind=kind)
+    problems = acknowledge(look(replace(STARTED, partial=True)), stored).status.problems
+    assert [bool(one.acknowledgement) for one in problems if one.key == WEB.problem] == [is_covered]
 
 
 def test_acknowledged_problem_gets_an_all_clear_only_if_it_was_reported():

@@ -46,6 +46,7 @@ class ChangeAcknowledgement(Struct, frozen=True, kw_only=True):
             until_s=status.time_s + self.duration_s,
             severity=problem.severity,
             extent=problem.extent,
+            kind=problem.kind,
         )
         return AcknowledgementPlan(changed=True, acknowledgement=new)
 

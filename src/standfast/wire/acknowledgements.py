@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from standfast.checksums import compute_checksum
 from standfast.decoding import UnreadableError, from_json
 from standfast.wire.attributes import CLUSTER, AttributeKind, NodeAttribute
-from standfast.wire.health import Acknowledgement, Problem
+from standfast.wire.health import Acknowledgement, Problem, ProblemKind
 
 ACKNOWLEDGED_PREFIX = "#acknowledged:"
 BYTES_MAX = 4096
@@ -49,6 +49,8 @@ def mark_acknowledged(
         if (stored := active.get(problem.key))
         and problem.severity >= stored.severity
         and problem.extent <= stored.extent
+        # A service's past failures have the same key as its present faults.
+        and (stored.kind != ProblemKind.SERVICE_UNSTABLE or problem.kind == stored.kind)
         else problem
         for problem in problems
     ]

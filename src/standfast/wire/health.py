@@ -280,8 +280,9 @@ class Acknowledgement(Struct, frozen=True, kw_only=True):
     problem: str  # its key
     reason: str
     until_s: int
-    severity: Severity  # with `extent`, that of the problem when it was acknowledged
+    severity: Severity  # with `extent` and `kind`, that of the problem when it was acknowledged
     extent: int
+    kind: str = ""
 
 
 class Problem(Struct, frozen=True, kw_only=True):
