@@ -22,7 +22,7 @@ def build_crash_loop(seconds, events=("service.recoverable", "service.starting",
 
 
 def test_report_counts_the_folded_failures_and_calls_their_time_unknown(tmp_path):
-    lines = Book(tmp_path, machine("begin", *["check web failed", "time 1000"] * 20)).write()
+    lines = Book(tmp_path, machine("begin", *["check web failed", "time 40000"] * 20)).write()
     lines = [line for line in lines if not line.event.endswith(".alone")]  # written only on a slow machine
     lines = [replace(line, at_ms=START_MS + 1000 * n) for n, line in enumerate(lines)]
     full, folded = (build_report(one, START_MS, START_MS + DAY_MS) for one in (lines, fold_lines(lines)))
