@@ -78,7 +78,9 @@ def test_hashed_client_of_a_drained_server_reaches_the_other_one(
     machine: Machine, port: str, scheduler: str
 ) -> None:
     given = {**NAT, "port": port, "scheduler": scheduler}
+    machine.shell("sysctl -e net.ipv4.vs.expire_nodest_conn=0")
     machine.succeed("lvs", "start", **given)
+    assert machine.shell("sysctl -n net.ipv4.vs.expire_nodest_conn") == "1"
     first = fetch(machine, f"10.9.1.1:{port}")
     machine.succeed("lvs", "reconfig", drained=f"10.9.2.{first[-1]}:80", **given)
     assert {first, fetch(machine, f"10.9.1.1:{port}")} == {"real2", "real3"}

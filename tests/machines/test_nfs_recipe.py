@@ -82,8 +82,13 @@ def lab() -> Iterator[StorageLab]:
 
 
 def test_new_service_serves_both_versions(lab: StorageLab) -> None:
+    run_example(lab.machines[0], "create")
+    start_writers(lab)
+
+
+def start_writers(lab: StorageLab) -> None:
+    """Mount the first node's export with both versions, and keep writing to it."""
     first, _, client = lab.machines
-    run_example(first, "create")
     run_example(first, "directory")
     run_example(client, "mount")
     client.write_file("/run/writer.py", WRITER)

@@ -37,10 +37,12 @@ from standfast.linux.process_table import (
     read_start_time,
 )
 from standfast.linux.waiting import pause
+from standfast.wire.agent_calls import WAITING
 
 FAILED_S = 20.0  # exit timeout for the processes of a resource that has already failed
 KILL_S_MAX = 10.0  # how long the kernel may take to end killed processes
 HELD_S = 20.0  # how long to wait for a blocker that has no visible process
+REPORT_S = 1.0  # a process that blocks the stop for longer is named
 POLL_S = 0.5  # polling interval for blocking processes
 REPEAT_S_MAX = 10.0  # longest pause between repeated signals; it starts at 1 s and doubles
 _KILL_S_MIN = 0.5  # minimum wait after SIGKILL, even if the stop has no time left
@@ -66,6 +68,7 @@ class ProcessStopper:
         repeats: bool = False,
         because: str = "",
         held_s: float = HELD_S,
+        report_s: float = REPORT_S,
     ) -> None:
         """`hurry` is a signal sent after three quarters of the timeout; `because` is the reason for the stop."""
         self._out = out
@@ -85,6 +88,7 @@ class ProcessStopper:
         self._held_s = held_s
         self._seen_at = now  # when a blocking process was last seen
         self._pause_s = _POLL_S_MIN
+        self._report_at, self._reported = now + report_s, ""
 
     @property
     def has_killed(self) -> bool:
@@ -99,6 +103,7 @@ class ProcessStopper:
         now = time.monotonic()
         if users:
             self._seen_at = now
+            self._report_wait(users, now)
         if now >= self._kill_at or now >= self._seen_at + self._held_s:
             return False
         pause(min(self._pause_s, self._kill_at - now))
@@ -117,6 +122,16 @@ class ProcessStopper:
                 self._escalate_signals(users)
         self._seen_at = time.monotonic()
 
+    def _report_wait(self, processes: tuple[ProcessToStop, ...], now: float) -> None:
+        """Name the blocking processes when they change. A server's own shutdown has no `because`, and is expected."""
+        if (
+            self._because
+            and now >= self._report_at
+            and (names := describe_processes(processes)) != self._reported
+        ):
+            self._report_at, self._reported = now + REPEAT_S_MAX, names
+            log_line(self._out, f"{WAITING}{names} to exit: {self._because}")
+
     def _escalate_signals(self, users: list[tuple[ProcessToStop, int]]) -> None:
         now = time.monotonic()
         processes = tuple(process for process, _ in users)
@@ -124,6 +139,7 @@ class ProcessStopper:
         if fresh and now < self._give_up_at:
             self._send_stop_signal(fresh)
         elif now < self._kill_at:
+            self._report_wait(processes, now)
             if now >= self._repeat_at:
                 for user in users:
                     self._send_signal(choose_stop_signal(user[0]), [user])

@@ -40,6 +40,7 @@ tmpfs stores 127 bytes inline (SHORT_SYMLINK_LEN in Linux 6.6, mm/shmem.c), ext4
 """
 SHORTAGES = frozenset((errno.EAGAIN, errno.EMFILE, errno.ENFILE, errno.ENOMEM))  # transient errors
 WARNING = "warning: "  # prefix of agent output that is shown even if the operation succeeds
+WAITING = "waiting for "  # prefix of agent output that is shown while the agent still runs
 FULL_DISK = "servers that write there cannot go on"  # the daemon recognizes this line of agent output
 STOP_PROCESSING = 99  # exit status with which an event script skips the remaining scripts
 PACKET_BYTES_MAX = 64 * 1024  # longest record; an environment must fit

@@ -127,6 +127,7 @@ def test_busy_file_system_is_unmounted_by_force_only(site: Site) -> None:
     with site.user() as pid:
         status, text = site.fs("stop")
         assert status == 150
+        assert text.count(f"waiting for sleep (process {pid}) to exit") == 1
         assert f"it is used by sleep (process {pid})" in text
         assert 'set force_unmount="1"' in text
         assert site.fs("stop", force_unmount="yes")[0] == 0

@@ -195,6 +195,15 @@ def test_server_of_nfs_does_without_the_helper_of_old_clients(bench: Bench) -> N
         assert bench.agent("nfsserver", "stop", **given)[0] == 0
 
 
+def test_stale_line_in_etc_exports_is_only_a_warning(bench: Bench) -> None:
+    (bench.programs / "stale-export").touch()
+    try:
+        status, text = bench.agent("nfsserver", "start", path=str(bench.folder))
+        assert (status, "/srv/old" in text, "fix /etc/exports" in text) == (0, True, True), text
+    finally:
+        bench.agent("nfsserver", "stop", path=str(bench.folder))
+
+
 def test_server_of_nfs_that_is_anothers_is_left_alone(bench: Bench) -> None:
     one, two = ({"name": name, "path": str(bench.folder / name)} for name in ("one", "two"))
     assert bench.agent("nfsexport", "start", path="/srv")[0] == 0  # as if with the machine

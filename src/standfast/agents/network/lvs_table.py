@@ -85,9 +85,8 @@ class VirtualServer:
                     ),
                 )
         run_ipvsadm("-E" if exists else "-A", *self._selector, *words)
-        if self.is_udp:  # by default, the flows of a removed server are dropped for five minutes
-            with suppress(OSError):
-                _EXPIRE_WITHOUT_SERVER.write_text("1")
+        with suppress(OSError):  # by default, packets for a removed server are dropped, and its clients hang
+            _EXPIRE_WITHOUT_SERVER.write_text("1")
 
     def delete(self) -> None:
         """Delete the virtual server if it exists."""

@@ -12,9 +12,9 @@ from collections.abc import Mapping
 from contextlib import suppress
 from hashlib import sha256
 from pathlib import Path
-from typing import NamedTuple
+from typing import NamedTuple, TextIO
 
-from standfast.agents.contract import Exit, OperationError, get_run_directory, write_file_atomically
+from standfast.agents.contract import Exit, OperationError, get_run_directory, warn, write_file_atomically
 from standfast.agents.nfs_common import PACKAGE
 from standfast.agents.programs import run_program, summarize_failure
 from standfast.wire.paths import PREFIX_VARIABLE
@@ -71,10 +71,15 @@ def withdraw_export(export: Export) -> None:
     _run_exportfs("-u", _format_argument(export._replace(path=os.path.realpath(export.path))))
 
 
-def rebuild_table(env: Mapping[str, str]) -> None:
-    """Replace the table with the recorded exports and those of /etc/exports. Raises OperationError."""
+def rebuild_table(env: Mapping[str, str], out: TextIO) -> None:
+    """Replace the table with the recorded exports and those of /etc/exports. Raises OperationError.
+
+    exportfs fails for one invalid line, but applies the others, so that is only a warning.
+    """
     _remove_dangling_links(env)
-    _run_exportfs("-r")
+    ended = run_program(("exportfs", "-r"), package=PACKAGE, leave_behind=True)
+    if ended.returncode != 0:
+        warn(out, f'"exportfs -r" failed: {summarize_failure(ended)}; fix /etc/exports on this node')
 
 
 def _run_exportfs(*words: str) -> str:

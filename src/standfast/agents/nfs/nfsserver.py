@@ -92,7 +92,7 @@ def _start(env: Mapping[str, str], out: TextIO) -> None:
             Exit.GENERIC, f"cannot use {get_state_directory(env)}: {error.strerror or error}"
         ) from None
     _mount_control_file_system(env)
-    export_table.rebuild_table(env)
+    export_table.rebuild_table(env, out)
     queues = _queue_notifications(env, out)
     started = _start_helpers(env, out)
     _align_lock_grace_period()

@@ -124,7 +124,8 @@ def stop_remaining_processes(env: Mapping[str, str], out: TextIO, *, is_failed: 
         wait_s = contract.read_integer_parameter(env, "shutdown_wait") or (
             FAILED_S if is_failed else math.inf
         )
-        ending = ProcessStopper(env, out, wait_s=wait_s, because="the script's stop action left it running")
+        because = "the script's stop action left it running"
+        ending = ProcessStopper(env, out, wait_s=wait_s, because=because, report_s=GRACE_S)
         ask_at = time.monotonic() + (0 if is_failed else min(GRACE_S, ending.wait_s / 2))
         while found := left():
             if time.monotonic() >= ask_at or not ending.wait_briefly(found):

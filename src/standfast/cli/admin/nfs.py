@@ -3,7 +3,7 @@
 from standfast.cli.admin.arguments import EDIT_OPTIONS, SETTINGS, parse_settings, run_edit
 from standfast.command_line.declaration import Argument, Command, Invocation, Option, UsageError
 from standfast.conf.edit.endpoint_edits import add_tcp_endpoint
-from standfast.conf.edit.nfs_edits import PORT, create_nfs_service
+from standfast.conf.edit.nfs_edits import PORT, create_nfs_service, index_file_systems
 from standfast.conf.syntax.document import Document
 from standfast.operations.daemon_client import ANSWER_S_MAX, extract_status, make_daemon_client
 from standfast.wire.control.protocol import GetStatus
@@ -12,10 +12,11 @@ from standfast.wire.protocol_versions import ENDPOINTS_SINCE
 
 @Command(
     "standfast service create-nfs",
-    Argument("<service>", "The name of the new service"),
+    Argument("<service>", "A new service, or the one that already mounts the directory"),
     SETTINGS,
     Option(
-        "--device <device>", "The shared device with a file system: a path, LABEL=... or UUID=... (required)"
+        "--device <device>",
+        "The shared device with a file system: a path, LABEL=... or UUID=... (for a new service)",
     ),
     Option("--mount <directory>", "Where to mount it; this directory is exported (required)"),
     Option("--address <address>", "The virtual IP that clients mount (required)"),
@@ -29,7 +30,7 @@ from standfast.wire.protocol_versions import ENDPOINTS_SINCE
     "      --address 10.1.4.150 --clients 10.1.4.0/24",
 )
 def _create_nfs_service(args: Invocation) -> int:
-    for name in ("device", "mount", "address", "clients"):
+    for name in ("mount", "address", "clients"):
         if not (args.values.get(name) or "").strip(", "):
             raise UsageError(f"--{name} is required")
     if args.service.startswith("vm:"):
@@ -38,6 +39,8 @@ def _create_nfs_service(args: Invocation) -> int:
     share = {name: args.values.get(name) or "" for name in ("device", "address", "options", "fsid", "server")}
 
     def edit(conf: Document) -> Document:
+        if not share["device"].strip(", ") and not index_file_systems(conf, args.mount):
+            raise UsageError(f"--device is required, because no service mounts {args.mount}")
         conf = create_nfs_service(conf, args.service, settings, {**share, "mountpoint": args.mount}, clients)
         if not _supports_endpoints(args):
             return conf

@@ -253,6 +253,9 @@ def explain_service(ask: DaemonRequestSender, known: FactsAtTime, name: str) -> 
     status = known.status and assess_status(known.status)
     service = next((s for s in (status.services or () if status else ()) if s.name == name), None)
     if service is not None:
+        if status and service.state == "stopping" and not service.remark:  # only its own node fills that in
+            waits = (one.state for one in status.problems or () if one.key == f"remark:{name}")
+            service = replace(service, remark=next(waits, ""))
         history = ask(control.GetHistory(LINES_MAX), timeout_s=ANSWER_S_MAX)
         lines = history.lines if isinstance(history, control.History) else ()
         then = get_logged_state_if_current(service, then)

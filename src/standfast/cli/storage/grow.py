@@ -73,7 +73,9 @@ class _Growth:
             return f"{self._path} has {format_bytes(self._size)}"
         if after > before:
             return f"{self._path} has grown from {format_bytes(before)} to {format_bytes(after)}"
-        return f"{self._path} still has {format_bytes(after)}: there was no space to add"
+        return (
+            f"{self._path} still has {format_bytes(after)}: {growth_plan.explain_missing_space(self._before)}"
+        )
 
     def _resize_maps(self) -> None:
         self._rescan_disks(GrowthStep.RESIZE_MAPS, self._planned)

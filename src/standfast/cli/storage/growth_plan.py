@@ -91,5 +91,15 @@ def compute_new_size(layers: StorageLayers, requested: int) -> int:
     return size or most
 
 
+def explain_missing_space(layers: StorageLayers) -> str:
+    """Return why nothing has grown. A DRBD device does not follow the size of its disks by itself."""
+    text = "there was no space to add"
+    if any(disk.path.startswith("/dev/drbd") for disk in layers.disks):
+        return (
+            f'{text}; enlarge both disks, run "drbdadm resize RESOURCE" on one node, and repeat this command'
+        )
+    return text
+
+
 def _build_refusal(text: str) -> RefusedError:
     return RefusedError(f"cannot grow the storage: {text}", code="storage-conflict")

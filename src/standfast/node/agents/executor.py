@@ -7,6 +7,7 @@ import asyncio
 import logging
 import os
 import signal
+from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 from typing import Protocol
@@ -63,6 +64,7 @@ class AgentCommand(Struct, frozen=True, kw_only=True):
     record: str
     output_file: Path | None = None
     environment_file: Path | None = None
+    on_wait: Callable[[str], None] | None = None  # told what a built-in agent is waiting for
 
 
 class AgentOutcome(Struct, frozen=True, kw_only=True):
@@ -150,7 +152,11 @@ class AgentExecutor:
         except OSError as failure:
             return _report_spawn_failure(command, failure)
         try:
-            output = PipeOutput() if command.output_file is None else FileOutput(command.output_file)
+            output = (
+                PipeOutput(command.on_wait)
+                if command.output_file is None
+                else FileOutput(command.output_file)
+            )
         except OSError as failure:
             os.close(given)
             return _report_spawn_failure(command, failure)

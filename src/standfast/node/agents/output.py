@@ -3,12 +3,14 @@
 import asyncio
 import os
 import stat
+from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 from typing import Protocol
 
 from standfast.decoding import collapse_to_line, strip_terminal_codes
 from standfast.resources.ocf_agents import EXIT_REASON_PREFIX
+from standfast.wire.agent_calls import WAITING
 from standfast.wire.paths import make_failure_output_name
 from standfast.wire.resource_state import STATE_PREFIX
 
@@ -34,7 +36,9 @@ class PipeOutput:
     The daemon keeps both ends open, to avoid an extra wakeup for end-of-file just before the agent exits.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, on_wait: Callable[[str], None] | None = None) -> None:
+        """`on_wait` receives the agent's latest line if that says what it is waiting for."""
+        self._on_wait = on_wait
         self._loop = asyncio.get_running_loop()
         self._readable, self.writable = os.pipe2(os.O_CLOEXEC)
         os.set_blocking(self._readable, False)
@@ -43,6 +47,7 @@ class PipeOutput:
 
     def finish(self) -> str:
         """Drain and close the pipe, and return the output. A process that still writes to it gets an error."""
+        self._on_wait = None
         os.close(self.writable)
         self._loop.remove_reader(self._readable)
         while self._read():
@@ -59,6 +64,10 @@ class PipeOutput:
         if not piece:
             return False
         self._tail += piece
+        if self._on_wait is not None and piece.endswith(b"\n"):
+            line = extract_last_line(piece.decode(errors="replace"))
+            if line.startswith(WAITING):
+                self._on_wait(line)
         if len(self._tail) > 2 * OUTPUT_BYTES_MAX:
             del self._tail[:-OUTPUT_BYTES_MAX]
         return True

@@ -30,6 +30,7 @@ class ResourceWarnings:
         self.delays = AgentDelays()
         self._degraded: dict[tuple[ServiceName, ResourceKey], tuple[WarningFields, ...]] = {}
         self._start_warnings: dict[tuple[ServiceName, ResourceKey], tuple[WarningFields, ...]] = {}
+        self._waits: dict[ServiceName, tuple[WarningFields, ...]] = {}
         self._full: dict[tuple[ServiceName, ResourceKey], str] = {}
         self.states: dict[tuple[ServiceName, str], ResourceState] = {}
         self.on_state_change: Callable[[], None] = lambda: None
@@ -108,13 +109,23 @@ class ResourceWarnings:
         if standing:
             self._start_warnings[place] = standing
 
+    def record_wait(self, service: ServiceName, text: str) -> None:
+        """Show what the running stop of a service is waiting for."""
+        self._waits[service] = (WarningFields(text),)
+        self.on_state_change()
+
+    def end_wait(self, service: ServiceName) -> None:
+        """Withdraw the warning of `record_wait`, if there is one."""
+        if self._waits.pop(service, ()):
+            self.on_state_change()
+
     def find_full_disk_warning(self, service: ServiceName, keys: Collection[ResourceKey]) -> str:
         """Return the disk-full warning from the last check of one of these file systems, or "" if none is full."""
         return next((text for (name, key), text in self._full.items() if name == service and key in keys), "")
 
     def get_warnings(self) -> dict[ServiceName, tuple[WarningFields, ...]]:
         """Return the warnings of each service that has any."""
-        found: dict[ServiceName, tuple[WarningFields, ...]] = {}
+        found = dict(self._waits)
         for (service, _), warnings in self._degraded.items():
             found[service] = (*found.get(service, ()), *warnings)
         for (service, _), (first, *others) in self._start_warnings.items():

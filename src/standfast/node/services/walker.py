@@ -4,6 +4,7 @@ import asyncio
 import logging
 from collections.abc import Callable, Collection, Iterable, Mapping
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 from typing import Protocol
 
@@ -436,11 +437,15 @@ class ResourceTreeWalker:
         is_monitor = call.operation is agent_call.AgentOperation.STATUS and not context.is_search
         if is_monitor:
             self.resource_warnings.delays.begin_check(context.service, node, call, self._loop.time())
+        if call.operation is agent_call.AgentOperation.STOP:
+            order = structs.replace(order, on_wait=partial(self._report_wait, context, node))
         slow = self._loop.call_later(self._slow_s, self._log_slow_agent, context, call)
         try:
             outcome = await self._executor.run(order, context.cancel)
         finally:
             slow.cancel()
+            if order.on_wait is not None:
+                self.resource_warnings.end_wait(context.service)
         if is_monitor and not outcome.timed_out:
             self.resource_warnings.delays.end_check(context.service)
         if (ended := outcome.program_exit) is not None:
@@ -479,6 +484,12 @@ class ResourceTreeWalker:
                 role=call.role,
             ),
         )
+
+    def _report_wait(self, context: WalkContext, node: ResourceNode, line: str) -> None:
+        text = f"the stop is {redact_agent_output(line, node.parameters, node.type)}"
+        self.resource_warnings.record_wait(context.service, text)
+        if context.record_event is not None:
+            context.record_event("agent.slow", context.service, text)
 
     def _log_slow_agent(self, context: WalkContext, call: RunAgent) -> None:
         if context.record_event is not None:

@@ -8,6 +8,9 @@ import pytest
 from standfast.command_line.dispatch import dispatch_command
 from standfast.conf.checks.nfs_servers import list_added_nfs_conflicts
 from standfast.conf.load import load
+from standfast.conf.syntax.parse import parse
+from standfast.operations.cluster.drbd_mirror import _add_services
+from standfast.wire.steps.drbd_steps import Mirror, MirrorHost
 
 NODES = "".join(f'<clusternode name="127.0.0.{n}" nodeid="{n}"/>' for n in (1, 2, 3))
 CREATE = "service create-nfs s{0} --device LABEL=s{0} --mount /srv/s{0} --address 192.0.2.{0} --clients a,192.0.2.0/24"
@@ -37,7 +40,10 @@ def test_repeating_the_command_changes_nothing(file):
 @pytest.mark.parametrize(
     ("line", "message"),
     [
-        ("service create-nfs s3", "--device is required"),
+        ("service create-nfs s3", "--mount is required"),
+        ("service create-nfs s3 --mount /srv/s3 --address 192.0.2.3 --clients a", "--device is required"),
+        ("service create-nfs s3 --mount /srv/s1 --address 192.0.2.3 --clients a", "create-nfs s1"),
+        (CREATE.format(1).replace("LABEL=s1", "LABEL=other"), "resource set"),
         (f"{CREATE.format(3)} --server other", "ganesha"),
         (CREATE.format(300), "192.0.2.300"),
         ("resource set s1 s1-1 options=rw,no_rot_squash", "export options"),
@@ -66,3 +72,19 @@ def test_stored_conflict_loads_and_does_not_block_other_changes(file):
     assert apart
     assert together
     assert [len(list_added_nfs_conflicts(old, together)) for old in (apart, together)] == [1, 0]
+
+
+def test_service_of_a_mirror_is_extended(file):
+    hosts = tuple(MirrorHost(f"n{n}", f"127.0.0.{n}", "/dev/sdb", f"127.0.0.{n}") for n in (1, 2))
+    mirror = Mirror(name="m", hosts=hosts, minor=0, port=7788, fstype="ext4", token="0" * 16)
+    file.write_text(_add_services(parse("f", file.read_bytes()), mirror, "/srv/m").text)
+    assert file.read_text().count('force_unmount="1"') == 3
+    options = "--mount /srv/m/ --address 192.0.2.9 --clients a --fsid 0"
+    assert "create-nfs m-fs" in run(file, f"service create-nfs files --device /dev/drbd0 {options}")[1]
+    status, text = run(file, f"service create-nfs m-fs {options}")
+    assert status == 0, text
+    extended = file.read_text()
+    inside, _, outside = extended.partition('device="/dev/drbd0"')[2].partition("</fs>")
+    assert all(one in inside for one in ('self_fence="1"', 'name="status" timeout="1m"', "<nfsclient"))
+    assert [outside.count(one) for one in ("<ip ", "<colocate", "<separate", "<endpoint")] == [1, 1, 2, 1]
+    assert (run(file, f"service create-nfs m-fs {options}")[0], file.read_text()) == (0, extended)

@@ -9,6 +9,7 @@ from standfast.cli.storage.growth_plan import (
     apply_disk_sizes,
     choose_growing_node,
     compute_new_size,
+    explain_missing_space,
     may_be_active_on_several_nodes,
     parse_size,
 )
@@ -39,6 +40,11 @@ def plan_mib(layers, disks_mib, requested_mib):
 )
 def test_new_size_counts_the_growth_of_the_disk(layers, disk, requested, planned):
     assert plan_mib(layers, (disk, disk), requested) == planned
+
+
+def test_only_a_mirror_is_told_to_resize_drbd():
+    mirror = replace(LAYERS, disks=(replace(DISK, path="/dev/drbd0"),))
+    assert ["drbdadm resize" in explain_missing_space(one) for one in (mirror, LAYERS)] == [True, False]
 
 
 def test_size_that_was_rounded_up_can_be_requested_again():
