@@ -77,6 +77,7 @@ class FindingKind(StrEnum):
     """The findings that mean something other than, or more than, a start that would fail."""
 
     INVALID_CONFIG = "invalid-config"  # the server rejects its files, so a reload would fail too
+    VALIDATION = "validation"  # from the last requested validate-all, so it may be outdated
     DUPLICATE = "duplicate"  # the resource runs here although another node owns it; a start would adopt it
 
 
@@ -95,7 +96,11 @@ class ReadinessFinding(Struct, frozen=True, kw_only=True, omit_defaults=True):
     @property
     def rank(self) -> tuple[bool, bool, bool]:
         """The sort key that puts the most serious finding first."""
-        return self.readiness is not Readiness.NOT_READY, self.kind != FindingKind.DUPLICATE, not self.kind
+        return (
+            self.readiness is not Readiness.NOT_READY,
+            self.kind != FindingKind.DUPLICATE,
+            self.kind in ("", FindingKind.VALIDATION),
+        )
 
 
 class FactKind(StrEnum):

@@ -10,8 +10,11 @@ from tests.processes.daemon.test_everyday_commands import type_command
 from tests.processes.daemon.test_service_commands import run
 from tests.support.waiting import eventually
 
+from standfast.cli.rollout.cluster_client import ClusterClient
 from standfast.node.daemon.health.readiness_subsystem import INTERVAL_S
-from standfast.wire.control.readiness import CheckReadiness
+from standfast.operations.daemon_client import make_daemon_client
+from standfast.operations.services.readiness import find_start_obstacles
+from standfast.wire.control.rollout import RolloutOrder
 from standfast.wire.health import Check, ProblemKind
 
 pytestmark = pytest.mark.timeout(600)
@@ -40,12 +43,44 @@ def test_missing_script_is_named_before_anything_stops():
         assert Check.PROGRAMS in [one.check for one in node.status().health]
         assert "web: not ready on vapp1, vapp2" in run(other, "service check", 1)
         assert f"web is not ready: {script} is missing" in run(other, "doctor", 2)
+        for command, status in (
+            (f"service move web {other.name}", 239),
+            ("service move web --json", 239),
+            ("service restart web", 1),
+            (f"node standby {node.name} --yes", 1),
+        ):
+            assert "nothing was stopped" in str(run(node, command, status))
+        rollout = ClusterClient(make_daemon_client(node.environment))
+        order = RolloutOrder(id="a", nodes=(node.name,), limit_s=60, settle_s=0)
+        assert f"web cannot start on {other.name}" in rollout.find_failing_start(node.name, order)
         hidden.rename(script)
+        assert not rollout.find_failing_start(node.name, order)
         assert "web: ready on vapp1, vapp2" in run(node, "service check web")
         assert not list_problems(node)
         assert Check.PROGRAMS not in [one.check for one in node.status().health]
         assert 'did you mean "web"' in run(node, "service check wbe", 1)
         assert node.pid_of("web") == pid
+
+
+def test_move_succeeds_only_if_the_service_starts_and_answers():
+    with rig() as cluster:
+        (program := cluster.folder / "job").symlink_to("/bin/sleep")
+        check = f'command="/usr/bin/test ! -e {cluster.folder}/down-{{node}}" startup_wait="0"'
+        web = cluster.service("web").replace("</service>", f'<endpoint name="front" {check}/></service>')
+        job = f'<service name="job"><process name="job" command="{program} 600"/></service>'
+        cluster.start(cluster.conf(web + job, join_s=120))
+        other = cluster.other(node := cluster.owner("web"))
+        run(node, "wait")
+        program.unlink()
+        shown = run(node, "service restart job web", 1)
+        assert ("nothing was stopped" in shown, "1 of 2 services done" in shown) == (True, True), shown
+        assert "nothing was stopped" not in run(node, "service restart job --force", 1)
+        run(node, "service disable job")
+        (cluster.folder / f"down-{other.name}").touch()
+        outage = f"web has started on {other.name}, but endpoint front does not answer"
+        assert outage in run(node, "service move web", 255)
+        run(node, "service move web")
+        assert outage in run(node, f"node standby {node.name} --yes", 1)
 
 
 @pytest.mark.skipif(os.geteuid() != 0 or not shutil.which("nginx"), reason="it needs root and nginx")
@@ -94,7 +129,9 @@ def test_validate_all_runs_only_on_request_and_its_finding_outlasts_other_checks
         eventually(lambda: [row.ready for row in node.status().readiness] == [("vapp1", "vapp2")])
         assert "is not writable" in run(node, "service check", 1)
         directory.mkdir()
-        node.ask(CheckReadiness(is_for_plan=True))
+        assert not find_start_obstacles(
+            make_daemon_client(node.environment), ["service:web"], ["vapp1", "vapp2"]
+        )
         assert len(list_problems(node)) == 2
         run(node, "service check")
         assert not list_problems(node)

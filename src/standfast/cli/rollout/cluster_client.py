@@ -3,9 +3,10 @@
 from standfast.cli.rollout import machine, obstacles
 from standfast.errors import StandfastError, UnreachableError
 from standfast.operations.daemon_client import DaemonRequestSender, extract_status
+from standfast.operations.services.move_checks import find_failing_starts
 from standfast.operations.services.standby import fetch_shutdown_blockers
 from standfast.wire.control.objections import Objection
-from standfast.wire.control.protocol import Answer, DrainNode, Failure, GetStatus, Moves, Status
+from standfast.wire.control.protocol import Answer, DrainNode, Failure, GetStatus, Move, Moves, Status
 from standfast.wire.control.rollout import GetRollout, RolloutCall, RolloutOrder, RolloutStatus
 
 ANSWER_S_MAX = 60.0  # the plan of a cluster with thousands of services takes a while
@@ -59,6 +60,19 @@ class ClusterClient:
             for one in fetch_shutdown_blockers(self._ask, name)
             if not obstacles.may_stop(one.service, order)
         )
+
+    def find_failing_start(self, name: str, order: RolloutOrder) -> str:
+        """Make the other nodes check this node's services, and return why one would not start again, or ""."""
+
+        def predict() -> list[Move]:
+            moves = self.drain(name, drained=True, plan=True).moves
+            return [one for one in moves if not obstacles.may_stop(one.service, order)]
+
+        try:
+            failing = find_failing_starts(self._ask, self.fetch_status(), predict(), predict)
+        except StandfastError as error:  # as during a membership change, which must not end the turn
+            raise UnreachableError(str(error), code=error.code) from error
+        return next((f"{text}; to let it stop: --may-stop {one}" for one, text in failing.items()), "")
 
     def find_drain_obstacle(self, name: str, order: RolloutOrder) -> str:
         """Return why this node cannot be taken out now."""

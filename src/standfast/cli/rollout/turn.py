@@ -44,6 +44,7 @@ from standfast.wire.replica_stalls import list_lagging_secondaries, measure_prog
 
 PAUSE_S = 0.3  # polling interval
 OBJECTION_PAUSE_S = 2.0  # before resources that need this node are asked again
+READINESS_PAUSE_S = 5.0  # before nodes that are not ready check again
 SHOW_S = 3.0  # interval between reports of the command's output
 ALONE_S_MAX = 120.0  # exit after this long without a daemon; the next daemon restarts the worker
 ENDPOINT_GRACE_S_MIN = 5.0  # an endpoint may fail briefly because a service behind it has moved
@@ -132,6 +133,10 @@ class NodeRolloutRunner:
             self._report_waiting(rollout, pending[0])
             return
         if not (self._check_no_drain_obstacle(rollout) and self._check_no_shutdown_blockers(rollout)):
+            return
+        if found := self._cluster.find_failing_start(self._name, rollout.order):
+            self._report_waiting(rollout, found)
+            pause(READINESS_PAUSE_S)
             return
         failed = machine.list_failed_units() if self._has_systemd else ()
         unfinished = machine.list_half_installed_packages() if self._has_systemd else ()

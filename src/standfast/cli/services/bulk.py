@@ -72,7 +72,7 @@ def run_bulk_operation(
     """Run an operation on several services, and return the exit status. `named` are those that the user chose."""
     return run_operation(
         args,
-        replace(request, is_bulk=True),
+        replace(request, is_bulk=True, serving_timeout_s=0 if args.wait else args.timeout),
         show_plan=partial(_show_plan, named),
         list_moves=lambda plan: plan.moves,
         show_result=_show_result,

@@ -103,6 +103,7 @@ def main(args: Invocation, ask: DaemonRequestSender | None = None) -> int:
             services=given.names,
             node=node,
             needs_forecast=needs_forecast,
+            serving_timeout_s=0 if args.wait else args.timeout,
             force=args.force,
         ),
         show_plan=partial(_show_plan, ask),

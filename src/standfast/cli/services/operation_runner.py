@@ -29,7 +29,9 @@ CHANGE_NOTHING = Option("-n, --dry-run", "Show what would be done, and change no
 PLAN_ONLY = Option(
     "-n, --dry-run, --plan", "Show which services would move, and change nothing", key="dry_run"
 )
-FORCE = Option("--force", "Proceed even if writes may be lost", can_abbreviate=False)
+FORCE = Option(
+    "--force", "Proceed even if writes may be lost, or a service cannot start again", can_abbreviate=False
+)
 NEVER_ASKS = Option("--yes", "Accepted for scripts; this command never asks for confirmation")
 
 

@@ -98,6 +98,7 @@ def _run_operation(args: Invocation) -> int:
                 node=node,
                 force=force,
                 needs_forecast=args.dry_run or args.is_for_terminal,
+                serving_timeout_s=0 if args.wait else args.timeout,
             ),
             show_plan=partial(_show_plan, expected),
             show_result=_show_result,

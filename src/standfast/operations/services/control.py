@@ -18,6 +18,12 @@ from standfast.operations.daemon_client import (
     fetch_service_status,
 )
 from standfast.operations.operation import Context
+from standfast.operations.services.move_checks import (
+    SERVING_S_MAX,
+    await_serving,
+    describe_refusal,
+    find_failing_starts,
+)
 from standfast.operations.services.refusal_text import explain_detour, explain_refusal
 from standfast.operations.services.selection import require_services, resolve_node_name, select_services
 from standfast.operations.services.service_operation import (
@@ -117,6 +123,7 @@ class ControlPlan(Struct, frozen=True, kw_only=True):
     steps: tuple[Step, ...]
     forecast: Moves | str = Moves(())
     skipped: tuple[SkippedService, ...] = ()
+    status: Status | None = None  # before a move or restart
 
     @property
     def moves(self) -> tuple[Move, ...]:
@@ -144,7 +151,8 @@ class ControlServices(Struct, frozen=True, kw_only=True):
     targets: dict[ServiceName, str] = {}  # for moves to different nodes
     is_bulk: bool = False
     needs_forecast: bool = True
-    force: bool = False  # proceed even if writes may be lost
+    force: bool = False  # proceed even if writes may be lost, or a start would fail
+    serving_timeout_s: int = SERVING_S_MAX  # for the endpoints after a move or restart; 0: the caller waits
 
     def plan(self, context: Context) -> ControlPlan:
         """Check the names, and predict the effects. Raises StandfastError."""
@@ -169,24 +177,21 @@ class ControlServices(Struct, frozen=True, kw_only=True):
             if step.answer is None:
                 moves = step.request.plan_switchovers(context, status)
                 check_switchovers(context, status, moves, force=self.force)
+        before = status if is_move or self.operation is Operation.RESTART else None
         if self.is_bulk:
-            return _forecast_steps(context, steps)
+            return replace(_forecast_steps(context, steps), status=before)
         (step,) = steps
         if not self.needs_forecast or step.answer is not None:
-            return ControlPlan(steps=steps)
-        return ControlPlan(steps=steps, forecast=step.request.plan(context))
+            return ControlPlan(steps=steps, status=before)
+        return ControlPlan(steps=steps, forecast=step.request.plan(context), status=before)
 
     def execute(self, context: Context, plan: ControlPlan) -> ControlResult:
         """Perform the steps in order. A failed step does not stop the others, but a lost daemon or Ctrl-C does."""
         answers: list[ServiceAnswer] = []
         try:
+            needs_check = self._may_fail_to_start(context, plan)
             for step in plan.steps:
-                began_ms = int(time() * 1000)
-                answers.append(step.answer or step.request.execute(context))
-                if step.needs_primary and is_success(answers[-1]):
-                    answers[-1] = _await_election(context, step.service) or answers[-1]
-                if context.is_brief:
-                    answers[-1] = _explain_answer(context, step.request, answers[-1], began_ms)
+                answers.append(self._execute_step(context, plan, step, needs_check=needs_check))
                 if self.is_bulk:
                     context.reporter.report(
                         (step.summarize if context.is_brief else step.describe)(answers[-1])
@@ -199,6 +204,38 @@ class ControlServices(Struct, frozen=True, kw_only=True):
         except KeyboardInterrupt:
             return ControlResult(tuple(answers), is_interrupted=True)
         return ControlResult(tuple(answers))
+
+    def _may_fail_to_start(self, context: Context, plan: ControlPlan) -> bool:
+        """Return whether each step needs a readiness check. For a bulk request, one check can clear all steps."""
+        if self.force or plan.status is None or not plan.status.readiness:
+            return False
+        return not self.is_bulk or bool(
+            find_failing_starts(context.ask, plan.status, plan.moves, lambda: plan.moves)
+        )
+
+    def _execute_step(
+        self, context: Context, plan: ControlPlan, step: Step, *, needs_check: bool
+    ) -> ServiceAnswer:
+        """Perform a step. A move or restart is checked before, and verified afterwards."""
+
+        def predict() -> tuple[Move, ...]:
+            forecast = step.request.plan(context)
+            return forecast.moves if isinstance(forecast, Moves) else ()
+
+        if plan.status is None or step.answer is not None:
+            return _request_step(context, step)
+        rows, moves = plan.status.services or (), () if self.is_bulk else plan.moves
+        if not moves and (needs_check or any(row.endpoints for row in rows)):
+            moves = predict()
+        if needs_check and (failing := find_failing_starts(context.ask, plan.status, moves, predict)):
+            code = Code.RELOCATE_FAILED if self.operation is Operation.RELOCATE else Code.FAIL
+            owner = next((row.owner for row in rows if row.name == step.service), None)
+            return ServiceOperationResult(code=code, owner=owner, text=describe_refusal(failing))
+        answer = _request_step(context, step)
+        if isinstance(answer, Failure) or not is_success(answer):
+            return answer
+        outage = await_serving(context, plan.status, moves, self.serving_timeout_s, step.service)
+        return replace(answer, code=Code.FAIL, text=outage) if outage else answer
 
 
 def list_services_with_failures(ask: DaemonRequestSender) -> tuple[ServiceName, ...]:
@@ -234,6 +271,16 @@ def _await_election(context: Context, clone: ServiceName) -> ServiceOperationRes
         quiet_polls = 0 if any(row.under_way for row in rows) else quiet_polls + 1
         pause(PAUSE_S)
     return ServiceOperationResult(code=Code.FAIL, text=f"no copy was promoted; see: standfast why {role}")
+
+
+def _request_step(context: Context, step: Step) -> ServiceAnswer:
+    began_ms = int(time() * 1000)
+    answer = step.answer or step.request.execute(context)
+    if step.needs_primary and is_success(answer):
+        answer = _await_election(context, step.service) or answer
+    if context.is_brief:
+        answer = _explain_answer(context, step.request, answer, began_ms)
+    return answer
 
 
 def _explain_answer(

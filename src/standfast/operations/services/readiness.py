@@ -7,7 +7,12 @@ from msgspec import Struct
 from standfast.conf.instances import get_configured_name
 from standfast.errors import StandfastError
 from standfast.ids import ServiceName
-from standfast.operations.daemon_client import ANSWER_S_MAX, describe_unexpected_response, extract_status
+from standfast.operations.daemon_client import (
+    ANSWER_S_MAX,
+    DaemonRequestSender,
+    describe_unexpected_response,
+    extract_status,
+)
 from standfast.operations.operation import Context
 from standfast.operations.services.attributes import write_attribute
 from standfast.operations.services.selection import require_services
@@ -40,7 +45,7 @@ class CheckServices(Struct, frozen=True, kw_only=True):
 
     def plan(self, context: Context) -> CheckReadiness:
         """Return the call. Raises StandfastError if a service does not exist."""
-        require_services(_fetch_status(context), self.services)
+        require_services(_fetch_status(context.ask), self.services)
         return CheckReadiness(services=tuple(dict.fromkeys(map(get_configured_name, self.services))))
 
     def execute(self, context: Context, plan: CheckReadiness) -> ReadinessResult:
@@ -50,7 +55,7 @@ class CheckServices(Struct, frozen=True, kw_only=True):
         if not isinstance(answer, ReadinessAnswer):
             code = answer.code if isinstance(answer, Failure) else "request-failed"
             raise StandfastError(describe_unexpected_response(answer), code=code)
-        rows = _fetch_rows(context, plan)
+        rows = _fetch_rows(context.ask, plan)
         new = [
             one for row in rows for one in row.differences if self.accepts_differences and not one.is_accepted
         ]
@@ -61,13 +66,13 @@ class CheckServices(Struct, frozen=True, kw_only=True):
             )
         return ReadinessResult(
             changed=bool(new),
-            services=_fetch_rows(context, plan) if new else rows,
+            services=_fetch_rows(context.ask, plan) if new else rows,
             silent_nodes=answer.silent_nodes,
         )
 
 
 def find_start_obstacles(
-    context: Context, services: Collection[ServiceName], nodes: Collection[str]
+    ask: DaemonRequestSender, services: Collection[ServiceName], nodes: Collection[str]
 ) -> dict[ServiceName, list[NodeFinding]]:
     """Make these nodes check the services now, and return what would make a start fail, by configured service.
 
@@ -75,30 +80,30 @@ def find_start_obstacles(
     while a member runs a release that cannot tell a new one from an old one. Raises StandfastError without a status.
     """
     names = tuple(dict.fromkeys(map(get_configured_name, services)))
-    if not names or not nodes or _fetch_status(context).protocol < FINDING_KINDS_SINCE:
+    if not names or not nodes or _fetch_status(ask).protocol < FINDING_KINDS_SINCE:
         return {}
     call = CheckReadiness(services=names, is_for_plan=True, nodes=tuple(nodes))
-    if not isinstance(answer := context.ask(call, timeout_s=ANSWER_S_MAX), ReadinessAnswer):
+    if not isinstance(answer := ask(call, timeout_s=ANSWER_S_MAX), ReadinessAnswer):
         return {}
     checked, obstacles = set(nodes).difference(answer.silent_nodes), dict[ServiceName, list[NodeFinding]]()
-    for row in _fetch_rows(context, call):
+    for row in _fetch_rows(ask, call):
         for one in row.findings:
             if (
                 one.node in checked
                 and one.readiness == Readiness.NOT_READY
-                and one.kind != FindingKind.DUPLICATE
+                and one.kind not in (FindingKind.DUPLICATE, FindingKind.VALIDATION)
             ):
                 obstacles.setdefault(row.service, []).append(one)
     return obstacles
 
 
-def _fetch_rows(context: Context, call: CheckReadiness) -> tuple[ServiceReadiness, ...]:
-    rows = _fetch_status(context).readiness
+def _fetch_rows(ask: DaemonRequestSender, call: CheckReadiness) -> tuple[ServiceReadiness, ...]:
+    rows = _fetch_status(ask).readiness
     return tuple(row for row in rows if not call.services or row.service in call.services)
 
 
-def _fetch_status(context: Context) -> Status:
-    status = extract_status(context.ask(GetStatus(), timeout_s=ANSWER_S_MAX))
+def _fetch_status(ask: DaemonRequestSender) -> Status:
+    status = extract_status(ask(GetStatus(), timeout_s=ANSWER_S_MAX))
     if status.services is None:
         raise StandfastError(f"{status.unavailable}; see: standfast status", code="request-failed")
     return status

@@ -69,7 +69,7 @@ class ReloadService(Struct, frozen=True):
             )
         if self.force:
             return tuple(plan)
-        obstacles = find_start_obstacles(context, [self.service], [step.node for step in plan])
+        obstacles = find_start_obstacles(context.ask, [self.service], [step.node for step in plan])
         findings = obstacles.get(get_configured_name(self.service), [])
         return tuple(_refuse_invalid_config(step, findings) for step in plan)
 

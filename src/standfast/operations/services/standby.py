@@ -15,6 +15,12 @@ from standfast.operations.daemon_client import (
     fetch_service_status,
 )
 from standfast.operations.operation import Context
+from standfast.operations.services.move_checks import (
+    SERVING_S_MAX,
+    await_serving,
+    describe_refusal,
+    find_failing_starts,
+)
 from standfast.operations.services.selection import SETTLED
 from standfast.operations.services.switchover import check_switchovers
 from standfast.text import match_node_name
@@ -42,6 +48,7 @@ class StandbyPlan(Struct, frozen=True):
     forecast: Moves
     changed: bool
     nodes: tuple[str, ...]  # their full names
+    status: Status | None = None  # when the plan was made
 
 
 class StandbyResult(Struct, frozen=True):
@@ -61,7 +68,7 @@ class SetStandby(Struct, frozen=True, kw_only=True):
     standby: bool
     must_run: bool = False
     reason: str = ""  # "" keeps the present one
-    force: bool = False  # proceed even if writes may be lost
+    force: bool = False  # proceed even if writes may be lost, or a start would fail
 
     def plan(self, context: Context) -> StandbyPlan:
         """Return the moves, and the reasons why the nodes must stay up. Raises StandfastError."""
@@ -86,16 +93,33 @@ class SetStandby(Struct, frozen=True, kw_only=True):
             self.reason not in ("", one.standby_reason) for one in status.nodes if one.name in names
         )
         return StandbyPlan(
-            forecast, is_new_reason or any(drained.get(name) != self.standby for name in names), names
+            forecast, is_new_reason or any(drained.get(name) != self.standby for name in names), names, status
         )
 
     def execute(self, context: Context, plan: StandbyPlan) -> StandbyResult:
         """Change the nodes and report each move. Raises UnreachableError while it waits."""
         try:
+            self._check_starts(context, plan)
             started = self._send(context, is_plan=False)
         except StandfastError as error:
             return StandbyResult(is_complete=False, error=str(error))
-        return StandbyResult(wait_for_moves(started.moves, plan.nodes, context, must_run=self.must_run))
+        is_complete = wait_for_moves(started.moves, plan.nodes, context, must_run=self.must_run)
+        if (
+            is_complete
+            and plan.status
+            and (outage := await_serving(context, plan.status, started.moves, SERVING_S_MAX))
+        ):
+            return StandbyResult(is_complete=False, error=outage)
+        return StandbyResult(is_complete)
+
+    def _check_starts(self, context: Context, plan: StandbyPlan) -> None:
+        """Raise StandfastError if a new standby would stop a service that cannot start again."""
+        if self.standby and plan.changed and plan.status and not self.force:
+            failing = find_failing_starts(
+                context.ask, plan.status, plan.forecast.moves, lambda: self._send(context, is_plan=True).moves
+            )
+            if failing:
+                raise StandfastError(describe_refusal(failing), code="request-failed")
 
     def _send(self, context: Context, *, is_plan: bool) -> Moves:
         first, *others = self.nodes

@@ -47,6 +47,7 @@ from standfast.wire.health import Check, WarningFields
 from standfast.wire.protocol_versions import FINDING_KINDS_SINCE
 from standfast.wire.readiness import (
     CheckRequest,
+    FindingKind,
     Readiness,
     ReadinessFinding,
     ServiceResult,
@@ -311,7 +312,11 @@ class ReadinessSubsystem(Subsystem):
         last = self._checked.get(result.name)
         validation: tuple[ReadinessFinding, ...] = ()
         if validated is not None:
-            validation = tuple(one for one in validated.findings if one not in result.findings)
+            validation = tuple(
+                replace(one, kind=FindingKind.VALIDATION.value)
+                for one in validated.findings
+                if one not in result.findings
+            )
         elif last is not None and last.given.service.resources == given.service.resources:
             is_disproved = given.has_started_here and not last.given.has_started_here
             validation = () if is_disproved else last.validation
