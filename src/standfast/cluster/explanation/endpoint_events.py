@@ -32,7 +32,8 @@ def list_endpoint_events(before: ClusterState, after: ClusterState) -> Iterator[
     for name in sorted(_list_affected_instances(before, after)):
         if name in index_endpoints(after.config):
             event, text = _summarize_endpoints(after, name)
-            if event and event != _summarize_endpoints(before, name)[0]:
+            is_new = event != _summarize_endpoints(before, name)[0]
+            if event and (is_new or _is_stale(before, name) != _is_stale(after, name)):
                 yield event, name, text
         elif name in index_endpoints(before.config):
             yield ENDPOINT_CHECKED, name, "it no longer has an endpoint"
@@ -83,3 +84,10 @@ def _summarize_endpoints(state: ClusterState, name: ServiceName) -> tuple[str, s
     if not endpoints or any(one.condition == EndpointCondition.CHECKING for one in endpoints):
         return "", ""
     return ENDPOINT_CHECKED, ", ".join(one.headline for one in endpoints)
+
+
+def _is_stale(state: ClusterState, name: ServiceName) -> bool:
+    """Return True if the instance fails a replication check, which is logged but is not an outage."""
+    record = state.service(name)
+    verdicts = () if record is None else judge_endpoints(state, record)
+    return any(one.condition is EndpointCondition.STALE for one in verdicts)

@@ -2,6 +2,7 @@
 
 import pytest
 
+from standfast.cluster.explanation.endpoint_events import list_endpoint_events
 from standfast.cluster.explanation.status import build_cluster_status
 from standfast.cluster.forecast.move_plan import forecast_moves
 from standfast.cluster.participant_events import EndpointsChecked
@@ -68,6 +69,18 @@ def test_stopped_replication_is_a_risk_and_the_primary_is_not_checked():
         (Severity.DANGER, "endpoint check reports stopped replication on node2")
     ]
     assert [len(list(list_switchover_objections(cluster.state, node))) for node in (1, 2, 3)] == [1, 0, 0]
+
+
+def test_event_log_has_the_beginning_and_the_end_of_stopped_replication():
+    cluster = start_cluster()
+    report(cluster, 2, passes=True)
+    healthy = cluster.state
+    report(cluster, 2, passes=False)
+    events = [*list_endpoint_events(healthy, cluster.state), *list_endpoint_events(cluster.state, healthy)]
+    assert [text for *_, text in events] == [
+        "endpoint check reports stopped replication",
+        "endpoint check answers",
+    ]
 
 
 def test_notice_ends_with_a_check_that_restarts_nothing():
