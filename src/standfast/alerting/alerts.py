@@ -13,6 +13,8 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.alerting.problem_text import describe_problem, summarize_problem
+from standfast.conf.instances import get_configured_name
+from standfast.ids import ServiceName
 from standfast.messages.instance_names import shorten_names
 from standfast.text import format_duration
 from standfast.wire.health import Problem, ProblemKind, Severity
@@ -197,7 +199,11 @@ def _is_related(alert: Alert, problem: Problem) -> bool:
     """Return True if a problem is that of the alert at another severity, or is about one of the alert's services."""
     if alert.is_standing or alert.is_acknowledged or not problem.key:
         return False
-    shares_service = problem.place.page == "services" and not alert.reported.isdisjoint(problem.subjects)
+    earlier, later = (
+        {get_configured_name(ServiceName(name)) for name in names}
+        for names in (alert.reported, problem.subjects)
+    )
+    shares_service = problem.place.page == "services" and not earlier.isdisjoint(later)
     return shares_service or alert.problem == problem.key
 
 

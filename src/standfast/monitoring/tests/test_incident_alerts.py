@@ -57,6 +57,13 @@ def list_messages(spans: list[tuple[Problem, int, int]]) -> str:
             [(COPY, 0, 80), (MONITOR, 10, 30), (RECOVERY, 30, 85)],
             "10 copy, 40 recovery, 95 resolved recovery",
         ),
+        (
+            [
+                (replace(MONITOR, subjects=("copy:db@vapp1",)), 0, 20),
+                (replace(RECOVERY, subjects=("service:db",)), 25, 50),
+            ],
+            "10 monitor, 35 recovery, 60 resolved recovery",
+        ),
         ([(ENDPOINT, 0, 20), (ADDRESS, 25, 50)], "10 endpoint, 35 address, 60 resolved endpoint"),
         ([(RECOVERY, 0, 40), (COPY, 45, 90)], "10 recovery, 55 no longer critical: copy, 100 resolved copy"),
         ([(ENDPOINT, 0, 20), (RECOVERY, 25, 200)], "10 endpoint, 145 recovery, 210 resolved recovery"),
