@@ -20,6 +20,7 @@ from standfast.text import format_duration
 from standfast.wire.health import Problem, ProblemKind, Severity
 
 LASTING_MS = 10_000  # a problem must be present, or absent, this long before the change is reported
+CATCH_UP_MS = 30_000  # a secondary has this long to become synchronous, as after a switchover or a standby
 GROUPING_MS = 120_000  # how long an incident takes in further problems, and how long one stays unreported
 
 # These last until an operator acts, so they would keep the incident of a recovered service open.
@@ -133,7 +134,9 @@ def update_alerts(
         told = next((one for one in alerts if one.is_told), None)
         found.update((one.key, one) for one in recent)
         if recent:
-            lasting = [one for one in recent if one.key in current and _has_lasted(one, LASTING_MS, now_ms)]
+            lasting = [
+                one for one in recent if one.key in current and _has_lasted(one, _get_delay_ms(one), now_ms)
+            ]
             changed, more = _update_incident(told, recent, lasting, known, now_ms)
             found.update((one.key, one) for one in changed)
             news += more
@@ -260,6 +263,12 @@ def _update_incident(
             told = replace(told, text=one.text, reported=told.reported | one.reported)
             return [told], [News(told, is_over=False)]
     return [told], []
+
+
+def _get_delay_ms(alert: Alert) -> int:
+    """Return how long a problem must last before it is reported."""
+    lacks_secondary = alert.problem.startswith("replication:") and alert.severity is Severity.DANGER
+    return CATCH_UP_MS if lacks_secondary else LASTING_MS
 
 
 def _has_lasted(alert: Alert, duration_ms: int, now_ms: int) -> bool:

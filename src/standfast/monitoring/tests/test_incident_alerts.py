@@ -20,6 +20,7 @@ def build_problem(text: str, severity: Severity, **fields) -> Problem:
 
 MONITOR = build_problem("monitor", Severity.DANGER)
 COPY = build_problem("copy", Severity.DANGER)
+UNSYNCED = build_problem("unsynced", Severity.DANGER, key="replication:db")
 ENDPOINT = build_problem("endpoint", Severity.DOWN)
 RECOVERY = build_problem("recovery", Severity.DOWN)
 ADDRESS = build_problem("address", Severity.DOWN, subjects=("db", "ip"))
@@ -64,6 +65,9 @@ def list_messages(spans: list[tuple[Problem, int, int]]) -> str:
             ],
             "10 monitor, 35 recovery, 60 resolved recovery",
         ),
+        ([(UNSYNCED, 0, 25)], ""),
+        ([(UNSYNCED, 0, 40)], "30 unsynced, 50 resolved unsynced"),
+        ([(replace(UNSYNCED, severity=Severity.DOWN), 0, 25)], "10 unsynced, 35 resolved unsynced"),
         ([(ENDPOINT, 0, 20), (ADDRESS, 25, 50)], "10 endpoint, 35 address, 60 resolved endpoint"),
         ([(RECOVERY, 0, 40), (COPY, 45, 90)], "10 recovery, 55 no longer critical: copy, 100 resolved copy"),
         ([(ENDPOINT, 0, 20), (RECOVERY, 25, 200)], "10 endpoint, 145 recovery, 210 resolved recovery"),
