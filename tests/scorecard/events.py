@@ -30,6 +30,7 @@ class Event(NamedTuple):
     is_harmful: bool = False
     planned_starts: int = 0  # of a server on each node
     is_move: bool = False
+    may_alert: bool = False  # clients wait so long that an alert is true; it must be cleared
     report_s_max: float = math.inf  # the benchmark's targets
     outage_s_max: float = math.inf
 
@@ -123,7 +124,7 @@ EVENTS = (
         report_s_max=30,
         outage_s_max=90,
     ),
-    Event("disk-freeze", _freeze_disks),
+    Event("disk-freeze", _freeze_disks, may_alert=True),
     Event("crash-loop", _crash_at_each_start, _repair_servers, is_harmful=True, outage_s_max=60),
     Event("package-upgrade", _upgrade_packages),
     Event(

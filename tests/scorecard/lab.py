@@ -182,7 +182,8 @@ class Lab:
 
     def read_logs(self) -> str:
         """Return the alerts, and the status and journal of each running node."""
-        script = f"timeout 20 {self.manager.status} 2>&1; journalctl --no-pager --output=short-precise --since=@{self.began_ms // 1000}"
+        journal = f"journalctl --no-pager --output=short-precise --since=@{self.began_ms // 1000}"
+        script = f"timeout 20 {self.manager.status} 2>&1; {journal}"
         logs = (node.run("sh", "-c", script).stdout for node in self.nodes if node.is_on)
         return "\n".join((*map(repr, self.alerts), *logs))
 

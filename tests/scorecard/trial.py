@@ -158,20 +158,25 @@ def _judge_outcome(lab: Lab, event: Event, workload: Workload, starts_before: li
 
 def _judge_service_alerts(lab: Lab, event: Event, workload: Workload) -> Iterator[str]:
     """An alert that names no service counts against all of them if it is needless, or if it stays open."""
+    may_alert = event.is_harmful or event.may_alert
     alerts: list[Alert] = []
     is_over: dict[int, bool] = {}
     for alert in (one for one in lab.alerts if one.since_ms >= lab.began_ms or not one.is_event):
         named = [one for one in lab.workloads if _names_service(" ".join((alert.text, *alert.subjects)), one)]
         # The all-clear for a lost node does not name its services again.
-        is_update = any(one.since_ms == alert.since_ms and not one.is_event for one in alerts)
-        if workload in named or (not named and (is_update or not event.is_harmful)):
+        is_update = (
+            alert.since_ms not in is_over
+            and (alert.is_over or event.is_harmful)
+            and any(one.since_ms == alert.since_ms and not one.is_event for one in alerts)
+        )
+        if workload in named or (not named and (is_update or not may_alert)):
             alerts.append(alert)
         elif not named:
             is_over[alert.since_ms] = alert.is_over
     if not all(is_over.values()):
         yield "no all-clear"
-    elif lab.manager.sends_alerts:
-        yield from judge_alerts(alerts, is_harmful=event.is_harmful)
+    elif lab.manager.sends_alerts and (alerts or event.is_harmful):
+        yield from judge_alerts(alerts, is_harmful=may_alert)
 
 
 def _names_service(text: str, workload: Workload) -> bool:
