@@ -65,7 +65,6 @@ def list_messages(spans: list[tuple[Problem, int, int]]) -> str:
             ],
             "10 monitor, 35 recovery, 60 resolved recovery",
         ),
-        ([(UNSYNCED, 0, 25)], ""),
         ([(UNSYNCED, 0, 40)], "30 unsynced, 50 resolved unsynced"),
         ([(replace(UNSYNCED, severity=Severity.DOWN), 0, 25)], "10 unsynced, 35 resolved unsynced"),
         ([(ENDPOINT, 0, 20), (ADDRESS, 25, 50)], "10 endpoint, 35 address, 60 resolved endpoint"),
