@@ -123,7 +123,7 @@ def update_alert_state(
     status = assess_status(status, look.fencing)
     found = status.problems or ()
     problems = tuple(_append_remedy_text(one) for one in found if one.kind != ProblemKind.LINK)
-    occurrences = _omit_unrecovered(occurrences, status)
+    occurrences = _reopen_unrecovered(occurrences, status)
     known, missed = _update_role(known, status, occurrences, now_ms)
     shared, shared_news = update_alerts(
         known.shared, [_ProblemSource("cluster", known.cluster, problems)], now_ms
@@ -175,21 +175,19 @@ def list_occurrences(lines: Sequence[LedgerLine], since_ms: int) -> tuple[Occurr
     return (*found, *outages[-EVENTS_MAX:])
 
 
-def _omit_unrecovered(occurrences: Sequence[Occurrence], status: Status) -> list[Occurrence]:
+def _reopen_unrecovered(occurrences: Sequence[Occurrence], status: Status) -> list[Occurrence]:
     """Hold back the outages that may yet continue, because the failed service has neither answered nor stayed up."""
     since_ms = {
         str(row.name): row.down_since_s * 1000
         for row in status.services or ()
         if row.down_since_s and not row.idle
     }
-    return [
-        one
-        for one in occurrences
-        if one.is_fencing
-        or one.origin not in since_ms
-        or one.until_ms is None  # it is not sent, but the fencing that caused it waits for it
-        or one.until_ms < since_ms[one.origin] - STABLE_MS
-    ]
+
+    def may_continue(outage: Occurrence) -> bool:
+        names = since_ms.keys() & {outage.origin, outage.subject}
+        return any((outage.until_ms or 0) >= since_ms[name] - STABLE_MS for name in names)
+
+    return [replace(one, until_ms=None) if may_continue(one) else one for one in occurrences]
 
 
 def _find_warned_nodes(status: Status, *checks: Check) -> set[str]:

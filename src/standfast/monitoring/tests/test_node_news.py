@@ -5,6 +5,7 @@ from msgspec import json
 from msgspec.structs import replace
 
 from standfast.alerting.alerts import Alert, News
+from standfast.alerting.events import Occurrence
 from standfast.alerting.mail_message import format_body
 from standfast.alerting.status_problems import assess_status
 from standfast.alerting.webhook_formats import format_text
@@ -175,6 +176,25 @@ def test_outage_is_not_announced_as_past_until_the_service_has_stayed_up() -> No
     )
     restarted = replace(STARTED, down_since_s=START_MS // 1000 + 1)
     assert [at_s for at_s, _ in told((0, look(restarted)), (32, look(STARTED)), ledger=ledger)] == [32]
+
+
+def test_failover_is_not_announced_as_past_until_the_service_answers() -> None:
+    outage = Occurrence(
+        key="a",
+        incident=0,
+        subject="service:web",
+        origin="vapp2",
+        from_ms=START_MS,
+        until_ms=START_MS + 9000,
+        text="web was down",
+        cause="",
+    )
+    known = NodeAlertState(cluster="votus", node="vapp1")
+    rows = (replace(STARTED, down_since_s=START_MS // 1000 + 8), STARTED)
+    assert [len(update_alert_state(known, look(row), [outage], START_MS + 30_000)[1]) for row in rows] == [
+        0,
+        1,
+    ]
 
 
 def test_crash_loop_is_one_event() -> None:
