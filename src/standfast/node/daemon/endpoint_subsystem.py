@@ -102,7 +102,7 @@ class EndpointSubsystem(Subsystem):
                     results.setdefault(record.name, empty).by_name[endpoint.name] = result
                 elif source is record and _has_reported_result(state, record, endpoint):
                     check.shorten_startup(time.monotonic())
-        if self._checks.keys() != earlier.keys():
+        if self._checks != earlier:
             self._monitor.assign(tuple(self._checks.values()))
         self._add_router_results(results)
         if results != self._reported:
