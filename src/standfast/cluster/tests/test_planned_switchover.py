@@ -5,7 +5,7 @@ import pytest
 from standfast.cluster.explanation.endpoint_events import list_endpoint_events
 from standfast.cluster.explanation.status import build_cluster_status
 from standfast.cluster.forecast.move_plan import forecast_moves
-from standfast.cluster.participant_events import EndpointsChecked
+from standfast.cluster.participant_events import CheckFailed, EndpointsChecked
 from standfast.cluster.services.copy_checks import list_switchover_objections
 from standfast.cluster.state import DrainRequest
 from standfast.cluster.tests.constrained_cluster import EMPTY_NODES, ConstrainedCluster, load_config
@@ -168,3 +168,15 @@ def test_status_names_the_node_that_the_agents_may_wait_for():
 def test_replication_check_outside_a_clone_with_one_primary_is_invalid():
     (endpoint,) = list_endpoints(load_config(write_clone(clone=""), EMPTY_NODES).cluster.rm)["service:db"]
     assert "only to a clone with one primary" in endpoint.error
+
+
+def test_relocating_primary_is_replaced_before_its_copy_restarts():
+    cluster = ConstrainedCluster(write_clone().replace("<service ", '<service recovery="relocate" '))
+    for node in (1, 2):
+        cluster.write(node, "master-db", "1")
+    tasks = cluster.world.agents.tasks
+    tasks.clear()
+    cluster.world.feed(cluster.world.machines[1], CheckFailed("copy:db@node1", "it hangs"))
+    cluster.tell("settle")
+    starts = [(node, task.service) for node, task in tasks if type(task).__name__ == "StartService"]
+    assert starts == [(2, "primary:db"), (1, "copy:db@node1")]

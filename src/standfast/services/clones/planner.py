@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from standfast.conf.model import Service
 from standfast.services.clones.copy_set import CopySet, Decide, rank_node
+from standfast.services.clones.primaries import decide_primary
 from standfast.services.clones.rolling_change import explain_pending_change, is_change_pending
 from standfast.services.scheduler.failback import find_delayed_nodes
 from standfast.services.scheduler.placement import Score
@@ -141,7 +142,21 @@ def _continue_after_stop(
     must_relocate = isinstance(proposal, Start) and proposal.intent.goal is Goal.RELOCATE
     if must_relocate and copies.has_spares and copies.rank_spares(decide):
         return abandon_start(record, now_ms, Code.FAIL, record.because)
-    return proposal
+    return None if must_relocate and _is_being_succeeded(record, copies, decide) else proposal
+
+
+def _is_being_succeeded(record: ServiceRecord, copies: CopySet, decide: Decide) -> bool:
+    """Return True while another copy takes over this failed copy's role. A start that hangs would delay that."""
+    context = copies.context
+    for role in () if copies.clone.replication else copies.primaries:
+        if role.intent is None or role.intent.origin != record.pinned_to:
+            continue
+        step = decide_primary(role, context.placement.services[role.name], None, context, decide)
+        if isinstance(step, Start) or (
+            role.state is ServiceState.STARTING and role.owner in context.reachable
+        ):
+            return True
+    return False
 
 
 def _handle_request(
