@@ -8,7 +8,7 @@ from standfast.cluster.services.probation_end import is_recovery_unconfirmed
 from standfast.cluster.state import ClusterState, is_vacating
 from standfast.conf.instances import is_copy, is_primary, make_primary_name
 from standfast.services.clones.primaries import find_promotion_obstacle
-from standfast.services.scheduler.coordinator_decisions import decide_next_step
+from standfast.services.scheduler.coordinator_decisions import decide_next_step, find_start_shortage
 from standfast.services.scheduler.operator_advice import explain_blocked_start
 from standfast.services.scheduler.placement import find_unmet_dependency
 from standfast.services.scheduler.scheduler_context import SchedulerContext
@@ -62,7 +62,7 @@ def find_service_cause(
     if record.state is ServiceState.STARTED and not record.is_partial:
         return _find_last_failure(record, state) if is_recovery_unconfirmed(state, record) else None
     is_vacant = record.state in (ServiceState.STOPPED, ServiceState.RECOVERING) and not record.parked
-    if is_vacant and (wait := _find_wait(record, state, context)):
+    if is_vacant and (wait := _find_shortage(record, state, context) or _find_wait(record, state, context)):
         return wait
     if is_vacant and because == str(record.because) and _is_first_start_due(record, state, context):
         return Cause(kind=CauseKind.PROBE.value, text="its probes have just finished")
@@ -78,6 +78,16 @@ def find_service_cause(
         return _find_last_failure(record, state)
     # The explanation begins with how the service came to stop, and ends with the present obstacle.
     return Cause(kind=CauseKind.OTHER.value, text=because.removeprefix(f"{record.because}; "))
+
+
+def _find_shortage(record: ServiceRecord, state: ClusterState, context: SchedulerContext) -> Cause | None:
+    """Return the impairment of the only node on which a stopped instance could start."""
+    if not context.node_obstacles:
+        return None
+    step = decide_next_step(record, context.placement.services.get(record.name), None, context)
+    if isinstance(step, Start) and find_start_shortage(record, step, context):
+        return find_impairment_cause(replace(record, owner=step.owner), state)
+    return None
 
 
 def _find_last_failure(record: ServiceRecord, state: ClusterState) -> Cause:

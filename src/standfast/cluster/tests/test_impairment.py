@@ -293,6 +293,26 @@ def test_warning_ends_the_wait_for_a_dependent_on_that_node_only(command):
     assert "stops service:web" in cluster.tell("ended 3 service:vip ok")
 
 
+def test_follower_returns_to_its_restarted_primary_instead_of_an_impaired_one():
+    db = Database(10, 5, primaries=2)
+    (home,) = db.locate("service:vip")
+    warn(db, 3 - home, Check.AGENTS)
+    db.run(f"check copy:db@node{home} failed")
+    assert db.locate("service:vip") == [home]
+
+
+def test_service_with_only_an_impaired_node_is_reported_and_starts_on_the_first_able_node():
+    cluster = ConstrainedCluster(WEB)
+    warn(cluster, 1, Check.AGENTS)
+    warn(cluster, 2, Check.AGENTS)
+    cluster.tell("dies 3")
+    status = read_status(cluster)
+    assert "which is impaired: it is sick" in status.services[0].cause.text
+    assert status.problems[0].severity is Severity.DOWN
+    warn(cluster, 1, Check.DNS)
+    assert cluster.placed == {"web": 1}
+
+
 def test_stop_that_a_secondary_cannot_run_does_not_delay_the_primary():
     db = Database(10, 5, 1)
     warn(db, 3, Check.AGENTS)
@@ -440,7 +460,7 @@ def test_standby_avoids_a_target_whose_shortage_begins_during_the_stop():
     [
         (5, "dies 1", 2),
         (5, "leave 1", 2),
-        (-1, "dies 1", 3),
+        (-1, "dies 1", None),
     ],
 )
 def test_promotion_passes_over_a_better_copy_whose_node_cannot_run_agents(score, command, expected):
@@ -448,6 +468,8 @@ def test_promotion_passes_over_a_better_copy_whose_node_cannot_run_agents(score,
     warn(db, 3, Check.AGENTS)
     db.run(command)
     assert db.state.service("primary:db").owner == expected
+    warn(db, 3, Check.DNS)
+    assert db.state.service("primary:db").owner == (expected or 3)
 
 
 @pytest.mark.parametrize(("awaited", "expected"), [("node3", "node3"), ("node2", None)])

@@ -140,7 +140,10 @@ def _decide_and_review(
     proposal = decide_next_step(record, services.get(name), head, context)
     if isinstance(proposal, Migrate) and not _has_free_migration_slot(record, proposal, context):
         return (), context
-    if isinstance(proposal, Start) and find_awaited_start(proposal, context, decide_next_step):
+    if isinstance(proposal, Start) and (
+        find_start_shortage(record, proposal, context)
+        or find_awaited_start(proposal, context, decide_next_step)
+    ):
         return (), context
     if (
         isinstance(proposal, Start)
@@ -164,6 +167,14 @@ def _decide_and_review(
     ):
         context = _count_proposed_placement(context, proposal)
     return () if proposal is None else (proposal,), context
+
+
+def find_start_shortage(record: ServiceRecord, start: Start, context: SchedulerContext) -> Reason:
+    """Return why a start is postponed because its node cannot run agents, or NO_REASON.
+
+    That node could not stop the instance either, which would keep it from a node that becomes eligible later.
+    """
+    return context.node_obstacles.get(start.owner, NO_REASON) if record.pinned_to is None else NO_REASON
 
 
 def _decide_after_defect(

@@ -3,7 +3,7 @@
 from msgspec import Struct
 
 from standfast.services.clones.planner import explain_copy
-from standfast.services.scheduler.coordinator_decisions import decide_next_step
+from standfast.services.scheduler.coordinator_decisions import decide_next_step, find_start_shortage
 from standfast.services.scheduler.enforcement import find_holding_follower, find_start_obstacle
 from standfast.services.scheduler.operator_advice import (
     describe_hold,
@@ -53,9 +53,13 @@ def assess_stopped_service(record: ServiceRecord, context: SchedulerContext) -> 
         return Explanation(
             f"it should leave its node ({cause}), but {rename_commands(describe_hold(follower))}"
         )
-    if record.owner is None and build_constraints(record.name, placement) is not None:
+    if record.owner is None and (
+        context.node_obstacles or build_constraints(record.name, placement) is not None
+    ):
         head = next((r for r in context.requests if r.service == record.name and record.intent is None), None)
         step = decide_next_step(record, service, head, context)
+        if isinstance(step, Start) and (shortage := find_start_shortage(record, step, context)):
+            return Explanation(str(shortage), has_blocker=True)
         if isinstance(step, Start) and (obstacle := find_start_obstacle(record.name, step.owner, placement)):
             return Explanation(str(obstacle), has_blocker=obstacle.code is ReasonCode.AWAITS_DEPARTURE)
     if record.state is not ServiceState.STOPPED or record.intent is not None or service is None:
