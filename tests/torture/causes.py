@@ -95,6 +95,8 @@ class Causes:
         nodes = {warning.node}
         if warning.check == Check.NETWORK_PATH:
             nodes |= {one for one in self.nodes if one in warning.text} or self.nodes
+        elif warning.check == Check.CLOCK:  # the last two members cannot tell whose clock is wrong
+            nodes |= {one for one in self.nodes if self.nodes - {one, warning.node} <= self.lost}
         is_caused = any(now_s < self._warnings.get((warning.check, one), 0) for one in nodes)
         if not (is_caused or warning.check in ADVISORY):
             raise Violation(f"false alarm: nothing explains the {warning.check} warning of {warning.line}")
