@@ -313,6 +313,14 @@ def test_service_with_only_an_impaired_node_is_reported_and_starts_on_the_first_
     assert cluster.placed == {"web": 1}
 
 
+def test_preferred_order_does_not_wait_for_a_node_that_cannot_run_agents():
+    cluster = ConstrainedCluster(WEB, define("app", '<after service="web" required="0"/>'))
+    cluster.tell("ask -d service:app by=1")
+    warn(cluster, 3, Check.AGENTS)
+    cluster.tell("agents by hand", "ask -r service:web by=1", "ask -e service:app by=1 on=1")
+    assert cluster.state.service("service:app").owner == 1
+
+
 def test_stop_that_a_secondary_cannot_run_does_not_delay_the_primary():
     db = Database(10, 5, 1)
     warn(db, 3, Check.AGENTS)

@@ -9,10 +9,11 @@ from standfast.cluster.participant_events import CheckFailed, EndpointsChecked
 from standfast.cluster.services.copy_checks import list_switchover_objections
 from standfast.cluster.state import DrainRequest
 from standfast.cluster.tests.constrained_cluster import EMPTY_NODES, ConstrainedCluster, load_config
+from standfast.cluster.tests.test_impairment import warn
 from standfast.resources.endpoint import list_endpoints
 from standfast.services.state.proposal import ServiceRequest
 from standfast.wire.endpoints import CheckOutcome, EndpointResult, EndpointResults
-from standfast.wire.health import Severity
+from standfast.wire.health import Check, Severity
 from standfast.wire.operations import Operation
 
 CHECK = '<endpoint name="check" replication="1" command="/bin/check"/>'
@@ -180,3 +181,14 @@ def test_relocating_primary_is_replaced_before_its_copy_restarts():
     cluster.tell("settle")
     starts = [(node, task.service) for node, task in tasks if type(task).__name__ == "StartService"]
     assert starts == [(2, "primary:db"), (1, "copy:db@node1")]
+
+
+def test_relocating_primary_restarts_if_its_successor_cannot_run_agents():
+    cluster = ConstrainedCluster(write_clone().replace("<service ", '<service recovery="relocate" '))
+    for node in (1, 2):
+        cluster.write(node, "master-db", "1")
+    warn(cluster, 2, Check.AGENTS)
+    cluster.world.feed(cluster.world.machines[1], CheckFailed("copy:db@node1", "it hangs"))
+    cluster.tell("settle")
+    role = cluster.state.service("primary:db")
+    assert (role.state, role.owner) == ("started", 1)

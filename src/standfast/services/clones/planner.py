@@ -152,9 +152,9 @@ def _is_being_succeeded(record: ServiceRecord, copies: CopySet, decide: Decide) 
         if role.intent is None or role.intent.origin != record.pinned_to:
             continue
         step = decide_primary(role, context.placement.services[role.name], None, context, decide)
-        if isinstance(step, Start) or (
-            role.state is ServiceState.STARTING and role.owner in context.reachable
-        ):
+        promoting = role.owner if role.state is ServiceState.STARTING else None
+        successor = step.owner if isinstance(step, Start) else promoting
+        if successor in context.reachable and successor not in context.node_obstacles:
             return True
     return False
 

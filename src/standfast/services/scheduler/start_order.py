@@ -54,10 +54,11 @@ def is_about_to_start(
         seen.add(name)
         if record.owner is not None:
             goes_on = record.intent is not None and record.intent.goal not in _FINAL_GOALS
-            if goes_on and record.owner in context.reachable:
+            if goes_on and record.owner in context.reachable and record.owner not in context.node_obstacles:
                 return True
-        elif isinstance(decide(record, service, None, context), Start):
-            return True
+        elif isinstance(step := decide(record, service, None, context), Start):
+            if step.owner not in context.node_obstacles:
+                return True
         elif (
             record.state is ServiceState.STOPPED
             and not (record.parked or record.frozen)
