@@ -80,3 +80,28 @@ def test_server_that_a_change_restarts_may_warm_up_again() -> None:
             for command in ("wait", *(f"{one} --yes --wait" for one in commands)):
                 lab.node("vapp1").run(["standfast", *shlex.split(command)], timeout_s=100, check=True)
             assert server.with_suffix(".ready").exists()
+
+
+@pytest.mark.long
+def test_restarted_subtree_may_warm_up_before_a_recovery() -> None:
+    with short_folder() as directory:
+        server = directory.parent / "server"
+        server.write_text(
+            '#!/bin/sh\necho $$ >>"$0.pids"\n'
+            'if [ -e "$0.slow" ]; then rm -f "$0.ready"; sleep 8; rm "$0.slow"; fi\n'
+            'touch "$0.ready"; exec sleep 7000\n'
+        )
+        server.chmod(0o755)
+        pids, slow = server.with_suffix(".pids"), server.with_suffix(".slow")
+        create = (
+            f"service create slow --resource process command={server} __independent_subtree=1 --resource endpoint "
+            f"command='/usr/bin/test -e {server}.ready' interval=1 recover=1 recover_after=1 --yes --wait"
+        )
+        with Lab.up(LabOptions(directory=directory.parent / "lab", nodes=1)) as lab:
+            for command in ("wait", create):
+                lab.node("vapp1").run(["standfast", *shlex.split(command)], timeout_s=100, check=True)
+            slow.touch()
+            lab.node("vapp1").run(["sh", "-c", f"kill {int(pids.read_text())}"], check=True)
+            eventually(lambda: not slow.exists(), what="the end of the warm-up", within_s=60)
+            assert len(pids.read_text().split()) == 2
+            assert "part.restarted" in lab.place.log("all").read_text()

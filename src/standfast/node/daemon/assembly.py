@@ -151,7 +151,6 @@ class Daemon:
         executor = AgentExecutor(paths.agents, self._server)
         self._addresses = NodeAddressCache(paths.prefix)
         self._self_fencing = SelfFencingSubsystem(runtime, watchdog_keeper)
-        self._endpoints = EndpointSubsystem(runtime, executor)
         self._iscsi = IscsiImporter(runtime, executor)
         self._fencing = FenceSubsystem(
             runtime, executor, self._gate, self._addresses, self._iscsi.wait_for_disks
@@ -170,6 +169,7 @@ class Daemon:
             tasks=tasks,
         )
         self._service_manager, self._discovery = services.service_manager, services.discovery
+        self._endpoints = EndpointSubsystem(runtime, executor, self._service_manager)
         self._readiness = ReadinessSubsystem(runtime, services)
         peers = PeerQuestionHandler(
             runtime.get_participant,

@@ -4,6 +4,7 @@ import asyncio
 import time
 from collections.abc import Iterator
 from contextlib import suppress
+from functools import partial
 
 from msgspec.structs import replace
 
@@ -22,6 +23,7 @@ from standfast.node.agents.executor import AgentExecutor
 from standfast.node.daemon.runtime import DaemonRuntime
 from standfast.node.daemon.subsystem import Subsystem
 from standfast.node.fencing.race import probe_network
+from standfast.node.services.all_services import LocalServiceManager
 from standfast.node.services.endpoint_monitor import EndpointMonitor, MonitoredEndpoint
 from standfast.node.services.router_watch import RouterWatch
 from standfast.resources.endpoint import ENDPOINT, Endpoint
@@ -38,7 +40,10 @@ PAUSE_PER_CHECK_S = 0.0003  # an update takes longer with more checks
 class EndpointSubsystem(Subsystem):
     """Connects the endpoint monitor to the state machine."""
 
-    def __init__(self, runtime: DaemonRuntime, executor: AgentExecutor) -> None:
+    def __init__(
+        self, runtime: DaemonRuntime, executor: AgentExecutor, services: LocalServiceManager
+    ) -> None:
+        self._services = services
         self._executor = executor
         self._router = RouterWatch()
         self._runtime = runtime
@@ -96,6 +101,7 @@ class EndpointSubsystem(Subsystem):
                     check = check.begin_new_run(time.monotonic())  # the change may have restarted the server
                 self._checks[key] = check
                 check.is_managed = not record.frozen and state.maintenance is None
+                check.is_observed = endpoint.observers > 0 and len(state.members) > 1
                 check.was_recovered = record.endpoint_recoveries > 0
                 if (result := check.result) is not None:
                     empty = EndpointResults(record.generation, definition, {})
@@ -142,6 +148,7 @@ class EndpointSubsystem(Subsystem):
             endpoint.bind_to_node((node and node.address) or state.name_of(record.owner)),
             is_owner=record.owner == setup.me.nodeid,
             startup_until_s=time.monotonic() + endpoint.startup_wait_s - (0 if record.intent else running_s),
+            get_last_start_s=partial(self._services.get_last_start_s, record.name),
         )
 
 

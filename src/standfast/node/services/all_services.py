@@ -139,6 +139,11 @@ class LocalServiceManager:
             found = self._runners[service] = self._create_runner(service)
         return found
 
+    def get_last_start_s(self, service: ServiceName) -> float:
+        """Return the monotonic time of the service's latest resource start here, or 0. Any thread may call this."""
+        runner = self._runners.get(service)
+        return 0.0 if runner is None else runner.tree.last_start_s
+
     def get_copy_runner(self, instance: ServiceName) -> CopyRunner:
         """Return the runner of this node's copy of the clone that an instance belongs to."""
         runner = self.get_runner(self.definitions.get_local_copy(instance))

@@ -27,15 +27,27 @@ logger = logging.getLogger(__name__)
 class MonitoredEndpoint:
     """One endpoint during one run of its service. Times are monotonic seconds.
 
-    The monitor's thread writes `result` and `due_s`; the event loop writes `is_managed` and `was_recovered`.
+    The monitor's thread writes `result` and `due_s`; the event loop writes the public flags.
+    `get_last_start_s` returns when this node last began to start a resource of the service.
     """
 
-    def __init__(self, endpoint: Endpoint, *, is_owner: bool, startup_until_s: float) -> None:
+    def __init__(
+        self,
+        endpoint: Endpoint,
+        *,
+        is_owner: bool,
+        startup_until_s: float,
+        get_last_start_s: Callable[[], float],
+    ) -> None:
         self.endpoint = endpoint
         self.result: EndpointResult | None = None
         self.due_s = 0.0
         self.is_managed = True  # its service is neither frozen nor in maintenance
         self.was_recovered = False
+        self.is_observed = False  # other nodes check it too
+        self._get_last_start_s = get_last_start_s
+        self._renewable_after_s = get_last_start_s()  # a later resource start begins a warm-up
+        self._warm_up_until_s = 0.0  # after a restart in place; failures are reported, but cause no recovery
         self._lag_s = 0.0 if is_owner else OBSERVER_LAG_S
         self._startup_until_s = startup_until_s
         self._phase_s = crc32(endpoint.name.encode()) * SLOT_S % endpoint.interval_s
@@ -46,7 +58,12 @@ class MonitoredEndpoint:
     def begin_new_run(self, now_s: float) -> "MonitoredEndpoint":
         """Return a check of the same endpoint without a result, and with a full startup period."""
         until_s = now_s + self.endpoint.startup_wait_s
-        return MonitoredEndpoint(self.endpoint, is_owner=not self._lag_s, startup_until_s=until_s)
+        return MonitoredEndpoint(
+            self.endpoint,
+            is_owner=not self._lag_s,
+            startup_until_s=until_s,
+            get_last_start_s=self._get_last_start_s,
+        )
 
     def shorten_startup(self, now_s: float) -> None:
         """End the startup period soon, because another check has shown that the service is no longer warming up."""
@@ -61,10 +78,13 @@ class MonitoredEndpoint:
         is_first = last is None or last.has_passed != probe.has_passed
         if is_first:
             self._streak_began_s = began_s
+        self._update_warm_up(probe, began_s)
         if not probe.has_passed and (is_first or (before is None and now_s < self._startup_until_s)):
             self.due_s = max(now_s, began_s + RETRY_S) + (self._lag_s if is_first else 0)
             return False
         self.due_s = now_s + (self._phase_s - wall_s) % self.endpoint.interval_s
+        if probe.has_passed and self._is_awaiting_observers(now_s):
+            return False
         has_failed = probe.outcome in FAILURES
         if before is None or (
             before.outcome is not probe.outcome and not (has_failed and before.outcome in FAILURES)
@@ -84,11 +104,28 @@ class MonitoredEndpoint:
             self.endpoint.recover_after_s if has_failed else STABLE_AFTER_S if self.was_recovered else inf
         )
         outlasts_stall = now_s - self._streak_began_s >= self.endpoint.stall_s_max
-        self.result = replace(
-            result,
-            is_lasting=self.endpoint.recover and outlasts_stall and now_s - self._result_since_s >= needed_s,
-        )
+        is_due = now_s >= max(self._result_since_s + needed_s, self._warm_up_until_s)
+        self.result = replace(result, is_lasting=self.endpoint.recover and outlasts_stall and is_due)
+        if probe.has_passed:
+            self._warm_up_until_s = 0.0
         return self.result != before
+
+    def _update_warm_up(self, probe: ProbeResult, began_s: float) -> None:
+        """Grant `startup_wait` to the first restart in place since the last answer, so that a crash loop gets it once."""
+        if probe.has_passed:
+            self._renewable_after_s = began_s
+        elif self.endpoint.recover and (start_s := self._get_last_start_s()) > self._renewable_after_s:
+            self._warm_up_until_s = start_s + self.endpoint.startup_wait_s
+            self._renewable_after_s = inf
+
+    def _is_awaiting_observers(self, now_s: float) -> bool:
+        """Return True while the owner withholds the answer that ends a warm-up.
+
+        Observers do not know of the restart, so their failures may be lasting already. If the owner reported its
+        answer before theirs, the service would seem to answer only locally, and be moved at once.
+        """
+        since_s = self._streak_began_s
+        return self.is_observed and since_s < self._warm_up_until_s and now_s < since_s + SETTLE_S
 
 
 class EndpointMonitor:

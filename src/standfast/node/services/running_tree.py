@@ -1,6 +1,7 @@
 """Tracks which resources of a service may be running here. Updated at every agent call, and stored for the next daemon."""
 
 import logging
+import time
 
 from standfast.conf.policy_model import Role
 from standfast.conf.resource_identity import Identifier
@@ -35,6 +36,7 @@ class RunningTree:
         self.started: tuple[ResourceKey, ...] = ()
         self.role = Role.SECONDARY
         self.primary: ServiceName | None = None
+        self.last_start_s = 0.0  # monotonic; when the latest start or recovery of a resource began
         self._service = service
         self._shared = shared
         self._call: RunAgent | None = None
@@ -112,6 +114,8 @@ class RunningTree:
     def record_progress(self, walk: Walk) -> None:
         """Record the progress of a walk. Called before each agent call and at the end of the walk."""
         self._call = call = walk.running
+        if call is not None and call.operation in (AgentOperation.START, AgentOperation.RECOVER):
+            self.last_start_s = time.monotonic()
         if call is not None and call.operation is AgentOperation.RECOVER and self.phase is TreePhase.STARTED:
             self.set_phase(TreePhase.CHANGING)
         if self.root is None or walk.purpose is WalkKind.STATUS:
