@@ -230,6 +230,9 @@ def _estimate_outage_ms(record: ServiceRecord | None) -> int | None:
 
 def _list_manual_steps(state: ClusterState, forecast: RequestForecast, renames: Renames) -> Iterator[str]:
     """Yield the steps that an operator must take before or after the update."""
+    for member in forecast.after.members:
+        if member.killed:
+            yield f"{state.name_of(member.nodeid)} will be fenced, and all its services fail over: {member.killed}"
     for service in forecast.in_transition:
         yield f"{service} {IN_TRANSITION}"
     new = {node.nodeid: node.name for node in forecast.after.config.nodes}

@@ -3,8 +3,11 @@
 import pytest
 
 from standfast.cluster.explanation.status import build_cluster_status
+from standfast.cluster.forecast.config_plan import build_config_plan
+from standfast.cluster.forecast.request_forecast import forecast_request
+from standfast.cluster.state import ConfigRequest
 from standfast.cluster.store.fencing_limit import RECOVERED_AFTER_S, find_caused_fencing
-from standfast.cluster.tests.constrained_cluster import ConstrainedCluster
+from standfast.cluster.tests.constrained_cluster import EMPTY_NODES, ConstrainedCluster, load_config
 from standfast.services.state.record import ServiceState
 from standfast.services.work.tasks import StopService
 
@@ -192,3 +195,14 @@ def test_confirmation_needs_a_member_that_has_tried_to_stop_the_service(settings
     cluster.tell(f"stop_fails {WEB} 2", f"check {WEB} failed", *commands, f"ask confirm-stopped {WEB} by=1")
     assert advice in str(cluster.state.outcomes[-1].text)
     assert cluster.state.service(WEB).may_run_on == (2,)
+
+
+def test_plan_names_the_fencing_that_a_new_policy_causes():
+    cluster = ConstrainedCluster(write_service(""))
+    assert fail(cluster) == []
+    config = load_config(write_service(), EMPTY_NODES, 2).cluster
+    request = ConfigRequest(id="plan", asked_by=1, document="", cluster=config)
+    plan = build_config_plan(cluster.state, forecast_request(cluster.state, request, {}, {}), version=2)
+    assert plan.needs[0].startswith("node2 will be fenced")
+    cluster.update(write_service())
+    assert cluster.state.member(2) is None

@@ -41,7 +41,9 @@ class Plans:
         if has_plan and state is not None and self._is_predictable(state):
             forecast = forecast_request(state, request, {}, {})
             if not forecast.obstacle:
-                self._record_actions(forecast.actions)
+                self._record_actions(
+                    forecast.actions, (member.nodeid for member in forecast.after.members if member.killed)
+                )
 
     def show_attribute_plan(self, state: ClusterState | None, write: NodeAttribute) -> None:
         """Record the plan of a ban, or of its removal."""
@@ -60,8 +62,8 @@ class Plans:
     def _is_predictable(self, state: ClusterState) -> bool:
         return self._idleness.is_idle() and state.maintenance is None and state.protocol == PROTOCOL_VERSION
 
-    def _record_actions(self, actions: Iterable[PlannedAction]) -> None:
-        self._record((one.service, one.nodeid) for one in actions if one.action is not Action.START)
+    def _record_actions(self, actions: Iterable[PlannedAction], fenced: Iterable[NodeId] = ()) -> None:
+        self._record(((one.service, one.nodeid) for one in actions if one.action is not Action.START), fenced)
 
     def _record(
         self, interrupted: Iterable[tuple[ServiceName, NodeId]], fenced: Iterable[NodeId] = ()
