@@ -170,6 +170,13 @@ def test_crash_loop_is_one_outage_that_stays_open_until_the_service_has_stayed_u
     assert [(one.ms, one.target) for one in cluster.build_report().outages] == [(20_000, "node2")]
 
 
+@pytest.mark.parametrize(("release", "is_open"), [("", True), (" speaks=1-5", False)])
+def test_only_a_node_of_an_earlier_release_ends_a_crash_loop_by_joining(release: str, is_open: bool) -> None:
+    cluster = LoggedCluster(WEB)
+    cluster.tell("leave 3", *("check service:web failed", "time 5000") * 2, f"daemon 3 starts{release}")
+    assert [one.until_ms is None for one in cluster.build_report().outages] == [is_open]
+
+
 @pytest.mark.parametrize(
     ("event", "kind"),
     [

@@ -51,7 +51,7 @@ def _index_run_ends(lines: Sequence[ledger.LedgerLine]) -> dict[str, ledger.Ledg
     """Return the early exit or first answer for the ID of each start that ended no outage; None if it is undecided."""
     ends: dict[str, ledger.LedgerLine | None] = {}
     starts: dict[str, ledger.LedgerLine] = {}
-    joined_ms = 0
+    maintenance_ms = 0
     for line in lines:
         if line.event in _RUN_ENDS and (start := starts.pop(line.subject, None)):
             is_first_answer = line.event == ledger.ENDPOINT_CHECKED and start.outcome == ledger.UNCONFIRMED
@@ -59,10 +59,10 @@ def _index_run_ends(lines: Sequence[ledger.LedgerLine]) -> dict[str, ledger.Ledg
                 ends[start.id] = line
         if line.event == "service.started":
             starts[line.subject] = line
-        elif line.event in ("member.joined", "maintenance.on"):
-            joined_ms = line.at_ms  # no confirmation follows in maintenance, or with an earlier release
+        elif line.event == "maintenance.on":
+            maintenance_ms = line.at_ms  # no confirmation follows in maintenance
     undecided = (
-        one for one in starts.values() if one.outcome == ledger.UNCONFIRMED and one.at_ms > joined_ms
+        one for one in starts.values() if one.outcome == ledger.UNCONFIRMED and one.at_ms > maintenance_ms
     )
     return ends | {one.id: None for one in undecided}
 

@@ -32,5 +32,7 @@ def build_recovery_lines(before: ClusterState, after: ClusterState) -> Iterator[
             continue
         if old.down_since_s and new.state is ServiceState.STARTED and new.owner is not None:
             text = "its failures were reset" if new.down_since_s else "it has stayed up"
+            if after.protocol < PROBATION_SINCE:
+                text = "its start counts as a recovery while a node runs an earlier release"
             node = after.name_of(new.owner)
             yield LedgerLine(id="", at_ms=0, event=RECOVERY_CONFIRMED, subject=new.name, node=node, text=text)

@@ -22,7 +22,8 @@ LOOP = (
         ("restart.paused", 90_000, True),
         (RECOVERY_CONFIRMED, 9000, False),
         ("endpoint.checked", 39_000, False),
-        ("member.joined", 9000, False),
+        ("member.joined", 90_000, True),
+        ("maintenance.on", 9000, False),
     ],
 )
 def test_crash_loop_is_one_outage_until_the_recovery_is_known(event, ms, is_open):
