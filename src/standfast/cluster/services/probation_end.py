@@ -7,11 +7,12 @@ from msgspec.structs import replace
 from standfast.cluster.services.endpoints import judge_endpoints, list_endpoint_statuses
 from standfast.cluster.state import ClusterState, MemberStatus
 from standfast.ids import ServiceName
+from standfast.services.dependencies import build_dependency_graph, iter_dependencies, iter_providers
 from standfast.services.instance_index import index_endpoints, index_instances
 from standfast.services.state.definition_changes import DefinitionChanges
 from standfast.services.state.probation import end_probation
 from standfast.services.state.proposal import ServiceProposal, Start, Stop
-from standfast.services.state.record import Goal, ServiceRecord, ServiceState
+from standfast.services.state.record import Goal, Intent, ServiceRecord, ServiceState
 from standfast.services.state.sorted_records import make_earliest_time_finder, upsert_record
 from standfast.wire.protocol_versions import PROBATION_SINCE
 from standfast.wire.reasons import ReasonCode
@@ -63,6 +64,7 @@ def keep_outage_open(
     was_down = before.state is ServiceState.FAILED
     if isinstance(proposal, Stop):
         was_down |= before.down_since_s > 0 or _has_endpoint_outage(state, before)
+        was_down |= _has_failed_dependency(state, before)
         will_run = proposal.intent.goal in _RESTARTING_GOALS
     elif isinstance(proposal, Start):
         was_down |= before.because.code in _NODE_FAILURES and before.pinned_to is None
@@ -148,6 +150,40 @@ def list_late_endpoints(state: ClusterState, record: ServiceRecord, time_s: int)
 
 def _compute_running_s(record: ServiceRecord, time_s: int) -> int:
     return time_s - record.transition_s - record.start_ms // 1000
+
+
+def _has_failed_dependency(state: ClusterState, record: ServiceRecord) -> bool:
+    """Return True if an instance cannot keep running because a direct or indirect dependency has failed."""
+    graph = build_dependency_graph(state.config, state.removed_edges)
+    pending, seen = [record], {record.name}
+    while pending:
+        dependent = pending.pop()
+        service, nodeid = graph.services.get(dependent.name), dependent.owner or dependent.last_owner
+        for dependency in iter_dependencies(service) if service else ():
+            if not dependency.is_hard or any(
+                iter_providers(dependency, nodeid, graph.targets, state.service)
+            ):
+                continue
+            for name in graph.targets.list_instances(dependency.service, dependency.role):
+                one = state.service(name)
+                if (
+                    one is None
+                    or name in seen
+                    or (dependency.is_local and one.pinned_to not in (None, nodeid))
+                ):
+                    continue
+                if _is_down_after_failure(one):
+                    return True
+                seen.add(name)
+                pending.append(one)
+    return False
+
+
+def _is_down_after_failure(record: ServiceRecord) -> bool:
+    if record.state is ServiceState.STARTING and record.intent == Intent(goal=Goal.START):
+        return record.last_owner is not None  # a failover; a planned move stops the dependents first
+    is_recovering = record.intent is not None and record.intent.goal is Goal.RECOVER
+    return is_recovering or record.state is ServiceState.FAILED or record.because.code in _NODE_FAILURES
 
 
 def _has_endpoint_outage(state: ClusterState, record: ServiceRecord) -> bool:

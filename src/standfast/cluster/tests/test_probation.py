@@ -116,6 +116,17 @@ def test_crash_loop_is_one_alarm_from_the_first_failure_until_the_service_has_st
     assert describe_status(cluster) == ("running",)
 
 
+def test_cleanup_does_not_end_the_alarm_of_a_crash_loop():
+    cluster = ConstrainedCluster(PLAIN)
+    crash(cluster, 1)
+    began_s = cluster.state.wall_s
+    crash(cluster, 1)
+    cluster.tell(f"ask cleanup {WEB} by=1")
+    assert describe_status(cluster) == ("starting", ("DOWN", began_s))
+    cluster.tell("time 30000")
+    assert describe_status(cluster) == ("running",)
+
+
 def test_retry_of_a_failed_start_keeps_the_time_of_the_outage():
     cluster = ConstrainedCluster(PLAIN)
     cluster.tell(f"start_fails {WEB} 1,2,3", f"check {WEB} failed")
@@ -165,6 +176,28 @@ def test_start_does_not_end_an_outage_before_the_first_answer(outcomes, events, 
     cluster.tell(f"ask -r {WEB} by=1 on=2")
     report(cluster, outcomes)
     cluster.tell(*events, "time 100000")
+    assert list_alarms(cluster) == [ProblemKind.SERVICE_RECOVERING] * alarms
+
+
+@pytest.mark.parametrize("dependency", ["db", "app"])
+@pytest.mark.parametrize(
+    ("event", "alarms"),
+    [
+        ("check service:db failed", 1),
+        ("dies 2", 1),
+        ("ask -R service:db by=1", 0),
+        ("drain 2 by=1", 0),
+        ("leave 2", 0),
+    ],
+)
+def test_restarted_dependent_is_down_until_it_answers_only_after_a_failure(dependency, event, alarms):
+    cluster = ConstrainedCluster(
+        '<service name="db"/><service name="app"><after service="db"/></service>',
+        WATCHED.replace("<endpoint", f'<after service="{dependency}"/><endpoint'),
+    )
+    cluster.tell("ask -r service:db by=1 on=2", "ask -r service:app by=1 on=1", f"ask -r {WEB} by=1 on=1")
+    report(cluster, "+++")
+    cluster.tell(event, "time 100000")
     assert list_alarms(cluster) == [ProblemKind.SERVICE_RECOVERING] * alarms
 
 

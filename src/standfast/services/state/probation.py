@@ -40,7 +40,8 @@ def update_probation(
 ) -> ServiceRecord:
     """Return the record that a proposal has produced, with its probation begun, continued or ended."""
     if isinstance(proposal, ResetFailures):
-        return replace(after, early_exits=0, first_run_ms=None)
+        # One early exit remains, because a cleanup does not show that the instance stays up.
+        return replace(after, early_exits=min(after.early_exits, 1), first_run_ms=None)
     if after.state is ServiceState.DISABLED or (isinstance(proposal, Stop) and proposal.intent.request):
         return end_probation(after)
     if not isinstance(proposal, Start | FinishOperation):
