@@ -26,6 +26,7 @@ class EndpointResult(Struct, frozen=True, omit_defaults=True):
     delay_ms: int = 0  # from the first failed check until this result
     is_lasting: bool = False  # a failure calls for a recovery, or a success ends the limit on recoveries
     reaches_router: bool | None = None  # known only while the owner and its only observer disagree
+    since_s: int = 0  # Unix time of the first failed check; 0 if it is unknown
 
 
 class EndpointResults(Struct, frozen=True):

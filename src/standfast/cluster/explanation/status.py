@@ -39,7 +39,7 @@ from standfast.cluster.replication.feature_level import Requirement, find_requir
 from standfast.cluster.replication.replica import get_coordinator, has_epoch_begun
 from standfast.cluster.rollout.rollout_state import format_drained_note_suffix
 from standfast.cluster.services.endpoints import list_endpoint_statuses
-from standfast.cluster.services.probation_end import is_warming_up, list_late_endpoints
+from standfast.cluster.services.probation_end import find_outage_start_s, is_warming_up, list_late_endpoints
 from standfast.cluster.services.scheduler_input import build_scheduler_context
 from standfast.cluster.state import ClusterState, MemberStatus
 from standfast.cluster.store.durable_store import DRAIN, FREEZE
@@ -376,7 +376,7 @@ def _build_service_status(
         last_owner=None if record.last_owner is None else state.name_of(record.last_owner),
         restarts=record.restarts,
         fail_count=fail_count,
-        down_since_s=record.down_since_s,
+        down_since_s=find_outage_start_s(state, record),
         is_warming_up=is_warming_up(state, record, time_s),
         late_endpoints=list_late_endpoints(state, record, time_s),
         restarts_counted=len(list_counted_restarts(record, service, context.now_ms)) if service else 0,

@@ -169,6 +169,7 @@ FIELDS_SINCE: dict[str, int] = {
     "Member.is_being_removed": 5,
     "FailCount.definition": 6,
     "EndpointResult.reaches_router": 6,
+    "EndpointResult.since_s": 6,
     "ServiceRecord.failing_since_ms": 6,
     "ServiceRecord.stable_at_ms": 6,
     "ServiceRecord.unchecked_ms": 6,

@@ -4,7 +4,11 @@ from collections.abc import Iterable
 
 from msgspec.structs import replace
 
-from standfast.cluster.services.endpoints import judge_endpoints, list_endpoint_statuses
+from standfast.cluster.services.endpoints import (
+    build_endpoint_status,
+    judge_endpoints,
+    list_endpoint_statuses,
+)
 from standfast.cluster.state import ClusterState, MemberStatus
 from standfast.ids import ServiceName
 from standfast.services.dependencies import build_dependency_graph, iter_dependencies, iter_providers
@@ -73,7 +77,7 @@ def keep_outage_open(
         will_run = after.state is ServiceState.STOPPED and not after.parked
     if not (was_down and will_run):
         return after
-    return replace(after, down_since_s=before.down_since_s or state.wall_s)
+    return replace(after, down_since_s=find_outage_start_s(state, before) or state.wall_s)
 
 
 def mark_restarting_changes(old: ClusterState, new: ClusterState, changes: DefinitionChanges) -> ClusterState:
@@ -86,10 +90,24 @@ def mark_restarting_changes(old: ClusterState, new: ClusterState, changes: Defin
     for name in sorted(changes.redefined.intersection(index_endpoints(new.config))):
         before, record = old.service(name), new.service(name)
         if before and record and record.owner and record.pinned_to is None and changes.may_interrupt(name):
-            since_s = record.down_since_s or (new.wall_s if _has_endpoint_outage(old, before) else 0)
+            since_s = find_outage_start_s(old, before) or (
+                new.wall_s if _has_endpoint_outage(old, before) else 0
+            )
             record = replace(record, restart_definition=record.definition, down_since_s=since_s)
             new = replace(new, services=upsert_record(new.services, record))
     return new
+
+
+def find_outage_start_s(state: ClusterState, record: ServiceRecord) -> int:
+    """Return the Unix time since which an instance is down, even if only its endpoints show that; 0 if unknown."""
+    starts = (
+        # The owner's time is preferred, because an observer may have been cut off long before.
+        next((one.since_s for n, one in verdict.results.items() if one and n == record.owner), 0)
+        or max(one.since_s for one in verdict.failures)
+        for verdict in judge_endpoints(state, record)
+        if verdict.failures and build_endpoint_status(state, record, verdict).is_outage
+    )
+    return record.down_since_s or min(starts, default=0)
 
 
 def is_restarting_in_place(state: ClusterState, record: ServiceRecord) -> bool:

@@ -176,7 +176,7 @@ LIFETIMES: Mapping[str, Mapping[str, Lifetime]] = {
         _REQUEST, "key running partial promoted scope tolerated failures agent_failures changes unanswered"
     ),
     "EndpointResults": _declare(_REPORT, "generation definition by_name"),
-    "EndpointResult": _declare(_REPORT, "outcome text delay_ms is_lasting reaches_router"),
+    "EndpointResult": _declare(_REPORT, "outcome text delay_ms is_lasting reaches_router since_s"),
     "PendingChange": _declare(_REQUEST, "service stops starts"),
     "Ballot": {**_declare(_CONFIG, "table present quorum"), **_declare(_VOTES, "expects leaving")},
     "VoteTable": {

@@ -26,12 +26,12 @@ def write_service(policy="", name="web", endpoint='tcp="{node}:80" recover="1"')
     return f'<service name="{name}" {policy}><endpoint name="{name}" {endpoint}/></service>'
 
 
-def report(cluster, outcomes, instance=WEB, *, is_lasting=True, routers=(None, None)):
+def report(cluster, outcomes, instance=WEB, *, is_lasting=True, routers=(None, None), since_s=0):
     """Let the owner and then the other nodes report these OUTCOMES. Return what becomes of the instance."""
     record, name = cluster.state.service(instance), instance.partition(":")[2].partition("@")[0]
     for nodeid, sign in zip(sorted((1, 2, 3), key=lambda n: n != record.owner), outcomes, strict=False):
         result = EndpointResult(OUTCOMES[sign], "" if sign == "+" else "refused", is_lasting=is_lasting)
-        result = replace(result, reaches_router=routers[nodeid != record.owner])
+        result = replace(result, reaches_router=routers[nodeid != record.owner], since_s=since_s)
         results = {instance: EndpointResults(record.generation, record.definition, {name: result})}
         cluster.world.feed(
             cluster.world.machines[nodeid],

@@ -201,6 +201,16 @@ def test_restarted_dependent_is_down_until_it_answers_only_after_a_failure(depen
     assert list_alarms(cluster) == [ProblemKind.SERVICE_RECOVERING] * alarms
 
 
+def test_outage_that_only_an_endpoint_detects_begins_with_its_first_failed_check():
+    cluster = ConstrainedCluster(WATCHED)
+    began_s = cluster.state.wall_s + 5
+    cluster.tell("time 10000")
+    report(cluster, "---", since_s=began_s)
+    assert describe_status(cluster) == ("running", ("DOWN", began_s))
+    cluster.tell(f"ask -R {WEB} by=1")
+    assert describe_status(cluster) == ("starting", ("DOWN", began_s))
+
+
 def test_outage_keeps_its_time_while_the_endpoint_stays_down():
     cluster = ConstrainedCluster(WATCHED)
     crash(cluster, 1)

@@ -31,7 +31,7 @@ from standfast.services.instance_index import index_endpoints
 from standfast.services.state.record import ServiceRecord
 from standfast.wire.client_reachability import LookAround, NetworkProbe
 from standfast.wire.endpoints import EndpointResults
-from standfast.wire.protocol_versions import ROUTER_VERDICT_SINCE
+from standfast.wire.protocol_versions import PROBATION_SINCE, ROUTER_VERDICT_SINCE
 
 PAUSE_S = 0.1  # between two updates, so that many changes share a log entry
 PAUSE_PER_CHECK_S = 0.0003  # an update takes longer with more checks
@@ -104,6 +104,8 @@ class EndpointSubsystem(Subsystem):
                 check.is_observed = endpoint.observers > 0 and len(state.members) > 1
                 check.was_recovered = record.endpoint_recoveries > 0
                 if (result := check.result) is not None:
+                    if state.protocol < PROBATION_SINCE:
+                        result = replace(result, since_s=0)
                     empty = EndpointResults(record.generation, definition, {})
                     results.setdefault(record.name, empty).by_name[endpoint.name] = result
                 elif source is record and _has_reported_result(state, record, endpoint):

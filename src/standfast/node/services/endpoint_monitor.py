@@ -90,7 +90,8 @@ class MonitoredEndpoint:
             before.outcome is not probe.outcome and not (has_failed and before.outcome in FAILURES)
         ):
             delay_ms = int((now_s - self._streak_began_s) * 1000) if has_failed else 0
-            result = EndpointResult(probe.outcome, probe.text, delay_ms)
+            since_s = int(wall_s - delay_ms / 1000) if has_failed else 0
+            result = EndpointResult(probe.outcome, probe.text, delay_ms, since_s=since_s)
             self._result_since_s = now_s
         elif (
             probe.text != before.text and probe == last and not self.endpoint.command
