@@ -125,3 +125,10 @@ def test_step_leaves_the_original_world_unchanged():
 def test_replay_names_the_possible_steps_after_an_impossible_one(capsys):
     assert main(["--layout", "two", "--workload", "clone", "--replay", "node-stop 2; node-stop 2"]) == 2
     assert "node-start 2" in capsys.readouterr().err
+
+
+def test_last_secondary_keeps_running_while_its_primary_cannot_run_agents():
+    world = ExploredWorld("two", "replicated")
+    for step in ("cannot-fork 1", "standby 2"):
+        world = take_step(world, step)[0]
+    assert world.console.state.service("copy:db@node2").state == "started"

@@ -26,6 +26,15 @@ def index_stop_obstacles(state: ClusterState) -> dict[ServiceName, Reason]:
     """
     obstacles = {record.name: reason for record, reason in iter_record_obstacles(state)}
     if shortages := index_agent_shortages(state):
+        for name in index_replicated_clones(state.config):
+            view = CloneView(state, name)
+            if view.role is not None and view.role.owner in shortages:  # only its agent can drop a secondary
+                reason = ReasonCode.TEXT(
+                    text=f"{name} would accept no writes, because {shortages[view.role.owner]}"
+                )
+                obstacles |= {
+                    view.copies[node].name: reason for node in _list_needed_secondaries(state, name, view)
+                }
         for record in state.services:
             for other in list_stopping_dependents(state, record):
                 if other.owner is not None and other.owner != record.owner and other.owner in shortages:
@@ -112,13 +121,19 @@ def _iter_recorded_instances(state: ClusterState) -> Iterator[tuple[ServiceName,
         if replicas is None or replicas.record is None or view.role is None or not view.is_promoted:
             continue
         yield name, view.role
-        awaited = {copy.node for copy in replicas.record.wait_for}
-        degrades = (
-            view.settings.policy is ReplicationPolicy.DEGRADE and len(awaited) <= replicas.record.wait_count
-        )
+        needed = _list_needed_secondaries(state, name, view)
         for node in view.running:
-            if node == view.owner or (degrades and node in awaited):
+            if node == view.owner or node in needed:
                 yield name, view.copies[node]
+
+
+def _list_needed_secondaries(state: ClusterState, clone: ServiceName, view: CloneView) -> list[str]:
+    """Return the nodes of the running secondaries without any one of which commits wait until the primary drops it."""
+    replicas = state.replicas.get(clone)
+    if replicas is None or replicas.record is None or view.settings.policy is not ReplicationPolicy.DEGRADE:
+        return []
+    awaited = [copy.node for copy in replicas.record.wait_for if copy.node in view.running]
+    return awaited if len(awaited) <= replicas.record.wait_count else []
 
 
 def _has_unusable_disk(member: Member) -> bool:
