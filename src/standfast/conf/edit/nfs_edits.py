@@ -88,7 +88,7 @@ def index_file_systems(document: Document, directory: str) -> dict[str, LocatedE
 
 def _find_file_system(document: Document, name: str, share: Settings) -> LocatedElement | None:
     """Return the service's resource that mounts the share. Raises ConfError if another service must export it."""
-    device, directory = share.get("device") or "", share["mountpoint"]
+    device, directory = share.get("device") or "", share.get("mountpoint") or ""
     found = {
         service: one
         for service, one in index_file_systems(document, directory).items()
