@@ -17,7 +17,7 @@ from standfast.services.state.definition_changes import DefinitionChanges
 from standfast.services.state.probation import end_probation
 from standfast.services.state.proposal import ServiceProposal, Start, Stop
 from standfast.services.state.record import Goal, Intent, ServiceRecord, ServiceState
-from standfast.services.state.sorted_records import make_earliest_time_finder, upsert_record
+from standfast.services.state.sorted_records import CACHE_THRESHOLD, make_earliest_time_finder, upsert_record
 from standfast.wire.protocol_versions import PROBATION_SINCE
 from standfast.wire.reasons import ReasonCode
 
@@ -31,7 +31,14 @@ def _get_probation_end_ms(record: ServiceRecord) -> int | None:
     return max(1, record.stable_at_ms or 0)  # a restored time may precede the new cluster's time
 
 
-find_next_probation_end_ms = make_earliest_time_finder(_get_probation_end_ms)
+_find_earliest_end_ms = make_earliest_time_finder(_get_probation_end_ms)
+
+
+def find_next_probation_end_ms(records: tuple[ServiceRecord, ...], after_ms: int) -> int | None:
+    """Return the first cluster time after `after_ms` at which a probation ends. Every step calls this."""
+    if len(records) < CACHE_THRESHOLD:  # without the cache, each record would cost a call
+        records = tuple([record for record in records if record.failing_since_ms is not None])
+    return _find_earliest_end_ms(records, after_ms)
 
 
 def list_stable_instances(state: ClusterState, now_ms: int) -> list[ServiceRecord]:
