@@ -15,6 +15,7 @@ from standfast.node.attributes.pacemaker_commands import COMMAND_CHARS_MAX, Comm
 from standfast.node.files.attribute_file import SavedAttributes, read_saved_attributes
 from standfast.node.files.node_paths import build_node_paths
 from standfast.wire.attributes import NodeAttribute, RunPacemakerCommand
+from standfast.wire.program_exit import RECORD_BYTES_MAX, extract_program_exit
 from standfast.wire.replica_agent import REPORT_PREFIX
 from standfast.wire.resource_state import LINE_BYTES_MAX, find_resource_state
 
@@ -53,6 +54,15 @@ ATTRIBUTE_READERS = (
         sound=st.just(b'state: {"summary":"1 of 1 up","parts":[{"name":"a","state":"up"}]}'),
         read=plain(lambda data: find_resource_state(data.decode(errors="replace"))),
         covers=("wire/resource_state.py:find_resource_state",),
+        is_cut_before=True,
+    ),
+    Reader(
+        name="the exit of a program",
+        writer="its agent",
+        bytes_max=RECORD_BYTES_MAX,
+        sound=st.just(b'program exit: {"program":"shopd","last_line":"bye"}\nshopd exited'),
+        read=plain(lambda data: extract_program_exit(data.decode(errors="replace"))),
+        covers=("wire/program_exit.py:extract_program_exit",),
         is_cut_before=True,
     ),
     Reader(

@@ -34,6 +34,7 @@ NOT_LISTED = {
     "node/daemon/health/readiness_process.py": "a Standfast program",
     "this_machine/storage_inspection.py": "a question that the daemon has decoded and encoded again",
     "node/attributes/pacemaker_client.py": "the daemon's answer, in a script that cannot import Standfast",
+    "cli/doctor/readiness.py": "a Standfast program",
     "cli/subcommand_process.py": "a Standfast program",
     "conf/syntax/parse.py": "against_schema, whose file was read already",
     "conf/redact_output.py": "what others in the list have read",

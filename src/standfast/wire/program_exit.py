@@ -5,7 +5,7 @@ from msgspec import Struct, json
 from standfast.decoding import UnreadableError, from_json
 
 _PREFIX = "program exit: "
-_RECORD_BYTES_MAX = 64 * 1024
+RECORD_BYTES_MAX = 64 * 1024
 
 
 class ProgramExit(Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -31,6 +31,6 @@ def extract_program_exit(output: str) -> tuple[ProgramExit | None, str]:
     before, _, after = f"\n{output}".rpartition(f"\n{_PREFIX}")
     record, _, message = after.partition("\n")
     try:
-        return from_json(record, ProgramExit, bytes_max=_RECORD_BYTES_MAX), f"{before}\n{message}"[1:]
+        return from_json(record, ProgramExit, bytes_max=RECORD_BYTES_MAX), f"{before}\n{message}"[1:]
     except UnreadableError:
         return None, output
