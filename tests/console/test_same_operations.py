@@ -105,6 +105,8 @@ STEPS = (
     "standfast fence unfence vapp2",
     "fence_node -U vapp2",
     FAILING_STOP,
+    "standfast problem acknowledge service:db --for 1h --reason known",
+    "standfast problem unacknowledge service:db",
     "standfast service confirm-stopped db --yes",
     "standfast node restart-daemon",
     "standfast fence node vapp2 --yes",
@@ -251,7 +253,8 @@ def describe_cluster(cluster):
     return files | {
         "services": [(s.name, s.state, s.owner, s.frozen, s.state_lifetime) for s in status.services or ()],
         "nodes": [(n.name, n.online, n.manager, n.drained, bool(n.victim)) for n in status.nodes],
-        "cluster": (status.attributes, status.maintenance is None, status.config_version),
+        "attributes": re.sub(r'"until_s":\d+', "", repr(status.attributes)),
+        "cluster": (status.maintenance is None, status.config_version),
     }
 
 
