@@ -43,13 +43,14 @@ ip address add 10.1.4.2/24 dev eth0
 mkdir -p /srv/pages /srv/web /t /etc/guests
 echo '<domain type="qemu"><name>guest1</name></domain>' >/etc/guests/guest1.xml
 for file in /etc/init.d/reports /etc/init.d/httpd /usr/local/bin/reports /usr/local/sbin/ipvsadm /usr/local/sbin/iscsiadm \
-  /usr/local/sbin/rpc.nfsd /usr/local/sbin/rpc.mountd /usr/local/sbin/exportfs; do
+  /usr/local/sbin/rpc.nfsd /usr/local/sbin/rpc.mountd /usr/local/sbin/exportfs /usr/local/bin/wiki; do
   cp /bin/true $file
 done
 printf '#!/bin/sh\necho "<config><resource name=\\"r0\\"/></config>"\n' >/usr/local/sbin/drbdadm
 chmod +x /usr/local/sbin/drbdadm
 for name in php-fpm php8.2-fpm; do printf '[Service]\nExecStart=/bin/sleep 1d\n' >/etc/systemd/system/$name.service; done
 mkfs.ext4 -q -L orders /dev/disk0; mkfs.ext4 -q -L files /dev/disk1; mkfs.ext4 -q -L data /dev/disk5
+n=8; for label in nginx apache mariadb redis; do mkfs.ext4 -q -L $label /dev/disk$n; n=$((n + 1)); done
 vgcreate -q data /dev/disk2; vgcreate -q san /dev/disk6
 mkfs.ext4 -q /dev/disk7; mkdir -p /dev/mapper; ln -s /dev/disk7 /dev/mapper/home
 for name in a b; do
@@ -241,7 +242,7 @@ def _node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[BootedMachine]:
         node.install_free()
         node.power_on()
         eventually(lambda: node.unit("basic.target", "ActiveState") == "active", what="it has booted")
-        for index in range(8):
+        for index in range(12):
             (image := tmp_path_factory.mktemp("disk") / "image").touch()
             os.truncate(image, 16 * 2**20)
             words = ("losetup", "--find", "--show", *(["--read-only"] * (index == 3)), str(image))
@@ -251,6 +252,7 @@ def _node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[BootedMachine]:
             node.must("ln", "-s", device, f"/dev/disk{index}")
         node.must("sh", "-ec", PREPARATION)
         node.must(*(word.replace("mount -t cgroup2", ":") for word in podman_host.HOST), "/t/podman", "true")
+        node.must("podman", "tag", podman_host.IMAGE, "localhost/shop:1")
         yield node
 
 
