@@ -73,7 +73,7 @@ class Alert(Struct, frozen=True, kw_only=True):
     is_acknowledged: bool = False
     may_be_older: bool = False  # the alert service was not watching before `since_ms`
     continues: IncidentId | None = None  # set if an earlier problem began the incident
-    is_standing: bool = False  # it shares its incident with no other problem
+    is_standing: bool = False  # no later problem joins its incident
 
     @property
     def incident(self) -> IncidentId:
@@ -182,7 +182,8 @@ def _build_alerts(
     found: dict[Key, Alert] = {}
     for key, problem in problems.items():
         alert = _build_alert(cluster, key, problem, known.get(key), now_ms)
-        if key not in known and not alert.is_standing:
+        # The fault that made a service leave a node, such as a lost link, also makes that node not ready.
+        if key not in known and (not alert.is_standing or problem.kind == ProblemKind.SERVICE_NOT_READY):
             related = (
                 one
                 for one in (*earlier, *found.values())

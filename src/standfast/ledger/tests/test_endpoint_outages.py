@@ -1,8 +1,11 @@
 """Downtime that only an endpoint shows."""
 
+import pytest
+
+from standfast.ledger.incidents import build_incidents
 from standfast.ledger.report import build_report
 from standfast.ledger.tests.small_ledgers import START_MS, started, told
-from standfast.wire.ledger import GUEST_PAUSED
+from standfast.wire.ledger import GUEST_PAUSED, Cause, CauseKind
 
 WEB = "service:web"
 FAILED = {"node": "vapp1", "silent_ms": 4000, "text": "endpoint front does not answer"}
@@ -61,3 +64,25 @@ def test_outage_of_a_frozen_service_is_planned():
 def test_outage_that_outlasts_the_freeze_is_not_planned():
     events = (14, "endpoint.failed", WEB, FAILED | {"outcome": "planned"}), (20, "service.unfrozen", WEB, {})
     assert list_outages(*events) == [(90_000, False, FAILED["text"])]
+
+
+@pytest.mark.parametrize(("crash_s", "origins"), [(15, ["service:db"]), (70, [WEB, "service:db"])])
+def test_endpoint_that_notices_the_crash_of_a_dependency_first_is_part_of_its_incident(crash_s, origins):
+    lines = told(
+        started(0, "service:db", "vapp1"),
+        started(0, WEB, "vapp1"),
+        (1, "config.activated", "shop", {}),
+        (14, "endpoint.failed", WEB, FAILED),
+        (crash_s, "service.recoverable", "service:db", {"node": "vapp1", "text": "it was killed"}),
+        (
+            crash_s + 1,
+            "service.stopping",
+            WEB,
+            {"node": "vapp1", "cause": Cause(CauseKind.SERVICE, "service:db")},
+        ),
+        started(crash_s + 5, "service:db", "vapp1"),
+        started(crash_s + 6, WEB, "vapp1"),
+    )
+    assert [
+        one.origin for one in build_incidents(build_report(lines, START_MS, START_MS + 100_000))
+    ] == origins

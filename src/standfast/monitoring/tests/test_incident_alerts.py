@@ -25,6 +25,7 @@ ENDPOINT = build_problem("endpoint", Severity.DOWN)
 RECOVERY = build_problem("recovery", Severity.DOWN)
 ADDRESS = build_problem("address", Severity.DOWN, subjects=("db", "ip"))
 UNSTABLE = build_problem("unstable", Severity.DANGER, key="recovery", kind=ProblemKind.SERVICE_UNSTABLE.value)
+UNREADY = build_problem("unready", Severity.DANGER, kind=ProblemKind.SERVICE_NOT_READY.value)
 OFFLINE = build_problem("offline", Severity.DANGER, place=Place("nodes"), subjects=("vapp1",))
 LOST = replace(OFFLINE, text="lost", severity=Severity.DOWN, affected=("db",))
 
@@ -69,6 +70,10 @@ def list_messages(spans: list[tuple[Problem, int, int]]) -> str:
         ([(replace(UNSYNCED, severity=Severity.DOWN), 0, 25)], "10 unsynced, 35 resolved unsynced"),
         ([(ENDPOINT, 0, 20), (ADDRESS, 25, 50)], "10 endpoint, 35 address, 60 resolved endpoint"),
         ([(RECOVERY, 0, 40), (COPY, 45, 90)], "10 recovery, 55 no longer critical: copy, 100 resolved copy"),
+        (
+            [(RECOVERY, 0, 40), (UNREADY, 45, 90)],
+            "10 recovery, 55 no longer critical: unready, 100 resolved unready",
+        ),
         ([(ENDPOINT, 0, 20), (RECOVERY, 25, 200)], "10 endpoint, 145 recovery, 210 resolved recovery"),
         (
             [(LOST, 0, 15), (RECOVERY, 20, 40), (OFFLINE, 20, 300)],
@@ -93,6 +98,10 @@ def test_one_fault_has_one_all_clear_and_one_start_time(spans, messages) -> None
             "10 copy, 140 monitor, 210 resolved monitor, 310 resolved copy",
         ),
         (
+            [(UNREADY, 0, 90), (RECOVERY, 20, 40)],
+            "10 unready, 30 recovery, 50 resolved recovery, 100 resolved unready",
+        ),
+        (
             [(RECOVERY, 0, 20), (UNSTABLE, 25, 90)],
             "10 recovery, 30 resolved recovery, 35 unstable, 100 resolved unstable",
         ),
@@ -102,7 +111,7 @@ def test_persistent_problem_neither_hides_another_nor_delays_its_all_clear(spans
     assert list_messages(spans) == messages
 
 
-PROBLEMS = st.sampled_from([MONITOR, COPY, ENDPOINT, RECOVERY, ADDRESS, UNSTABLE, OFFLINE, LOST])
+PROBLEMS = st.sampled_from([MONITOR, COPY, ENDPOINT, RECOVERY, ADDRESS, UNSTABLE, UNREADY, OFFLINE, LOST])
 
 
 @given(st.lists(st.tuples(PROBLEMS, st.integers(0, 200), st.integers(0, 200)), min_size=1, max_size=6))
