@@ -178,7 +178,7 @@ def _list_fencings() -> Iterator[Row]:
         "corosync loses a node",
         fence,
         f"{_compute_detection_s(pair):.1f} s with two nodes; {_compute_detection_s(trio):.1f} s with three",
-        "token consensus post_fail_delay",
+        "stall_tolerance post_fail_delay",
     )
     yield (
         "A daemon sends no heartbeat",

@@ -37,6 +37,7 @@ class Totem(Struct, frozen=True, kw_only=True):
 
     `consensus_ms` is None where corosync's own 1.2 x token holds; `settings` are further numbers, only those given.
     `is_tunable`: three or more nodes, and no timer in the file; corosync then gets those of `timers.tune_timers`.
+    `stall_tolerance_ms`: the setting from which the timers were derived, if any.
     """
 
     token_coefficient_ms: int = 0
@@ -49,6 +50,7 @@ class Totem(Struct, frozen=True, kw_only=True):
     settings: tuple[tuple[str, int], ...] = ()
     links: tuple[LinkSettings, ...] = ()  # by number
     is_tunable: bool = False
+    stall_tolerance_ms: int | None = None
 
 
 class Algorithm(StrEnum):

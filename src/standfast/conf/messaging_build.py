@@ -3,6 +3,7 @@
 from msgspec.structs import replace
 
 from standfast.conf import messaging
+from standfast.conf.corosync.stall_tolerance import DerivedTimers, derive_timers, parse_stall_tolerance_ms
 from standfast.conf.corosync.timers import HOLD_MS, QUICK_PING_INTERVAL_MS
 from standfast.conf.model import StorageFeature
 from standfast.conf.storage.features import find_enabled_section
@@ -24,7 +25,8 @@ IDLE_TURNS = 10  # token rotations after a message before the token is held; doc
 PAIR_ONE_LINK_CONSENSUS_MS = 1_800
 PAIR_ONE_LINK_PING_TIMEOUT_MS = 6_000  # the only link is not given up before its node
 PAIR_LINKS_CONSENSUS_MS = 2_100
-_FITTED = (
+TIMER_SETTINGS = (
+    "token",
     "token_coefficient",
     "join",
     "token_retransmits_before_loss_const",
@@ -153,6 +155,8 @@ def read_token_and_coefficient_ms(root: Element) -> tuple[int, int]:
 
     If the file sets a related timer or has a legacy quorum disk, the token timeout defaults to the legacy value.
     """
+    if derived := _read_derived_timers(root):
+        return derived.token_ms, 0
     if is_token_unconfigured(root):
         return TOKEN_MS_DEFAULT, TOKEN_COEFFICIENT_MS_DEFAULT
     totem = root.get_section("totem")
@@ -160,6 +164,23 @@ def read_token_and_coefficient_ms(root: Element) -> tuple[int, int]:
         totem, "token_coefficient", messaging.Totem().token_coefficient_ms
     )
     return read_number_or_default(totem, "token", LEGACY_TOKEN_MS), coefficient_ms
+
+
+def read_stall_tolerance_ms(root: Element) -> int | None:
+    """Return `stall_tolerance`, or None if it is absent or invalid."""
+    return parse_stall_tolerance_ms(root.get_section("totem").get("stall_tolerance") or "")
+
+
+def _read_derived_timers(root: Element) -> DerivedTimers | None:
+    if (tolerance_ms := read_stall_tolerance_ms(root)) is None:
+        return None
+    return derive_timers(
+        tolerance_ms, node_count=len(list_node_elements(root)), link_count=_count_links(root)
+    )
+
+
+def _count_links(root: Element) -> int:
+    return 1 + max((len(node.elements("altname")) for node in list_node_elements(root)), default=0)
 
 
 def has_legacy_quorum_disk(root: Element) -> bool:
@@ -174,7 +195,7 @@ def is_token_unconfigured(root: Element) -> bool:
     """Return whether the file sets neither the token timeout nor anything that depends on it."""
     totem = root.get_section("totem")
     return not has_legacy_quorum_disk(root) and not any(
-        read_text_attribute(totem, name) for name in ("token", *_FITTED)
+        read_text_attribute(totem, name) for name in ("stall_tolerance", *TIMER_SETTINGS)
     )
 
 
@@ -221,6 +242,10 @@ def add_token_hold_default(settings: tuple[tuple[str, int], ...]) -> tuple[tuple
 def read_totem(root: Element) -> messaging.Totem:
     """Return <totem> with its defaults. Two nodes may have any consensus longer than join: corosync.conf(5)."""
     totem, nodes = read_base_totem_settings(root), list_node_elements(root)
+    if derived := _read_derived_timers(root):
+        return _apply_timers(
+            totem, _count_links(root), derived.consensus_ms, ping_timeout_ms=derived.ping_timeout_ms
+        )
     if len(nodes) != 2:
         return replace(totem, is_tunable=len(nodes) > 2 and _has_default_timers(root, totem))
     consensus_ms = read_number_attribute(root.get_section("totem"), "consensus")
@@ -228,7 +253,15 @@ def read_totem(root: Element) -> messaging.Totem:
         return replace(totem, consensus_ms=consensus_ms)
     if not _has_default_timers(root, totem):
         return totem
-    return _apply_two_node_defaults(totem, 1 + len(nodes[0].elements("altname")))
+    if (link_count := _count_links(root)) > 1:
+        return _apply_timers(totem, link_count, PAIR_LINKS_CONSENSUS_MS)
+    return _apply_timers(
+        totem,
+        1,
+        PAIR_ONE_LINK_CONSENSUS_MS,
+        ping_interval_ms=None,
+        ping_timeout_ms=PAIR_ONE_LINK_PING_TIMEOUT_MS,
+    )
 
 
 def _has_default_timers(root: Element, totem: messaging.Totem) -> bool:
@@ -238,15 +271,25 @@ def _has_default_timers(root: Element, totem: messaging.Totem) -> bool:
     return not sets_pings and not has_heartbeat and is_token_unconfigured(root)
 
 
-def _apply_two_node_defaults(totem: messaging.Totem, link_count: int) -> messaging.Totem:
+def _apply_timers(
+    totem: messaging.Totem,
+    link_count: int,
+    consensus_ms: int | None,
+    *,
+    ping_interval_ms: int | None = QUICK_PING_INTERVAL_MS,
+    ping_timeout_ms: int | None = None,
+) -> messaging.Totem:
     given = {link.number: link for link in totem.links}
     links = [given.get(number, messaging.LinkSettings(number=number)) for number in range(link_count)]
-    totem = replace(totem, settings=(("hold", HOLD_MS), *totem.settings))
-    if link_count == 1:
-        only = replace(links[0], ping_timeout_ms=PAIR_ONE_LINK_PING_TIMEOUT_MS)
-        return replace(totem, consensus_ms=PAIR_ONE_LINK_CONSENSUS_MS, links=(only,))
-    quick = tuple(replace(link, ping_interval_ms=QUICK_PING_INTERVAL_MS) for link in links)
-    return replace(totem, consensus_ms=PAIR_LINKS_CONSENSUS_MS, links=quick)
+    return replace(
+        totem,
+        consensus_ms=consensus_ms,
+        settings=(("hold", HOLD_MS), *totem.settings),
+        links=tuple(
+            replace(link, ping_interval_ms=ping_interval_ms, ping_timeout_ms=ping_timeout_ms)
+            for link in links
+        ),
+    )
 
 
 def read_base_totem_settings(root: Element) -> messaging.Totem:
@@ -268,6 +311,7 @@ def read_base_totem_settings(root: Element) -> messaging.Totem:
         hash=digest if digest in HASHES else default.hash,
         settings=add_token_hold_default(read_passthrough_settings(root)),
         links=_read_links(totem),
+        stall_tolerance_ms=read_stall_tolerance_ms(root),
     )
 
 

@@ -26,6 +26,7 @@ REASONS_SINCE = 3  # reasons are encoded as codes instead of English strings
 STORAGE_SINCE = 3  # DLM, shared LVM, the quorum disk and fencing by disk
 STORE_SINCE = 3  # the durable store
 TWO_NODE_TIMERS_SINCE = 3  # a short consensus timeout for two nodes
+STALL_TOLERANCE_SINCE = 6  # the timers can be derived from stall_tolerance
 AGENT_FAILURE_SINCE = 4  # a failed agent call is reported as fields beside its text
 CONFIRMED_STOP_SINCE = 4  # an operator confirms a stop, and a service causes at most one fencing
 DECLARATION_SINCE = 4  # an operator declares which data are the database

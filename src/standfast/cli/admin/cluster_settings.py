@@ -32,7 +32,7 @@ defaults.TYPE.PARAMETER is a default for all resources of a type. \
 logging.SUBSYSTEM.NAME applies to one part of corosync. \
 Services have no cluster-wide defaults; change all of them with "standfast service set --all".
 
-  standfast config set token=5000 fence_daemon.post_join_delay=60
+  standfast config set stall_tolerance=10s fence_daemon.post_join_delay=60
   standfast config set defaults.fs.force_unmount=1
   standfast config set event.page.class=node event.page.file=/etc/cluster/page.py"""
 _LINK = Argument("<number>", "The number of the link", convert=int)

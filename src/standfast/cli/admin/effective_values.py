@@ -5,7 +5,7 @@ from collections.abc import Iterator, Mapping
 from standfast.cli.config.installed_agents import query_agent_metadata
 from standfast.command_line.declaration import Option
 from standfast.conf.corosync.quorum import compute_expected_votes
-from standfast.conf.corosync.timers import compute_effective_token_ms, tune_timers
+from standfast.conf.corosync.timers import compute_effective_token_ms, compute_stall_tolerance_ms, tune_timers
 from standfast.conf.load import load_document
 from standfast.conf.model import walk_resources
 from standfast.conf.syntax.document import Document
@@ -33,6 +33,7 @@ def compute_cluster_settings(document: Document) -> dict[str, str]:
     cluster = tune_timers(loaded)
     messaging, totem, fencing = cluster.messaging, cluster.messaging.totem, cluster.fence_daemon
     values = {
+        "totem.stall_tolerance": f"{compute_stall_tolerance_ms(cluster) // 100 / 10:g}s",
         "totem.token": cluster.token_ms,
         "totem.token_coefficient": totem.token_coefficient_ms,
         "totem.consensus": totem.consensus_ms or compute_effective_token_ms(cluster) * 12 // 10,

@@ -51,5 +51,5 @@ def assess_stall(stall: Stall | None, tolerance_ms: int) -> Finding:
     what = f"the longest in {DAYS} days was {stall.ms / 1000:.1f} s ({stall.node}, {when}), and {limit}"
     if stall.ms < WARNING_RATIO * tolerance_ms:
         return Finding(Grade.OK, "stalls", what)
-    remedy = "remove the cause (snapshots, swapping, an overloaded host), or raise the token: standfast config set token=MS"
+    remedy = "remove the cause (snapshots, swapping, overload), or run: standfast config set stall_tolerance=SECONDS"
     return Finding(Grade.WARNING, "stalls", what, remedy)

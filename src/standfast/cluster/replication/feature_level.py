@@ -60,6 +60,7 @@ from standfast.wire.protocol_versions import (
     NODE_MAINTENANCE_SINCE,
     POWER_PROBE_SINCE,
     REPLICATION_CHECK_SINCE,
+    STALL_TOLERANCE_SINCE,
     STORAGE_SINCE,
     STORE_SINCE,
 )
@@ -153,6 +154,8 @@ def _list_config_features(config: Cluster) -> Iterator[Requirement]:
         yield Requirement(BALANCER_SINCE, f"cluster.conf sets {setting} for a load balancer")
     if uses_copy_purposes(config):
         yield Requirement(COPY_PURPOSES_SINCE, "cluster.conf sets nosync or noread")
+    if config.messaging.totem.stall_tolerance_ms:
+        yield Requirement(STALL_TOLERANCE_SINCE, "cluster.conf sets stall_tolerance")
     if config.iscsi_imports:
         yield Requirement(STORAGE_SINCE, "cluster.conf imports iSCSI disks")
     if config.storage:

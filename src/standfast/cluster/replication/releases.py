@@ -143,6 +143,7 @@ FIELDS_SINCE: dict[str, int] = {
     "FenceDomain.device_changes": 4,
     "FenceDaemon.power_probe": 4,
     "Totem.is_tunable": 4,
+    "Totem.stall_tolerance_ms": 6,
     "Request.requester": 4,
     "ServiceRecord.agent_failure": 4,
     "FailCount.agent_failure": 4,

@@ -12,10 +12,12 @@ from standfast.conf.build import PAIR_JOIN_S
 from standfast.conf.checks.findings import Finding, SourcePosition, error, warning
 from standfast.conf.checks.grammar_checks import report_ignored_setting
 from standfast.conf.checks.settings_without_effect import PARTLY_IMPLEMENTED
+from standfast.conf.corosync.stall_tolerance import TOLERANCE_S_MAX, TOLERANCE_S_MIN
 from standfast.conf.corosync.timers import PONGS, compute_ping_timers
 from standfast.conf.messaging import PORT_DEFAULT
 from standfast.conf.messaging_build import (
     SUBSYSTEMS,
+    TIMER_SETTINGS,
     compute_default_consensus_ms,
     list_node_elements,
     read_effective_token_ms,
@@ -24,6 +26,7 @@ from standfast.conf.messaging_build import (
     read_link_settings,
     read_number_attribute,
     read_number_or_default,
+    read_stall_tolerance_ms,
     read_text_attribute,
     read_totem,
 )
@@ -55,6 +58,9 @@ def check_timers(root: Element) -> Iterator[Finding]:
     """Yield the timers that do not fit each other."""
     totem = root.find_child("totem")
     if totem is None:
+        return
+    if read_text_attribute(totem, "stall_tolerance"):
+        yield from _check_stall_tolerance(root, totem)
         return
     least = compute_default_consensus_ms(root)
     consensus_ms = read_number_attribute(totem, "consensus")
@@ -89,6 +95,33 @@ def check_timers(root: Element) -> Iterator[Finding]:
 
     for interface in totem.elements("interface"):
         yield from _check_ping_timers(root, interface)
+
+
+def _check_stall_tolerance(root: Element, totem: Element) -> Iterator[Finding]:
+    if read_stall_tolerance_ms(root) is None:
+        yield error(
+            totem.spot,
+            "I94",
+            f'stall_tolerance "{totem.get("stall_tolerance")}" is not a time from {TOLERANCE_S_MIN}s to '
+            f"{TOLERANCE_S_MAX}s; for example, run: standfast config set stall_tolerance=3s",
+        )
+    yield from _refuse_explicit_timers(totem, (*TIMER_SETTINGS, "heartbeat_failures_allowed"), "config set")
+    for interface in totem.elements("interface"):
+        pings = ("knet_ping_interval", "knet_ping_timeout", "knet_pong_count")
+        yield from _refuse_explicit_timers(
+            interface, pings, f"cluster link set {read_link_number(interface) or 0}"
+        )
+
+
+def _refuse_explicit_timers(element: Element, names: tuple[str, ...], command: str) -> Iterator[Finding]:
+    if given := [name for name in names if read_text_attribute(element, name)]:
+        removal = " ".join(f"{name}=" for name in given)
+        yield error(
+            element.spot,
+            "I94",
+            f"stall_tolerance sets all timers and cannot be combined with {', '.join(given)}; "
+            f'first run "standfast {command} {removal}" or "standfast config set stall_tolerance="',
+        )
 
 
 def _check_ping_timers(root: Element, interface: Element) -> Iterator[Finding]:

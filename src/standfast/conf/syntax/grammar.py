@@ -173,6 +173,7 @@ SHAPES = {
     "cman/altmulticast": ElementSchema({"addr": OWN, "port": OWN, "ttl": INTEGER}, once=True),
     "totem": ElementSchema(
         {
+            "stall_tolerance": OWN,
             "token": AttributeSchema(AttributeType.INTEGER, least=1, most=TIMER_MS_MAX),
             "token_coefficient": _TIMER,
             "join": _LONG_TIMER,

@@ -57,6 +57,7 @@ _LABELS = {
     "rrp_mode": "Link mode",
     "skip_undefined": "Skip nodes without fencing",
     "status_child_max": "Concurrent checks",
+    "stall_tolerance": "Stall tolerance",
     "status_poll_interval": "Check interval (s)",
     "tls": "TLS",
     "to_logfile": "Log to a file",
@@ -113,6 +114,10 @@ SECTIONS = (
         about="Failure detection timeouts and network settings",
         effect=ActivationTime.NOW,
         settings={
+            "stall_tolerance": (
+                "Longest stall of a node that causes no failover, from 2s to 120s. It replaces all other timers",
+                "4.5s with two nodes, 5.9s with three",
+            ),
             "token": (
                 "Time until an unresponsive node is declared lost, in ms",
                 "3000 with two nodes, about 2300 with more",
@@ -134,7 +139,7 @@ SECTIONS = (
             "keyfile": _KEYFILE,
         },
         apart=frozenset({"rrp_mode", "crypto_cipher", "crypto_hash", "netmtu", "keyfile"}),
-        usual=frozenset({"token", "rrp_mode"}),
+        usual=frozenset({"stall_tolerance", "token", "rrp_mode"}),
     ),
     Section(
         name="fence_daemon",

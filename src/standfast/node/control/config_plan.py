@@ -15,6 +15,7 @@ from standfast.conf.instances import get_configured_name, is_primary, list_insta
 from standfast.conf.model import Cluster
 from standfast.conf.syntax.document import Document
 from standfast.conf.syntax.parse import parse_or_report
+from standfast.fencing.failover_time import describe_failover_time
 from standfast.ids import NodeId, ServiceName
 from standfast.node.agreed_timers import get_effective_config
 from standfast.resources.legacy.reconfig import restrict_reconfig
@@ -52,7 +53,7 @@ def plan_config_update(
         if isinstance(before, Document) and isinstance(after, Document)
         else ()
     )
-    messaging = describe_reloadable_changes(get_effective_config(state), cluster) if on_corosync else ()
+    messaging = _describe_corosync_changes(get_effective_config(state), cluster) if on_corosync else ()
     needs = (
         *plan.needs,
         *dict.fromkeys(_list_new_findings(old, new)),
@@ -85,6 +86,10 @@ def list_missing_journals(state: ClusterState | None, new: Cluster) -> list[str]
     return list_journal_warnings(
         (item for member in state.members for item in member.storage), len(new.nodes)
     )
+
+
+def _describe_corosync_changes(old: Cluster, new: Cluster) -> tuple[str, ...]:
+    return (*describe_failover_time(old, new), *describe_reloadable_changes(old, new))
 
 
 def _build_trees_for_owner_release(state: ClusterState, forest: ServiceTrees) -> Trees:

@@ -118,6 +118,7 @@ VALUES = {  # where the type does not imply a valid value
     "nodeid": "9",
     "two_node": "0",
     "consensus": "9000",
+    "stall_tolerance": "3s",
     "token": "5000",
     "tko": "10",
     "depend": "db",

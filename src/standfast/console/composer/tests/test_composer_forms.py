@@ -287,6 +287,7 @@ VALUES = {
     "expected_votes": "2",
     "port": "5407",
     "keyfile": "/etc/cluster/other",
+    "stall_tolerance": "3s",
     "token": "5000",
     "token_coefficient": "700",
     "consensus": "9000",

@@ -1,0 +1,48 @@
+"""`stall_tolerance` in a running cluster: the plan, watchdog leases and earlier releases."""
+
+import pytest
+
+from standfast.cluster.replication.feature_level import find_config_feature_level
+from standfast.conf.corosync import release_defaults
+from standfast.conf.fencing.self_fencing import find_plan
+from standfast.conf.load import load
+from standfast.fencing.failover_time import compute_failover_delay_ms, describe_failover_time
+
+
+def read(tolerance):
+    fence = '<fence><method name="1"><device name="w"/></method></fence>'
+    nodes = "".join(f'<clusternode name="n{n}" nodeid="{n}">{fence}</clusternode>' for n in (1, 2, 3))
+    totem = f'<totem stall_tolerance="{tolerance}"/>' if tolerance else ""
+    text = (
+        f'<cluster name="c" config_version="1">{totem}<clusternodes>{nodes}</clusternodes>'
+        '<fencedevices><fencedevice name="w" agent="fence_watchdog" lease="1"/></fencedevices></cluster>'
+    )
+    return load("f", text.encode())
+
+
+def test_plan_gives_the_failover_time_and_the_limit_of_the_watchdog():
+    default, short, long = (read(tolerance).cluster for tolerance in ("", "3s", "30s"))
+    detection, fencing = describe_failover_time(default, short)
+    assert detection.startswith("failover begins 3.2 s after a node fails (currently 6.2 s)")
+    assert "watchdog fencing" in fencing
+    assert "a watchdog still resets" in list(describe_failover_time(default, long))[-1]
+    assert not list(describe_failover_time(short, short))
+
+
+@pytest.mark.parametrize("tolerance", ["2s", "120s"])
+def test_lease_of_the_survivors_outlasts_the_detection(tolerance):
+    cluster = read(tolerance).cluster
+    assert find_plan(cluster, 1).lease_ms > compute_failover_delay_ms(cluster)
+
+
+@pytest.mark.parametrize(
+    "adapt",
+    [
+        release_defaults.apply_first_release_defaults,
+        release_defaults.apply_second_release_defaults,
+        release_defaults.apply_current_defaults,
+    ],
+)
+def test_earlier_releases_are_excluded_because_they_would_use_other_timers(adapt):
+    loaded = read("3s")
+    assert find_config_feature_level(adapt(loaded.cluster, loaded.document.root)).level == 6
