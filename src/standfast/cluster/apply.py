@@ -5,7 +5,7 @@ An entry that does not match the state (an older generation, another incarnation
 Before: the entry is the next one of the log, and its sender is synced in the current view.
 After: `index` has risen by one, unless an older member cannot read the entry. Cluster time has not decreased. A request that
 has left `requests` has an outcome. A node leaves a service's `may_run_on` only on evidence that it runs no part
-of it, such as its own report or its fencing.
+of it, such as its own report or its fencing. The only exception is a service with requires="quorum".
 
 The result depends only on the state and the entry. A change to it must be gated on `state.protocol`, because members
 of earlier releases apply the same entries and compare digests.
@@ -20,6 +20,7 @@ from standfast.cluster.attributes.facts import AttributesWritten, apply_attribut
 from standfast.cluster.config import activation, staging
 from standfast.cluster.direct_requests import DIRECT_REQUESTS
 from standfast.cluster.fencing.distrusted_devices import apply_check_report, record_device_evidence
+from standfast.cluster.fencing.service_release import release_services
 from standfast.cluster.fencing.victim_last_report import describe_last_report
 from standfast.cluster.health_entries import EndpointsReported, HealthReported, LinksAndMountsReported
 from standfast.cluster.locks.facts import LockFact, apply_lock_fact
@@ -274,6 +275,8 @@ def _apply_proposal(
             return membership.begin_epoch(state, proposal, coordinator, view_id)
         case cluster_proposal.DeclareVictim():
             return membership.declare_fence_victim(state, proposal)
+        case cluster_proposal.ReleaseServices():
+            return release_services(state, proposal)
         case cluster_proposal.Tick(protocol=protocol) if protocol:
             return membership.negotiate_protocol(state, protocol)
         case cluster_proposal.Refuse() | cluster_proposal.Tick():

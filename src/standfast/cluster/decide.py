@@ -11,6 +11,8 @@ from standfast.cluster.config.update_policy import (
     propose_distribution_end,
 )
 from standfast.cluster.entry import Hello, Joiner
+from standfast.cluster.fencing.fence_waivers import is_node_fencing_required
+from standfast.cluster.fencing.service_release import list_release_deadlines_ms, propose_releases
 from standfast.cluster.full_stop import propose_halt_step
 from standfast.cluster.impairment import can_be_fenced, may_fence_impaired_node
 from standfast.cluster.leaving import (
@@ -94,6 +96,7 @@ class CoordinatorView(Struct, frozen=True, kw_only=True):
     synced: tuple[NodeId, ...]
     hellos: tuple[Hello, ...]
     hung: tuple[NodeId, ...] = ()  # as in View
+    may_take_over: bool = True  # False while one of two nodes has not confirmed its link and its router
 
 
 def decide(
@@ -111,8 +114,9 @@ def decide(
     Before: this node coordinates a quorate view. After: nothing has changed. Proposals take effect only when the log
     delivers them, and `apply` drops those that are stale by then, so a decision may be lost or repeated.
 
-    The first four cases return alone, because every other proposal depends on their result: which members the epoch
-    has, which records they can read, whether maintenance mode allows anything, and whether the cluster stops.
+    The first five cases return alone, because every other proposal depends on their result: which members the epoch
+    has, which records they can read, whether maintenance mode allows anything, which services still wait for a
+    victim, and whether the cluster stops.
     """
     if state.begun_view != view.view_id:
         return (
@@ -140,6 +144,8 @@ def decide(
             *_decide_cluster_requests(state, view, now_ms),
             *propose_distribution_end(state, now_ms),
         )
+    if state.fence.victims and (releases := _propose_releases(state, view, now_ms)):
+        return releases
     if state.halt is not None and (step := propose_halt_step(state)):
         return (step,)
     proposals: list[Proposal] = [
@@ -254,6 +260,7 @@ def find_next_deadline_ms(state: ClusterState, now_ms: int) -> int | None:
         deadlines += [
             fencing.next_deadline_ms(state.fence, now_ms) if state.fence.victims else None,
             coordinator_decisions.next_deadline_ms(state.services, now_ms),
+            *(list_release_deadlines_ms(state) if state.fence.victims else ()),
             find_next_recovery_ms(state),
             find_next_probation_end_ms(state.services, now_ms),
             find_next_failback_ms(state, now_ms),
@@ -262,6 +269,20 @@ def find_next_deadline_ms(state: ClusterState, now_ms: int) -> int | None:
         deadlines += (m.away_until_ms for m in state.members if m.status is MemberStatus.AWAY)
     known = [deadline for deadline in deadlines if deadline is not None and deadline > now_ms]
     return min(known) if known else None
+
+
+def _propose_releases(state: ClusterState, view: CoordinatorView, now_ms: int) -> tuple[Proposal, ...]:
+    """Propose to release services from the victims that are not about to rejoin. A full stop takes nothing over."""
+    if not view.may_take_over and state.halt is None:
+        return ()
+    returning = {joiner.nodeid for joiner in list_joiners(state, view)}
+    return tuple(one for one in propose_releases(state, view.hosts, now_ms) if one.nodeid not in returning)
+
+
+def _should_attempt_fencing(state: ClusterState, nodeid: NodeId) -> bool:
+    """Return True if a victim has a fence method, or if the lack of one must be reported as a failure."""
+    node = state.node(nodeid)
+    return bool(node and node.methods) or is_node_fencing_required(state, nodeid)
 
 
 def _propose_fencing(
@@ -283,7 +304,9 @@ def _propose_fencing(
     returning = {joiner.nodeid for joiner in list_joiners(state, view)}
     fencers = tuple(sorted(able, key=lambda nodeid: (nodeid != me, nodeid)))
     proposals = fencing.propose_fencing(state.fence, state.config.nodes, fencers, now_ms)
-    return tuple(proposal for proposal in proposals if proposal.nodeid not in returning)
+    return tuple(
+        p for p in proposals if p.nodeid not in returning and _should_attempt_fencing(state, p.nodeid)
+    )
 
 
 def _declare_overdue_nodes_victims(

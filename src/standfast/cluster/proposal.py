@@ -25,6 +25,14 @@ class DeclareVictim(Struct, frozen=True, tag=True, kw_only=True):
     because: Reason
 
 
+class ReleaseServices(Struct, frozen=True, tag=True, kw_only=True):
+    """Let the services with requires="quorum" fail over from a victim, which remains one for everything else."""
+
+    nodeid: NodeId
+    generation: int  # of the victim
+    because: Reason
+
+
 class Refuse(Struct, frozen=True, tag=True, kw_only=True):
     """Refuse a joining node. Its daemon exits with the message `because`."""
 
@@ -207,6 +215,7 @@ RequestProposal = (  # carries out an operator's request
 Proposal = (
     BeginEpoch
     | DeclareVictim
+    | ReleaseServices
     | Refuse
     | Evict
     | BeginStaging

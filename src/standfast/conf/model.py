@@ -142,6 +142,7 @@ class Service(Struct, frozen=True, kw_only=True, gc=False):
     demand: Amounts = ()
     on_fail: OnFail = OnFail.RECOVER
     failback_delay_s: int = 0
+    requires_fencing: bool = True  # False: requires="quorum"
 
 
 class EventScript(Struct, frozen=True, kw_only=True, gc=False):
@@ -193,3 +194,9 @@ class Cluster(Struct, frozen=True, kw_only=True, gc=False):
     iscsi_imports: tuple[str, ...] = ()  # the names of the disks that every node imports
     storage: tuple[StorageFeature, ...] = ()  # the enabled features
     dlm: Dlm | None = None  # None unless enabled
+
+
+def is_fencing_required(config: Cluster) -> bool:
+    """Return False if there are services, all have requires="quorum", and no shared storage is enabled."""
+    services = config.rm.services
+    return not services or config.dlm is not None or any(service.requires_fencing for service in services)

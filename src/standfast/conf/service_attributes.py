@@ -77,6 +77,15 @@ SERVICE_ATTRIBUTES = (
         AttributeSchema(AttributeType.WORD, tuple(_FAILURE_RESPONSES)),
         parse=lambda text: _FAILURE_RESPONSES.get(text.strip(BLANKS).lower()),
     ),
+    ServiceAttribute(
+        "requires",
+        "What a failover from a lost node waits for: fencing, or only quorum (the service may then run twice)",
+        AttributeSchema(AttributeType.WORD, ("fencing", "quorum")),
+        "fencing",
+        parse=lambda text: text.strip(BLANKS).lower() != "quorum",
+        field="requires_fencing",
+        is_for_vm=False,
+    ),
     ServiceAttribute("depend", "Service that this service depends on", parse=parse_dependency),
     ServiceAttribute(
         "depend_mode",

@@ -58,6 +58,7 @@ class Victim(Struct, frozen=True, kw_only=True):
     heard_s: int = 0  # Unix time at which the node was last seen; 0: never
     watchdog_ms: int = 0  # timeout of the node's armed watchdog when it was lost; 0: none
     told: Reason = NO_REASON  # the node's last report
+    is_released: bool = False  # services with requires="quorum" have ceased to wait for it
     deferral: str = (
         ""  # if `last_failure` is a deferral by a node that could serve nothing, the name of its cause
     )

@@ -67,6 +67,7 @@ REMOVAL_LEAVE_SINCE = 5  # the removal of a node excludes other changes of the m
 NODE_MAINTENANCE_SINCE = 5  # the cluster enforces the maintenance of a node, and every unfreeze probes first
 DISABLE_REASON_SINCE = 6  # a restart of all daemons keeps the failure that has disabled a service
 ROUTER_VERDICT_SINCE = 6  # the router decides between the owner of an endpoint and its only observer
+REQUIRES_QUORUM_SINCE = 6  # a service can fail over from a node that has not been fenced
 PROBATION_SINCE = 6  # a failed service has recovered only when it answers or has stayed up
 GUEST_DISKS_SINCE = 6  # the cluster stores which disk images of a guest are outdated
 GUEST_STANDBY_SINCE = 6  # a standby does not stop a guest whose migration has failed

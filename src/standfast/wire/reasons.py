@@ -333,6 +333,7 @@ class ReasonCode(Enum):
     TEXT = "{text}"
 
 
+OWNER_LOST = ReasonCode.TEXT(text="its node was lost, and it requires only quorum")
 DAEMON_HUNG = ReasonCode.TEXT(text="its daemon does not answer, although its corosync does")
 DISABLING_FAILURES = frozenset(
     {

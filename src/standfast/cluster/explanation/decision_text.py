@@ -30,6 +30,7 @@ _ServiceAction = (
 )
 _NodeAction = (
     cluster_proposal.DeclareVictim
+    | cluster_proposal.ReleaseServices
     | cluster_proposal.Refuse
     | cluster_proposal.Evict
     | cluster_proposal.BeginLeave
@@ -100,6 +101,8 @@ def _describe_node_proposal(proposal: _NodeAction, state: ClusterState) -> Decis
             text = f"fence it from {state.name_of(by)}{again}"
         case cluster_proposal.DeclareVictim():
             text = "it is lost and must be fenced"
+        case cluster_proposal.ReleaseServices():
+            text = "services that require only quorum no longer wait for it"
         case cluster_proposal.Refuse():
             text = "it is not allowed to join"
         case cluster_proposal.Evict():

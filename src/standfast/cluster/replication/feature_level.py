@@ -60,6 +60,7 @@ from standfast.wire.protocol_versions import (
     NODE_MAINTENANCE_SINCE,
     POWER_PROBE_SINCE,
     REPLICATION_CHECK_SINCE,
+    REQUIRES_QUORUM_SINCE,
     STALL_TOLERANCE_SINCE,
     STORAGE_SINCE,
     STORE_SINCE,
@@ -150,6 +151,8 @@ def _list_config_features(config: Cluster) -> Iterator[Requirement]:
         yield Requirement(REPLICATION_CHECK_SINCE, "cluster.conf has a replication check")
     if any(service.failback_delay_s for service in config.rm.services):
         yield Requirement(FAILBACK_DELAY_SINCE, "cluster.conf sets failback_delay")
+    if not all(service.requires_fencing for service in config.rm.services):
+        yield Requirement(REQUIRES_QUORUM_SINCE, "cluster.conf sets requires=quorum")
     if setting := find_protocol_5_setting(config.rm):
         yield Requirement(BALANCER_SINCE, f"cluster.conf sets {setting} for a load balancer")
     if uses_copy_purposes(config):

@@ -198,5 +198,5 @@ def _awaits_restarting_daemon(state: ClusterState) -> bool:
     return any(
         not victim.attempts and get_record(state.store, MEMBER, str(victim.nodeid)).value not in ("", LOST)
         for victim in state.fence.victims
-        if victim.incarnation is None
+        if victim.incarnation is None and not victim.is_released
     )

@@ -194,7 +194,7 @@ LIFETIMES: Mapping[str, Mapping[str, Lifetime]] = {
     "Victim": {
         **_declare(
             Rebuilt("startup fencing, which begins again"),
-            "nodeid generation reason since_ms hold_until_ms pause_ms attempt attempts due_ms view_id",
+            "nodeid generation reason since_ms hold_until_ms pause_ms attempt attempts due_ms view_id is_released",
         ),
         **_declare(
             Lost("without them the node must be fenced, or report an inventory"),

@@ -55,6 +55,7 @@ from standfast.cluster.store.restart_records import (
 )
 from standfast.cluster.store.store_replication import write_record, write_record_if_changed
 from standfast.cluster.store.stored_nodes import list_added_nodes, record_nodes, release_returned_nodes
+from standfast.cluster.store.stored_waivers import record_waivers
 from standfast.conf.model import Cluster
 from standfast.ids import NodeId
 from standfast.membership.quorum import Ballot, is_durable_majority
@@ -92,7 +93,7 @@ def record_changes(before: ClusterState, state: ClusterState) -> ClusterState:
         state = _record_absences(state)
     elif state.halt or before.halt or before.distribution or before.protocol != state.protocol:
         state = record_nodes(state)
-    return record_restart_state(before, state)
+    return record_restart_state(before, record_waivers(before, state))
 
 
 def should_store_request(request: OperatorRequest, outcome: Outcome) -> bool:

@@ -220,6 +220,11 @@ def _may_be_running(record: ServiceRecord) -> bool:
     return record.state in RUNNING_STATES or bool(record.may_run_on)
 
 
+def collect_identifiers(definition: ResourceElement) -> frozenset[Identifier]:
+    """Return the identifiers of all resources in a service's definition."""
+    return _flatten(_collect_element_identities(definition))
+
+
 def _flatten(identities: Iterable[Identity]) -> frozenset[Identifier]:
     return frozenset(chain.from_iterable(identities))
 

@@ -1,0 +1,106 @@
+"""Decides which services may fail over from a lost node that has not been fenced, and whether anything else waits.
+
+The active configuration cannot decide that alone, because the lost node may have another one. The durable store therefore
+has a waiver for each node: what that node is known to hold only under requires="quorum".
+See docs/dev/decisions/requires-quorum.md.
+"""
+
+from collections.abc import Mapping
+from hashlib import sha256
+
+from msgspec import Struct, json
+
+from standfast.cluster.state import ClusterState
+from standfast.cluster.store.durable_store import WAIVER, decode_value, get_record
+from standfast.conf.instances import get_configured_name
+from standfast.conf.model import Cluster
+from standfast.fencing.domain import Victim
+from standfast.ids import NodeId, ServiceName
+from standfast.services.identity_cache import cache_by_identity
+from standfast.services.instance_index import index_instances
+from standfast.services.state.handover import collect_identifiers
+from standfast.services.state.restart_needed import resolve_definitions
+from standfast.wire.protocol_versions import REQUIRES_QUORUM_SINCE
+
+
+class Waiver(Struct, frozen=True, omit_defaults=True):
+    """What may start elsewhere before a node has been fenced. The default is nothing."""
+
+    keys: frozenset[str] = frozenset()  # of services with requires="quorum"; see `index_service_keys`
+    is_total: bool = False  # the node holds nothing that requires fencing
+
+
+NO_WAIVER = Waiver()
+
+
+@cache_by_identity
+def index_service_keys(config: Cluster) -> Mapping[ServiceName, frozenset[str]]:
+    """Return each service's name and resource identifiers. The latter are hashed, since commands may have secrets."""
+    return {
+        name: frozenset(
+            {name, *(sha256(json.encode(one)).hexdigest()[:16] for one in collect_identifiers(tree))}
+        )
+        for name, tree in resolve_definitions(config.rm).items()
+    }
+
+
+@cache_by_identity
+def build_waiver(config: Cluster) -> Waiver:
+    """Return the waiver of a node that runs nothing but the services of this configuration."""
+    names = [service.name for service in config.rm.services if not service.requires_fencing]
+    keys = frozenset(key for name in names for key in index_service_keys(config)[name])
+    return Waiver(keys, is_total=len(names) == len(config.rm.services))
+
+
+def has_quorum_services(config: Cluster) -> bool:
+    """Return True if any service has requires="quorum"."""
+    return bool(build_waiver(config).keys)
+
+
+def requires_fencing(config: Cluster, name: ServiceName) -> bool:
+    """Return True unless the service or instance is configured with requires="quorum"."""
+    return get_configured_name(name) not in build_waiver(config).keys
+
+
+def read_waiver(state: ClusterState, nodeid: NodeId) -> Waiver:
+    """Return a node's stored waiver."""
+    return decode_value(get_record(state.store, WAIVER, state.name_of(nodeid)), Waiver) or NO_WAIVER
+
+
+def list_releasable_services(state: ClusterState, nodeid: NodeId) -> list[ServiceName]:
+    """Return the instances that may be running on a node, and need not wait for its fencing once it is lost."""
+    waiver = _read_effective_waiver(state, nodeid)
+    if waiver == NO_WAIVER:
+        return []
+
+    def is_waived(name: ServiceName) -> bool:
+        service, configured = index_instances(state.config).get(name), get_configured_name(name)
+        if service is None:
+            return waiver.is_total or configured in waiver.keys
+        return not service.requires_fencing and (
+            waiver.is_total or index_service_keys(state.config)[configured] <= waiver.keys
+        )
+
+    return [r.name for r in state.services if nodeid in r.may_run_on and is_waived(r.name)]
+
+
+def is_node_fencing_required(state: ClusterState, nodeid: NodeId) -> bool:
+    """Return True if a service, a lock or shared storage requires the fencing of this node once it is lost."""
+    return (
+        not build_waiver(state.config).is_total
+        or not _read_effective_waiver(state, nodeid).is_total
+        or state.config.dlm is not None
+        or any(member.uses_locks or member.uses_dlm for member in state.members)
+    )
+
+
+def list_blocking_victims(state: ClusterState) -> tuple[Victim, ...]:
+    """Return the victims whose fencing something requires. The others are merely offline."""
+    return tuple(victim for victim in state.fence.victims if is_node_fencing_required(state, victim.nodeid))
+
+
+def _read_effective_waiver(state: ClusterState, nodeid: NodeId) -> Waiver:
+    """Return a node's waiver, unless requires="quorum" is not in use: a cluster without services fences as usual."""
+    waiver = read_waiver(state, nodeid)
+    is_used = waiver.keys or has_quorum_services(state.config)
+    return waiver if is_used and state.protocol >= REQUIRES_QUORUM_SINCE else NO_WAIVER

@@ -1,0 +1,68 @@
+"""Releases the services with requires="quorum" from a lost node, without waiting for its fencing.
+
+Part of `decide` and `apply`. See docs/dev/decisions/requires-quorum.md.
+"""
+
+from collections.abc import Collection
+
+from msgspec.structs import replace
+
+from standfast.cluster.fencing.fence_waivers import list_releasable_services
+from standfast.cluster.proposal import ReleaseServices
+from standfast.cluster.state import GRACE_MS, ClusterState
+from standfast.fencing.domain import Victim, update_victim
+from standfast.ids import NodeId, ServiceName
+from standfast.services.state.failed_nodes import forget_departed_node
+from standfast.services.state.record import ServiceRecord, ServiceState
+from standfast.services.state.transitions import mark_gone_from_node, update_state_dependent_fields
+from standfast.wire.reasons import EXPULSIONS, LAST_SEEN_STOPPING, OWNER_LOST
+
+
+def propose_releases(state: ClusterState, hosts: Collection[NodeId], now_ms: int) -> list[ReleaseServices]:
+    """Propose the releases that are due. A node among `hosts` that has not joined yet gets time to start its daemon."""
+    return [
+        ReleaseServices(nodeid=victim.nodeid, generation=victim.generation, because=victim.reason)
+        for victim in state.fence.victims
+        if (victim.incarnation or victim.nodeid not in hosts or now_ms >= victim.since_ms + GRACE_MS)
+        and list_due_services(state, victim)
+    ]
+
+
+def list_release_deadlines_ms(state: ClusterState) -> list[int]:
+    """Return the cluster times at which `propose_releases` stops waiting for a daemon."""
+    unseen = (victim for victim in state.fence.victims if victim.incarnation is None)
+    return [victim.since_ms + GRACE_MS for victim in unseen if list_due_services(state, victim)]
+
+
+def list_due_services(state: ClusterState, victim: Victim) -> set[ServiceName]:
+    """Return the instances to release from a victim. If it has rejoined, its own reports count instead."""
+    if state.member(victim.nodeid) is not None or victim.told == LAST_SEEN_STOPPING:
+        return set()
+    names = set(list_releasable_services(state, victim.nodeid))
+    node = state.node(victim.nodeid)
+    if names and victim.reason.code in EXPULSIONS and node is not None and node.methods:
+        # `on_fail` or `hardrecovery` has asked for this fencing.
+        names -= {record.name for record in state.services if record.state is ServiceState.FAILED}
+    return names
+
+
+def release_services(state: ClusterState, proposal: ReleaseServices) -> ClusterState:
+    """Apply a release. The services are chosen again, because the configuration may have changed since the proposal."""
+    victim = state.fence.victim(proposal.nodeid)
+    if (
+        victim is None
+        or victim.generation != proposal.generation
+        or not (names := list_due_services(state, victim))
+    ):
+        return state
+
+    def release(record: ServiceRecord) -> ServiceRecord:
+        record = forget_departed_node(record, victim.nodeid)
+        gone = mark_gone_from_node(record, victim.nodeid, OWNER_LOST, state.wall_s)
+        return update_state_dependent_fields(record, gone)
+
+    return replace(
+        state,
+        services=tuple(release(record) if record.name in names else record for record in state.services),
+        fence=update_victim(state.fence, replace(victim, is_released=True)),
+    )
