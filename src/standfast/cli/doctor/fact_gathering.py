@@ -108,7 +108,7 @@ def gather_facts(ask: DaemonRequestSender, environ: Mapping[str, str]) -> node_c
             paths_under(prefix), None if cluster is None else map_database_directories(cluster)
         ),
         offline_health=tuple(check_writable(prefix)) if status is None else (),
-        services=tuple(readiness.grade_results(_collect_readiness(ask, status, cluster, environ))),
+        services=tuple(readiness.grade_results(_collect_readiness(ask, status, cluster, environ), cluster)),
         storage_requirements=() if cluster is None else tuple(check_storage_requirements(cluster)),
         security_modes=() if prefix else tuple(check_security_modes(None if report is None else report.pid)),
         watchdog_setting=watchdog,

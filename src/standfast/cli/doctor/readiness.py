@@ -5,6 +5,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 
 from standfast.cli.doctor.findings import Finding, Grade
+from standfast.conf.model import Cluster, walk_resources
 from standfast.decoding import from_json
 from standfast.errors import UnreachableError
 from standfast.linux.programs import try_program
@@ -14,6 +15,8 @@ from standfast.wire.control.readiness import ANSWER_MARGIN_S, CHECK_S_MAX, Check
 from standfast.wire.readiness import CHECKER_MODULE, Readiness, ReadinessFinding, ServiceResult
 
 SUBJECT = "services"
+# Programs select faults by their subject, which is "packages" for all other resource types.
+_FAULT_SUBJECTS = {"lvm": "lvm", "script": "scripts", "iscsi-export": "iscsi", "iscsi-import": "iscsi"}
 
 Results = Mapping[str, Sequence[NodeFinding | ReadinessFinding]]
 """The findings of each service that this node has checked."""
@@ -53,7 +56,7 @@ def run_checker(conf_path: str, node: str, environ: Mapping[str, str]) -> Result
     return {one.name: one.findings for one in results}
 
 
-def grade_results(results: Results | None) -> Iterator[Finding]:
+def grade_results(results: Results | None, cluster: Cluster | None) -> Iterator[Finding]:
     """Yield an error for each fault. What is unknown is normal on a standby, unless it comes with a remedy."""
     if results is None:
         yield Finding(Grade.WARNING, SUBJECT, "they were not checked", "run as root: standfast service check")
@@ -61,10 +64,27 @@ def grade_results(results: Results | None) -> Iterator[Finding]:
     named = {service.removeprefix("service:"): results[service] for service in sorted(results)}
     if ready := [name for name, findings in named.items() if not findings]:
         yield Finding(Grade.OK, SUBJECT, f"ready: {', '.join(ready)}")
+    yield from _grade_volume_groups(results, cluster) if cluster else ()
     for name, findings in named.items():
         for one in findings:
             if one.readiness == Readiness.NOT_READY:
-                yield Finding(Grade.ERROR, SUBJECT, f"{name} is not ready: {one.cause}", one.remedy)
+                subject = _FAULT_SUBJECTS.get(one.resource.partition(":")[0].lower(), "packages")
+                yield Finding(Grade.ERROR, subject, f"{name} is not ready: {one.cause}", one.remedy)
             else:
                 grade = Grade.WARNING if one.remedy else Grade.OK
                 yield Finding(grade, SUBJECT, f"the readiness of {name} is unknown: {one.cause}", one.remedy)
+
+
+def _grade_volume_groups(results: Results, cluster: Cluster) -> Iterator[Finding]:
+    """Yield a finding for each volume group that has passed its check."""
+    shared = {one.get("name"): one for one in cluster.rm.resources if one.type == "lvm"}
+    groups = {
+        shared.get(element.get("ref"), element).get("vg_name") or ""
+        for service in cluster.rm.services
+        if service.name in results
+        if not any(one.resource.partition(":")[0] in ("", "lvm") for one in results[service.name])
+        for element in walk_resources((service.element,))
+        if element.type == "lvm"
+    }
+    for group in sorted(groups):
+        yield Finding(Grade.OK, "lvm", f"volume group {group} is visible on this node")

@@ -18,9 +18,12 @@ from standfast.cli.doctor.fact_gathering import (
     read_corosync_version,
 )
 from standfast.cli.doctor.node_checks import CorosyncKeyInfo, PortListener
+from standfast.cli.doctor.readiness import grade_results
 from standfast.cli.doctor.tests.well_node import CONF, WELL
+from standfast.cluster.tests.constrained_cluster import EMPTY_NODES, load_config
 from standfast.conf.corosync.ports import Port, Protocol
 from standfast.conf.load import load
+from standfast.wire.readiness import Readiness, ReadinessFinding
 
 pytestmark = pytest.mark.system
 
@@ -59,9 +62,9 @@ def test_doctor_shows_readiness_without_a_daemon(tmp_path: Path, monkeypatch: py
     <service name="c"><fs name="c" fstype="tmpfs" device="none" mountpoint="{tmp_path}/c"/>
     <script name="c" file="{tmp_path}/c/run"/></service>"""
     lines = doctor_of(tmp_path, monkeypatch, rm, grade="")
-    assert [" ".join(line.split()[:9]) for line in lines if line.split()[1] == "services"] == [
+    assert [" ".join(line.split()[:9]) for line in lines if line.split()[1] in ("services", "scripts")] == [
         "ok services ready: a",
-        "error services b is not ready: /gone/b is missing;",
+        "error scripts b is not ready: /gone/b is missing;",
         f"ok services the readiness of c is unknown: {tmp_path}/c/run",
     ]
 
@@ -161,3 +164,14 @@ def test_kernel_says_whether_the_clock_is_kept() -> None:
     program = "import ctypes; b = ctypes.create_string_buffer(512); print(ctypes.CDLL(None).adjtimex(b) != 5)"
     done = subprocess.run([sys.executable, "-c", program], capture_output=True, check=True, text=True)
     assert str(is_clock_synced()) == done.stdout.strip()
+
+
+@pytest.mark.parametrize(
+    ("resource", "expected"),
+    [("lvm:v", [("error", "lvm")]), ("nginx:w", [("ok", "lvm"), ("error", "packages")])],
+)
+def test_readiness_keeps_the_released_subjects(resource: str, expected: list[tuple[str, str]]) -> None:
+    rm = '<service name="a"><lvm name="v" vg_name="vg"/></service>'
+    fault = ReadinessFinding(readiness=Readiness.NOT_READY, resource=resource, cause="it is missing")
+    findings = grade_results({"service:a": [fault]}, load_config(rm, EMPTY_NODES).cluster)
+    assert [(one.grade, one.subject) for one in findings] == expected
