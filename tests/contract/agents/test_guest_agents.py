@@ -178,6 +178,20 @@ def test_guest_paused_by_an_io_error_is_an_outage_that_fails_no_monitor(bench: B
     assert (status, state.summary, state.is_outage) == (0, "paused (I/O error)", True)
 
 
+def test_unreachable_migration_address_gets_a_cause_and_a_remedy(bench: Bench, server: ForkServer) -> None:
+    bench.set_state({"guest1": "running (booted)"})
+    environment = {
+        "PATH": f"{bench.programs}:{os.environ['PATH']}",
+        "OCF_RESKEY_name": "guest1",
+        TARGET_VARIABLE: "gone",
+    }
+    _, exited, text = server.run(
+        RunAgent(id=1, agent="vm", operation="migrate", environment=tuple(environment.items()))
+    )
+    assert "No route to host; make gone reachable" in text
+    assert (exited.status, bench.state["guest1"]) == (150, "running (booted)")
+
+
 def test_guest_of_xen_migrates_to_xen(bench: Bench, server: ForkServer) -> None:
     bench.set_state({"guest1": "running (booted)"})
     environment = {

@@ -67,6 +67,7 @@ SETTLE_S_MAX = 5.0  # how long a check waits for an incoming migration
 ASK_AGAIN_S = 10.0  # interval between shutdown requests
 KILL_S_MAX = 10.0  # how long a guest may take to vanish once it is switched off
 PROGRAM_DEPTH = 10  # from this depth on, a status check runs status_program
+_UNREACHABLE = ("to connect", "connect to", "resolve", "no route to host", "cannot recv data")
 _POLL_S = 0.5
 _NOT_CLEARED = " is already "  # active, or being removed: part of it is left there from an earlier migration
 _NOT_FOR_SHUTDOWN = {"paused": "is paused", "crashed": "has crashed", ARRIVING: "is only partly migrated"}
@@ -264,6 +265,8 @@ def _migrate(env: Mapping[str, str], out: TextIO) -> int:
             forget_main_process(env)
             prevent_resume_at_boot(env)
             return Exit.SUCCESS
+        if any(words in refusal.lower() for words in _UNREACHABLE):
+            refusal += f"; make {target} reachable, or correct migration_uri or migration_mapping"
         log_line(out, f"vm:{name}: migration to {target} failed: {refusal}")
         return Exit.STILL_HERE if read_guest_state(env).state in RUNNING else Exit.GENERIC
     except ValueError as error:
