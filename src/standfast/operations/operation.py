@@ -32,6 +32,7 @@ class Context(Struct, frozen=True, kw_only=True):
     environ: Mapping[str, str]
     reporter: Reporter
     is_brief: bool = False  # a person reads the output, which need not keep its released texts
+    is_dry_run: bool = False  # `plan` also runs the checks that `execute` makes just before it acts
 
 
 class Operation(Protocol[Plan, Result_co]):

@@ -2,12 +2,13 @@
 
 import os
 import shutil
+import subprocess
 from pathlib import Path
 
 import pytest
 from tests.processes.daemon.rig import rig
 from tests.processes.daemon.test_everyday_commands import type_command
-from tests.processes.daemon.test_service_commands import run
+from tests.processes.daemon.test_service_commands import STANDFAST, run
 from tests.support.waiting import eventually
 
 from standfast.cli.rollout.cluster_client import ClusterClient
@@ -37,7 +38,11 @@ def test_missing_script_is_named_before_anything_stops():
         assert f"cannot start on {node.name}: /etc/no-such-script is missing" in shown
         assert f"cannot fail over to {other.name}: /etc/no-such-script is missing" in shown
         hidden = script.rename(script.with_suffix(".hidden"))
-        for command in ("service move web -n", f"node standby {node.name} -n", "cluster rollout -n -- true"):
+        for command in (
+            "service move web -n --force",
+            f"node standby {node.name} -n --force",
+            "cluster rollout -n -- true",
+        ):
             assert f"{other.name}: {script} is missing" in type_command(node, command)
         assert f"web cannot fail over to {other.name}: {script} is missing" in list_problems(node)
         assert Check.PROGRAMS in [one.check for one in node.status().health]
@@ -47,9 +52,17 @@ def test_missing_script_is_named_before_anything_stops():
             (f"service move web {other.name}", 239),
             ("service move web --json", 239),
             ("service restart web", 1),
+            ("service restart web -n", 1),
+            ("service move web -n --json", 1),
+            ("service ban web --yes", 1),
+            (f"drain {node.name} -n --json", 1),
             (f"node standby {node.name} --yes", 1),
         ):
             assert "nothing was stopped" in str(run(node, command, status))
+        for option, status in (("-r", 239), ("-R", 255)):
+            words = [Path(STANDFAST).with_name("clusvcadm"), option, "web"]
+            done = subprocess.run(words, env=node.environment, capture_output=True, text=True, check=False)
+            assert (done.returncode, "nothing was stopped" in done.stderr) == (status, True), done
         rollout = ClusterClient(make_daemon_client(node.environment))
         order = RolloutOrder(id="a", nodes=(node.name,), limit_s=60, settle_s=0)
         assert f"web cannot start on {other.name}" in rollout.find_failing_start(node.name, order)
@@ -72,6 +85,7 @@ def test_move_succeeds_only_if_the_service_starts_and_answers():
         other = cluster.other(node := cluster.owner("web"))
         run(node, "wait")
         program.unlink()
+        assert "job is skipped: job cannot start" in run(node, "service restart job web -n", 1)
         shown = run(node, "service restart job web", 1)
         assert ("nothing was stopped" in shown, "1 of 2 services done" in shown) == (True, True), shown
         assert "nothing was stopped" not in run(node, "service restart job --force", 1)

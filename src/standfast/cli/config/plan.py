@@ -6,9 +6,11 @@ from functools import partial
 from typing import TextIO
 
 from msgspec import json
+from msgspec.structs import replace
 
 from standfast.cli.config.plan_summary import summarize_plan
 from standfast.command_line.declaration import Argument, Invocation, Option
+from standfast.command_line.switchover_risks import check_config_plan
 from standfast.conf.checks.machine import FactCollector
 from standfast.conf.edit.change_text import describe_changes
 from standfast.conf.edit.diff import diff_configurations
@@ -233,6 +235,10 @@ def _renew_plan(args: Invocation, document: str, accepted: Plan, ask: DaemonRequ
 
 def _fetch_config_plan(file: str, document: str, ask: DaemonRequestSender) -> Plan:
     answer = ask(GetPlan(document), timeout_s=ANSWER_S_MAX)
-    if isinstance(answer, Plan):
-        return answer
-    raise StopError(*describe_refusal(file, answer))
+    if not isinstance(answer, Plan):
+        raise StopError(*describe_refusal(file, answer))
+    try:
+        check_config_plan(ask, answer)
+    except StandfastError as error:
+        return replace(answer, refusals=(*answer.refusals, str(error)))
+    return answer

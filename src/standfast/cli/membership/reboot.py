@@ -8,7 +8,7 @@ from typing import TextIO
 from standfast.cli.services.objections import render_warnings
 from standfast.cli.services.operation_runner import NEVER_ASKS
 from standfast.command_line.declaration import Command, Invocation
-from standfast.command_line.node_departure import FORECAST_S_MAX, describe_departure
+from standfast.command_line.node_departure import FORECAST_S_MAX, check_local_departure, describe_departure
 from standfast.errors import StandfastError, UnreachableError
 from standfast.linux.programs import run_attached
 from standfast.linux.systemd import RUNTIME_UNIT_DIR
@@ -37,6 +37,7 @@ def main(args: Invocation, booted: Path = RUNTIME_UNIT_DIR) -> int:
             "this node was not booted with systemd; run standfast node stop, then reboot it manually"
         )
         return 1
+    check_local_departure(args)
     if args.is_for_terminal:
         print_reboot_effects(args)
     warn_if_node_required(args.environ, args.err)

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from standfast.cli.options import Option, OptionError, read_options, render_usage
 from standfast.cli.service_state import qualify_service_name
 from standfast.command_line.operation_plan import show_forecast
+from standfast.command_line.switchover_risks import iter_switchover_risks
 from standfast.errors import StandfastError, UnreachableError
 from standfast.ids import InstanceKind, ServiceName, get_instance_kind
 from standfast.linux.command_wrapper import INTERRUPTED, run_cli_main
@@ -19,7 +20,6 @@ from standfast.operations.daemon_client import DaemonRequestSender, make_daemon_
 from standfast.operations.operation import Context
 from standfast.operations.services.lock import SetServiceLock, fetch_service_lock
 from standfast.operations.services.service_operation import STATUS_S_MAX, ServiceAnswer, ServiceOperation
-from standfast.operations.services.switchover import iter_switchover_risks
 from standfast.release import release
 from standfast.text import match_node_name
 from standfast.wire.control import protocol as control
@@ -186,11 +186,7 @@ def _execute_request(
     out.write(format_progress(order))
     out.flush()
     try:
-        if risk := next(iter_switchover_risks(context, status, order.plan_switchovers(context, status)), ""):
-            text = f"{risk}; fix the replication, or accept the loss with: standfast service move|restart|disable --force"
-            answer: ServiceAnswer = control.ServiceOperationResult(code=Code.FAIL, text=text)
-        else:
-            answer = order.execute(context)
+        answer = _find_refusal(order, context, status) or order.execute(context)
     except UnreachableError as error:
         if error.code == "not-our-protocol" and error.__cause__ is None:  # readable, but not an outcome
             raise
@@ -206,6 +202,21 @@ def _execute_request(
         )
         return INTERRUPTED, None
     return show_answer(PROGRAM, order, answer, (out, err)), answer
+
+
+def _find_refusal(order: ServiceOperation, context: Context, status: control.Status) -> ServiceAnswer | None:
+    """Return a failure if the operation would lose writes, or stop a service that cannot start again."""
+    verb = {Operation.RESTART: "restart", Operation.STOP: "disable", Operation.DISABLE: "disable"}
+    override = f"standfast service {verb.get(order.operation, 'move')} --force"
+    for risk in iter_switchover_risks(context.ask, status, order.plan_switchovers(context, status)):
+        text = f"{risk}; fix the replication, or accept the loss with: {override}"
+        return control.ServiceOperationResult(code=Code.FAIL, text=text)
+    try:
+        return order.check_starts(context, status, override=override)
+    except (
+        StandfastError
+    ):  # the operation itself reports a lost daemon or quorum, with rgmanager's exit status
+        return None
 
 
 def show_answer(

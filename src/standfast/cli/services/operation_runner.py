@@ -96,6 +96,7 @@ def run_operation(
         environ=args.environ,
         reporter=reporter or CommandReporter(args),
         is_brief=args.is_brief,
+        is_dry_run=bool(args.values.get("dry_run")),
     )
     plan = operation.plan(context)
     status = show_plan(args, plan)

@@ -10,7 +10,11 @@ from contextlib import nullcontext, suppress
 from standfast.cluster.maintenance.requests import read_stored_maintenance
 from standfast.command_line.declaration import YES, Argument, Command, Invocation, Option, UsageError
 from standfast.command_line.dispatch import run_program
-from standfast.command_line.node_departure import describe_departure, list_local_services
+from standfast.command_line.node_departure import (
+    check_local_departure,
+    describe_departure,
+    list_local_services,
+)
 from standfast.errors import EngineError, StandfastError, UnreachableError
 from standfast.ids import BootId
 from standfast.linux.file_replacement import remove_file
@@ -86,6 +90,9 @@ def main(args: Invocation) -> int:
                 "this node is not in maintenance mode; run: standfast cluster maintenance on",
                 code="not-in-maintenance",
             )
+        # A shutdown of the machine runs this as PROGRAM, and cannot be refused.
+        if args.command_name != PROGRAM and not (args.force or args.after_leave or args.if_leaving):
+            check_local_departure(args)
         steps.reporter.report_title("Stopping services" if args.services_only else "Stopping cluster")
         stop = _NodeStopSequence(args, paths, boot_id, steps)
         if args.services_only:

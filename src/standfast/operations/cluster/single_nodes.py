@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from standfast.alerting.problem_builder import format_names, shorten_service_name
 from standfast.command_line.declaration import UsageError
+from standfast.command_line.switchover_risks import check_departure
 from standfast.conf.model import Cluster
 from standfast.errors import StandfastError
 from standfast.membership.votes import build_vote_table
@@ -146,6 +147,7 @@ def _predict_stop(context: ClusterContext, status: Status, nodes: tuple[str, ...
     status = replace(status, nodes=tuple(replace(one, local=one.name in nodes) for one in status.nodes))
     if leaving_breaks_quorum(status):
         return [], "leaves the cluster without quorum, which stops all services"
+    check_departure(context.ask, status)
     lines = {
         one.name: f"stop {shorten_service_name(one.name)} on {one.owner}"
         for one in status.services or ()

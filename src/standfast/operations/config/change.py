@@ -13,6 +13,7 @@ from typing import Protocol
 from msgspec import Struct
 from msgspec.structs import replace
 
+from standfast.command_line.switchover_risks import check_config_plan
 from standfast.conf.checks.findings import Finding, Level, render_finding, split_new_findings
 from standfast.conf.checks.machine import MachineFacts
 from standfast.conf.checks.update import REFUSED_IN_EDITS
@@ -130,7 +131,7 @@ class ChangeConfig(Struct, frozen=True, kw_only=True):
     edit: Edit
     file: str | None = None
     refused_codes: Collection[str] = ()
-    force: bool = False  # accept the warnings of `refused_codes`
+    force: bool = False  # accept the warnings of `refused_codes`, and the promotion of a stale copy
     overwrites_local_edits: bool = False  # go on if this node's cluster.conf differs from the active version
     source: str = ""  # the file that a person edited; findings then name their line in it
     follow_up: FollowUp | None = None
@@ -226,6 +227,8 @@ class ChangeConfig(Struct, frozen=True, kw_only=True):
             elif not _has_lost_race(context, answer, change.old):
                 if answer.refusals:
                     raise make_edit_error("\n".join((*answer.refusals, "nothing was changed")))
+                if not self.force:
+                    check_config_plan(context.ask, answer)
                 return replace(
                     change, plan=add_plan_steps(answer, self.follow_up.plan() if self.follow_up else ())
                 )

@@ -10,6 +10,7 @@ from standfast.ids import ServiceName
 from standfast.operations.daemon_client import extract_status
 from standfast.operations.operation import Context
 from standfast.operations.services.attributes import ANSWER_S_MAX, forecast_writes, write_attribute
+from standfast.operations.services.move_checks import describe_refusal, find_failing_starts
 from standfast.operations.services.selection import require_services, resolve_node_name, select_services
 from standfast.operations.services.switchover import check_switchovers
 from standfast.wire.attributes import NodeAttribute
@@ -37,7 +38,7 @@ class BanService(Struct, frozen=True, kw_only=True):
     service: ServiceName
     node: str | None = None
     duration_s: int = 0
-    force: bool = False  # proceed even if writes may be lost
+    force: bool = False  # proceed even if writes may be lost, or a start would fail
 
     def plan(self, context: Context) -> BanPlan:
         """Return the ban and the moves that it causes. Raises StandfastError."""
@@ -54,7 +55,13 @@ class BanService(Struct, frozen=True, kw_only=True):
         until_s = status.time_s + self.duration_s if self.duration_s else 0
         ban = Ban(subject, resolve_node_name(status, node), until_s)
         writes = () if ban in list_bans(status.attributes) else (build_ban_write(ban),)
-        moves = forecast_writes(context.ask, writes).moves
+
+        def predict() -> tuple[Move, ...]:
+            return forecast_writes(context.ask, writes).moves
+
+        moves = predict()
+        if not self.force and (failing := find_failing_starts(context.ask, status, moves, predict)):
+            raise StandfastError(describe_refusal(failing), code="request-failed")
         check_switchovers(context, status, moves, force=self.force)
         return BanPlan(subject=subject, bans=(ban,), writes=writes, moves=moves)
 

@@ -7,6 +7,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.alerting.problem_builder import shorten_service_name
+from standfast.command_line.switchover_risks import index_checked_secondaries
 from standfast.conf.instances import get_configured_name, make_copy_name, make_primary_name
 from standfast.errors import StandfastError, UnreachableError
 from standfast.ids import InstanceKind, ServiceName, get_instance_kind
@@ -21,7 +22,6 @@ from standfast.operations.operation import Context
 from standfast.operations.services.move_checks import (
     SERVING_S_MAX,
     await_serving,
-    describe_refusal,
     find_failing_starts,
 )
 from standfast.operations.services.refusal_text import explain_detour, explain_refusal
@@ -35,7 +35,7 @@ from standfast.operations.services.service_operation import (
     is_success,
 )
 from standfast.operations.services.standby import PAUSE_S, QUIET_POLLS
-from standfast.operations.services.switchover import check_switchovers, index_checked_secondaries
+from standfast.operations.services.switchover import check_switchovers
 from standfast.wire.control.protocol import (
     PERMANENT,
     Failure,
@@ -178,12 +178,14 @@ class ControlServices(Struct, frozen=True, kw_only=True):
                 moves = step.request.plan_switchovers(context, status)
                 check_switchovers(context, status, moves, force=self.force)
         before = status if is_move or self.operation is Operation.RESTART else None
-        if self.is_bulk:
-            return replace(_forecast_steps(context, steps), status=before)
-        (step,) = steps
-        if not self.needs_forecast or step.answer is not None:
-            return ControlPlan(steps=steps, status=before)
-        return ControlPlan(steps=steps, forecast=step.request.plan(context), status=before)
+        plan = replace(
+            _forecast_steps(context, steps) if self.is_bulk else ControlPlan(steps=steps), status=before
+        )
+        if not self.is_bulk and self.needs_forecast and steps[0].answer is None:
+            plan = replace(plan, forecast=steps[0].request.plan(context))
+        if context.is_dry_run and plan.moves and self._may_fail_to_start(context, plan):
+            return self._add_refusals(context, plan, status)
+        return plan
 
     def execute(self, context: Context, plan: ControlPlan) -> ControlResult:
         """Perform the steps in order. A failed step does not stop the others, but a lost daemon or Ctrl-C does."""
@@ -205,6 +207,22 @@ class ControlServices(Struct, frozen=True, kw_only=True):
             return ControlResult(tuple(answers), is_interrupted=True)
         return ControlResult(tuple(answers))
 
+    def _add_refusals(self, context: Context, plan: ControlPlan, status: Status) -> ControlPlan:
+        """Return the plan of a dry run with the refusals that the readiness checks of `execute` would cause."""
+        refusals = {
+            step.request.service: refusal.text
+            for step in plan.steps
+            if step.answer is None and (refusal := step.request.check_starts(context, status))
+        }
+        if not refusals:
+            return plan
+        if not self.is_bulk:
+            return replace(plan, forecast=Moves(plan.moves, "; ".join(refusals.values())))
+        steps = [step for step in plan.steps if step.request.service not in refusals]
+        rest = _forecast_steps(context, steps) if steps else ControlPlan(steps=())
+        refused = (SkippedService(name, text) for name, text in refusals.items())
+        return replace(rest, skipped=(*plan.skipped, *refused, *rest.skipped))
+
     def _may_fail_to_start(self, context: Context, plan: ControlPlan) -> bool:
         """Return whether each step needs a readiness check. For a bulk request, one check can clear all steps."""
         if self.force or plan.status is None or not plan.status.readiness:
@@ -217,20 +235,13 @@ class ControlServices(Struct, frozen=True, kw_only=True):
         self, context: Context, plan: ControlPlan, step: Step, *, needs_check: bool
     ) -> ServiceAnswer:
         """Perform a step. A move or restart is checked before, and verified afterwards."""
-
-        def predict() -> tuple[Move, ...]:
-            forecast = step.request.plan(context)
-            return forecast.moves if isinstance(forecast, Moves) else ()
-
         if plan.status is None or step.answer is not None:
             return _request_step(context, step)
         rows, moves = plan.status.services or (), () if self.is_bulk else plan.moves
         if not moves and (needs_check or any(row.endpoints for row in rows)):
-            moves = predict()
-        if needs_check and (failing := find_failing_starts(context.ask, plan.status, moves, predict)):
-            code = Code.RELOCATE_FAILED if self.operation is Operation.RELOCATE else Code.FAIL
-            owner = next((row.owner for row in rows if row.name == step.service), None)
-            return ServiceOperationResult(code=code, owner=owner, text=describe_refusal(failing))
+            moves = step.request.predict_moves(context)
+        if needs_check and (refusal := step.request.check_starts(context, plan.status, moves)):
+            return refusal
         answer = _request_step(context, step)
         if isinstance(answer, Failure) or not is_success(answer):
             return answer

@@ -1,6 +1,6 @@
-"""Checks the ordinary services that a move, restart or standby interrupts: that they can start, and then serve.
+"""Checks the services and guests that a move, restart or standby interrupts: that they can start, and then serve.
 
-Clones and virtual machines have their own rules.
+Clones and live migrations have their own rules.
 """
 
 from collections.abc import Callable, Iterable, Sequence
@@ -46,18 +46,18 @@ def find_failing_starts(
     }
 
 
-def describe_refusal(failing: dict[ServiceName, str]) -> str:
+def describe_refusal(failing: dict[ServiceName, str], override: str = "--force") -> str:
     """Return the message for the result of `find_failing_starts`."""
-    return f"{'; '.join(failing.values())}; nothing was stopped (--force overrides this)"
+    return f"{'; '.join(failing.values())}; nothing was stopped ({override} overrides this)"
 
 
 def index_start_nodes(moves: Iterable[Move]) -> dict[ServiceName, str]:
-    """Return the node on which each interrupted ordinary service starts again."""
+    """Return the node on which each interrupted ordinary service or guest starts again."""
     return {
         one.service: one.target
         for one in moves
         if one.source and one.target and not one.keeps_running
-        if get_instance_kind(one.service) is InstanceKind.SERVICE
+        if get_instance_kind(one.service) in (InstanceKind.SERVICE, InstanceKind.VM)
     }
 
 

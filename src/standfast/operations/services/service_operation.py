@@ -1,7 +1,10 @@
 """One operation on one service, as the daemon performs it. clusvcadm and the standfast commands are built on it."""
 
+from functools import partial
+
 from msgspec import Struct
 
+from standfast.command_line.switchover_risks import index_checked_secondaries
 from standfast.conf.instances import get_configured_name, make_primary_name
 from standfast.errors import UnreachableError
 from standfast.ids import ServiceName
@@ -11,7 +14,7 @@ from standfast.operations.daemon_client import (
     make_mismatch_error,
 )
 from standfast.operations.operation import Context
-from standfast.operations.services.switchover import index_checked_secondaries
+from standfast.operations.services.move_checks import describe_refusal, find_failing_starts
 from standfast.wire.control.protocol import (
     Failure,
     Move,
@@ -54,6 +57,33 @@ class ServiceOperation(Struct, frozen=True, kw_only=True):
     def plan(self, context: Context) -> Moves | str:
         """Return the moves that the operation would cause, or why they cannot be predicted."""
         return fetch_planned_moves(self.dry_run_call, context.ask)
+
+    def predict_moves(self, context: Context) -> tuple[Move, ...]:
+        """Return the moves that the operation would cause; none if they cannot be predicted."""
+        forecast = self.plan(context)
+        return forecast.moves if isinstance(forecast, Moves) else ()
+
+    def check_starts(
+        self, context: Context, status: Status, moves: tuple[Move, ...] = (), override: str = "--force"
+    ) -> ServiceOperationResult | None:
+        """Return a refusal if a move or restart would stop a service that cannot start again. Raises StandfastError.
+
+        `moves` is the forecast, if the caller has one. `override` tells the user how to proceed anyway.
+        """
+        if not status.readiness or self.operation not in (
+            Operation.RELOCATE,
+            Operation.MIGRATE,
+            Operation.RESTART,
+        ):
+            return None
+        predict = partial(self.predict_moves, context)
+        if not (failing := find_failing_starts(context.ask, status, moves or predict(), predict)):
+            return None
+        return ServiceOperationResult(
+            code=Code.FAIL if self.operation is Operation.RESTART else Code.RELOCATE_FAILED,
+            owner=next((row.owner for row in status.services or () if row.name == self.service), None),
+            text=describe_refusal(failing, override),
+        )
 
     def plan_switchovers(self, context: Context, status: Status) -> tuple[Move, ...]:
         """Return the moves to test against replication checks. A rolling restart awaits those checks itself."""

@@ -92,14 +92,18 @@ class SetStandby(Struct, frozen=True, kw_only=True):
         is_new_reason = any(
             self.reason not in ("", one.standby_reason) for one in status.nodes if one.name in names
         )
-        return StandbyPlan(
+        plan = StandbyPlan(
             forecast, is_new_reason or any(drained.get(name) != self.standby for name in names), names, status
         )
+        if context.is_dry_run and not forecast.refusal and (refusal := self._check_starts(context, plan)):
+            return replace(plan, forecast=replace(forecast, refusal=refusal))
+        return plan
 
     def execute(self, context: Context, plan: StandbyPlan) -> StandbyResult:
         """Change the nodes and report each move. Raises UnreachableError while it waits."""
         try:
-            self._check_starts(context, plan)
+            if refusal := self._check_starts(context, plan):
+                return StandbyResult(is_complete=False, error=refusal)
             started = self._send(context, is_plan=False)
         except StandfastError as error:
             return StandbyResult(is_complete=False, error=str(error))
@@ -112,14 +116,15 @@ class SetStandby(Struct, frozen=True, kw_only=True):
             return StandbyResult(is_complete=False, error=outage)
         return StandbyResult(is_complete)
 
-    def _check_starts(self, context: Context, plan: StandbyPlan) -> None:
-        """Raise StandfastError if a new standby would stop a service that cannot start again."""
+    def _check_starts(self, context: Context, plan: StandbyPlan) -> str:
+        """Return a refusal if a new standby would stop a service that cannot start again, or else ""."""
         if self.standby and plan.changed and plan.status and not self.force:
             failing = find_failing_starts(
                 context.ask, plan.status, plan.forecast.moves, lambda: self._send(context, is_plan=True).moves
             )
             if failing:
-                raise StandfastError(describe_refusal(failing), code="request-failed")
+                return describe_refusal(failing)
+        return ""
 
     def _send(self, context: Context, *, is_plan: bool) -> Moves:
         first, *others = self.nodes

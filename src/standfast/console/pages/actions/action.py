@@ -4,13 +4,14 @@ from collections.abc import Mapping
 from shlex import join
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from standfast.command_line.remote_access import convert_to_dry_run, get_required_permission
 from standfast.command_line.table import get_primary_name
 from standfast.console.cluster_picture import ClusterPicture
 from standfast.wire.control.protocol import Status
 from standfast.wire.management.ricci import Right
-from standfast.wire.protocol_versions import PRIMARY_NAMES_SINCE
+from standfast.wire.protocol_versions import PRIMARY_NAMES_SINCE, REPLICATION_CHECK_SINCE
 from standfast.wire.remedy_names import PRIMARY_COMMANDS
 
 ANYWHERE = ""  # a command that any member can run
@@ -18,6 +19,7 @@ _JSON_PLANS = (
     "clusvcadm ",
     *(f"standfast {word} " for word in ("service", "move", "drain", "undrain", "config")),
 )
+_FORCIBLE_KEYS = ("move", "restart", "stop", "reload", "ban", "drain")
 
 Values = Mapping[str, str]
 """What the user has entered in an action's fields, by field name."""
@@ -79,6 +81,24 @@ class Action(Struct, frozen=True, kw_only=True):
     def allowed(self, rights: frozenset[Right]) -> bool:
         """Whether these permissions allow the action."""
         return get_required_permission(self.arguments) in rights
+
+
+def build_forced_action(cluster: ClusterPicture, action: Action) -> Action | None:
+    """Return the action with --force, or None if its command lacks that option on some member."""
+    arguments = (*action.arguments, "--force")
+    if not (
+        action.key in _FORCIBLE_KEYS
+        and supports_protocol(cluster, REPLICATION_CHECK_SINCE)
+        and get_required_permission(arguments)
+    ):
+        return None
+    return replace(
+        action,
+        arguments=arguments,
+        forecast=action.forecast and (*action.forecast, "--force"),
+        acknowledgement="I accept that writes may be lost, or that a service may not start again",
+        is_grave=True,
+    )
 
 
 def build_preview(arguments: tuple[str, ...]) -> tuple[str, ...]:

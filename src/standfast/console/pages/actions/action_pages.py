@@ -9,7 +9,7 @@ from standfast.console.cluster_picture import ClusterPicture
 from standfast.console.http_errors import ConflictError, NotFoundError, RequestError
 from standfast.console.pages.actions import bulk_actions
 from standfast.console.pages.actions import cluster_actions as actions
-from standfast.console.pages.actions.action import Action, Values, build_preview
+from standfast.console.pages.actions.action import Action, Values, build_forced_action, build_preview
 from standfast.console.pages.actions.ban_actions import map_ban_actions
 from standfast.console.pages.actions.clone_actions import list_clone_actions
 from standfast.console.pages.actions.consequences import PredictedEffects
@@ -42,7 +42,11 @@ async def show_confirmation(visit: RequestContext) -> Response:
     if is_previewed:
         _validate_fields(action, values)
     found = await _predict_effects(visit, action) if is_previewed and action.preview else None
-    is_rejected = action.has_form and found is not None and found.refusal
+    refusal = found.refusal if found else ""
+    can_force = "--force" in refusal and build_forced_action(get_requested_cluster(visit), action) is not None
+    is_rejected = action.has_form and refusal and not can_force
+    if query.get("force"):
+        values.setdefault("force", "yes")
     return render_page(
         visit,
         "action.html" if is_previewed and not is_rejected else "action_form.html",
@@ -50,6 +54,7 @@ async def show_confirmation(visit: RequestContext) -> Response:
         operation=action,
         entered=values,
         found=found,
+        can_force=can_force,
         action=f"{cluster_url(visit.cluster, 'do')}/{action.key}",
         back=_build_return_url(visit, action),
     )
@@ -90,7 +95,7 @@ def _get_requested_action(visit: RequestContext, fields: Mapping[str, str]) -> A
             f'this action is no longer available for "{label_service(name) or cluster.name}"{remedy}',
             code="deed-over",
         )
-    return action
+    return (build_forced_action(cluster, action) or action) if values.get("force") else action
 
 
 def _find_action(cluster: ClusterPicture, key: str, name: str, values: Values) -> Action | None:

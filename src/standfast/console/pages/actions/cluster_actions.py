@@ -19,7 +19,7 @@ from standfast.console.pages.badges import find_node_status
 from standfast.wire.control.protocol import NodeStatus, Status
 from standfast.wire.management.ricci import Daemon
 from standfast.wire.node_maintenance import list_nodes_in_maintenance
-from standfast.wire.protocol_versions import MAINTENANCE_SINCE, STANDBY_REASON_SINCE
+from standfast.wire.protocol_versions import MAINTENANCE_SINCE, REPLICATION_CHECK_SINCE, STANDBY_REASON_SINCE
 
 
 def list_node_actions(
@@ -206,7 +206,9 @@ def _iter_node_actions(
             is_grave=True,
         )
     in_maintenance = cluster.status is not None and cluster.status.maintenance is not None
-    drain_plan = () if in_maintenance else build_preview(("standfast", "drain", name))
+    has_checks = supports_protocol(cluster, REPLICATION_CHECK_SINCE)
+    force = ("--force",) if has_checks else ()  # a node may stop although a standby would be refused
+    drain_plan = () if in_maintenance else build_preview(("standfast", "drain", name, *force))
     if says is not None and says.manager and says.online:
         if cluster.status and name in list_nodes_in_maintenance(cluster.status):
             yield Action(
@@ -232,7 +234,7 @@ def _iter_node_actions(
             name=name,
             verb="Stop",
             title=f"Stop the cluster on {name}",
-            arguments=("standfast", "down"),
+            arguments=("standfast", "node", "stop") if has_checks else ("standfast", "down"),
             forecast=drain_plan,
             node=name,
             notes=("In maintenance mode, the node's services keep running.",)

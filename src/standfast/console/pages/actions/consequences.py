@@ -98,6 +98,8 @@ class _ChangeOutput(Struct, frozen=True):
 def parse_dry_run_output(output: str, errors: str) -> PredictedEffects:
     """Parse the JSON output of a dry run. `errors` is the command's error output."""
     lines = output.strip().splitlines()
+    if not lines and "--force" in errors:  # a check has refused it before there was a plan
+        return PredictedEffects(refusal=errors.strip())
     if not lines:
         return PredictedEffects(unknown=errors.strip() or "the node did not respond")
     with suppress(UnreadableError):
