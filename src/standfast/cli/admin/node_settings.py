@@ -11,8 +11,9 @@ from standfast.cli.admin.arguments import (
     run_removal,
 )
 from standfast.cli.admin.change import read_config
-from standfast.command_line.declaration import Argument, Command, Invocation
+from standfast.command_line.declaration import Argument, Command, Invocation, Option
 from standfast.conf.edit import node_settings
+from standfast.conf.edit.constraint_edits import ConstraintSpec, add_constraint
 from standfast.conf.edit.refusals import make_edit_error
 from standfast.conf.redact import redact_document
 from standfast.conf.syntax.document import Document
@@ -32,8 +33,18 @@ link=INTERFACE and script=COMMAND yield 1 or 0. The other settings are interval 
 
 To move a service off a node that loses its gateway:
 
-  standfast node healthcheck add uplink ping=10.1.4.1
-  standfast constraint add web require attribute=uplink min=1"""
+  standfast node healthcheck add uplink ping=10.1.4.1 --service web"""
+_CHECK = (
+    _ATTRIBUTE,
+    REQUIRED_SETTINGS,
+    Option(
+        "--service <service>...",
+        "Run this service only where the check passes",
+        key="services",
+        can_abbreviate=False,
+    ),
+    *EDIT_OPTIONS,
+)
 
 Command(PROGRAM, description=_CHECK_HELP)
 
@@ -44,12 +55,20 @@ def _set_node(args: Invocation) -> int:
     return run_edit(args, lambda conf: node_settings.set_node(conf, args.node, settings))
 
 
-@Command(f"{PROGRAM} add", _ATTRIBUTE, REQUIRED_SETTINGS, *EDIT_OPTIONS, description=_CHECK_HELP)
-@Command(f"{PROGRAM} set", _ATTRIBUTE, REQUIRED_SETTINGS, *EDIT_OPTIONS, description=_CHECK_HELP)
+@Command(f"{PROGRAM} add", *_CHECK, description=_CHECK_HELP)
+@Command(f"{PROGRAM} set", *_CHECK, description=_CHECK_HELP)
 def _edit_check(args: Invocation) -> int:
     settings = parse_settings(args, args.setting)
     edit = node_settings.add_health_check if args.subcommand == "add" else node_settings.set_health_check
-    return run_edit(args, lambda conf: edit(conf, args.attribute, settings))
+
+    def edit_check_and_services(conf: Document) -> Document:
+        conf = edit(conf, args.attribute, settings)
+        for service in args.services:
+            rule = ConstraintSpec(service, "require", settings={"attribute": args.attribute, "min": "1"})
+            conf = add_constraint(conf, rule)
+        return conf
+
+    return run_edit(args, edit_check_and_services)
 
 
 @Command(f"{PROGRAM} remove", _ATTRIBUTE, *EDIT_OPTIONS)

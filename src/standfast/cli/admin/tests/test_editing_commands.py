@@ -217,6 +217,7 @@ def test_edit_is_idempotent_and_reversible(file: Path, line: str, expected: str,
         (f"node set {A} vote=2", 'did you mean "votes"'),
         (f"node set {A} capacity.cpu=many", "a whole number"),
         ("node healthcheck add up interval=5", "exactly one of ping, link and script"),
+        ("node healthcheck add up link=lo --service dbb", 'did you mean "db"'),
         ("node healthcheck set up link=lo", 'no health check "up"'),
         ("service set web", "at least one setting"),
         ("service set --all name=a", "cannot be set for all"),
@@ -310,6 +311,12 @@ def test_health_check_changes_its_test_and_stays_while_a_constraint_needs_it(fil
     assert run(file, "node healthcheck list") == f"up  damping=3 ping='{A} {B}'\n"
     run(file, "constraint add web require attribute=up min=1")
     assert "still used by web" in run(file, "node healthcheck remove up", fails=True)
+
+
+def test_health_check_and_the_requirements_of_its_services_are_one_change(file: Path) -> None:
+    line = "node healthcheck add up link=lo --service web --service db --json"
+    assert [json.loads(run(file, line))["changed"] for _ in range(2)] == [True, False]
+    assert file.read_text().count('<require attribute="up" min="1"/>') == 2
 
 
 def test_fence_level_and_unfencing_can_be_changed(file: Path) -> None:
