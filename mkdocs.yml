@@ -55,6 +55,7 @@ nav:
   - Migrate:
       - migrate/pacemaker.md
       - migrate/pcs.md
+      - migrate/keepalived.md
       - migrate/patroni.md
       - migrate/upgrading.md
       - migrate/rhcs.md

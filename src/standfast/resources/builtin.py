@@ -96,7 +96,7 @@ _IP = AgentDeclaration(
         declare_boolean_parameter("disable_rdisc", NO_EFFECT),
         Parameter("prefer_interface", "The only interface that may carry the address"),
         declare_boolean_parameter(
-            "arp_probe", "Fail the start if another machine answers for the address; on unless set to 0"
+            "arp_probe", "Do not add the address if another machine answers for it; on unless set to 0"
         ),
     ),
     actions=(
