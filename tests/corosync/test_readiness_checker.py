@@ -43,11 +43,14 @@ ip address add 10.1.4.2/24 dev eth0
 mkdir -p /srv/pages /srv/web /t /etc/guests
 echo '<domain type="qemu"><name>guest1</name></domain>' >/etc/guests/guest1.xml
 for file in /etc/init.d/reports /etc/init.d/httpd /usr/local/bin/reports /usr/local/sbin/ipvsadm /usr/local/sbin/iscsiadm \
-  /usr/local/sbin/rpc.nfsd /usr/local/sbin/rpc.mountd /usr/local/sbin/exportfs /usr/local/bin/wiki; do
+  /usr/local/sbin/rpc.nfsd /usr/local/sbin/rpc.mountd /usr/local/sbin/exportfs /usr/local/bin/wiki \
+  /usr/bin/aws /usr/bin/hcloud /usr/local/bin/nsupdate; do
   cp /bin/true $file
 done
 printf '#!/bin/sh\necho "<config><resource name=\\"r0\\"/></config>"\n' >/usr/local/sbin/drbdadm
-chmod +x /usr/local/sbin/drbdadm
+printf '#!/bin/sh\necho "status: NOERROR flags: qr aa"\n' >/usr/local/bin/dig
+chmod +x /usr/local/sbin/drbdadm /usr/local/bin/dig
+for name in web.key aws.env hetzner.env; do install -D -m 600 /dev/null /etc/cluster/$name; done
 for name in php-fpm php8.2-fpm; do printf '[Service]\nExecStart=/bin/sleep 1d\n' >/etc/systemd/system/$name.service; done
 mkfs.ext4 -q -L orders /dev/disk0; mkfs.ext4 -q -L files /dev/disk1; mkfs.ext4 -q -L data /dev/disk5
 n=8; for label in nginx apache mariadb redis; do mkfs.ext4 -q -L $label /dev/disk$n; n=$((n + 1)); done

@@ -4,18 +4,15 @@ Each node has a small QEMU guest of the same name. A libvirt hook switches the n
 """
 
 import os
-import shutil
-import subprocess
 import sys
-from pathlib import Path
 
 from tests.fencing.grid import ClientSite, Grid
 from tests.fencing.sites import device
 from tests.processes.agents import small_guest
 from tests.processes.agents.applications import file
 from tests.processes.agents.guests import Hosts
+from tests.support.python_tools import install_from_pypi
 
-from standfast.devtools.emulated.kernel_package import get_cache_directory
 from standfast.lab.layout import CORE
 
 ADDRESS = "10.1.4.40"
@@ -67,7 +64,10 @@ class Hypervisor:
 
     def start_redfish(self) -> str:
         """Start sushy-emulator, and return the attributes of a fence_redfish device that uses it."""
-        home, modules = self._rig.folder / "redfish", str(install_sushy_tools())
+        home, modules = (
+            self._rig.folder / "redfish",
+            str(install_from_pypi("sushy-tools", SUSHY_VERSION, SYSTEM_PYTHON)),
+        )
         home.mkdir()
         settings = {
             **{name: f"{home}/{name.lower()}" for name in ("SSL_CERT", "SSL_KEY", "AUTH_FILE", "STATE_DIR")},
@@ -86,18 +86,3 @@ class Hypervisor:
         emulator = (SYSTEM_PYTHON, "-m", "sushy_tools.emulator.main", "--config", f"{home}/conf")
         self._rig.add(device(self._site, 443, "tcp", emulator, home, PYTHONPATH=modules))
         return f'agent="fence_redfish" ip="{ADDRESS}" username="admin" password="{PASSWORD}" ssl_insecure="1"'
-
-
-def install_sushy_tools() -> Path:
-    """Return a directory in the cache with sushy-tools from PyPI, and fill it if necessary."""
-    name = f"sushy-tools-{SUSHY_VERSION}-{Path(SYSTEM_PYTHON).resolve().name}"
-    cached = get_cache_directory(os.environ) / name
-    if not cached.exists():
-        new = cached.with_name(f"{name}.{os.getpid()}")
-        pip = (sys.executable, "-m", "pip", "--python", SYSTEM_PYTHON, "install", "--quiet", "--no-compile")
-        try:
-            subprocess.run((*pip, f"--target={new}", f"sushy-tools=={SUSHY_VERSION}"), check=True)
-            new.rename(cached)
-        finally:
-            shutil.rmtree(new, ignore_errors=True)
-    return cached

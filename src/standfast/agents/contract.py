@@ -47,8 +47,8 @@ PROBE_S_MIN = 5.0  # the least time that a probe waits for an answer
 _READY_PAUSE_S = 0.25  # between the monitors of a resource that is still starting
 _KILL_DELAY_S = 2.0  # how long after its deadline the daemon may kill an agent
 # Their starts include the monitor: `script` waits for its status, and `lvs` checks its real servers before it adds them.
-# The monitor of `hook` would repeat a failed command, and so hold up the start.
-_WITHOUT_START_MONITOR = frozenset(("hook", "script", "lvs"))
+# The monitors of `hook` and `pointer` would repeat a failed command, and so hold up the start.
+_WITHOUT_START_MONITOR = frozenset(("hook", "pointer", "script", "lvs"))
 _KEY = "OCF_RESKEY_"
 _Result = TypeVar("_Result")
 

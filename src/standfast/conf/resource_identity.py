@@ -105,6 +105,8 @@ def is_single_node_resource(kind: str, values: Mapping[str, str]) -> bool:
             return True
         case "ocf.heartbeat.ipaddr" | "ocf.heartbeat.ipaddr2":
             return values.get("nic", "").partition(":")[0] != "lo"
+        case "pointer":
+            return "targets" in values  # a site may have its own agent of this name
         case "fs":
             return values.get("fstype") != "tmpfs"
         case "lvm":

@@ -11,6 +11,7 @@ from msgspec import Struct
 _RED_HAT_NAMES = {
     "apache2": "httpd",
     "bind9": "bind",
+    "bind9-dnsutils": "bind-utils",
     "bind9-utils": "bind",
     "dash": "bash",
     "dbus": "dbus-tools",

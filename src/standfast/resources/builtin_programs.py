@@ -24,6 +24,7 @@ from standfast.resources.declaration import (
     declare_name_parameter,
 )
 from standfast.resources.endpoint import ENDPOINT
+from standfast.resources.pointer import POINTER
 from standfast.resources.value_rules import (
     OPTIONAL_WORDS,
     PATH,
@@ -315,5 +316,5 @@ VM = AgentDeclaration(
     program=RequiredProgram("libvirt-clients", ("virsh",)),
 )
 
-PROGRAMS = (PROCESS, HOOK, ENDPOINT, CRON, SYSTEMD, ROUTE, PODMAN, DOCKER, LVS, LVS_SYNC, VM)
+PROGRAMS = (PROCESS, HOOK, ENDPOINT, CRON, SYSTEMD, ROUTE, POINTER, PODMAN, DOCKER, LVS, LVS_SYNC, VM)
 """The agents for programs, containers, virtual machines, routes and load balancers."""

@@ -21,7 +21,7 @@ _WRITES_NOTHING = frozenset(  # unqualified names of agents that a full disk doe
     (
         *("service", "fs", "clusterfs", "netfs", "bind-mount", "filesystem", "lvm", "lvm-activate", "drbd"),
         "drbd-replica",
-        *("ip", "ipaddr", "ipaddr2", "ipv6addr", "ipsrcaddr", "route", "lvs", "portblock"),
+        *("ip", "ipaddr", "ipaddr2", "ipv6addr", "ipsrcaddr", "route", "pointer", "lvs", "portblock"),
         *("nfsexport", "nfsclient", "exportfs", "iscsi-export", "iscsi-import"),
     )
 )

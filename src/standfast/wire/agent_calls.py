@@ -46,6 +46,9 @@ STOP_PROCESSING = 99  # exit status with which an event script skips the remaini
 PACKET_BYTES_MAX = 64 * 1024  # longest record; an environment must fit
 ADDRESSES_VARIABLE = "STANDFAST_ADDRESSES"  # the service's IP addresses, separated by spaces
 DEADLINE_VARIABLE = "STANDFAST_DEADLINE"  # when the agent is killed, in monotonic seconds
+NODE_VARIABLE = "STANDFAST_OWN_NODE"  # for a pointer: this node's name in cluster.conf
+MEMBERS_VARIABLE = "STANDFAST_MEMBERS"  # for a pointer: the members' names, separated by spaces
+MAY_REPAIR_VARIABLE = "STANDFAST_MAY_REPAIR"  # for a pointer: "1" if the call has the permission of a start
 PRECAUTION_VARIABLE = "STANDFAST_PRECAUTION"
 """Set to 1 for the stop of a resource that the cluster has not started, or tried to start, on this node."""
 START_DEPTH_VARIABLE = "STANDFAST_START_DEPTH"

@@ -51,6 +51,7 @@ IN_PLACE_SINCE = 5  # a change of auxiliary resources, or of notation only, inte
 GROWTH_SINCE = 5  # a node asks another to grow a disk, volume or file system
 GROUP_RELEASE_SINCE = 5  # a node confirms that it has stopped a volume group whose tag it cannot remove
 PURGE_SINCE = 5  # the store drops old records of deleted attributes
+POINTER_SINCE = 6  # the attributes of a pointer resource change without a restart
 SHORTAGE_BYPASS_SINCE = 6  # notifications and elections do not wait for a node that cannot run agents
 IMPAIRMENT_SINCE = 5  # nodes compare their clocks, name a hung daemon, and avoid impaired nodes
 READINESS_SINCE = 5  # nodes report whether services would start on them

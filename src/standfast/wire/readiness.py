@@ -62,6 +62,7 @@ class CheckRequest(Struct, frozen=True, kw_only=True):
 
     services: tuple[ServiceToCheck, ...]
     path: str  # the agents' search path for programs
+    nodename: str = ""
     prefix: str = ""  # the node's STANDFAST_PREFIX
     mount_points: tuple[str, ...] = ()  # the `mountpoint` of every resource in cluster.conf
     addresses: tuple[str, ...] = ()  # the virtual IPs of all services

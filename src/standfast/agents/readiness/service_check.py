@@ -3,7 +3,7 @@
 from collections.abc import Callable, Mapping
 
 from standfast.agents.contract import Exit, OperationError
-from standfast.agents.readiness import databases, guests, network, programs, servers, storage, units
+from standfast.agents.readiness import databases, guests, network, pointer, programs, servers, storage, units
 from standfast.agents.readiness.inspection import Batch, Inspection
 from standfast.resources.value_rules import ParameterRole
 from standfast.this_machine.parameter_rules import find_invalid_values
@@ -57,6 +57,7 @@ IDLE_NODE_CHECKS: Mapping[str, Check] = {
     "lvs-sync": network.check_connection_sync,
     "netfs": storage.check_network_file_system,
     "podman": guests.check_container,
+    "pointer": pointer.check_pointer,
     "route": network.check_route,
 }
 """The checks that the owner leaves to the agents' monitors, except in the plan of an edit."""

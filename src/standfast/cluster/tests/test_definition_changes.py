@@ -178,3 +178,10 @@ def test_dependents_restart_only_if_a_resource_that_serves_clients_stops(before,
     assert ("stop service:web" in list_tasks(cluster)) == interrupts
     assert interrupts_service(build_root(old), compare_trees(build_root(old), build_root(new))) == interrupts
     assert compare_definitions(old, new, protocol=4).may_interrupt("service:db")
+
+
+def test_new_targets_of_a_pointer_interrupt_nothing_once_all_members_know_the_type():
+    rm = '<service name="db"><pointer name="p" targets="node1={}"/></service>'
+    old, new = (ConstrainedCluster(rm.format(target)).state.config for target in (1, 2))
+    assert compare_definitions(old, new, protocol=5).may_interrupt("service:db")
+    assert not compare_definitions(old, new, protocol=6).may_interrupt("service:db")

@@ -29,6 +29,7 @@ _NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_.-]*")
 _WIDE = frozenset(
     {
         "command",
+        *("get_command", "set_command", "targets"),
         "description",
         "program",
         "environment",

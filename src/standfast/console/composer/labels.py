@@ -46,6 +46,7 @@ _LABELS = {
     "ssl_insecure": "Use TLS without verification",
     "statdport": "Port of rpc.statd",
     "tko": "Tolerated failures",
+    "ttl": "TTL",
     "vg_name": "Volume group",
     "xmlfile": "Domain XML file",
     **dict.fromkeys(("ip", "ipaddr"), "IP address or host name"),

@@ -28,6 +28,7 @@ _USUAL = frozenset(
         "description",
         *("domain", "autostart", "recovery", "exclusive", "depend", "fstype", "options", "force_unmount"),
         *("monitor_link", "config_file", "listen", "user", "unit", "host", "export", "path"),
+        *("server", "key_file", "get_command", "set_command"),
     }
 )
 """Common optional attributes. The others are collapsed unless they have a value."""

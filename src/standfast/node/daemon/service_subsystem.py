@@ -21,6 +21,7 @@ from standfast.cluster.participant_effects import (
 from standfast.cluster.participant_events import Event
 from standfast.cluster.services.endpoint_recovery import is_interrupted_by_endpoint
 from standfast.cluster.services.start_permission import may_start_resources
+from standfast.cluster.state import ClusterState, MemberStatus
 from standfast.cluster.store.durable_store import FREEZE, select_kind
 from standfast.cluster.store.fencing_limit import find_caused_fencing
 from standfast.ids import ServiceName
@@ -121,6 +122,7 @@ class ServiceSubsystem(Subsystem):
         session = self._get_participant().session
         if (state := session.state) is None:
             return
+        self._check_pointers_after_membership_change(state)
         for request in state.requests:
             if isinstance(request, ServiceRequest) and request.operation is Operation.CLEANUP:
                 record = state.service(request.service)
@@ -220,6 +222,14 @@ class ServiceSubsystem(Subsystem):
         state = self._get_participant().session.state
         record = None if state is None else state.service(service)
         return () if record is None else record.disks
+
+    def _check_pointers_after_membership_change(self, state: ClusterState) -> None:
+        """Check the pointers when a node leaves or joins, since it may have changed them."""
+        online = (member for member in state.members if member.status is MemberStatus.ONLINE)
+        members = tuple(self.service_manager.names.get(member.nodeid, "") for member in online)
+        if members != self.service_manager.walker.members:
+            self.service_manager.walker.members = members
+            self.service_manager.check_now(lambda node: node.type.lower() == "pointer")
 
     def _handle_unit_failure(self, unit: str) -> None:
         self.service_manager.check_now(lambda node: get_systemd_unit(node) == unit)

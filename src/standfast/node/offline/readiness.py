@@ -37,6 +37,7 @@ def main(path: str, nodename: str) -> None:
             replace(one, is_active_here=True) for one in allowed if one.name not in needs.load_failures
         ),
         path=build_search_path(os.environ),
+        nodename=nodename,
         prefix=os.environ.get(PREFIX_VARIABLE, ""),
         mount_points=needs.mount_points,
         addresses=list_virtual_ips(needs.services.values()),

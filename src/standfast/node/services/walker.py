@@ -52,6 +52,9 @@ from standfast.this_machine.site_environment import locate_site_environment
 from standfast.wire.agent_calls import (
     ADDRESSES_VARIABLE,
     DEADLINE_VARIABLE,
+    MAY_REPAIR_VARIABLE,
+    MEMBERS_VARIABLE,
+    NODE_VARIABLE,
     PRECAUTION_VARIABLE,
     SHORTAGES,
 )
@@ -182,6 +185,7 @@ class ResourceTreeWalker:
         self._nodename = nodename
         self._environment_file = locate_site_environment(prefix)
         self.nodes: Mapping[str, int] = {}  # the id of each configured node, in file order
+        self.members: tuple[str, ...] = ()  # the names of the cluster's members
         self.get_replica_order: Callable[[ServiceName], ReplicaOrder] | None = None  # None outside a cluster
         self.may_self_fence: Callable[[ServiceName], bool] = lambda _: True
         self.get_guest_disks: Callable[[ServiceName], tuple[GuestDisks, ...]] = lambda _: ()
@@ -535,6 +539,13 @@ class ResourceTreeWalker:
                 surroundings += ((ORDER_VARIABLE, json.encode(order).decode()),)
         if call.operation in _STARTING and (disks := self.get_guest_disks(context.service)):
             surroundings += ((DISKS_VARIABLE, json.encode(disks).decode()),)
+        if program.path == "pointer":
+            may_repair = self.members and not context.is_search and self._gate.is_permitted(context.service)
+            surroundings += (
+                (NODE_VARIABLE, self._nodename),
+                (MEMBERS_VARIABLE, " ".join(self.members)),
+                (MAY_REPAIR_VARIABLE, "1" if may_repair else ""),
+            )
         addresses = " ".join(_list_service_addresses(context.root))
         if addresses:
             surroundings = (*surroundings, (ADDRESSES_VARIABLE, addresses))

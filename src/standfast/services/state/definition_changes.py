@@ -21,7 +21,12 @@ from standfast.services.instance_index import index_instances, resolve_instance_
 from standfast.services.state.failed_nodes import clear_failures
 from standfast.services.state.record import ServiceRecord
 from standfast.services.state.restart_needed import find_redefined_services
-from standfast.wire.protocol_versions import DEFINITION_SINCE, DESCRIPTION_SINCE, IN_PLACE_SINCE
+from standfast.wire.protocol_versions import (
+    DEFINITION_SINCE,
+    DESCRIPTION_SINCE,
+    IN_PLACE_SINCE,
+    POINTER_SINCE,
+)
 
 _RECONFIGURABLE = {
     kind: {p.name for p in agent.parameters if p.reconfig} for kind, agent in BUILTIN_AGENTS.items()
@@ -46,7 +51,8 @@ class DefinitionChanges(Struct, frozen=True, kw_only=True):
             return True
         if self.protocol < IN_PLACE_SINCE:
             return not kept_running_in_protocol_4(self.before[name], self.after[name])
-        return not _keeps_serving(_inline_references(self.before[name]), _inline_references(self.after[name]))
+        old, new = _inline_references(self.before[name]), _inline_references(self.after[name])
+        return not _keeps_serving(old, new, self.protocol)
 
     def changes_only_timeouts(self, name: ServiceName) -> bool:
         """Return True if an instance's definitions differ in nothing but timeouts and the schedule of its checks."""
@@ -119,12 +125,14 @@ def _omit_descriptions(trees: Mapping[ServiceName, ResourceElement]) -> Mapping[
     return {name: omit_description(tree) for name, tree in trees.items()}
 
 
-def _keeps_serving(old: ResourceElement, new: ResourceElement) -> bool:
+def _keeps_serving(old: ResourceElement, new: ResourceElement, protocol: int) -> bool:
     """Return True if only auxiliary resources stop. The trees have their references inlined."""
-    if old.type != new.type or _list_restarting_values(old) != _list_restarting_values(new):
+    if old.type != new.type or _list_restarting_values(old, protocol) != _list_restarting_values(
+        new, protocol
+    ):
         return False
     return all(
-        _is_auxiliary(child) or any(_keeps_serving(child, other) for other in new.children)
+        _is_auxiliary(child) or any(_keeps_serving(child, other, protocol) for other in new.children)
         for child in old.children
     )
 
@@ -133,7 +141,7 @@ def _is_auxiliary(element: ResourceElement) -> bool:
     return element.type.lower() in AUXILIARY_TYPES and all(map(_is_auxiliary, element.children))
 
 
-def _list_restarting_values(element: ResourceElement) -> dict[str, str | None]:
+def _list_restarting_values(element: ResourceElement, protocol: int) -> dict[str, str | None]:
     """Return the values whose change restarts a resource: for an agent that not every node knows, all of them."""
     kind, values = element.type.lower(), dict(element.attributes)
     if (agent := NON_OVERRIDABLE_AGENTS.get(kind)) is not None and "ref" not in values:
@@ -142,7 +150,7 @@ def _list_restarting_values(element: ResourceElement) -> dict[str, str | None]:
             for p in agent.parameters
             if not p.reconfig
         }
-    harmless = _RECONFIGURABLE.get(kind, ())
+    harmless = () if kind == "pointer" and protocol < POINTER_SINCE else _RECONFIGURABLE.get(kind, ())
     return {name: text for name, text in values.items() if name not in harmless and not name.startswith("__")}
 
 

@@ -68,6 +68,17 @@ ENTRIES = (
         fault=hide("/srv"),
     ),
     Entry(
+        type="pointer",
+        parameters={
+            "targets": "vapp1=here",
+            "get_command": "/bin/readlink /srv/target",
+            "set_command": "/bin/ln -sfn {target} /srv/target",
+        },
+        # A stop leaves the target as it is, and only ends its monitoring.
+        serves="test -L /srv/target; ls /run/standfast/pointers/*",
+        is_long=True,
+    ),
+    Entry(
         type="cron",
         parameters={"schedule": "* * * * * *", "command": "/bin/touch /tmp/working", "path": "/srv"},
         serves=f"pgrep -f 'cron[_]runner'; {AWAIT_WORKER}",

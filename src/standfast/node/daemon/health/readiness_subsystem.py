@@ -288,6 +288,7 @@ class ReadinessSubsystem(Subsystem):
         return CheckRequest(
             services=tuple(services),
             path=setup.path,
+            nodename=self._me.name,
             prefix=setup.paths.prefix,
             mount_points=mount_points,
             addresses=list_virtual_ips((*configured, *services)),
