@@ -64,6 +64,15 @@ EXAMPLES = """
           - {agent: ip, settings: {address: 10.1.4.150}}
           - {agent: systemd, settings: {name: nginx}}
   run_once: true
+
+- name: Declare an address that fails over without a fence device
+  standfast.ha.config:
+    services:
+      - name: vip
+        settings: {requires: quorum}
+        resources:
+          - {agent: ip, settings: {address: 10.1.4.150/24}}
+  run_once: true
 """
 
 RETURN = """

@@ -102,7 +102,8 @@ def _assess_row(row: ServiceStatus, lost: frozenset[str], *, is_managed: bool) -
         if not is_managed:
             cause = Cause(kind=CauseKind.FENCING.value, text=f"{node} is absent", node=node)
             return replace(row, condition=ServiceCondition.UNKNOWN.value, cause=cause)
-        cause = Cause(kind=CauseKind.FENCING.value, text=f"{node} must be fenced first", node=node)
+        text = f"{node} is lost" if row.requires == "quorum" else f"{node} must be fenced first"
+        cause = Cause(kind=CauseKind.FENCING.value, text=text, node=node)
         return replace(row, condition=ServiceCondition.WAITING.value, cause=cause, planned=False)
     if is_caused_by(row, CauseKind.UNCHECKED):
         return replace(row, condition=ServiceCondition.UNKNOWN.value)

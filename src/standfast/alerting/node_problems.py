@@ -81,7 +81,7 @@ def find_unproven_fencing(fencing: FenceReport) -> Iterator[Problem]:
     proven = {path.victim for path in fencing.paths if path.path.proof is not Proof.UNPROVEN}
     checked = {path.victim for path in fencing.paths}
     for node in fencing.nodes if len(fencing.nodes) > 1 else ():
-        if node.victim:
+        if node.victim or node.is_exempt:
             continue
         base = Problem(
             severity=Severity.HINT,
@@ -243,6 +243,8 @@ def _describe_victim(node: NodeStatus, fencing: FencingProgress, base: Problem) 
         state="lost, being fenced",
         cause=fencing.cause,
     )
+    if fencing.is_exempt:
+        return replace(lost, place=base.place, state="lost", remedy=fencing.remedy)
     confirmable = replace(
         lost,
         cure=("fence_ack_manual", node.name),

@@ -57,6 +57,7 @@ class ServiceSummary(Struct, frozen=True, kw_only=True):
     primaries_wanted: int = 0
     endpoints: tuple[EndpointStatus, ...] = ()  # of a clone: those of each copy
     resources: tuple[ResourceState, ...] = ()  # likewise
+    requires: str = "fencing"
 
     @property
     def label(self) -> str:
@@ -120,6 +121,7 @@ def _summarize_service(row: ServiceStatus, bans: Sequence[Ban]) -> ServiceSummar
         copies_running=int(is_running),
         endpoints=row.endpoints,
         resources=row.resources,
+        requires=row.requires,
     )
 
 
@@ -138,6 +140,7 @@ def _summarize_clone(
         cause=clone.cause,
         since_s=clone.transition_s,
         nodes=clone.copies,
+        requires=rows[0].requires if rows else "fencing",
         preferred_node=next((row.preferred_node for row in running if row.preferred_node), ""),
         bans=tuple(bans),
         copies=tuple(_summarize_copy(row, replicas) for row in rows if row.is_copy),

@@ -7,6 +7,8 @@ cancels it.
 
 from msgspec.structs import replace
 
+from standfast.cluster.fencing.fence_waivers import list_blocking_victims
+from standfast.cluster.fencing.offline_nodes import list_pending_victims
 from standfast.cluster.leaving import describe_leave_obstacle
 from standfast.cluster.maintenance.differences import SurveyComparison
 from standfast.cluster.membership import reevaluate_placement
@@ -117,7 +119,7 @@ def describe_stop_failure(state: ClusterState) -> str:
         if member.status is MemberStatus.ONLINE and (stuck := describe_leave_obstacle(state, member.nodeid)):
             name = get_configured_name(ServiceName(str(stuck.arguments["service"])))
             return f"{name} could not be stopped on {state.name_of(member.nodeid)}"
-    for victim in state.fence.victims:
+    for victim in list_blocking_victims(state):
         if victim.last_failure or victim.hold_until_ms is None:
             return f"{state.name_of(victim.nodeid)} was lost and could not be fenced"
     return ""
@@ -126,7 +128,9 @@ def describe_stop_failure(state: ClusterState) -> str:
 def _release_members(state: ClusterState, halt: Halt) -> ClusterState:
     """Make the members leave once no service can be running."""
     if halt.keeps_members:
-        is_settled = not state.fence.victims and all(m.status is MemberStatus.ONLINE for m in state.members)
+        is_settled = not list_pending_victims(state) and all(
+            m.status is MemberStatus.ONLINE for m in state.members
+        )
         if not is_settled or state.staging or state.distribution or list_awaited_services(state):
             return state
     elif all(m.leaving or m.status is not MemberStatus.ONLINE for m in state.members):

@@ -14,7 +14,7 @@ from standfast.ledger.line_fields import (
     get_observation,
 )
 from standfast.ledger.sentences import describe_event
-from standfast.wire.ledger import DAEMON_STARTED, FOUND_OFF, PROBED, WOKE, LedgerLine
+from standfast.wire.ledger import DAEMON_STARTED, EXEMPT, FOUND_OFF, PROBED, WOKE, LedgerLine
 
 BEFORE_MS = 60_000  # observations up to this long before the loss belong to it
 AFTER_MS = 2_000  # events this close to the loss are simultaneous with it
@@ -138,8 +138,9 @@ def _select_incident_lines(
 
 
 def _is_fencing_start(lines: Sequence[LedgerLine], at: int, node: str) -> bool:
-    """Return True if the event makes the node a victim. A node that was merely late at cluster startup is not one."""
-    if not _matches_event(lines[at], "fence.awaited", node):
+    """Return True if the event makes the node a victim. One that was merely offline, or late at startup, is not."""
+    is_exempt = (lines[at].subject, lines[at].outcome) == (node, EXEMPT)
+    if not is_exempt and not _matches_event(lines[at], "fence.awaited", node):
         return _matches_event(lines[at], "fence.victim", node)
     later = (line for line in lines[at + 1 :] if line.subject == node and line.event.startswith("fence."))
     return any(

@@ -44,6 +44,7 @@ from standfast.wire.ledger import (
     EARLY_EXIT,
     ENDPOINT_CHECKED,
     ENDPOINT_FAILED,
+    EXEMPT,
     PART_DOWN,
     PLANNED,
     RENAMED,
@@ -480,8 +481,9 @@ def _list_fencings(lines: Sequence[LedgerLine], since_ms: int) -> tuple[Fencing,
 
 
 def _should_report_fencing(told: Sequence[LedgerLine]) -> bool:
-    """Return False if a node merely joined slightly later than the others at cluster startup."""
-    return told[0].event == "fence.victim" or any(line.event == "fence.began" for line in told)
+    """Return False if a node merely joined slightly later than the others at cluster startup, or needed no fencing."""
+    is_required = told[0].event == "fence.victim" and told[0].outcome != EXEMPT
+    return is_required or any(line.event == "fence.began" for line in told)
 
 
 def _build_fencing(told: Sequence[LedgerLine], ended: LedgerLine | None, users: Mapping[str, str]) -> Fencing:

@@ -15,7 +15,7 @@ from standfast.ledger.line_fields import (
     get_reason,
     get_requester_fields,
 )
-from standfast.wire.ledger import DAEMON_STARTED, WOKE, LedgerLine
+from standfast.wire.ledger import DAEMON_STARTED, EXEMPT, WOKE, LedgerLine
 from standfast.wire.reasons import ReasonCode
 
 _EVENT_TEMPLATES = {
@@ -107,6 +107,8 @@ def describe_event(line: LedgerLine, it: str = "it") -> str:
         return f"{get_requester(line)} asked to {line.text}"
     if line.event == "fence.done":
         return _describe_fencing_result(line)
+    if line.outcome == EXEMPT:
+        return f"{line.subject} is offline: {line.text}"
     if line.event.startswith("service."):
         return f"{it} {_describe_service_event(line)}"
     if line.event == DAEMON_STARTED and line.unsure_ms:

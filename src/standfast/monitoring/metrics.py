@@ -83,6 +83,7 @@ METRICS = {
     **PAST_METRICS,
     "standfast_node_last_fencing_seconds": "time from the node's last failure until it was fenced",
     "standfast_node_fence_configured": "1 if the node has a fence method",
+    "standfast_node_fence_exempt": "1 if the node has no fence method, and nothing requires one",
     "standfast_fence_alarms": "number of warnings about failing fence devices",
     "standfast_fence_device_ok": "1 if the node's fence device passed its last check, and has not failed since",
     "standfast_fence_device_check_seconds": "duration of the last fence device check",
@@ -262,6 +263,7 @@ def _build_fencing_samples(report: FenceReport, cluster: Mapping[str, str]) -> I
     for node in report.nodes:
         labels = {**cluster, "node": node.name}
         yield "standfast_node_fence_configured", labels, node.has_methods
+        yield "standfast_node_fence_exempt", labels, node.is_exempt
         if node.name in last:
             yield "standfast_node_last_fencing_seconds", labels, last[node.name].took_ms / 1000
     # A node may use one device several times, e.g. for two power supplies, but each series must be unique.

@@ -66,7 +66,7 @@ def create_balancer(document: Document, service: str, settings: Settings) -> Doc
     for one in filter(None, (gateway, address)):
         nested = ResourceSpec("ip", {"address": one})
         document = resource_edits.add_resource(document, require_service(document, service), nested, spec.id)
-    return _add_synchronization(document, interface) if interface else document
+    return _add_synchronization(document, interface, own) if interface else document
 
 
 def add_servers(document: Document, service: str, selector: str, words: Sequence[str]) -> Document:
@@ -127,7 +127,7 @@ def set_weight(weight: int, pool: Pool, names: set[str]) -> Pool:
     )
 
 
-def _add_synchronization(document: Document, interface: str) -> Document:
+def _add_synchronization(document: Document, interface: str, balancer: Settings) -> Document:
     """Add the clone that all load balancers share, because a kernel has one pair of synchronization daemons."""
     if existing := _list_definitions(document, LVS_SYNC.type):
         if (used := existing[0].element.get("interface")) != interface:
@@ -137,7 +137,8 @@ def _add_synchronization(document: Document, interface: str) -> Document:
     spec = ResourceSpec(
         LVS_SYNC.type, {"name": LVS_SYNC.type, "interface": interface, "sync_id": str(number)}
     )
-    return create_service(document, LVS_SYNC.type, {"copies": "all"}, (spec,))
+    inherited = {key: value for key, value in balancer.items() if key == "requires"}
+    return create_service(document, LVS_SYNC.type, {"copies": "all", **inherited}, (spec,))
 
 
 def _list_definitions(document: Document, kind: str) -> list[LocatedElement]:

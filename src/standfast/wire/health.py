@@ -185,6 +185,7 @@ class FencingProgress(Struct, frozen=True, kw_only=True):
     failures: int = 0
     device: str = ""  # that failed last
     is_expelled: bool = False  # its daemon has killed its services and exited
+    is_exempt: bool = False  # it has no fence method, and nothing requires one
     remedy: "Remedy | None" = None  # ends the wait of a node that defers the fencing
 
 

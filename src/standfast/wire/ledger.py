@@ -21,6 +21,7 @@ STATES_FILE = "states.jsonl"  # the last state of each service and node from del
 
 
 DAEMON_STARTED = "daemon.started"  # after `took_ms` of downtime; `silent_ms` marks a power loss
+EXEMPT = "exempt"  # the outcome of fence.victim and fence.awaited if nothing requires the fencing
 WOKE = "daemon.woke"  # a node or its daemon was stalled for `silent_ms`
 MISSED = "member.missed"  # an inquorate node lost contact with another machine
 DAEMONLESS = "its daemon had ended before"  # a stored marker on a MISSED event; never reword it

@@ -154,10 +154,10 @@ class _AcceptanceTest:
                 self._operation.report(f"Cannot delete the attribute {TEST_ATTRIBUTE}: {error}")
 
     def _connect_peer(self, record: RunRecord) -> str:
-        """Return the node that will fence this one, or "" if this one is excluded."""
+        """Return the node that will fence this one, or "" if this one is not to be fenced."""
         nodes = self._runner.cluster.fetch_status().nodes
         local = next(one.name for one in nodes if one.local)
-        if local in record.without:
+        if local not in record.fenced_nodes:
             return ""
         peer = next((one.name for one in nodes if one.manager and not one.local), "")
         if not peer:
@@ -180,9 +180,8 @@ class _AcceptanceTest:
         if peer:
             plan[-1] += f" (this node: your session ends, and {peer} completes the test)"
         plan += ["move the services back after each step", *(f"skip {one}" for one in record.untested)]
-        return self._operation.approve(
-            plan, "interrupts all services and powers off nodes without a shutdown"
-        )
+        fencing = " and powers off nodes without a shutdown" if record.fenced_nodes else ""
+        return self._operation.approve(plan, f"interrupts all services{fencing}")
 
     def _run_steps(self, record: RunRecord, *, leaves_last: bool) -> None:
         """Run the remaining steps until one fails. After an interrupt, the report is written before it is raised."""

@@ -50,6 +50,11 @@ class RunRecord(Struct, kw_only=True):
     errors: list[str] = []
 
     @property
+    def fenced_nodes(self) -> list[str]:
+        """The nodes that the test powers off."""
+        return [step.node for step in self.steps if not step.service]
+
+    @property
     def verdict(self) -> str:
         """The overall result: "passed", "failed" or "incomplete"."""
         if self.errors:

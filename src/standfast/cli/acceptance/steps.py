@@ -29,7 +29,7 @@ from standfast.operations.services.selection import resolve_node_name
 from standfast.operations.services.service_operation import fetch_planned_moves
 from standfast.resources.endpoint import list_endpoints
 from standfast.wire.control import protocol as control
-from standfast.wire.control.fencing import Fenced, FenceNode, FenceRecord
+from standfast.wire.control.fencing import Fenced, FenceNode, FenceRecord, FenceReport, GetFencing
 from standfast.wire.control.forecast import Forecasts, GetForecast, ServiceForecast
 from standfast.wire.control.rollout import RolloutOrder
 from standfast.wire.operations import Code, Operation
@@ -92,7 +92,13 @@ class StepRunner:
                     untested.append(f"{service} on {node}: {obstacle}")
                 else:
                     steps.append(Step(node=node, service=service))
-        steps += [Step(node=node) for node in nodes]
+        exempt = self._list_exempt_nodes()
+        steps += [Step(node=node) for node in nodes if node not in exempt]
+        untested += [
+            f"loss of {node}: it needs no fence device; to test that, power it off"
+            for node in nodes
+            if node in exempt
+        ]
         return RunRecord(
             cluster=status.cluster,
             began_ms=self._here.now_ms(),
@@ -216,6 +222,12 @@ class StepRunner:
             raise _make_failure(describe_unexpected_response(answer))
         if answer.code is not Code.SUCCESS or answer.owner != node:
             raise _make_failure(f"{answer.text or 'it did not start there'}; see: standfast why {service}")
+
+    def _list_exempt_nodes(self) -> set[str]:
+        answer = self._ask(GetFencing(), timeout_s=ANSWER_S_MAX)
+        if not isinstance(answer, FenceReport):
+            raise _make_failure(describe_unexpected_response(answer))
+        return {row.name for row in answer.nodes if row.is_exempt}
 
     def _find_fence_obstacle(self, node: str, record: RunRecord) -> str:
         order = _make_order(record.without)

@@ -35,7 +35,7 @@ _HINTS = {
     (
         "stonith-enabled",
         "fencing-enabled",
-    ): "fencing is always on; without a fence device, a failover waits for: standfast fence confirm NODE",
+    ): f"fencing is always on; for a service that may run twice, use: {_SET} requires=quorum",
     ("stonith-action", "pcmk_reboot_action"): "use: standfast fence device set DEVICE action=off",
     (
         "stonith-timeout",

@@ -23,7 +23,7 @@ from standfast.conf.fencing.fence_effects import needs_sbd_daemon
 from standfast.conf.fencing.race import has_delay
 from standfast.conf.fencing.self_fencing import find_plan
 from standfast.conf.load import LoadedConfig
-from standfast.conf.model import Cluster
+from standfast.conf.model import Cluster, is_fencing_required
 from standfast.conf.own_node import find_own_node
 from standfast.linux.disk_space import FilesystemUsage
 from standfast.linux.distribution import suggest_install
@@ -473,6 +473,9 @@ def check_fencing_configured(facts: NodeFacts) -> Iterator[Finding]:
     """Check that each node has a fence method other than manual fencing. A single node needs none."""
     cluster = facts.cluster
     if cluster is None or len(cluster.nodes) == 1:
+        return
+    if not is_fencing_required(cluster):
+        yield Finding(Grade.OK, "fencing", "no service requires fencing")
         return
     for node in cluster.nodes:
         agents = [{step.agent.rpartition("/")[2] for step in method.steps} for method in node.methods]

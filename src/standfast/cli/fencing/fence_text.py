@@ -105,7 +105,8 @@ def render_device_check_results(report: FenceReport, victim: str | None, *, with
     ]
     notes += [f"{name} has not checked every device of cluster.conf yet" for name in report.missing]
     notes += [
-        f"{row.name} has no fence method; its services cannot fail over automatically"
+        f"{row.name} has no fence method; "
+        + ("nothing requires one" if row.is_exempt else "its services cannot fail over automatically")
         for row in report.nodes
         if not row.has_methods and victim in (None, row.name)
     ]
@@ -127,11 +128,11 @@ def _list_recent_failures(report: FenceReport, victim: str | None) -> list[str]:
 
 
 def is_fencing_ready(report: FenceReport, victim: str | None) -> bool:
-    """Whether every device answered from every node, and every node has one."""
+    """Whether every device answered from every node, and every node that needs one has one."""
     return (
         not report.missing
         and all(p.path.proof is not Proof.FAILED for p in report.paths if victim in (None, p.victim))
-        and all(row.has_methods for row in report.nodes if victim in (None, row.name))
+        and all(row.has_methods or row.is_exempt for row in report.nodes if victim in (None, row.name))
     )
 
 

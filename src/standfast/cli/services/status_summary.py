@@ -302,7 +302,7 @@ def _list_service_notes(service: ServiceSummary, time_s: int) -> Iterator[str]:
         yield f"for {_format_age(time_s - service.since_s)}"
     if service.condition == ServiceCondition.WAITING and (cause := service.cause):
         awaited = {
-            CauseKind.FENCING.value: f"the fencing of {cause.node}",
+            CauseKind.FENCING.value: f"the {'lost node' if service.requires == 'quorum' else 'fencing of'} {cause.node}",
             CauseKind.IMPAIRMENT.value: f"the impaired node {cause.node}",
             CauseKind.PROBE.value: "the first probe",
             CauseKind.STARTUP.value: "other services",
@@ -318,6 +318,8 @@ def _list_service_notes(service: ServiceSummary, time_s: int) -> Iterator[str]:
     yield from dict.fromkeys(one.summary for one in service.resources if one.summary)
     if service.preferred_node:
         yield f"off its preferred node {service.preferred_node}"
+    if service.requires == "quorum":
+        yield "fails over without fencing"
     yield from (_describe_ban(ban, time_s) for ban in service.bans)
 
 

@@ -361,6 +361,6 @@ def _list_cluster_transitions(status: Status, *, needs_all_nodes: bool) -> Itera
         return
     for node in status.nodes:
         if node.victim:
-            yield f"{node.name} must be fenced"
+            yield f"{node.name} {'is lost' if node.fencing and node.fencing.is_exempt else 'must be fenced'}"
         elif needs_all_nodes and not (node.manager or node.drained or node.estranged):
             yield f"{node.name} is {'not ready' if node.online else 'offline'}"

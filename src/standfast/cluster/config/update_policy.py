@@ -4,6 +4,7 @@ from standfast.cluster.config import staging
 from standfast.cluster.config.activation import describe_handover_conflict
 from standfast.cluster.config.plan_staleness import compute_plan_fingerprint
 from standfast.cluster.config.renames import find_renames
+from standfast.cluster.fencing.fence_waivers import list_blocking_victims
 from standfast.cluster.leaving import describe_leave_obstacle
 from standfast.cluster.maintenance.manual_starts import describe_manual_start, list_unsearched_nodes
 from standfast.cluster.maintenance.requests import describe_config_obstacle, describe_halt_obstacle
@@ -154,8 +155,8 @@ def _decide_full_cluster_stop(state: ClusterState, request: HaltRequest) -> Begi
     proposed, current = request.cluster.config_version, state.config.config_version
     if state.halt is not None:
         why = ReasonCode.HALTING()
-    elif state.fence.victims and state.maintenance is None:
-        why = ReasonCode.FENCING_PENDING(node=state.name_of(state.fence.victims[0].nodeid))
+    elif (victims := list_blocking_victims(state)) and state.maintenance is None:
+        why = ReasonCode.FENCING_PENDING(node=state.name_of(victims[0].nodeid))
     elif moved := explain_changed_keys(state.config, request.cluster):
         why = ReasonCode.TEXT(text=moved)  # the machines stay up and keep their current keys
     elif state.maintenance is not None or request.keeps_services:

@@ -8,6 +8,11 @@ from standfast.cluster.explanation.status_warnings import (
 )
 from standfast.cluster.explanation.victim_text import describe_victim
 from standfast.cluster.fencing.distrusted_devices import list_check_reports
+from standfast.cluster.fencing.offline_nodes import (
+    find_pending_victim,
+    is_exempt_from_fencing,
+    list_pending_victims,
+)
 from standfast.cluster.fencing.power_probe import build_probe_reports
 from standfast.cluster.participant import Participant
 from standfast.cluster.replication.replica import get_coordinator, has_epoch_begun
@@ -128,7 +133,7 @@ def _get_wait_state(node: Participant, state: ClusterState) -> str:
         return "quorum"
     if not has_epoch_begun(node.session):
         return "messages"
-    return "fencing" if state.fence.victims else "none"
+    return "fencing" if list_pending_victims(state) else "none"
 
 
 def _build_node_rows(state: ClusterState, members: tuple[NodeId, ...]) -> tuple[FenceRow, ...]:
@@ -138,10 +143,11 @@ def _build_node_rows(state: ClusterState, members: tuple[NodeId, ...]) -> tuple[
             name=node.name,
             nodeid=node.nodeid,
             member=node.nodeid in members,
-            victim=state.fence.victim(node.nodeid) is not None,
+            victim=find_pending_victim(state, node.nodeid) is not None,
             last_master=(last[node.nodeid].by or NO_NODE) if node.nodeid in last else NO_NODE,
             how=last[node.nodeid].how if node.nodeid in last else "none",
             has_methods=bool(node.methods),
+            is_exempt=is_exempt_from_fencing(state, node.nodeid),
         )
         for node in sorted(state.config.nodes, key=lambda node: node.nodeid)
     )

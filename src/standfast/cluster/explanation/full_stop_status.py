@@ -1,6 +1,7 @@
 """Describes a full stop for the status, and for the commands that wait for it."""
 
 from standfast.alerting.problem_builder import format_names
+from standfast.cluster.fencing.offline_nodes import list_pending_victims
 from standfast.cluster.full_stop import (
     can_cancel_stop,
     describe_stop_failure,
@@ -40,8 +41,8 @@ def _describe_failure(state: ClusterState) -> str:
 
 
 def _describe_wait(state: ClusterState) -> str:
-    if state.fence.victims:
-        return f"{state.name_of(state.fence.victims[0].nodeid)} has not been fenced yet"
+    if victims := list_pending_victims(state):
+        return f"{state.name_of(victims[0].nodeid)} has not been fenced yet"
     for member in state.members:
         if member.status is not MemberStatus.ONLINE:
             return f"{state.name_of(member.nodeid)} has not reported its services yet"

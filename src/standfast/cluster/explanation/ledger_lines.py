@@ -154,6 +154,7 @@ def build_initial_lines(state: ClusterState, at_ms: int) -> tuple[LedgerLine, ..
             event=one.event,
             subject=one.subject,
             text=one.text,
+            outcome=one.outcome,
             has_fields=True,
         )
         for number, one in enumerate((*list_pending_fence_events(state), *frozen))

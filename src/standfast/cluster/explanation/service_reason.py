@@ -4,6 +4,8 @@ from itertools import islice
 
 from standfast.cluster.explanation.order_waits import describe_order_wait
 from standfast.cluster.explanation.service_cause import convert_reason_to_cause
+from standfast.cluster.explanation.victim_text import describe_release_condition
+from standfast.cluster.fencing.fence_waivers import list_releasable_services, requires_fencing
 from standfast.cluster.impairment import describe_possible_delay, find_impairment_cause
 from standfast.cluster.roles.role_state import find_barrier
 from standfast.cluster.state import ClusterState
@@ -96,6 +98,26 @@ def _describe_failed_stop(record: ServiceRecord, state: ClusterState) -> str:
     )
 
 
+def _describe_release_wait(record: ServiceRecord, state: ClusterState) -> str:
+    """Return why a service with requires="quorum" has not failed over from a lost node yet, or ""."""
+    if requires_fencing(state.config, record.name) or record.state in (
+        ServiceState.FAILED,
+        ServiceState.DISABLED,
+    ):
+        return ""
+    for victim in state.fence.victims:
+        if (
+            victim.nodeid in record.may_run_on
+            and record.owner in (None, victim.nodeid)
+            and not state.member(victim.nodeid)
+        ):
+            name = state.name_of(victim.nodeid)
+            if record.name in list_releasable_services(state, victim.nodeid):
+                return f"{name} is lost; the service starts when {describe_release_condition(victim)}"
+            return f"{name} must be fenced first, because it may not know of requires=quorum"
+    return ""
+
+
 def _assess_role_wait(record: ServiceRecord, state: ClusterState, context: SchedulerContext) -> Explanation:
     """Return which notification or other copy an instance of a clone is waiting for. The text may be ""."""
     is_vacant = record.state in (ServiceState.STOPPED, ServiceState.RECOVERING) and not record.parked
@@ -126,6 +148,8 @@ def assess_service_state(
         return Explanation("it is not managed during maintenance")
     if record.owner is not None and (handover := describe_handover_wait(record, state)):
         return Explanation(f"it {handover.text}", has_blocker=True)
+    if context.victims and (release_wait := _describe_release_wait(record, state)):
+        return Explanation(release_wait, has_blocker=True)
     if record.owner in context.victims and record.state is not ServiceState.FAILED:
         return Explanation(f"{state.name_of(record.owner)} is lost and must be fenced first")
     if impairment := find_impairment_cause(record, state):

@@ -10,6 +10,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.cluster.attributes.values import build_placement_attributes
+from standfast.cluster.fencing.fence_waivers import list_releasable_services, requires_fencing
 from standfast.cluster.services.scheduler_input import build_scheduler_context
 from standfast.cluster.state import ClusterState
 from standfast.conf.instances import get_configured_name, is_primary, make_copy_name
@@ -64,6 +65,10 @@ class _WaitFinder:
             return wait
         for nodeid in record.may_run_on:
             if self._state.fence.victim(nodeid) is not None:
+                if not requires_fencing(
+                    self._state.config, record.name
+                ) and record.name in list_releasable_services(self._state, nodeid):
+                    return None
                 return _wait_for_fencing(self._state.name_of(nodeid))
         if record.may_run_on:
             node = self._state.name_of(record.may_run_on[0])

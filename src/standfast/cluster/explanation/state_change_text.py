@@ -12,6 +12,7 @@ from standfast.cluster.entry import Entry, Observation
 from standfast.cluster.explanation.endpoint_events import list_endpoint_events
 from standfast.cluster.explanation.replica_status import describe_record
 from standfast.cluster.explanation.victim_text import describe_fencing_remedy
+from standfast.cluster.fencing.offline_nodes import is_exempt_from_fencing
 from standfast.cluster.participant_effects import LogEvent
 from standfast.cluster.replication.replica import Session
 from standfast.cluster.state import ClusterState, MemberStatus
@@ -22,6 +23,7 @@ from standfast.services.state.record import Flag, ServiceRecord, ServiceState, g
 from standfast.services.state.sorted_records import find_changed_records, find_incremental_changes
 from standfast.wire.control.fencing import Result
 from standfast.wire.control.maintenance import NOT_FENCED
+from standfast.wire.ledger import EXEMPT
 from standfast.wire.reasons import NO_REASON, Reason
 
 _TRANSITION_EVENTS = frozenset(
@@ -196,7 +198,10 @@ def _list_fencing_changes(before: ClusterState, after: ClusterState) -> list[Sta
     for victim in after.fence.victims:
         old = before.fence.victim(victim.nodeid)
         name = after.name_of(victim.nodeid)
-        if old is None:
+        if old is None and is_exempt_from_fencing(after, victim.nodeid):
+            text = f"{victim.reason}; nothing requires its fencing"
+            lines.append(StateChange("fence.victim", name, text, outcome=EXEMPT))
+        elif old is None:
             text = f"{victim.reason}{_describe_fence_delay(victim, after)}"
             lines.append(StateChange("fence.victim", name, text))
         if not _should_log_fence_attempt(victim.attempts):

@@ -33,6 +33,11 @@ from standfast.cluster.explanation.status_warnings import (
     list_storage_reports,
 )
 from standfast.cluster.explanation.victim_text import build_fencing_progress, describe_victim
+from standfast.cluster.fencing.offline_nodes import (
+    find_pending_victim,
+    is_exempt_from_fencing,
+    list_pending_victims,
+)
 from standfast.cluster.maintenance.local_mode import get_maintenance
 from standfast.cluster.participant import Participant
 from standfast.cluster.replication.feature_level import Requirement, find_required_feature_level
@@ -95,7 +100,7 @@ def build_cluster_status(
         unavailable = "Temporary failure; try again"
     fencing: tuple[str, ...] = ()
     if state is not None:
-        victims = state.fence.victims
+        victims = list_pending_victims(state)
         fencing = tuple(describe_victim(v, state, time_s, is_decided=not unavailable) for v in victims)
     services = None
     capacity: tuple[CapacityUsage, ...] = ()
@@ -256,7 +261,7 @@ def _build_node_statuses(
     lines: list[NodeStatus] = []
     for nodeid, name in sorted(named, key=lambda pair: (pair[0] not in configured, pair[0])):
         member = None if state is None else state.member(nodeid)
-        victim = None if state is None else state.fence.victim(nodeid)
+        victim = None if state is None else find_pending_victim(state, nodeid)
         drained = state is not None and any(d.nodeid == nodeid for d in state.drained)
         is_active = member is not None and member.status is MemberStatus.ONLINE
         note, note_summary = _describe_node(node, nodeid, time_s, drained=drained)
@@ -288,7 +293,6 @@ def _build_node_statuses(
                 if state and victim
                 else _find_loss_without_quorum(node, nodeid),
                 was_fenced=state is not None
-                and not victim
                 and not _is_online(node, nodeid)
                 and describe_fenced_node(state, nodeid) is not None,
                 in_rollout=rollout is not None and rollout.is_running and rollout.node == name,
@@ -304,13 +308,17 @@ def _find_loss_without_quorum(node: Participant, nodeid: NodeId) -> FencingProgr
         return None
     if state.member(nodeid) is None or _is_online(node, nodeid):
         return None
-    return FencingProgress(phase=FencingPhase.PENDING.value, cause="it is unreachable")
+    return FencingProgress(
+        phase=FencingPhase.PENDING.value,
+        cause="it is unreachable",
+        is_exempt=is_exempt_from_fencing(state, nodeid),
+    )
 
 
 def _describe_node(node: Participant, nodeid: NodeId, time_s: int, *, drained: bool) -> tuple[str, str]:
     """Return the `note` and `note_summary` of a node."""
     state = node.session.state
-    victim = None if state is None else state.fence.victim(nodeid)
+    victim = None if state is None else find_pending_victim(state, nodeid)
     if state is not None and victim is not None:
         is_decided = node.session.quorate is True and has_epoch_begun(node.session)
         return describe_victim(victim, state, time_s, is_decided=is_decided), ""
@@ -325,6 +333,8 @@ def describe_fenced_node(state: ClusterState, nodeid: NodeId) -> WarningFields |
     """Return a note for an absent node that was fenced and has not been seen since, or None for any other node."""
     last = next((done for done in reversed(state.fence.history) if done.nodeid == nodeid), None)
     boot_id = next((boot.boot_id for boot in state.boots if boot.nodeid == nodeid), None)
+    if state.fence.victim(nodeid):
+        return None
     if last is None or last.how not in {"agent", "external", "override"} or last.boot_id != boot_id:
         return None
     what = "an operator confirmed that it is powered off" if last.how == "override" else "it was fenced"
@@ -340,7 +350,7 @@ def _is_online(node: Participant, nodeid: NodeId) -> bool:
         return False
     if nodeid in view.members or state is None:
         return True
-    return state.member(nodeid) is not None or state.fence.victim(nodeid) is not None
+    return state.member(nodeid) is not None or find_pending_victim(state, nodeid) is not None
 
 
 def _list_fence_alarms(state: ClusterState, time_s: int) -> list[Problem]:
@@ -380,6 +390,7 @@ def _build_service_status(
         is_warming_up=is_warming_up(state, record, time_s),
         late_endpoints=list_late_endpoints(state, record, time_s),
         restarts_counted=len(list_counted_restarts(record, service, context.now_ms)) if service else 0,
+        requires="quorum" if service and not service.requires_fencing else "fencing",
         max_restarts=service.max_restarts if service else 0,
         transition_s=record.transition_s if transition_s is None else transition_s,
         frozen=record.frozen,

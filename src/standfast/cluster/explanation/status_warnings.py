@@ -12,6 +12,7 @@ from standfast.cluster.explanation.fencing_limit_status import list_fencing_limi
 from standfast.cluster.explanation.service_cause import convert_reason_to_cause
 from standfast.cluster.explanation.service_reason import describe_handover_wait
 from standfast.cluster.fencing.distrusted_devices import list_distrusted_devices
+from standfast.cluster.fencing.offline_nodes import find_pending_victim
 from standfast.cluster.health_entries import Remark
 from standfast.cluster.participant import Participant
 from standfast.cluster.replication.replica import Session
@@ -171,9 +172,9 @@ def format_rough_duration(seconds: int) -> str:
 
 
 def _list_failed_fencings(state: ClusterState, time_s: int) -> Iterator[Problem]:
-    """Yield the devices that failed during real fencing. Failures for current victims are reported with the victim."""
+    """Yield the devices that failed during real fencing. Failures for pending victims are reported with the victim."""
     for failure in list_unresolved_device_failures(state, state.fence.reports):
-        if state.fence.victim(failure.nodeid) is None:
+        if find_pending_victim(state, failure.nodeid) is None:
             name = state.name_of(failure.nodeid)
             times = "once" if failure.times == 1 else f"{failure.times} times in a row"
             text = (

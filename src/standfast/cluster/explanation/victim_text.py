@@ -2,13 +2,14 @@
 
 from standfast.cluster.fencing.fence_deferral import find_reported_deferral, has_fencing_failed
 from standfast.cluster.fencing.fence_delays import compute_startup_grace_s
+from standfast.cluster.fencing.offline_nodes import is_exempt_from_fencing
 from standfast.cluster.membership import list_services_awaiting_fencing
 from standfast.cluster.state import ClusterState
 from standfast.fencing.domain import Victim
 from standfast.fencing.requested_fencing import find_running_fence_request
 from standfast.ids import NodeId
 from standfast.wire.control.maintenance import NOT_FENCED, describe_omitted_node
-from standfast.wire.health import FencingPhase, FencingProgress
+from standfast.wire.health import FencingPhase, FencingProgress, Remedy, RemedyOperation
 from standfast.wire.reasons import EXPULSIONS, LAST_SEEN_STOPPING
 from standfast.wire.remedy_names import rename_commands
 
@@ -20,6 +21,9 @@ def describe_victim(victim: Victim, state: ClusterState, time_s: int, *, is_deci
     name = state.name_of(victim.nodeid)
     waits = _describe_waiting_services(state, victim.nodeid)
     why = f"{victim.reason}{waits}"
+    if is_exempt_from_fencing(state, victim.nodeid) and not (waits and state.maintenance):
+        until = f" until {describe_release_condition(victim)}" if waits and is_decided else ""
+        return f"{name} is offline, and nothing requires its fencing: {why}{until}"
     if state.node(victim.nodeid) is None and victim.incarnation is None:
         return f"{name} {rename_commands(describe_omitted_node(name))}"
     if state.maintenance is not None:
@@ -67,6 +71,11 @@ def build_fencing_progress(victim: Victim, state: ClusterState, *, is_decided: b
         )
     elif state.maintenance is not None:
         phase = FencingPhase.SUSPENDED
+    elif is_exempt_from_fencing(state, victim.nodeid):
+        remedy = Remedy(RemedyOperation.START_CLUSTER.value) if victim.told == LAST_SEEN_STOPPING else None
+        if is_decided and not remedy and not state.member(victim.nodeid):
+            cause += f"; its services fail over when {describe_release_condition(victim)}"
+        return FencingProgress(phase=phase.value, cause=cause, remedy=remedy, is_exempt=True)
     elif not is_decided:
         phase = FencingPhase.PENDING
     elif deferral := find_reported_deferral(state, victim):
@@ -89,6 +98,14 @@ def build_fencing_progress(victim: Victim, state: ClusterState, *, is_decided: b
         phase = FencingPhase.MANUAL
     is_expelled = victim.reason.code in EXPULSIONS and state.member(victim.nodeid) is None
     return FencingProgress(phase=phase.value, cause=cause, is_expelled=is_expelled)
+
+
+def describe_release_condition(victim: Victim) -> str:
+    """Return what a service with requires="quorum" waits for before it fails over from a victim."""
+    if victim.told == LAST_SEEN_STOPPING:
+        return 'an operator runs "standfast cluster start"'
+    connected = "this node has a link and reaches its router"
+    return connected if victim.incarnation else f"it has had time to join, and {connected}"
 
 
 def describe_fencing_remedy(name: str) -> str:

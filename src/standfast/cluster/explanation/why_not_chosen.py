@@ -8,6 +8,7 @@ from collections.abc import Iterable
 from msgspec import Struct
 from msgspec.structs import replace
 
+from standfast.cluster.fencing.offline_nodes import is_exempt_from_fencing
 from standfast.cluster.proposal import Proposal
 from standfast.cluster.services.scheduler_input import build_scheduler_context
 from standfast.cluster.state import ClusterState, MemberStatus
@@ -60,7 +61,7 @@ class _PlacementChoice(Struct, frozen=True):
 
 def describe_node_unavailability(nodeid: NodeId, state: ClusterState, context: SchedulerContext) -> str:
     """Return why a node cannot run any service, or "" if it can."""
-    if nodeid in context.victims:
+    if nodeid in context.victims and not is_exempt_from_fencing(state, nodeid):
         return "it is lost and has not been fenced yet"
     if nodeid in context.placement.without_manager:
         return "its rgmanager is stopped"

@@ -10,6 +10,12 @@ from msgspec.structs import replace
 from standfast.cluster.explanation.service_reason import explain_service_state
 from standfast.cluster.fencing.fence_deferral import would_defer_fencing
 from standfast.cluster.fencing.fence_race_history import has_fence_priority
+from standfast.cluster.fencing.fence_waivers import (
+    has_quorum_services,
+    is_node_fencing_required,
+    list_releasable_services,
+    requires_fencing,
+)
 from standfast.cluster.fencing.power_probe import plan_member_probe
 from standfast.cluster.forecast import storage_forecast
 from standfast.cluster.forecast.dry_run import DryRunCluster
@@ -189,6 +195,8 @@ def _describe_power_probe(state: ClusterState, lost: NodeId, left: Collection[No
 
 def _describe_fencing_risk(state: ClusterState, lost: NodeId, fence_forecast: FencingForecast) -> str:
     name = state.name_of(lost)
+    if not is_node_fencing_required(state, lost):
+        return ""
     if fence_forecast.ms is None:
         return f"{name} could not be fenced: {fence_forecast.because}"
     node = state.node(lost)
@@ -211,6 +219,7 @@ def _list_service_outcomes(
     context = build_scheduler_context(dry_run.state, dry_run.now_ms)
     touched = {action.service for action in dry_run.actions}
     records = list(first.state.services)
+    released = set(list_releasable_services(first.state, lost))
     if any(one.depend or one.rules for one in context.placement.services.values()):
         order = {action.service: number for number, action in enumerate(dry_run.actions)}
         records.sort(key=lambda record: order.get(record.name, -1))
@@ -220,14 +229,14 @@ def _list_service_outcomes(
             continue
         source = first.state.name_of(before.owner)
         if after.state is ServiceState.STARTED and after.owner in dry_run.works:
-            by_fencing = before.owner == lost
+            because = "" if before.owner == lost else _explain_interruption(after, context, touched)
             yield ServiceForecast(
                 service=before.name,
                 source=source,
                 target=dry_run.state.name_of(after.owner),
                 after_ms=dry_run.started_ms.get(before.name, first.now_ms) - first.now_ms + missed_ms,
-                is_bound=not before.start_ms or not fence_forecast.is_known,
-                because="" if by_fencing else _explain_interruption(after, context, touched),
+                is_bound=not before.start_ms or not (fence_forecast.is_known or before.name in released),
+                because="it does not wait for fencing" if before.name in released else because,
             )
         elif survivors := _describe_survivors(before, first, dry_run, context):
             yield ServiceForecast(
@@ -235,7 +244,10 @@ def _list_service_outcomes(
             )
         else:
             because = _explain_outage(
-                dry_run.state, after, context, fence_forecast if before.owner == lost else None
+                dry_run.state,
+                after,
+                context,
+                fence_forecast if before.owner == lost and before.name not in released else None,
             )
             yield ServiceForecast(service=before.name, source=source, target=None, because=because)
 
@@ -331,13 +343,21 @@ def _forecast_fence_device_failure(
         if others and storage_forecast.find_resetting_nodes(state, others).issuperset(others):
             exposed.append(nodeid)
             effect = NO_FENCE_DISKS
-        elif others and forecast_fencing(state, nodeid, others, without=device).ms is None:
+        elif (
+            others
+            and is_node_fencing_required(state, nodeid)
+            and forecast_fencing(state, nodeid, others, without=device).ms is None
+        ):
             exposed.append(nodeid)
     names = " or ".join(state.name_of(nodeid) for nodeid in exposed)
     return replace(
         forecast,
         text=f"nothing stops, but if {names} then fails, {effect}" if names else "",
-        exposed=tuple(r.name for r in state.services if r.owner in exposed),
+        exposed=tuple(
+            r.name
+            for r in state.services
+            if r.owner in exposed and (effect == NO_FENCE_DISKS or requires_fencing(state.config, r.name))
+        ),
     )
 
 
@@ -363,6 +383,13 @@ def _forecast_link_failure(
         other: _compute_fence_delay_s(state, other, one),
     }
     subject = f"{state.name_of(one)},{state.name_of(other)}"
+    if has_quorum_services(state.config) and not any(node.methods for node in state.config.nodes):
+        text = (
+            "both nodes keep running; an address stays on its node while that answers on the client network, "
+            "and other services with requires=quorum run twice"
+        )
+        yield FailureForecast(kind=FailureKind.LINK, subject=subject, text=text)
+        return
     deferring = [nodeid for nodeid in members if would_defer_fencing(state, nodeid)]
     if len(deferring) == len(members):
         text = "neither would fence the other, because neither can start services"

@@ -6,6 +6,7 @@ from functools import reduce
 
 from msgspec.structs import replace
 
+from standfast.cluster.fencing.offline_nodes import is_exempt_from_fencing, list_pending_victims
 from standfast.cluster.maintenance.freeze_requests import has_roles_or_fences
 from standfast.cluster.state import ClusterState, digest_document
 from standfast.conf.fencing.fence_agent_quirks import agent_name
@@ -61,7 +62,7 @@ class SurveyComparison:
             for name in () if member.survey is None else member.survey.unanswered:
                 if member.nodeid not in promoted[get_configured_name(name)]:
                     self._report_unknown_role(get_configured_name(name), member.nodeid)
-        for victim in state.fence.victims if unfrozen is None else ():
+        for victim in list_pending_victims(state) if unfrozen is None else ():
             self._report_victim(victim.nodeid)
         self.records = tuple(self._resume(r) if self._covers(r) else r for r in state.services)
         self.differences = tuple(self._found)
@@ -101,7 +102,10 @@ class SurveyComparison:
 
     def _report_victim(self, nodeid: NodeId) -> None:
         name = self._state.name_of(nodeid)
-        if self._state.node(nodeid) is None:
+        if is_exempt_from_fencing(self._state, nodeid):
+            text = "is absent and may still run services; they will start elsewhere without fencing"
+            self._report(DifferenceKind.ABSENT, name, text)
+        elif self._state.node(nodeid) is None:
             self._report(DifferenceKind.CONFLICT, name, describe_omitted_node(name))
         elif gap := _describe_fencing_gap(self._state.config, nodeid):
             text = (

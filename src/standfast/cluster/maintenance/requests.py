@@ -3,6 +3,7 @@
 from msgspec import json
 from msgspec.structs import replace
 
+from standfast.cluster.fencing.offline_nodes import find_pending_victim, list_pending_victims
 from standfast.cluster.full_stop import find_cancellation_survey
 from standfast.cluster.maintenance.differences import SurveyComparison
 from standfast.cluster.maintenance.freeze_requests import (
@@ -249,7 +250,7 @@ def describe_config_obstacle(state: ClusterState, new: Cluster) -> str:
             return f"the resources of {name} cannot be changed or removed: {ReasonCode.IN_MAINTENANCE()}"
     kept = {(node.nodeid, node.name) for node in new.nodes}
     for node in state.config.nodes:
-        if state.member(node.nodeid) is None and state.fence.victim(node.nodeid) is None:
+        if state.member(node.nodeid) is None and find_pending_victim(state, node.nodeid) is None:
             continue
         if (node.nodeid, node.name) not in kept:
             return f"{node.name} may be running services and cannot be removed: {ReasonCode.IN_MAINTENANCE()}"
@@ -264,8 +265,8 @@ def describe_halt_obstacle(state: ClusterState, request: HaltRequest) -> str:
         return (
             "maintenance mode has ended, so the services would be stopped" if request.keeps_services else ""
         )
-    if state.fence.victims:
-        name = state.name_of(state.fence.victims[0].nodeid)
+    if victims := list_pending_victims(state):
+        name = state.name_of(victims[0].nodeid)
         return f"{name} is absent and may be running services; run standfast up there, or: fence_node {name}"
     nodes = [member.nodeid for member in state.members]
     return describe_config_obstacle(state, request.cluster) or describe_stack_dependency(state.config, nodes)
@@ -289,8 +290,9 @@ def _enter(state: ClusterState, request: MaintenanceRequest) -> ClusterState:
 
 def _describe_activity(state: ClusterState) -> str:
     """Return an operation that must finish before maintenance begins, or ""."""
-    if state.fence.victims:
-        return f"{state.name_of(state.fence.victims[0].nodeid)} has not been fenced yet"
+    for victim in state.fence.victims:
+        if victim.attempt is not None or find_pending_victim(state, victim.nodeid):
+            return f"{state.name_of(victim.nodeid)} has not been fenced yet"
     for member in state.members:
         if member.leaving or member.killed or member.status is not MemberStatus.ONLINE:
             return f"{state.name_of(member.nodeid)} is joining or leaving"

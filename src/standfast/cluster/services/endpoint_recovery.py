@@ -5,6 +5,7 @@ Source: docs/dev/decisions/endpoints.md.
 
 from msgspec.structs import replace
 
+from standfast.cluster.fencing.offline_nodes import list_pending_victims
 from standfast.cluster.services.endpoints import (
     EndpointVerdict,
     build_endpoint_status,
@@ -32,7 +33,7 @@ from standfast.wire.reasons import ReasonCode
 def propose_endpoint_recovery(state: ClusterState, context: SchedulerContext) -> tuple[Stop, ...]:
     """Return the decision to recover one instance, or nothing. It waits while the membership is unsettled."""
     names = _list_recoverable_instances(state.config)
-    if not names or state.locked or state.halt is not None or state.fence.victims:
+    if not names or state.locked or state.halt is not None or list_pending_victims(state):
         return ()
     if any(member.status is not MemberStatus.ONLINE for member in state.members):
         return ()

@@ -19,7 +19,7 @@ from standfast.services.state.proposal import ServiceProposal, Start, Stop
 from standfast.services.state.record import Goal, Intent, ServiceRecord, ServiceState
 from standfast.services.state.sorted_records import CACHE_THRESHOLD, make_earliest_time_finder, upsert_record
 from standfast.wire.protocol_versions import PROBATION_SINCE
-from standfast.wire.reasons import ReasonCode
+from standfast.wire.reasons import OWNER_LOST, ReasonCode
 
 _NODE_FAILURES = (ReasonCode.OWNER_FENCED, ReasonCode.OWNER_DECLARED_OFF, ReasonCode.OWNER_REBOOTED)
 _RESTARTING_GOALS = (Goal.RESTART, Goal.RELOCATE, Goal.FAILBACK, Goal.RECONFIGURE)
@@ -78,7 +78,7 @@ def keep_outage_open(
         was_down |= _has_failed_dependency(state, before)
         will_run = proposal.intent.goal in _RESTARTING_GOALS
     elif isinstance(proposal, Start):
-        was_down |= before.because.code in _NODE_FAILURES and before.pinned_to is None
+        was_down |= _has_lost_its_node(before) and before.pinned_to is None
         will_run = True
     else:
         will_run = after.state is ServiceState.STOPPED and not after.parked
@@ -208,7 +208,11 @@ def _is_down_after_failure(record: ServiceRecord) -> bool:
     if record.state is ServiceState.STARTING and record.intent == Intent(goal=Goal.START):
         return record.last_owner is not None  # a failover; a planned move stops the dependents first
     is_recovering = record.intent is not None and record.intent.goal is Goal.RECOVER
-    return is_recovering or record.state is ServiceState.FAILED or record.because.code in _NODE_FAILURES
+    return is_recovering or record.state is ServiceState.FAILED or _has_lost_its_node(record)
+
+
+def _has_lost_its_node(record: ServiceRecord) -> bool:
+    return record.because.code in _NODE_FAILURES or record.because == OWNER_LOST
 
 
 def _has_endpoint_outage(state: ClusterState, record: ServiceRecord) -> bool:

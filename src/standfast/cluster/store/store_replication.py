@@ -6,6 +6,7 @@ Part of `apply`.
 from msgspec import Struct
 from msgspec.structs import replace
 
+from standfast.cluster.fencing.fence_waivers import list_blocking_victims
 from standfast.cluster.state import ClusterState
 from standfast.cluster.store.deleted_attributes import purge_deleted_attributes
 from standfast.cluster.store.durable_store import RecordVersion, StoredRecord, get_record, put_record
@@ -48,12 +49,13 @@ def apply_store_persisted(state: ClusterState, fact: StorePersisted, sender: Nod
 def is_store_durable(state: ClusterState, index: int | None = None) -> bool:
     """Whether all confirmed writes, or those up to `index`, are on enough disks.
 
-    That is a majority of the votes. With two nodes or a quorum device it is every node that has not left or been fenced.
+    That is a majority of the votes. With two nodes or a quorum device it is every member, and every lost node whose
+    fencing is required.
     """
     index = state.store_index if index is None else index
     written = {m.nodeid for m in state.members if m.store_index >= index and not m.store_error}
     if state.ballot.table.arbiter:
         return written.issuperset(
-            node.nodeid for nodes in (state.members, state.fence.victims) for node in nodes
+            node.nodeid for nodes in (state.members, list_blocking_victims(state)) for node in nodes
         )
     return is_durable_majority(state.ballot, written)

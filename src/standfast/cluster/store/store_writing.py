@@ -4,6 +4,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.cluster.entry import Observation
+from standfast.cluster.fencing.fence_waivers import list_blocking_victims
 from standfast.cluster.node_work import REASON_CHARS_MAX, WRITE_RETRY_MS
 from standfast.cluster.participant_effects import AnswerRequest, Effect, WriteStore
 from standfast.cluster.participant_events import StoreWritten
@@ -208,7 +209,7 @@ def _resolve_held_answer(state: ClusterState | None, held: HeldAnswer, local_ms:
     reasons = [
         *(f"{state.name_of(m.nodeid)}: {m.store_error}" for m in state.members if m.store_error),
         *(f"{state.name_of(m.nodeid)} has not confirmed it" for m in silent if not m.store_error),
-        *(f"{state.name_of(v.nodeid)} is neither reachable nor fenced" for v in state.fence.victims),
+        *(f"{state.name_of(v.nodeid)} is neither reachable nor fenced" for v in list_blocking_victims(state)),
     ]
     text = "; ".join(reasons)
     warning = (

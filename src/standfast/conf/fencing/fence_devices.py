@@ -19,9 +19,11 @@ from standfast.conf.fencing.fence_agent_quirks import (
 )
 from standfast.conf.fencing.fence_option_names import ACTION_KEYS, CUTS, GIVES_BACK, find_overriding_option
 from standfast.conf.model import StorageFeature
+from standfast.conf.service_attributes import parse_service_fields
 from standfast.conf.spelling import did_you_mean
 from standfast.conf.storage.features import find_enabled_section
 from standfast.conf.syntax.document import Element
+from standfast.conf.syntax.service_elements import list_service_elements
 from standfast.conf.syntax.values import read_flag, read_integer
 
 PAIR_START_S_MIN = 20  # two machines that are switched on together may easily differ by as much
@@ -32,15 +34,25 @@ def check_fencing(root: Element, machine: MachineFacts) -> Iterator[Finding]:
     devices = messaging_build.list_fence_device_elements(root)
     yield from _check_devices(devices)
     agents = {device.get("name") or "": device for device in reversed(devices)}
-    for node in messaging_build.list_node_elements(root):
-        yield from _check_node_fence_methods(
-            node, agents, is_alone=len(messaging_build.list_node_elements(root)) == 1
-        )
+    nodes = messaging_build.list_node_elements(root)
+    is_required = len(nodes) > 1 and needs_fence_methods(root)
+    for node in nodes:
+        yield from _check_node_fence_methods(node, agents, is_required=is_required)
         yield from _check_fabric_actions(node, agents, machine)
         yield from _check_unfencing(node, agents, machine)
         yield from _check_overridden_options(node, agents)
     yield from _check_manual_and_watchdog_use(root, agents)
     yield from _check_watchdog_with_dlm(root, agents)
+
+
+def needs_fence_methods(root: Element) -> bool:
+    """Return what `model.is_fencing_required` does, for a file that has not been validated."""
+    services = list_service_elements(root)
+    return (
+        not services
+        or any(parse_service_fields(service).get("requires_fencing", True) for service in services)
+        or find_enabled_section(root, StorageFeature.DLM) is not None
+    )
 
 
 def check_fence_daemon(root: Element) -> Iterator[Finding]:
@@ -106,12 +118,12 @@ def _check_devices(devices: tuple[Element, ...]) -> Iterator[Finding]:
 
 
 def _check_node_fence_methods(
-    node: Element, agents: dict[str, Element], *, is_alone: bool
+    node: Element, agents: dict[str, Element], *, is_required: bool
 ) -> Iterator[Finding]:
-    """Check a node's fence methods. The only node of a cluster (`is_alone`) needs none."""
+    """Check a node's fence methods. It must have one if fencing `is_required`."""
     name = node.get("name") or ""
     methods = node.find_all("fence", "method")
-    if not methods and not is_alone:
+    if not methods and is_required:
         yield warning(
             node.spot,
             "I41",

@@ -37,6 +37,7 @@ _LABELS = {
     "prefer_interface": "Network interface",
     "recovery": "Recovery policy",
     "ref": "Shared resource",
+    "requires": "Failover requires",
     "restart_expire_time": "Restart counting period",
     "run_opts": "Run options",
     "secure": "Use SSH",

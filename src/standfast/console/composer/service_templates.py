@@ -55,6 +55,12 @@ _RECOVERY = Field(
     default="restart",
     is_rare=True,
 )
+_REQUIRES = Field(
+    name="requires",
+    about="With quorum, no fence device is needed, but the service can run twice while a node is unreachable",
+    choices=(("fencing", "fencing"), ("quorum", "quorum")),
+    default="fencing",
+)
 _DEVICE = Field(
     name="device",
     label="Shared device",
@@ -114,6 +120,8 @@ def _validate_ip_service(document: Document, typed: FormSubmission) -> Iterator[
     if bool(typed.get("device")) != bool(typed.get("mountpoint")):
         missing = "mountpoint" if typed.get("device") else "device"
         yield FieldMessage(missing, "A file system needs both a shared device and a mount point")
+    if typed.get("device") and typed.get("requires") == "quorum":
+        yield FieldMessage("requires", "Two nodes could mount the file system and corrupt it; choose fencing")
 
 
 def _create_ip_service(document: Document, typed: FormSubmission, *programs: ResourceSpec) -> Document:
@@ -124,7 +132,7 @@ def _create_ip_service(document: Document, typed: FormSubmission, *programs: Res
         ResourceSpec("ip", typed.select("address")),
         *programs,
     )
-    return create_service(document, name, typed.select("domain", "recovery"), resources)
+    return create_service(document, name, typed.select("domain", "recovery", "requires"), resources)
 
 
 def _add_endpoint(document: Document, typed: FormSubmission, port: str = "") -> Document:
@@ -197,6 +205,23 @@ def _validate_virtual_machine(document: Document, typed: FormSubmission) -> Iter
     yield from _validate_parameters("vm", typed, "name", "xmlfile")
 
 
+_VIRTUAL_IP = GuidedForm(
+    key="address",
+    title="Floating IP address",
+    about="An address for a server that already runs on every node, as with keepalived",
+    requirements=("All nodes are in the network of the address.",),
+    step="service {name} added",
+    build_fields=lambda document: (
+        _NAME,
+        _ADDRESS,
+        ENDPOINT_PORT,
+        _REQUIRES,
+        *_build_placement_fields(document),
+    ),
+    validate=_validate_ip_service,
+    apply=_create_ip_service,
+    add_endpoint=_add_endpoint,
+)
 _UNIT = GuidedForm(
     key="unit",
     title="Virtual IP with a systemd unit",
@@ -210,6 +235,7 @@ _UNIT = GuidedForm(
         _ADDRESS,
         Field(name="unit", label="systemd unit", example="nginx.service", is_required=True),
         ENDPOINT_PORT,
+        _REQUIRES,
         *_build_placement_fields(document),
         *_OPTIONAL_STORAGE,
     ),
@@ -236,6 +262,7 @@ _PROCESS = GuidedForm(
         ),
         Field(name="user", label="Run as user", default="root"),
         ENDPOINT_PORT,
+        _REQUIRES,
         *_build_placement_fields(document),
         Field(name="directory", label="Working directory", default="/", is_rare=True),
         *_OPTIONAL_STORAGE,
@@ -330,6 +357,7 @@ _BALANCER = GuidedForm(
             about="Lets open connections survive a failover",
             example="eth0",
         ),
+        _REQUIRES,
         *(one for one in _build_placement_fields(document) if one is not _RECOVERY),
         Field(
             name="gateway", about="For NAT: a second virtual IP, as the real servers' router", is_rare=True
@@ -352,7 +380,7 @@ _BALANCER = GuidedForm(
     apply=lambda document, typed: create_balancer(
         document,
         typed.get("name"),
-        typed.select("address", *_BALANCER_PARAMETERS, "gateway", "sync_interface", "domain"),
+        typed.select("address", *_BALANCER_PARAMETERS, "gateway", "sync_interface", "domain", "requires"),
     ),
 )
 _POSTGRESQL = GuidedForm(
@@ -473,4 +501,14 @@ _VIRTUAL_MACHINE = GuidedForm(
     ),
 )
 
-SERVICE_TEMPLATES = (_UNIT, _PROCESS, _BALANCER, _NFS, _POSTGRESQL, _GFS2, _ISCSI, _VIRTUAL_MACHINE)
+SERVICE_TEMPLATES = (
+    _UNIT,
+    _PROCESS,
+    _VIRTUAL_IP,
+    _BALANCER,
+    _NFS,
+    _POSTGRESQL,
+    _GFS2,
+    _ISCSI,
+    _VIRTUAL_MACHINE,
+)

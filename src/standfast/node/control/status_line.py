@@ -3,6 +3,7 @@
 Pure.
 """
 
+from standfast.cluster.fencing.offline_nodes import list_pending_victims
 from standfast.cluster.maintenance.local_mode import list_unstopped_frozen, may_keep_services
 from standfast.cluster.participant import Participant, compute_permission
 from standfast.cluster.replication.replica import has_epoch_begun
@@ -103,7 +104,7 @@ def needs_watchdog(node: Participant, found_at_start: bool) -> bool:
 
 def _describe_membership(state: ClusterState, node: Participant, here: int) -> str:
     member = state.member(node.session.me.nodeid)
-    victims = ", ".join(state.name_of(victim.nodeid) for victim in state.fence.victims)
+    victims = ", ".join(state.name_of(victim.nodeid) for victim in list_pending_victims(state))
     fencing = f"; waiting for the fencing of {victims}" if victims else ""
     if state.maintenance is not None:
         fencing = "; maintenance mode"

@@ -1,10 +1,13 @@
 """Adds a machine to a running cluster, as a new node or in the place of a lost one."""
 
+from functools import partial
+
 from msgspec import Struct
 from msgspec.structs import replace
 
-from standfast.conf.edit.node_edits import append_node, find_node
+from standfast.conf.edit.node_edits import append_node, collect_node_ids, find_node
 from standfast.conf.edit.refusals import make_edit_error
+from standfast.conf.fencing.fence_devices import needs_fence_methods
 from standfast.conf.load import load_cluster
 from standfast.conf.syntax.document import Document
 from standfast.errors import StandfastError
@@ -24,6 +27,7 @@ from standfast.operations.services.attributes import write_attribute
 from standfast.resources.data_attributes import is_data_attribute
 from standfast.wire.attributes import AttributeKind, NodeAttribute
 from standfast.wire.bans import BAN_PREFIX
+from standfast.wire.control.protocol import Status
 from standfast.wire.steps.node_steps import NodeFacts, NodeFiles, compute_key_digest
 
 
@@ -46,7 +50,7 @@ class AddNode(Struct, frozen=True, kw_only=True):
     add_fencing: Edit | None = None  # attaches the new node to a fence device
     may_stop: bool = False  # stop the whole cluster if there is no other way
 
-    def edit(self, document: Document) -> Document:
+    def edit(self, status: Status, document: Document) -> Document:
         """Return the configuration with the node. Raises ConfError."""
         if find_node(document, self.node) is not None:
             return document
@@ -56,17 +60,20 @@ class AddNode(Struct, frozen=True, kw_only=True):
             raise make_edit_error(
                 f"the cluster has {links} additional link(s); give one --link ADDRESS for each"
             )
-        edited = append_node(document, self.node, links=self.links)
+        # A node that was removed without fencing may still be running with its ID.
+        reserved = () if needs_fence_methods(document.root) else (node.nodeid for node in status.nodes)
+        nodeid = max((*collect_node_ids(document), *reserved), default=0) + 1
+        edited = append_node(document, self.node, links=self.links, nodeid=nodeid)
         return edited if self.add_fencing is None else self.add_fencing(edited)
 
     def plan(self, context: ClusterContext) -> JoinPlan:
         """Check the new configuration and the machine."""
         running = node_list.read_running_cluster(context)
         change = node_list.plan_node_list_change(
-            context, running, self.node, self.edit, may_stop=self.may_stop
+            context, running, self.node, partial(self.edit, running.status), may_stop=self.may_stop
         )
         plan = _plan_join(context, running, self.node, change, keeps_attributes=False)
-        if change is not None and self.add_fencing is None:
+        if change is not None and self.add_fencing is None and needs_fence_methods(running.document.root):
             context.reporter.warn(
                 f"{self.node} has no fence device, so its failure would block recovery; see: standfast fence device --help"
             )
@@ -86,7 +93,7 @@ class AddNode(Struct, frozen=True, kw_only=True):
                 f"removing {self.node} from the configuration",
                 lambda: coordinator.submit(node_list.make_removal(self.node, allows_two_node=False)),
             ):
-                coordinator.submit(self.edit)
+                coordinator.submit(partial(self.edit, fetch_status(context)))
                 _install_and_start(context, plan, replace(plan.files, conf=coordinator.read_config().text))
         return ClusterResult(plan.summary)
 

@@ -8,7 +8,7 @@ from msgspec import Struct
 
 from standfast.command_line.declaration import UsageError
 from standfast.conf.instances import get_configured_name
-from standfast.conf.model import Cluster
+from standfast.conf.model import Cluster, is_fencing_required
 from standfast.errors import RefusedError, StandfastError, UnreachableError
 from standfast.linux.waiting import pause
 from standfast.operations.cluster import preflight, provisioning
@@ -64,10 +64,11 @@ class StartCluster(Struct, frozen=True, kw_only=True):
                 stopped, changes = list(facts), ["wait for the stop of the cluster"]
         elif any(found.status and _awaits_cluster_start(found.status) for found in facts.values()):
             changes = ["cancel the stop of the cluster"]
+        may_fence = is_fencing_required(cluster) or any(node.methods for node in cluster.nodes)
         return StartPlan(
             summary=f"Cluster {cluster.name} is running on {', '.join(facts)}",
             changes=(*changes, *describe_action("start", stopped)),
-            consequence="".join(describe_action("may fence", self.without)),
+            consequence="".join(describe_action("may fence", self.without if may_fence else ())),
             members=tuple(facts),
             facts=facts,
         )

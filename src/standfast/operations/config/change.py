@@ -21,6 +21,7 @@ from standfast.conf.edit.change_text import describe_changes
 from standfast.conf.edit.diff import diff_configurations
 from standfast.conf.edit.refusals import make_edit_error
 from standfast.conf.edit.versions import check_editable, set_config_version
+from standfast.conf.fencing.fence_devices import needs_fence_methods
 from standfast.conf.load import load_document
 from standfast.conf.syntax.document import Document
 from standfast.conf.syntax.parse import parse
@@ -148,7 +149,9 @@ class ChangeConfig(Struct, frozen=True, kw_only=True):
             render_finding(self.source, one) if self.source else f"{one.text} [{one.code}]": one
             for one in _list_new_findings(context, old, new, checks_programs=self.file is None)
         }
-        mistakes = [line for line, one in findings.items() if one.code in self.refused_codes]
+        # The first service that requires fencing gets a warning about missing devices, as in a new cluster.
+        refused = set(self.refused_codes) - (set() if needs_fence_methods(old.root) else {"I41"})
+        mistakes = [line for line, one in findings.items() if one.code in refused]
         errors = [
             line
             for line, one in findings.items()

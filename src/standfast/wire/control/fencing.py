@@ -131,6 +131,7 @@ class FenceRow(Struct, frozen=True, kw_only=True):
     last_master: NodeId = NodeId(0)
     how: str = "none"
     has_methods: bool = True
+    is_exempt: bool = False  # it has no fence method, and nothing requires one
 
 
 class FenceRecord(Struct, frozen=True, kw_only=True):

@@ -325,6 +325,7 @@ class ServiceStatus(Struct, frozen=True, kw_only=True):
     late_endpoints: tuple[str, ...] = ()  # those that keep it warming up for longer than expected
     restarts_counted: int = 0  # the restarts that count towards `max_restarts` now
     max_restarts: int = 0  # 0: no limit
+    requires: str = "fencing"  # "quorum": it fails over without fencing
     service: str = ""  # the clone that this instance belongs to
     role: str = ""  # in a clone: primary (the role, and the copy that has it), secondary, or copy
     idle: bool = False  # stopped by design: a spare, or an instance that no available node is meant to run

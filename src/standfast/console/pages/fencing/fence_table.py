@@ -14,6 +14,7 @@ from standfast.wire.health import ProblemKind
 
 LATELY_S = 24 * 3600
 _FAILED_TO_FENCE = Badge("bad", "failed to fence")
+_NOT_NEEDED = Badge("off", "not needed")
 _POWERED_OFF = frozenset({"agent", "external", "override"})  # the others came back by themselves, or had left
 
 
@@ -38,10 +39,15 @@ def fence_rows(report: FenceReport, status: Status | None = None) -> tuple[Fence
     found: dict[tuple[str, str], list[PathReport]] = {}
     for path in report.paths:
         found.setdefault((path.victim, path.path.device), []).append(path)
-    bare = [row.name for row in report.nodes if not row.has_methods]
+    bare = [row for row in report.nodes if not row.has_methods]
     unasked = [row for row in report.nodes if row.has_methods and row.name not in {n for n, _ in found}]
     return (
-        *(FenceDeviceStatusRow(node=name, badge=Badge("bad", "cannot be fenced")) for name in bare),
+        *(
+            FenceDeviceStatusRow(
+                node=row.name, badge=_NOT_NEEDED if row.is_exempt else Badge("bad", "cannot be fenced")
+            )
+            for row in bare
+        ),
         *(_build_unchecked_row(row, report) for row in unasked),
         *(
             _apply_failure(_build_device_row(*key, paths), failing.get(key))
@@ -57,7 +63,7 @@ def summarize_fencing(cluster: ClusterPicture) -> Badge:
     if cluster.lost_nodes:
         return Badge("bad", f"{len(cluster.lost_nodes)} pending")
     rows = fence_rows(cluster.fencing, cluster.status) if cluster.fencing else ()
-    if len(cluster.nodes) == 1:
+    if len(cluster.nodes) == 1 or {row.badge for row in rows} == {_NOT_NEEDED}:
         return Badge("off", "Not needed")
     if not rows:
         return Badge("unknown", "Not checked yet")

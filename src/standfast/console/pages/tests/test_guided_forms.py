@@ -59,6 +59,17 @@ def read_draft(visitor: Visitor) -> etree._Element:
             "rm/service[@name='shop'][ip][fs/@mountpoint='/srv/shop']/process[@command='/bin/sleep 5']",
         ),
         (
+            "address",
+            {"name": "vip", "address": "10.1.4.150/24", "requires": "quorum"},
+            "rm/service[@name='vip'][@requires='quorum']/ip",
+        ),
+        (
+            "balancer",
+            {"name": "front", "address": "10.1.4.150", "port": "80", "servers": "10.1.4.11"}
+            | {"forwarding": "gatewaying", "sync_interface": "eth0", "requires": "quorum"},
+            "rm[clone/service[@requires='quorum']/lvs-sync]/service[@requires='quorum']/lvs",
+        ),
+        (
             "nfs",
             {
                 "name": "files",

@@ -1,0 +1,101 @@
+"""If nothing requires fencing, a lost node is only offline."""
+
+import pytest
+
+from standfast.cluster.explanation.status import build_cluster_status
+from standfast.cluster.forecast.failure_forecast import forecast_failures, forecast_node_failure
+from standfast.cluster.store.store_replication import is_store_durable
+from standfast.cluster.tests.test_endpoints import report, write_service
+from standfast.cluster.tests.test_requires_quorum import DB, FENCED_VIP, VIP, UnfencedCluster
+from standfast.wire.control.forecast import FailureKind
+from standfast.wire.health import ProblemKind
+
+
+def read_status(cluster):
+    return build_cluster_status(
+        cluster.world.machines[1].daemon, cluster.state.wall_s, addresses={}, clients=0
+    )
+
+
+def list_problems(cluster):
+    return [problem.kind for problem in read_status(cluster).problems]
+
+
+@pytest.fixture(params=["two nodes", "three nodes", "cold start", "failed device"])
+def degraded(request):
+    """A cluster whose node 2 is dead and has not been fenced."""
+    cluster = UnfencedCluster(
+        VIP, size=2 + (request.param == "three nodes"), has_devices=request.param == "failed device"
+    )
+    more = {"cold start": ("dies 1", "boots 1"), "failed device": ("fenced 2 by=1 failed",)}
+    cluster.tell("dies 2", *more.get(request.param, ()))
+    assert cluster.state.fence.victim(2)
+    return cluster
+
+
+def test_device_is_missing_only_if_a_service_requires_fencing():
+    assert list_problems(UnfencedCluster(VIP)) == []
+    assert ProblemKind.FENCE_DEVICE_MISSING in list_problems(UnfencedCluster(VIP, DB))
+
+
+def test_status_shows_an_offline_node(degraded):
+    status = read_status(degraded)
+    assert list_problems(degraded) == [ProblemKind.NODE_OFFLINE]
+    assert (status.fencing, status.nodes[1].victim, status.services[0].requires) == ((), False, "quorum")
+
+
+def test_decision_is_durable(degraded):
+    degraded.tell("drain 1 by=1")
+    assert is_store_durable(degraded.state)
+
+
+def test_maintenance_begins_and_ends(degraded):
+    degraded.tell("maintenance on by=1")
+    assert degraded.state.maintenance
+    degraded.tell("maintenance probe by=1", "maintenance off by=1")
+    assert degraded.state.maintenance is None
+    assert degraded.list_hosts("vip") == [1]
+
+
+def test_full_stop_completes(degraded):
+    degraded.tell("stop by=1")
+    assert degraded.list_hosts("vip") == []
+    assert degraded.world.machines[1].daemon is None
+
+
+def test_new_service_that_requires_fencing_makes_the_node_a_victim_again(degraded):
+    degraded.update(VIP, DB)
+    degraded.tell("maintenance on by=1", "stop by=1")
+    assert read_status(degraded).nodes[1].victim
+    assert (degraded.state.maintenance, degraded.state.halt, degraded.list_hosts("db")) == (None, None, [])
+
+
+def test_status_explains_why_a_late_attribute_has_no_effect():
+    cluster = UnfencedCluster(FENCED_VIP)
+    cluster.tell("dies 2")
+    cluster.update(VIP)
+    status = read_status(cluster)
+    assert status.nodes[1].victim
+    assert "may not know of requires=quorum" in status.services[0].because
+
+
+def test_forecast_distinguishes_the_two_kinds_of_service():
+    (failure,) = forecast_node_failure(UnfencedCluster(VIP, DB).state, 2, missed_ms=3000).failures
+    assert {fate.service: fate.target for fate in failure.fates} == {
+        "service:db": None,
+        "service:vip": "node1",
+    }
+    assert "could not be fenced" in failure.text
+
+
+def test_forecast_has_no_fence_race_without_devices():
+    failures = forecast_failures(UnfencedCluster(VIP).state, missed_ms=3000).failures
+    (link,) = (failure for failure in failures if failure.text)
+    assert (link.kind, link.fates) == (FailureKind.LINK, ())
+    assert "run twice" in link.text
+
+
+def test_endpoint_is_recovered():
+    cluster = UnfencedCluster(write_service('requires="quorum"'), size=3)
+    cluster.tell("dies 3")
+    assert report(cluster, "--") == "restarts"
