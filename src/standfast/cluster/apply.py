@@ -20,7 +20,7 @@ from standfast.cluster.attributes.facts import AttributesWritten, apply_attribut
 from standfast.cluster.config import activation, staging
 from standfast.cluster.direct_requests import DIRECT_REQUESTS
 from standfast.cluster.fencing.distrusted_devices import apply_check_report, record_device_evidence
-from standfast.cluster.fencing.service_release import release_services
+from standfast.cluster.fencing.service_release import end_interrupted_stop, release_services
 from standfast.cluster.fencing.victim_last_report import describe_last_report
 from standfast.cluster.health_entries import EndpointsReported, HealthReported, LinksAndMountsReported
 from standfast.cluster.locks.facts import LockFact, apply_lock_fact
@@ -54,6 +54,7 @@ from standfast.cluster.services.probation_end import (
 from standfast.cluster.services.readiness import ReadinessReported, apply_readiness_report
 from standfast.cluster.services.scheduler_input import build_scheduler_context, has_start_requirements
 from standfast.cluster.state import (
+    CancelHaltRequest,
     ClusterState,
     DirectRequest,
     FencedRequest,
@@ -156,6 +157,8 @@ def enqueue_operator_request(state: ClusterState, request: entries.Request) -> C
     if asked.id in known:
         return state
     state = replace(state, requests=(*state.requests, asked))
+    if isinstance(asked, CancelHaltRequest):
+        state = end_interrupted_stop(state)
     if isinstance(asked, DirectRequest):
         return DIRECT_REQUESTS[type(asked)].apply(state, asked)
     return refuse_during_maintenance(full_stop.screen_request(state, asked), asked)

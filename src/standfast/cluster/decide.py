@@ -10,9 +10,14 @@ from standfast.cluster.config.update_policy import (
     propose_config_step,
     propose_distribution_end,
 )
+from standfast.cluster.config.waiver_withdrawal import guard_waiver_withdrawal
 from standfast.cluster.entry import Hello, Joiner
 from standfast.cluster.fencing.fence_waivers import is_node_fencing_required
-from standfast.cluster.fencing.service_release import list_release_deadlines_ms, propose_releases
+from standfast.cluster.fencing.service_release import (
+    awaits_network_probe,
+    list_release_deadlines_ms,
+    propose_releases,
+)
 from standfast.cluster.full_stop import propose_halt_step
 from standfast.cluster.impairment import can_be_fenced, may_fence_impaired_node
 from standfast.cluster.leaving import (
@@ -96,7 +101,7 @@ class CoordinatorView(Struct, frozen=True, kw_only=True):
     synced: tuple[NodeId, ...]
     hellos: tuple[Hello, ...]
     hung: tuple[NodeId, ...] = ()  # as in View
-    may_take_over: bool = True  # False while one of two nodes has not confirmed its link and its router
+    may_take_over: bool = True  # False until this node has confirmed its link and its router in this view
 
 
 def decide(
@@ -272,8 +277,8 @@ def find_next_deadline_ms(state: ClusterState, now_ms: int) -> int | None:
 
 
 def _propose_releases(state: ClusterState, view: CoordinatorView, now_ms: int) -> tuple[Proposal, ...]:
-    """Propose to release services from the victims that are not about to rejoin. A full stop takes nothing over."""
-    if not view.may_take_over and state.halt is None:
+    """Propose to release services from the victims that are not about to rejoin."""
+    if not view.may_take_over and awaits_network_probe(state):
         return ()
     returning = {joiner.nodeid for joiner in list_joiners(state, view)}
     return tuple(one for one in propose_releases(state, view.hosts, now_ms) if one.nodeid not in returning)
@@ -388,7 +393,9 @@ def _decide_config_request(
     because = _DEFECT
     with DefectBoundary(_DECIDING):
         if not ((removal := describe_running_removal(state)) and changes_membership(state, request)):
-            return propose_config_step(state, request, now_ms)
+            return guard_waiver_withdrawal(
+                state, request, propose_config_step(state, request, now_ms), now_ms
+            )
         because = removal
     return (RejectConfig(request=request.id, reason="invalid", because=because),)
 

@@ -51,6 +51,16 @@ class Lineage(Struct, frozen=True):
     digest: str
 
 
+class SplitSummary(Struct, frozen=True, kw_only=True):
+    """What one of two nodes runs, in a cluster that has services with requires="quorum"."""
+
+    started: int = 0  # its started services with requires="quorum", without copies
+    has_fenced_dependent: bool = (
+        False  # it runs a service that requires fencing and depends on one that does not
+    )
+    left_to_peer: tuple[ServiceName, ...] = ()  # the instances that wait for the fencing of its peer
+
+
 class Hello(Struct, frozen=True, tag=True, kw_only=True):
     """The entry with which a node introduces itself in a view. `lineage` is None if the node has no state."""
 
@@ -71,6 +81,7 @@ class Hello(Struct, frozen=True, tag=True, kw_only=True):
     lineage: Lineage | None = None
     serves: bool = False  # this node owns a service
     serves_alone: bool = False  # it owns a primary or an ordinary service, and not only copies
+    split: SplitSummary | None = None
     restarting: bool = False  # evicted: it stops all services and returns as a new incarnation
     release: str = ""  # the package release that its daemon runs
     store: Store = ()  # its copy of the durable store, unless it has a state

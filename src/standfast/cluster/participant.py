@@ -230,6 +230,7 @@ def compute_permission(node: Participant) -> Permission:
         may_act=may_act,
         must_stop=must_stop,
         evicted=bool(session.evicted),
+        spared=session.spared if session.evicted else (),
         is_last=session.state is not None and session.state.halt is not None and is_last_member(session),
         view_protocol=find_common_protocol(session),
         config=session.config,
@@ -261,6 +262,8 @@ def _dispatch_event(
             return replace(node, attribute_queue=enqueue_write(node.attribute_queue, node.session, event)), []
         case ReplicaReported():
             return replace(node, replica_reports=node.replica_reports | {event.service: event}), []
+        case events.NetworkConfirmed():
+            return replace(node, session=replace(node.session, connected_view=event.view_id)), []
         case events.StallEnded():
             number = node.barriers + 1
             barrier = Barrier(number=number, incarnation=node.session.me.incarnation)

@@ -231,6 +231,12 @@ class WatchdogArmed(Struct, frozen=True, tag=True, kw_only=True):
     plans: tuple[str, ...]
 
 
+class NetworkConfirmed(Struct, frozen=True, tag=True):
+    """This node still had its link and its router after it lost its peer in this view."""
+
+    view_id: int
+
+
 class LockUseChanged(Struct, frozen=True, tag=True):
     """Local processes have begun or ceased to use application locks."""
 
@@ -281,6 +287,7 @@ Event = (
     | ManagerSwitched
     | DlmPhaseChanged
     | LockUseChanged
+    | NetworkConfirmed
     | AttributeSubmitted
     | ReplicaReported
     | EndpointsChecked

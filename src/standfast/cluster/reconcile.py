@@ -146,12 +146,15 @@ def reconcile(
 def _stop_everything(
     state: ClusterState | None, me: Identity, own_work: NodeWork, allowed: Permission
 ) -> ReconcileResult:
-    """Return the tasks that stop all local services, and whether the daemon may then restart or leave.
+    """Return the tasks that stop all local services that are not spared, and whether the daemon may then restart or leave.
 
     Nothing starts, and `state` may be missing or outdated. A restart and a leave both wait for the inventory and
     for every stop. An evicted daemon restarts even after a failed stop. A leave requires that nothing may run here
     and that no lock is in use: nobody fences a node that has left, so a service that remained could run twice.
     """
+    if spared := frozenset(allowed.spared):
+        others = (w for w in own_work.services if w.name not in spared or w.phase is not Phase.RUNNING)
+        own_work = replace(own_work, services=tuple(others))
     tasks: list[Task] = []
     for work in own_work.services:
         task = reconcile_service(None, work, me.nodeid, may_start=False, must_stop=allowed.must_stop)

@@ -23,6 +23,7 @@ class Permission(Struct, frozen=True, kw_only=True):
     may_act: bool
     must_stop: str
     evicted: bool
+    spared: tuple[ServiceName, ...] = ()  # the instances that an evicted node leaves to its next daemon
     keeps_services: bool = False  # maintenance mode overrides `must_stop`
     may_write_config: bool = True  # False while the store must reach the disk first
     is_last: bool = False  # during a full stop, no other member remains in the view

@@ -111,10 +111,8 @@ def decide_fence_race(
     """
     if seen.other_is_off:
         return PEER_IS_OFF
-    if not seen.has_link:
-        return RaceDecision(RaceAction.STAND_BACK, "has no link to the network of its services")
-    if seen.router is RouterStatus.LOST and not seen.other_answers:
-        return RaceDecision(RaceAction.STAND_BACK, "can no longer reach its router")
+    if isolation := describe_isolation(seen):
+        return RaceDecision(RaceAction.STAND_BACK, isolation)
     if not was_heard and tries >= get_attempt_limit(seen, preferred=preferred):
         return RaceDecision(
             RaceAction.STAND_BACK, "was powered off after its last attempt, so its peer is alive"
@@ -128,6 +126,17 @@ def decide_fence_race(
             LIVE_PEER_DELAY_MS,
         )
     return RaceDecision(RaceAction.FENCE_SECOND, "gives its peer a head start in case it is alive")
+
+
+def describe_isolation(seen: Connectivity) -> str:
+    """Return why clients probably cannot reach this node, phrased to follow its name, or "" if they can."""
+    if not seen.has_link:
+        return "has no link to the network of its services"
+    return (
+        "can no longer reach its router"
+        if seen.router is RouterStatus.LOST and not seen.other_answers
+        else ""
+    )
 
 
 def has_lost_service_network(

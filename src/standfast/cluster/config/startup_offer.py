@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from standfast.cluster.node_work import NodeWork
 from standfast.cluster.participant_effects import OfferConfig
 from standfast.cluster.state import ClusterState, Member, MemberStatus
+from standfast.cluster.store.lone_updates import is_lone_update
 from standfast.ids import NodeId
 from standfast.wire.protocol_versions import CONTENT_SINCE
 
@@ -38,7 +39,9 @@ def drop_obsolete_config_offer(state: ClusterState | None, me: NodeId, own_work:
         own_work.disk_version == state.config.config_version
         and own_work.startup_offer.document != state.document
     )
-    if is_draft and state.distribution is not None:
+    if is_draft and (
+        state.distribution is not None or is_lone_update(state, me, own_work.startup_offer.document)
+    ):
         # The local file has the same version but different content.
         own_work = replace(own_work, disk_version=0)
     return replace(own_work, startup_offer=None, offering=False, offer_again_ms=None)

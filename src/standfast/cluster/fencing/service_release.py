@@ -7,7 +7,7 @@ from collections.abc import Collection
 
 from msgspec.structs import replace
 
-from standfast.cluster.fencing.fence_waivers import list_releasable_services
+from standfast.cluster.fencing.fence_waivers import has_quorum_services, list_releasable_services
 from standfast.cluster.proposal import ReleaseServices
 from standfast.cluster.state import GRACE_MS, ClusterState
 from standfast.fencing.domain import Victim, update_victim
@@ -15,7 +15,7 @@ from standfast.ids import NodeId, ServiceName
 from standfast.services.state.failed_nodes import forget_departed_node
 from standfast.services.state.record import ServiceRecord, ServiceState
 from standfast.services.state.transitions import mark_gone_from_node, update_state_dependent_fields
-from standfast.wire.reasons import EXPULSIONS, LAST_SEEN_STOPPING, OWNER_LOST
+from standfast.wire.reasons import EXPULSIONS, LAST_SEEN_STOPPING, NO_REASON, OWNER_LOST
 
 
 def propose_releases(state: ClusterState, hosts: Collection[NodeId], now_ms: int) -> list[ReleaseServices]:
@@ -26,6 +26,23 @@ def propose_releases(state: ClusterState, hosts: Collection[NodeId], now_ms: int
         if (victim.incarnation or victim.nodeid not in hosts or now_ms >= victim.since_ms + GRACE_MS)
         and list_due_services(state, victim)
     ]
+
+
+def awaits_network_probe(state: ClusterState) -> bool:
+    """Return True if one of two nodes must confirm its link and its router before it takes services over."""
+    return (
+        state.config.two_node
+        and state.halt is None
+        and any(not victim.is_released and list_due_services(state, victim) for victim in state.fence.victims)
+    )
+
+
+def end_interrupted_stop(state: ClusterState) -> ClusterState:
+    """Allow releases on a node that went down during a full stop, because an operator has started the cluster."""
+    for victim in state.fence.victims:
+        if victim.told == LAST_SEEN_STOPPING and has_quorum_services(state.config):
+            state = replace(state, fence=update_victim(state.fence, replace(victim, told=NO_REASON)))
+    return state
 
 
 def list_release_deadlines_ms(state: ClusterState) -> list[int]:

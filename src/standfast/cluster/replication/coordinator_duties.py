@@ -49,6 +49,7 @@ def _coordinate(session: Session, local_ms: int, wall_s: int) -> tuple[Session, 
         members=view.members,
         hosts=view.hosts,
         hung=view.hung,
+        may_take_over=not session.me.probes_network or session.connected_view == view.view_id,
         synced=session.synced,
         hellos=tuple([h for h in session.hellos if h.cluster == session.me.cluster]),
     )

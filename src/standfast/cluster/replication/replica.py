@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from standfast.cluster.entry import Checkpoint, Entry, Hello, Joiner, Lineage
 from standfast.cluster.replication.epoch import Epoch
 from standfast.cluster.replication.feature_level import find_required_feature_level, find_stored_feature_level
+from standfast.cluster.replication.two_node_merge import summarize_split
 from standfast.cluster.services.scheduler_input import SchedulerContextCache
 from standfast.cluster.state import (
     PROTOCOL_VERSION,
@@ -22,7 +23,7 @@ from standfast.cluster.state import (
 from standfast.cluster.store.durable_store import Store
 from standfast.conf.instances import is_copy
 from standfast.conf.model import Cluster
-from standfast.ids import BootId, Incarnation, NodeId
+from standfast.ids import BootId, Incarnation, NodeId, ServiceName
 from standfast.membership.quorum import Ballot, count_electorate_votes
 from standfast.membership.view import View
 from standfast.membership.votes import allows_minority_quorum, build_vote_table
@@ -44,6 +45,7 @@ class Identity(Struct, frozen=True, kw_only=True):
     inherits: bool = False  # an earlier daemon of this boot has left services that may run
     manager_stopped: bool = False  # its service manager was stopped when this daemon started
     was_stopping: bool = False  # an earlier daemon took part in a full stop, and did not see its end
+    probes_network: bool = False  # it takes over from an unfenced peer only after a NetworkConfirmed event
     config_edited: bool = False  # it started with other content than it had archived under that version
     attributes: tuple[
         NodeAttribute, ...
@@ -90,6 +92,8 @@ class Session(Struct, frozen=True, kw_only=True):
     fingerprint: tuple[ClusterState, Checkpoint] | None = None  # the last checkpoint digest computed
     epoch_seen: Epoch | None = None  # the last epoch of this daemon run
     barrier: int = 0  # the number of this node's last delivered barrier
+    connected_view: int | None = None  # the view of the last NetworkConfirmed event
+    spared: tuple[ServiceName, ...] = ()  # the local instances that keep running if this node is evicted
     # Expected-votes requests and their outcomes in a view without quorum; see inquorate.py.
     pending_votes: tuple[ExpectedRequest, ...] = field(default=(), name="pleas")
     verdicts: tuple[Outcome, ...] = ()
@@ -163,6 +167,7 @@ def build_hello(session: Session) -> Hello:
         lineage=lineage,
         serves=bool(owned),
         serves_alone=not all(map(is_copy, owned)),
+        split=None if state is None else summarize_split(state, me.nodeid),
         restarting=bool(session.evicted),
         release=me.release,
         store=session.store if state is None else (),

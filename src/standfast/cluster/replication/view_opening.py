@@ -5,11 +5,12 @@ from operator import attrgetter
 
 from msgspec.structs import replace
 
-from standfast.cluster.entry import Hello, Joiner, Lineage, Open, Snapshot
+from standfast.cluster.entry import Hello, Joiner, Lineage, Open, Snapshot, SplitSummary
 from standfast.cluster.maintenance.requests import read_stored_maintenance
 from standfast.cluster.replication.epoch import proves_no_later_epoch
 from standfast.cluster.replication.initial_state import create_initial_state
 from standfast.cluster.replication.replica import Session, get_quorum_votes
+from standfast.cluster.replication.two_node_merge import list_spared_instances
 from standfast.cluster.state import PROTOCOL_VERSION
 from standfast.cluster.store.durable_store import REPLICATION, UNVERIFIED, merge_stores
 from standfast.cluster.store.restart_records import is_daemon_restart, list_founding_stores
@@ -17,7 +18,12 @@ from standfast.cluster.store.stored_decisions import find_cleanly_stopped_nodes,
 from standfast.cluster.store.stored_nodes import find_omitted_nodes
 from standfast.ids import NodeId
 from standfast.membership.quorum import is_durable_majority
-from standfast.wire.protocol_versions import CONTENT_SINCE, SERVES_ALONE_SINCE, SERVES_SINCE
+from standfast.wire.protocol_versions import (
+    CONTENT_SINCE,
+    REQUIRES_QUORUM_SINCE,
+    SERVES_ALONE_SINCE,
+    SERVES_SINCE,
+)
 
 OPEN_WAIT_MS = 3_000  # the timeout for a member's Hello
 
@@ -43,7 +49,7 @@ def try_open_view(session: Session) -> Session:
 
 def open_view(session: Session, nodes: frozenset[NodeId]) -> Session:
     """Open the view and select the best lineage. Nodes with any other lineage discard their state."""
-    session = _resolve_cluster_name_conflict(replace(session, opened=True), nodes)
+    session = _resolve_cluster_name_conflict(replace(session, opened=True, spared=()), nodes)
     announced = [h for h in _list_own_cluster_hellos(session) if h.nodeid in nodes]
     with_state = [(h.nodeid, h.lineage) for h in announced if h.lineage is not None]
     if not with_state:
@@ -62,11 +68,15 @@ def open_view(session: Session, nodes: frozenset[NodeId]) -> Session:
         session = replace(session, synced=(), state=None, checkpoints=())
         text = "the latest cluster state was lost with the nodes that held it"
         return replace(session, evicted=text) if lost else session
+    is_pair = all(h.two_node and h.protocol >= REQUIRES_QUORUM_SINCE for h in announced)
+    splits = {h.nodeid: h.split for h in announced if is_pair and h.split is not None}
     # If two partitions both continued, the one with the later view had a majority that was unaware of the other.
     _, best = max(
         latest,
         key=lambda pair: (
+            splits.get(pair[0], SplitSummary()).has_fenced_dependent,  # the loser then offers a newer file
             _rank_lineage_by_config_version(pair[1], announced),
+            splits.get(pair[0], SplitSummary()).started,
             _has_services_to_keep(pair[1], announced),
             _has_more_than_copies(pair[1], announced),
             pair[1].epoch,
@@ -82,6 +92,8 @@ def open_view(session: Session, nodes: frozenset[NodeId]) -> Session:
     session = replace(session, synced=winners, state=None, checkpoints=())
     if state is None:
         return session
+    if winners[0] in splits:
+        session = replace(session, spared=list_spared_instances(state, session.me.nodeid, splits[winners[0]]))
     if state.current_epoch == best.epoch:
         note = "this node missed the last entries of its view and is being resynchronized"
         return replace(session, greet=True, notes=(*session.notes, note))

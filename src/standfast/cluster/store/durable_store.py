@@ -39,6 +39,7 @@ MEMBER = "member"  # by node id: the boot ID with which it is online, or LOST un
 JOINED = "joined"  # by node id: the Unix time at which it last became a member, for failback delays
 HANDOVERS = "handovers"  # JSON of stored_handovers.HandoverVersions
 STOP_ORDER = "stop-order"  # JSON of ClusterState.removed_edges
+LONE_UPDATE = "lone-update"  # by "NODE DIGEST": the config_version that one of two nodes acknowledged alone
 WAIVER = "waiver"  # by node name: JSON of its fence_waivers.Waiver
 BASELINE = "baseline"  # its version is the time at which the store was last rebuilt from the state
 

@@ -48,6 +48,7 @@ from standfast.cluster.store.durable_store import (
     merge_stores,
 )
 from standfast.cluster.store.fencing_limit import update_fencing_limits
+from standfast.cluster.store.lone_updates import record_lone_update
 from standfast.cluster.store.restart_records import (
     RESTART_KINDS,
     record_restart_state,
@@ -93,7 +94,8 @@ def record_changes(before: ClusterState, state: ClusterState) -> ClusterState:
         state = _record_absences(state)
     elif state.halt or before.halt or before.distribution or before.protocol != state.protocol:
         state = record_nodes(state)
-    return record_restart_state(before, record_waivers(before, state))
+    state = record_lone_update(before, record_waivers(before, state))
+    return record_restart_state(before, state)
 
 
 def should_store_request(request: OperatorRequest, outcome: Outcome) -> bool:

@@ -87,6 +87,8 @@ class Machine:
         self.giving_back: list[AttemptId] = []  # whose victims are off, and are still to be switched on
         self.frozen_at_ms: int | None = None
         self.lived: list[Life] = []  # the logs of all its daemons, the last one's without what it took in
+        self.documents: dict[Cluster, str] = {}  # the texts of configurations that may share a version
+        self.probes_network = False
         self.took: list[Took] = []
         self.speaks: tuple[int, int] | None = None  # protocol versions of another release than ours
 
@@ -101,10 +103,11 @@ class Machine:
             boot_id=BootId(f"boot-{self.nodeid}-{self.boots}"),
             epoch_seen=self.epoch_kept,
             store=merge_stores([self.disk_store, self.boot_store]),
+            probes_network=self.probes_network,
             was_stopping=self.was_stopping,
             inherits=bool(self.truth),
         )
-        document = f"version {self.disk.config_version}"
+        document = self.documents.get(self.disk, f"version {self.disk.config_version}")
         self.daemon = core.create(me, self.disk, document)
         self.ballot = quorum.Ballot(table=build_vote_table(self.disk))
         self.waiting, self.at_work, self.attempts, self.giving_back = [], {}, [], []

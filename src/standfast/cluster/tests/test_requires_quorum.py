@@ -1,17 +1,21 @@
 """`requires="quorum"`, on the complete state machine of each node."""
 
+import re
+
 import pytest
 from msgspec.structs import replace
 
+from standfast.cluster.explanation.status_warnings import list_status_warnings
 from standfast.cluster.fencing.fence_waivers import list_blocking_victims
-from standfast.cluster.participant_events import RequestSubmitted
+from standfast.cluster.participant_events import LockUseChanged, NetworkConfirmed, RequestSubmitted
 from standfast.cluster.state import ConfigRequest
 from standfast.cluster.tests.cluster_story import ClusterStory
 from standfast.cluster.tests.constrained_cluster import load_config
 from standfast.cluster.tests.story_world import state_of
 
 DOMAINS = "".join(
-    f'<failoverdomain name="on{n}" nofailback="1"><failoverdomainnode name="node{n}"/></failoverdomain>'
+    f'<failoverdomain name="on{n}" ordered="1" nofailback="1"><failoverdomainnode name="node{n}" priority="1"/>'
+    f'<failoverdomainnode name="node{3 - n}" priority="2"/></failoverdomain>'
     for n in (1, 2)
 )
 
@@ -34,7 +38,7 @@ class UnfencedCluster:
     def __init__(self, *services, size=2, has_devices=False, version=1, begin="begin"):
         self.story, self.size, self.has_devices = ClusterStory(), size, has_devices
         self.world = self.story.world
-        self.world.allows_overlap = {"service:vip"}
+        self.world.may_overlap = {"service:vip"}
         self.world.cluster = self.build_config(services, version)
         self.tell("fencing by hand", begin)
 
@@ -58,6 +62,8 @@ class UnfencedCluster:
     def update(self, *services, by=1):
         machine = self.world.machines[by]
         config = self.build_config(services, state_of(machine).config.config_version + 1)
+        for one in self.world.machines.values():
+            one.documents[config] = repr(config)
         self.story.asked += 1
         request = ConfigRequest(id=f"r{self.story.asked}", asked_by=by, document=repr(config), cluster=config)
         self.world.open_requests[request.id] = by
@@ -116,3 +122,162 @@ def test_change_releases_nothing_that_the_lost_node_holds(before, after, restart
     assert list_blocking_victims(cluster.state)
     cluster.tell("override 2 by=1")
     assert cluster.list_hosts("vip") == [1]
+
+
+def test_attribute_takes_effect_without_a_restart():
+    cluster = UnfencedCluster(FENCED_VIP, DB)
+    assert "stops" not in cluster.update(VIP, DB)
+    cluster.tell("dies 2")
+    assert cluster.list_hosts("vip") == [1]
+
+
+def test_locks_require_the_fencing():
+    cluster = UnfencedCluster(VIP)
+    cluster.tell("dies 2")
+    cluster.world.feed(cluster.world.machines[1], LockUseChanged(in_use=True))
+    cluster.tell("settle")
+    assert list_blocking_victims(cluster.state)
+
+
+def test_node_without_quorum_stops():
+    cluster = UnfencedCluster(VIP, size=3)
+    cluster.tell("cut 1,3 2")
+    assert cluster.list_hosts("vip") == [1]
+
+
+def test_address_follows_a_clone_after_a_cold_start_alone():
+    cluster = UnfencedCluster(PROXY, make_service("vip", 1, rules='<colocate service="proxy"/>'))
+    cluster.tell("dies 1", "dies 2", "boots 1")
+    assert set(cluster.world.machines[1].truth) == {"service:vip", "copy:proxy@node1"}
+
+
+@pytest.mark.parametrize(("last", "hosts"), [("daemon 2 starts", [2]), ("time 1000", [1, 2])])
+def test_restarting_daemon_gets_its_grace_period(last, hosts):
+    cluster = UnfencedCluster(VIP)
+    cluster.tell("daemon 1 dies", "daemon 2 dies", "daemon 1 starts", "time 9000", last)
+    assert cluster.list_hosts("vip") == hosts
+
+
+def test_one_of_two_nodes_first_confirms_its_network_in_the_current_view():
+    cluster = UnfencedCluster(VIP)
+    machine = cluster.world.machines[1]
+    machine.probes_network = True
+    cluster.tell("daemon 1 dies", "daemon 1 starts")
+    cluster.world.feed(machine, NetworkConfirmed(cluster.state.begun_view))
+    cluster.tell("dies 2", "time 60000")
+    assert not cluster.list_hosts("vip")
+    cluster.world.feed(machine, NetworkConfirmed(cluster.state.begun_view))
+    cluster.tell("settle")
+    assert cluster.list_hosts("vip") == [1]
+
+
+def test_interrupted_full_stop_lasts_until_the_cluster_is_started():
+    cluster = UnfencedCluster(VIP)
+    cluster.world.machines[1].was_stopping = True
+    cluster.tell("dies 1", "dies 2", "boots 1")
+    assert not cluster.list_hosts("vip")
+    cluster.tell("cancel by=1")
+    assert cluster.list_hosts("vip") == [1]
+
+
+@pytest.mark.parametrize("protected", [FENCED_VIP, make_service("db", 1, requires="fencing")])
+@pytest.mark.parametrize(
+    ("size", "loss", "remedy"),
+    [(3, "freezes 2", "thaws 2"), (3, "dies 2", "override 2 by=1"), (2, "leave 2", "daemon 2 starts")],
+)
+def test_fencing_can_be_required_only_when_no_absent_node_can_hold_it(protected, size, loss, remedy):
+    cluster = UnfencedCluster(VIP, size=size)
+    cluster.tell(loss)
+    assert "cannot require fencing yet" in cluster.update(protected)
+    cluster.update()
+    cluster.tell("daemon 1 dies", "daemon 1 starts")
+    assert "cannot require fencing yet" in cluster.update(protected)
+    cluster.tell(remedy)
+    assert "SUCCESS" in cluster.update(protected)
+
+
+def test_node_that_missed_the_new_file_releases_nothing():
+    cluster = UnfencedCluster(VIP)
+    cluster.tell("disk 1 by hand")
+    cluster.update(FENCED_VIP)
+    cluster.world.disks_by_hand.clear()
+    cluster.tell("dies 1", "cut 1 2", "boots 1", "time 60000")
+    assert cluster.state.config.config_version == 1
+    assert cluster.list_hosts("vip") == [2]
+
+
+@pytest.mark.parametrize(("split", "merge"), [("cut 1 2", "heal"), ("freezes 2", "thaws 2")])
+def test_merge_stops_only_the_second_holder(split, merge):
+    cluster = UnfencedCluster(VIP, DB, PROXY, make_service("mail", 3, requires="fencing", on=1))
+    cluster.tell(split)
+    assert cluster.list_hosts("vip") == [1, 2]
+    events = cluster.tell(merge)
+    assert re.findall(r"node \d (stops|starts) (\w+:\w+)", events) == [("stops", "service:vip")]
+    assert len(cluster.list_hosts("vip")) == 1
+    assert not cluster.state.fence.victims
+
+
+def test_merge_spares_nothing_that_was_declared_off():
+    cluster = UnfencedCluster(VIP, DB)
+    cluster.world.may_overlap.add("service:db")
+    cluster.tell("cut 1 2", "override 2 by=1")
+    assert "stops service:db" in cluster.tell("heal").partition(" restarts: ")[0]
+
+
+@pytest.mark.parametrize("holder", [1, 2])
+def test_merge_prefers_a_started_service_to_one_that_waits(holder):
+    cluster = UnfencedCluster(make_service("vip", 1, on=holder))
+    cluster.tell("agents by hand", "cut 1 2", "heal")
+    assert cluster.world.machines[3 - holder].daemon.session.evicted
+
+
+def test_merge_keeps_a_fenced_dependent_and_the_update_of_the_other_node():
+    services = VIP, make_service("db", 2, requires="fencing", rules='<colocate service="vip"/>')
+    cluster = UnfencedCluster(*services)
+    cluster.tell("cut 1 2")
+    cluster.update(*services, make_service("new", 3))
+    assert "node 2 stops service:db" not in cluster.tell("heal")
+    assert cluster.list_hosts("vip") == [2]
+    assert cluster.list_hosts("new")
+
+
+@pytest.mark.parametrize("editors", [(1,), (2,), (1, 2), (1, 2, 2)])
+def test_merge_reports_a_dropped_update(editors):
+    def list_warned_nodes():
+        return [one.subject for one in list_status_warnings(cluster.world.machines[1].daemon.session, 0)]
+
+    cluster = UnfencedCluster(VIP)
+    cluster.tell("cut 1 2")
+    for node in editors:
+        cluster.update(VIP, make_service(f"by{node}", 10 + node), by=node)
+    cluster.tell("heal")
+    dropped = [f"node{node}" for node in set(editors) if not cluster.list_hosts(f"by{node}")]
+    assert len(dropped) == len(set(editors)) - 1
+    assert list_warned_nodes() == dropped
+    assert all(machine.disk == cluster.state.config for machine in cluster.world.machines.values())
+    cluster.update(VIP)
+    assert not list_warned_nodes()
+
+
+@pytest.mark.parametrize(
+    ("rm", "code"),
+    [
+        (make_service("a", rules='<fs name="f" device="/dev/sdb" mountpoint="/a"/>'), "I470"),
+        (make_service("a", rules='<ocf.heartbeat.Filesystem name="f" device="/dev/sdb"/>'), "I470"),
+        (make_service("a", rules='<ocf.linbit.drbd name="f" drbd_resource="r0"/>'), "I470"),
+        (
+            '<resources><lvm name="f" vg_name="g"/></resources>' + make_service("a", rules='<lvm ref="f"/>'),
+            "I470",
+        ),
+        ('<vm name="a" requires="quorum"/>', "I470"),
+        (f'<clone primaries="1">{make_service("a")}</clone>', "I470"),
+        (DB + '<service name="a" requires="quorum" depend="db"/>', "I471"),
+        (DB + make_service("a", rules='<colocate service="db"/>'), "I471"),
+        (DB + make_service("a", rules='<after service="db"/>'), "I471"),
+        (DB + make_service("a", rules='<separate service="db"/>'), None),
+        (make_service("a", rules='<process name="p" command="/bin/true"/>'), None),
+    ],
+)
+def test_attribute_is_refused_where_an_overlap_does_damage(rm, code):
+    loaded = load_config(f"<failoverdomains>{DOMAINS}</failoverdomains>{rm}", [""] * 3)
+    assert re.findall(r"error: .*\[(\w+)\]", "\n".join(loaded.lines)) == ([code] if code else [])

@@ -170,6 +170,8 @@ REMEDIES = {
     "I405": "Name another service of this file, or remove the rule.",
     "I406": "Remove the attribute, or put the service into a suitable `clone`.",
     "I407": "Keep only resources in a clone that can be active on several nodes at once.",
+    "I470": "Let the service require fencing, or move its address to a separate service that does not depend on it.",
+    "I471": "Set `requires=quorum` on both services or on neither, or remove the dependency.",
     "I408": "Remove one of these rules. Put `colocate` into the service that starts later.",
     "I409": "Remove one of these requirements, or turn it into a preference.",
     "I410": "Lower the `demand`, or raise the `capacity` of a node that may run the service.",

@@ -13,6 +13,7 @@ from standfast.conf.checks.grammar_checks import check_grammar
 from standfast.conf.checks.machine import NO_MACHINE_FACTS, MachineFacts
 from standfast.conf.checks.nfs_servers import check_nfs_servers
 from standfast.conf.checks.policy_checks import check_policy
+from standfast.conf.checks.quorum_services import check_quorum_services
 from standfast.conf.checks.replication_checks import check_replication
 from standfast.conf.checks.resource_conflicts import check_resource_conflicts
 from standfast.conf.checks.rule_conflicts import check_rule_conflicts
@@ -75,6 +76,7 @@ def validate(
         *check_rule_spelling(root, cluster),
         *check_replication(root, cluster),
         *check_nfs_servers(cluster),
+        *check_quorum_services(cluster.rm),
         *check_resource_conflicts(cluster.rm, machine.disks),
     ):
         findings = _sort_and_deduplicate((*findings, *redact_findings(late, document)))

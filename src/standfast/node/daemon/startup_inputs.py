@@ -122,6 +122,7 @@ def load_startup_inputs(
             incarnation=incarnation,
             boot_id=boot_id,
             release=version,
+            probes_network=True,
             config_edited=archived not in (None, document.encode()),
         ),
     )

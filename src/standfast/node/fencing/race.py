@@ -185,21 +185,33 @@ class FenceRaceArbiter:
         preferred = has_fence_priority(state, self._me, victim) if past.preferred is None else past.preferred
         # A node that fences first in any case need not wait for a probe of the peer to time out.
         others = () if was_heard and preferred else self._list_peer_addresses(state, victim)
-        connectivity = await self._probe_network(state, others, cancel)
-        is_unconfigured = two_node_race.has_lost_service_network(
-            self._earlier_probes, connectivity, _list_monitored_ips(state)
-        )
         return two_node_race.decide_fence_race(
-            two_node_race.Connectivity(
-                has_link=connectivity.has_link and not is_unconfigured,
-                router=_classify_router(connectivity, past.router),
-                other_answers=connectivity.other_answers,
-                other_is_off=is_off,
-            ),
+            await self.probe_connectivity(state, others, cancel, is_off=is_off),
             preferred=preferred,
             was_heard=was_heard,
             tries=self._memory.before.tries,
             has_delay=has_delay(state.config.nodes),
+        )
+
+    async def probe_connectivity(
+        self,
+        state: ClusterState,
+        others: tuple[str, ...],
+        cancel: asyncio.Future[None],
+        *,
+        is_off: bool = False,
+    ) -> two_node_race.Connectivity:
+        """Probe the network and the peer's addresses `others`, and compare the result with that before the loss."""
+        router = self._memory.now.router
+        probe = await self._probe_network(state, others, cancel)
+        is_unconfigured = two_node_race.has_lost_service_network(
+            self._earlier_probes, probe, _list_monitored_ips(state)
+        )
+        return two_node_race.Connectivity(
+            has_link=probe.has_link and not is_unconfigured,
+            router=_classify_router(probe, router),
+            other_answers=probe.other_answers,
+            other_is_off=is_off,
         )
 
     def _is_two_node_peer_member(self, state: ClusterState) -> bool:

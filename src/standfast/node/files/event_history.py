@@ -55,6 +55,7 @@ LEVELS = {
     "decisions.not-written": logging.WARNING,
     "config.drifted": logging.WARNING,
     "config.not-taken": logging.WARNING,
+    "takeover.deferred": logging.WARNING,
     "rollout.stopped": logging.WARNING,
     "engine.notice": logging.WARNING,
     "fence.no-override-file": logging.WARNING,

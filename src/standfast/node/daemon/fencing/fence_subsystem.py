@@ -15,6 +15,7 @@ from standfast.node.control.fence_handler import FenceHandler
 from standfast.node.control.status_line import is_active_member
 from standfast.node.daemon.exit_reason import ExitReason
 from standfast.node.daemon.fencing.peer_liveness import is_member_running
+from standfast.node.daemon.fencing.takeover_probe import TakeoverProbe
 from standfast.node.daemon.log_barrier import await_log_round_trip
 from standfast.node.daemon.runtime import DaemonRuntime
 from standfast.node.daemon.subsystem import Subsystem
@@ -86,6 +87,7 @@ class FenceSubsystem(Subsystem):
             state=lambda: participant().session.state,
             addresses=lambda: addresses.known,
         )
+        self._takeover = TakeoverProbe(runtime, self._race)
         self.attempts = FenceAttemptRunner(
             me=me.nodeid,
             devices=self._devices,
@@ -103,6 +105,7 @@ class FenceSubsystem(Subsystem):
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._device_checker.run())
             tasks.create_task(self._race.run())
+            tasks.create_task(self._takeover.run())
             if self._has_corosync:
                 tasks.create_task(self._probe.run())
 
@@ -129,6 +132,7 @@ class FenceSubsystem(Subsystem):
         if any(isinstance(one, CancelHaltRequest) for one in self._get_participant().own_work.asked):
             self._race.forget_full_stop()  # the next call records a stop that is still under way
         self._race.handle_state_change(state)
+        self._takeover.handle_state_change()
         self._probe.handle_state_change()
 
     async def _decide_fence_race(

@@ -1,0 +1,67 @@
+"""Lets a service or resource require fencing again only when no other node can hold it without fencing.
+
+Part of `decide`. See docs/dev/decisions/requires-quorum.md.
+"""
+
+from standfast.cluster.fencing.fence_waivers import Waiver, build_waiver, index_service_keys, read_waiver
+from standfast.cluster.proposal import Proposal, RejectConfig
+from standfast.cluster.state import ClusterState, ConfigRequest, HaltRequest
+from standfast.cluster.store.stored_waivers import list_withdrawn_keys
+from standfast.conf.model import Cluster
+from standfast.ids import NodeId
+from standfast.wire.reasons import ReasonCode
+
+
+def guard_waiver_withdrawal(
+    state: ClusterState, request: ConfigRequest | HaltRequest, steps: tuple[Proposal, ...], now_ms: int
+) -> tuple[Proposal, ...]:
+    """Return the proposed `steps` of an update, unless it must be rejected, or must wait for the members' disks."""
+    if not steps or isinstance(steps[0], RejectConfig):
+        return steps
+    text = _describe_unfenced_holder(state, request.cluster)
+    if not text and state.staging and (late := _list_unwritten_members(state, request.cluster)):
+        if now_ms < state.staging.deadline_ms:
+            return ()
+        text = f"{', '.join(late)} could not store that fencing is required; check its disk with: standfast doctor"
+    return (
+        (RejectConfig(request=request.id, reason="invalid", because=ReasonCode.TEXT(text=text)),)
+        if text
+        else steps
+    )
+
+
+def _describe_unfenced_holder(state: ClusterState, new: Cluster) -> str:
+    """Return which node may hold something under requires="quorum" that `new` protects by fencing, or ""."""
+    for nodeid, remedy in _index_possible_holders(state, new).items():
+        waiver = Waiver(read_waiver(state, nodeid).keys | build_waiver(state.config).keys)
+        if withdrawn := list_withdrawn_keys(waiver, new):
+            name = next(name for name, keys in index_service_keys(new).items() if keys & withdrawn)
+            return (
+                f"{name} cannot require fencing yet, because {state.name_of(nodeid)} may run it or one of its "
+                f"resources with requires=quorum; {remedy} {state.name_of(nodeid)}"
+            )
+    return ""
+
+
+def _index_possible_holders(state: ClusterState, new: Cluster) -> dict[NodeId, str]:
+    """Return the nodes that may run a released service, each with a remedy that its name completes."""
+    released = (
+        r for r in state.services if r.name in build_waiver(state.config).keys and r.owner and not r.frozen
+    )
+    holders = {n: "wait until it has stopped on" for r in released for n in r.may_run_on if n != r.owner}
+    for victim in state.fence.victims:
+        holders[victim.nodeid] = "let that node rejoin, or power it off and run: standfast fence confirm"
+    if state.ballot.table.arbiter:  # even a fenced node can start alone from its old file
+        for node in new.nodes:
+            if state.node(node.nodeid) and not state.member(node.nodeid):
+                holders[node.nodeid] = "let that node rejoin, or run: standfast node remove"
+    return holders
+
+
+def _list_unwritten_members(state: ClusterState, new: Cluster) -> list[str]:
+    """Return the members that could still start alone with a waiver that `new` withdraws."""
+    if not state.ballot.table.arbiter or not list_withdrawn_keys(build_waiver(state.config), new):
+        return []
+    return [
+        state.name_of(m.nodeid) for m in state.members if m.store_index < state.store_index or m.store_error
+    ]

@@ -1,0 +1,75 @@
+"""Checks that a service with requires="quorum" has nothing that is damaged when it runs on two nodes."""
+
+from collections.abc import Iterator
+
+from standfast.conf.checks.findings import Finding, SourcePosition, error
+from standfast.conf.model import ResourceElement, ResourceManager, Service, walk_resources
+from standfast.conf.policy_model import Constraint, Relation
+from standfast.ids import ServiceName
+
+# Agents in lower case. An OCF agent is listed without its provider.
+_STORAGE_AGENTS = """
+    bind-mount clusterfs drbd drbd-replica fs iscsi-export iscsi-import lvm netfs nfsclient nfsexport nfsserver
+    postgresql-replica aoetarget clvm controld crypt ctdb evmsd evmsscc exportfs filesystem gcp-pd-move iscsi
+    iscsilogicalunit iscsitarget linuxscsi lustre lvm-activate lvmlockd manageraid mdraid mpathpersist nvmet-namespace
+    nvmet-port nvmet-subsystem o2cb openstack-cinder-volume oraasm raid1 rbd scsi2reservation serveraid sfex sg_persist
+    vdo-vol zfs
+"""
+_GUEST_AGENTS = "vm lxc manageve virtualdomain vmware xen"
+_DANGERS = {
+    **dict.fromkeys(_STORAGE_AGENTS.split(), "is storage, which two nodes could corrupt"),
+    **dict.fromkeys(_GUEST_AGENTS.split(), "is a guest, which would corrupt its disks if it ran twice"),
+}
+_USE_FENCING = "use requires=fencing, with a fence device or with: standfast fence watchdog enable"
+
+
+def check_quorum_services(rm: ResourceManager) -> Iterator[Finding]:
+    """Yield an error for each service that has requires="quorum" although it needs fencing."""
+    fenced = {service.name for service in rm.services if service.requires_fencing}
+    for service in rm.services:
+        if service.requires_fencing:
+            continue
+        spot, refusal = SourcePosition(service.element.line), f"{service.name} cannot have requires=quorum"
+        if danger := describe_overlap_danger(service, rm):
+            yield error(spot, "I470", f"{refusal}: {danger}; {_USE_FENCING}")
+        for other in sorted(fenced & list_required_services(service)):
+            yield error(
+                spot,
+                "I471",
+                f"{refusal}: it depends on {other}, which requires fencing; give both the same value with: "
+                "standfast service set",
+            )
+
+
+def describe_overlap_danger(service: Service, rm: ResourceManager) -> str:
+    """Return why a service must never run on two nodes, or "" if nothing is known against it."""
+    if service.clone and service.clone.primaries:
+        return "two primaries could accept conflicting writes"
+    for element in _walk_with_references(service.element, rm):
+        if danger := _DANGERS.get(element.type.lower().rpartition(".")[2]):
+            return f"its {element.type} resource {danger}"
+    return ""
+
+
+def list_required_services(service: Service) -> set[ServiceName]:
+    """Return the services without which this one cannot start."""
+    rules = (rule for rule in service.rules if isinstance(rule, Constraint) and rule.required)
+    names = {rule.service for rule in rules if rule.relation is not Relation.SEPARATE}
+    return names | {service.depend} if service.depend else names
+
+
+def _walk_with_references(root: ResourceElement, rm: ResourceManager) -> Iterator[ResourceElement]:
+    """Yield the elements of a tree, and those of every definition that one of its references may name."""
+    pending, seen = [root], {root}
+    while pending:
+        for element in walk_resources((pending.pop(),)):
+            yield element
+            if (reference := element.get("ref")) is None:
+                continue
+            for one in (*rm.resources, *(service.element for service in rm.services)):
+                is_named = (
+                    one.type.lower() == element.type.lower() and reference in dict(one.attributes).values()
+                )
+                if is_named and one not in seen:
+                    seen.add(one)
+                    pending.append(one)

@@ -1,0 +1,52 @@
+"""Confirms that one of two nodes has its link and its router, before it takes services over without fencing."""
+
+import asyncio
+
+from standfast.cluster.fencing.service_release import awaits_network_probe
+from standfast.cluster.participant_events import NetworkConfirmed
+from standfast.cluster.state import ClusterState
+from standfast.fencing.two_node_race import describe_isolation
+from standfast.node.daemon.runtime import DaemonRuntime
+from standfast.node.fencing.race import FenceRaceArbiter
+
+RETRY_S = 1.0
+
+
+class TakeoverProbe:
+    """Probes the network for as long as a release of services waits for it."""
+
+    def __init__(self, runtime: DaemonRuntime, race: FenceRaceArbiter) -> None:
+        self._runtime = runtime
+        self._race = race
+        self._is_due = asyncio.Event()
+
+    def handle_state_change(self) -> None:
+        """Begin to probe if a release is waiting."""
+        if self._find_waiting_state() is not None:
+            self._is_due.set()
+
+    async def run(self) -> None:
+        """Probe whenever it is due, until cancelled."""
+        never: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        while await self._is_due.wait():
+            self._is_due.clear()
+            logged = ""
+            while (state := self._find_waiting_state()) is not None:
+                isolation = describe_isolation(await self._race.probe_connectivity(state, (), never))
+                if not isolation:
+                    self._runtime.dispatcher.dispatch(NetworkConfirmed(state.begun_view))
+                    break
+                if isolation != logged:
+                    logged = isolation
+                    self._runtime.record_event(
+                        "takeover.deferred", f"it {isolation}, and takes no service over"
+                    )
+                await asyncio.sleep(RETRY_S)
+
+    def _find_waiting_state(self) -> ClusterState | None:
+        session = self._runtime.get_participant().session
+        state = session.state
+        is_waiting = (
+            state is not None and session.connected_view != state.begun_view and awaits_network_probe(state)
+        )
+        return state if is_waiting else None
