@@ -177,6 +177,27 @@ def test_rolling_restart_begins_and_ends_at_a_standby_that_does_not_catch_up(nod
     assert restarted == [f"copy:s0@{node}"]
 
 
+def test_secondary_that_catches_up_during_a_rolling_restart_is_planned_work():
+    restart = Scheduled(FAULT_MS, Ask(1, Operation.RESTART, 0, None))
+    policy = Replication(policy=ReplicationPolicy.DEGRADE)
+    world = World(Scenario(seed=1, nodes=2, two_node=True, replication=policy, schedule=(restart,)))
+    severities = set()
+
+    def observe():
+        node = world.machines[1].daemon.participant
+        state = node.session.state
+        if state.service("primary:s0").owner != 1:
+            return
+        world.time.call_in(5, observe)
+        if state.requests and all(one.state is ServiceState.STARTED for one in state.services):
+            status = build_cluster_status(node, state.wall_s, addresses={}, clients=0)
+            severities.update(one.severity for one in status.problems if one.kind == "replication")
+
+    world.time.call_at(FAULT_MS, observe)
+    assert run_world(world).violations == ()
+    assert severities == {Severity.HINT}
+
+
 @pytest.mark.parametrize("node", ["node2", "node3"])
 def test_configuration_change_is_paused_until_a_stalled_standby_has_caught_up(node):
     run = Run(3, node, PAUSED, edit=change_parameter, at_ms=REPAIRED_MS - 1)

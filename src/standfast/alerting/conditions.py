@@ -161,7 +161,7 @@ def _assess_clone(
         for row in instances
         if not row.idle and row.condition not in (ServiceCondition.RUNNING, ServiceCondition.DISABLED)
     ]
-    planned = bool(missing) and all(row.planned for row in missing)
+    planned = all(row.planned for row in missing) if missing else clone.planned
     unchecked = {row.owner: row.cause for row in instances if is_caused_by(row, CauseKind.UNCHECKED)}
     serving = clone.primaries if clone.primaries_wanted else clone.copies
     if serving and all(node in unchecked for node in serving):

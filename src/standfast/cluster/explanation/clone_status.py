@@ -1,6 +1,6 @@
 """Adds roles to the status rows of a clone's instances, and summarizes each clone."""
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 from msgspec.structs import replace
 
@@ -8,21 +8,28 @@ from standfast.conf.instances import is_copy
 from standfast.conf.policy_model import Clone, Role
 from standfast.ids import ServiceName
 from standfast.services.scheduler.placement import PlacementContext, Score, evaluate_nodes, get_counts
+from standfast.services.state.proposal import ServiceRequest
 from standfast.wire.control.protocol import CloneStatus, ServiceStatus
 from standfast.wire.control.status_rows import describe_running_copies
+from standfast.wire.operations import Operation
 
 _STATES = ("started", "failed", "starting", "recovering", "recoverable", "stopping", "stopped")
 """A clone is in the first of these states that one of its copies is in; otherwise it is disabled."""
 
 
 def add_clone_status(
-    services: tuple[ServiceStatus, ...], context: PlacementContext
+    services: tuple[ServiceStatus, ...], context: PlacementContext, requests: Iterable[object]
 ) -> tuple[tuple[ServiceStatus, ...], tuple[CloneStatus, ...]]:
     """Return the rows with their clone and role, and a summary for each clone."""
     targets = get_counts(context).targets
     if not targets.copies:
         return services, ()
     rows = {row.name: row for row in services}
+    restarting = {
+        one.service
+        for one in requests
+        if isinstance(one, ServiceRequest) and one.operation is Operation.RESTART
+    }
     clones = []
     for name, copy_names in sorted(targets.copies.items()):
         clone = context.services[copy_names[0]].clone
@@ -39,9 +46,10 @@ def add_clone_status(
             else:
                 is_idle = is_idle and 0 < len(running) <= len(promoted)
             rows[row.name] = replace(row, service=name, role=role, idle=is_idle)
-        clones.append(
-            _summarize_clone(name, clone, [rows[n] for n in copy_names], [rows[n] for n in primary_names])
+        summary = _summarize_clone(
+            name, clone, [rows[n] for n in copy_names], [rows[n] for n in primary_names]
         )
+        clones.append(replace(summary, planned=name in restarting))  # also while a restarted copy catches up
     return tuple(rows.values()), tuple(clones)
 
 
