@@ -12,6 +12,7 @@ from standfast.cluster.config.renames import find_renames
 from standfast.cluster.entry import ConfigWritten
 from standfast.cluster.fencing.distrusted_devices import record_distrusted_outlets
 from standfast.cluster.fencing.fence_delays import apply_new_fence_delays
+from standfast.cluster.fencing.service_release import revoke_releases
 from standfast.cluster.proposal import ActivateConfig, BeginHalt, FinishDistribution
 from standfast.cluster.replication.feature_level import find_stored_feature_level
 from standfast.cluster.replication.initial_state import create_service_records
@@ -121,7 +122,7 @@ def activate_config(state: ClusterState, proposal: ActivateConfig) -> ClusterSta
     if state.protocol >= DEVICE_CHANGES_SINCE:
         device_changes = record_device_changes(state.fence.device_changes, old, new)
         active = replace(active, fence=replace(active.fence, device_changes=device_changes))
-    active = _carry_over_state(state, active, changes, request.restores)
+    active = _carry_over_state(state, revoke_releases(active, changes.redefined), changes, request.restores)
     return (
         active if new.fence_daemon == old.fence_daemon else apply_new_fence_delays(active, old.fence_daemon)
     )

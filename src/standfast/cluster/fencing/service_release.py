@@ -7,13 +7,18 @@ from collections.abc import Collection
 
 from msgspec.structs import replace
 
-from standfast.cluster.fencing.fence_waivers import has_quorum_services, list_releasable_services
+from standfast.cluster.fencing.fence_waivers import (
+    has_quorum_services,
+    list_releasable_services,
+    read_waiver,
+    requires_fencing,
+)
 from standfast.cluster.proposal import ReleaseServices
 from standfast.cluster.state import GRACE_MS, ClusterState
 from standfast.fencing.domain import Victim, update_victim
 from standfast.ids import NodeId, ServiceName
 from standfast.services.state.failed_nodes import forget_departed_node
-from standfast.services.state.record import ServiceRecord, ServiceState
+from standfast.services.state.record import ServiceRecord, ServiceState, add_possible_host
 from standfast.services.state.transitions import mark_gone_from_node, update_state_dependent_fields
 from standfast.wire.reasons import EXPULSIONS, LAST_SEEN_STOPPING, NO_REASON, OWNER_LOST
 
@@ -83,3 +88,16 @@ def release_services(state: ClusterState, proposal: ReleaseServices) -> ClusterS
         services=tuple(release(record) if record.name in names else record for record in state.services),
         fence=update_victim(state.fence, replace(victim, is_released=True)),
     )
+
+
+def revoke_releases(state: ClusterState, redefined: Collection[ServiceName]) -> ClusterState:
+    """Make redefined services wait for another release, since they may have gained a resource that a victim holds.
+
+    A handover would not cover a resource that was removed before the daemons restarted.
+    """
+    for victim in state.fence.victims:
+        if victim.is_released and not read_waiver(state, victim.nodeid).is_total:
+            names = {name for name in redefined if not requires_fencing(state.config, name)}
+            services = (add_possible_host(r, victim.nodeid) if r.name in names else r for r in state.services)
+            state = replace(state, services=tuple(services))
+    return state

@@ -124,6 +124,18 @@ def test_change_releases_nothing_that_the_lost_node_holds(before, after, restart
     assert cluster.list_hosts("vip") == [1]
 
 
+def test_released_service_gains_no_resource_that_was_removed_before_a_restart():
+    cluster = UnfencedCluster(VIP, DB)
+    cluster.tell("dies 2")
+    cluster.update(VIP)
+    cluster.tell("dies 1", "boots 1")
+    assert cluster.list_hosts("vip") == [1]
+    cluster.update(make_service("vip", 1, 2))
+    assert cluster.state.service("service:vip").running_definition == 2
+    cluster.tell("override 2 by=1")
+    assert cluster.state.service("service:vip").running_definition == 3
+
+
 def test_attribute_takes_effect_without_a_restart():
     cluster = UnfencedCluster(FENCED_VIP, DB)
     assert "stops" not in cluster.update(VIP, DB)
