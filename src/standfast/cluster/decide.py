@@ -309,9 +309,8 @@ def _propose_fencing(
     returning = {joiner.nodeid for joiner in list_joiners(state, view)}
     fencers = tuple(sorted(able, key=lambda nodeid: (nodeid != me, nodeid)))
     proposals = fencing.propose_fencing(state.fence, state.config.nodes, fencers, now_ms)
-    return tuple(
-        p for p in proposals if p.nodeid not in returning and _should_attempt_fencing(state, p.nodeid)
-    )
+    proposals = tuple(proposal for proposal in proposals if _should_attempt_fencing(state, proposal.nodeid))
+    return tuple(proposal for proposal in proposals if proposal.nodeid not in returning)
 
 
 def _declare_overdue_nodes_victims(

@@ -39,7 +39,8 @@ class TakeoverProbe:
                 if isolation != logged:
                     logged = isolation
                     self._runtime.record_event(
-                        "takeover.deferred", f"it {isolation}, and takes no service over"
+                        "takeover.deferred",
+                        f"{self._runtime.setup.me.name} {isolation}, and takes no service over",
                     )
                 await asyncio.sleep(RETRY_S)
 
