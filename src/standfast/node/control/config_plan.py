@@ -12,7 +12,7 @@ from standfast.cluster.state import ClusterState, ConfigRequest
 from standfast.conf.corosync.reload import describe_reloadable_changes
 from standfast.conf.edit.diff import diff_configurations
 from standfast.conf.instances import get_configured_name, is_primary, list_instances
-from standfast.conf.model import Cluster
+from standfast.conf.model import Cluster, walk_resources
 from standfast.conf.syntax.document import Document
 from standfast.conf.syntax.parse import parse_or_report
 from standfast.fencing.failover_time import describe_failover_time
@@ -27,6 +27,9 @@ from standfast.wire.control.config_plan import Plan, ServicePlan
 from standfast.wire.gfs2_journals import list_journal_warnings
 from standfast.wire.health import Check
 from standfast.wire.protocol_versions import IN_PLACE_SINCE
+
+# Resource types that run no program of their own.
+_PASSIVE_TYPES = frozenset({"service", "action", "endpoint", "hook", "ip", "lvs", "pointer", "route"})
 
 
 def plan_config_update(
@@ -58,6 +61,7 @@ def plan_config_update(
         *plan.needs,
         *dict.fromkeys(_list_new_findings(old, new)),
         *list_missing_journals(state, cluster),
+        *_describe_overlap_risks(state.config, cluster),
     )
     if messaging and find_nodes_with_warning(state, Check.KEY):
         needs += (
@@ -86,6 +90,25 @@ def list_missing_journals(state: ClusterState | None, new: Cluster) -> list[str]
     return list_journal_warnings(
         (item for member in state.members for item in member.storage), len(new.nodes)
     )
+
+
+def _describe_overlap_risks(old: Cluster, new: Cluster) -> list[str]:
+    """Return a line for each service in which a program begins to fail over without fencing."""
+    names = {name for name, _ in _collect_unfenced_programs(new) - _collect_unfenced_programs(old)}
+    return [
+        f"{name} can run twice while its node is unreachable; if that is unsafe, use requires=fencing"
+        for name in sorted(names)
+    ]
+
+
+def _collect_unfenced_programs(cluster: Cluster) -> set[tuple[ServiceName, str]]:
+    return {
+        (service.name, f"{element.type}:{element.get('name') or element.get('ref')}")
+        for service in cluster.rm.services
+        if not service.requires_fencing and not service.clone
+        for element in walk_resources(service.element.children)
+        if element.type.lower() not in _PASSIVE_TYPES
+    }
 
 
 def _describe_corosync_changes(old: Cluster, new: Cluster) -> tuple[str, ...]:
