@@ -50,7 +50,7 @@ class AddNode(Struct, frozen=True, kw_only=True):
     add_fencing: Edit | None = None  # attaches the new node to a fence device
     may_stop: bool = False  # stop the whole cluster if there is no other way
 
-    def edit(self, status: Status, document: Document) -> Document:
+    def edit(self, document: Document, status: Status | None = None) -> Document:
         """Return the configuration with the node. Raises ConfError."""
         if find_node(document, self.node) is not None:
             return document
@@ -61,8 +61,9 @@ class AddNode(Struct, frozen=True, kw_only=True):
                 f"the cluster has {links} additional link(s); give one --link ADDRESS for each"
             )
         # A node that was removed without fencing may still be running with its ID.
-        reserved = () if needs_fence_methods(document.root) else (node.nodeid for node in status.nodes)
-        nodeid = max((*collect_node_ids(document), *reserved), default=0) + 1
+        known = () if status is None or needs_fence_methods(document.root) else status.nodes
+        reserved = {node.name: node.nodeid for node in known}
+        nodeid = reserved.get(self.node, max((0, *collect_node_ids(document), *reserved.values())) + 1)
         edited = append_node(document, self.node, links=self.links, nodeid=nodeid)
         return edited if self.add_fencing is None else self.add_fencing(edited)
 
@@ -70,7 +71,7 @@ class AddNode(Struct, frozen=True, kw_only=True):
         """Check the new configuration and the machine."""
         running = node_list.read_running_cluster(context)
         change = node_list.plan_node_list_change(
-            context, running, self.node, partial(self.edit, running.status), may_stop=self.may_stop
+            context, running, self.node, partial(self.edit, status=running.status), may_stop=self.may_stop
         )
         plan = _plan_join(context, running, self.node, change, keeps_attributes=False)
         if change is not None and self.add_fencing is None and needs_fence_methods(running.document.root):
@@ -93,7 +94,7 @@ class AddNode(Struct, frozen=True, kw_only=True):
                 f"removing {self.node} from the configuration",
                 lambda: coordinator.submit(node_list.make_removal(self.node, allows_two_node=False)),
             ):
-                coordinator.submit(partial(self.edit, fetch_status(context)))
+                coordinator.submit(partial(self.edit, status=fetch_status(context)))
                 _install_and_start(context, plan, replace(plan.files, conf=coordinator.read_config().text))
         return ClusterResult(plan.summary)
 
