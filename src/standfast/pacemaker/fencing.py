@@ -76,8 +76,8 @@ class _Device(Struct, kw_only=True):
     priority: int = 0
 
 
-def translate_fencing(draft: Draft, members: list[Member]) -> None:
-    """Add the fence devices, and the fence methods of every node."""
+def translate_fencing(draft: Draft, members: list[Member]) -> list[str]:
+    """Add the fence devices, and the fence methods of every node. Return the nodes that lack one."""
     action = draft.properties.take("fencing-action", "stonith-action")
     is_off = action is not None and action.value in {"off", "poweroff"}
     timeout_ms = (
@@ -106,7 +106,7 @@ def translate_fencing(draft: Draft, members: list[Member]) -> None:
         )
     if not draft.properties.is_true("startup-fencing", default=True):
         draft.sections.append(draft.build_element("fence_daemon", {"clean_start": 1}))
-    _report_missing_fencing(draft, unfenced if len(draft.nodes) > 1 else [])
+    return unfenced if len(draft.nodes) > 1 else []
 
 
 def _drop_shared_outlets(draft: Draft, devices: dict[str, _Device]) -> None:
@@ -140,12 +140,19 @@ def _build_device(draft: Draft, device: _Device) -> Element:
     return draft.build_element("fencedevice", values, origin=device.source)
 
 
-def _report_missing_fencing(draft: Draft, unfenced: list[str]) -> None:
+def report_missing_fencing(draft: Draft, unfenced: list[str], *, is_required: bool) -> None:
+    """Report that fencing was off, or that the `unfenced` nodes would block a failover."""
     enabled = draft.properties.take("fencing-enabled", "stonith-enabled")
+    if not is_required and (draft.has_fencing or not draft.fence_devices):
+        return
     source = enabled.source if enabled else Source("fencing", "", 0)
     waits = f'a failover from {", ".join(unfenced)} waits for "standfast fence confirm"; {GET_FENCING}'
     if not draft.has_fencing:
-        result = waits if unfenced else 'the devices will be used, so test them with "standfast fence check"'
+        result = (
+            waits
+            if unfenced and is_required
+            else 'the devices will be used, so test them with "standfast fence check"'
+        )
         draft.log.add_difference(source, f"fencing is off, but Standfast always fences: {result}")
     elif unfenced:
         draft.log.add_difference(source, f"not every node has a fence device: {waits}")

@@ -14,10 +14,6 @@ _CHECK_RESPONSES: dict[str, dict[str, str]] = {
     "fence": {"on_fail": "fence"},
     "stop": {"recovery": "disable"},
 }
-_OTHER_META = {
-    "requires": ({"fencing", "unfencing"}, "every service needs quorum, and waits for fencing"),
-    "multiple-active": ({"stop_start"}, "a service that is found on several nodes is stopped on all but one"),
-}
 
 
 def translate_resources(draft: Draft) -> None:
@@ -117,9 +113,11 @@ def _translate_on_fail(draft: Draft, service: ServiceDraft, settings: list[tuple
 
 def _report_other_meta(draft: Draft, member: Member) -> None:
     log, ids = draft.log, [member.resource.id]
-    for name, (same, behavior) in _OTHER_META.items():
-        if (setting := member.meta.take(name)) and setting.value not in same:
-            log.add_difference(setting.source, f"{name} is left out: {behavior}", ids)
+    if (setting := member.meta.take("multiple-active")) and setting.value != "stop_start":
+        text = (
+            "multiple-active is left out: a service that is found on several nodes is stopped on all but one"
+        )
+        log.add_difference(setting.source, text, ids)
     if (setting := member.meta.take("allow-migrate")) and parse_boolean(setting.value):
         log.add_difference(
             setting.source,

@@ -12,6 +12,7 @@ from msgspec import Struct
 from standfast.conf.checks.findings import Level, strip_line_citations
 from standfast.conf.checks.resource_conflicts import find_resource_conflicts
 from standfast.conf.checks.semantic_checks import POLL_S_DEFAULT
+from standfast.conf.fencing.fence_devices import needs_fence_methods
 from standfast.conf.instances import get_configured_name
 from standfast.conf.load import load
 from standfast.conf.model import ResourceManager
@@ -20,7 +21,7 @@ from standfast.conf.syntax.write import render_canonical_xml
 from standfast.pacemaker.cib import Cib, PacemakerInputError, Role, Source
 from standfast.pacemaker.corosync import Section
 from standfast.pacemaker.draft import Draft, ServiceDraft, build_comment
-from standfast.pacemaker.fencing import translate_fencing
+from standfast.pacemaker.fencing import report_missing_fencing, translate_fencing
 from standfast.pacemaker.findings import Finding, FindingLog, Scope, Verdict
 from standfast.pacemaker.leftovers import report_leftovers
 from standfast.pacemaker.locations import translate_locations
@@ -29,6 +30,7 @@ from standfast.pacemaker.nodes import translate_nodes
 from standfast.pacemaker.properties import translate_alerts_and_tickets, translate_properties
 from standfast.pacemaker.recovery import translate_resources
 from standfast.pacemaker.relations import translate_relations
+from standfast.pacemaker.requires import translate_requires
 from standfast.pacemaker.services import translate_services
 from standfast.pacemaker.settings import SettingResolver
 from standfast.pacemaker.values import parse_score
@@ -72,10 +74,12 @@ def translate(cib: Cib, corosync: Section | None = None) -> Translation:
             code="pacemaker-input",
         )
     translate_membership(draft, corosync)
-    translate_fencing(draft, translate_services(draft))
+    unfenced = translate_fencing(draft, translate_services(draft))
     translate_relations(draft)
     translate_locations(draft)
     translate_resources(draft)
+    translate_requires(draft, _build_document, may_suggest=bool(unfenced) and not draft.has_fencing)
+    report_missing_fencing(draft, unfenced, is_required=needs_fence_methods(_build_document(draft).root))
     _report_placement_strategy(draft)
     _report_failures(draft)
     _report_promotion(draft)
