@@ -32,7 +32,7 @@ _CIB = """<cib validate-with="pacemaker-3.9" crm_feature_set="3.16.1" admin_epoc
 <crm_config><cluster_property_set id="cib-bootstrap-options">
 <nvpair id="action" name="stonith-action" value="off"/>
 <nvpair id="deadtime" name="dc-deadtime" value="5s"/>
-<nvpair id="load" name="load-threshold" value="1000%"/>
+<nvpair id="load" name="load-threshold" value="10000%"/>
 </cluster_property_set></crm_config>
 <nodes>{nodes}</nodes>
 <resources>{resources}</resources>
