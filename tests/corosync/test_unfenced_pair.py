@@ -1,0 +1,82 @@
+"""Two nodes on corosync without a fence device: the router check before a takeover, and the merge after it."""
+
+import tempfile
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from tests.corosync.storm_lab import ADDRESS, TOTEM, need_corosync
+from tests.corosync.storm_rig import Rig
+from tests.support.lab_logs import report_lab_logs
+from tests.support.waiting import eventually
+
+from standfast.lab.cluster import Lab, LabOptions
+
+pytestmark = [pytest.mark.lab, pytest.mark.long]
+
+NAMES = ("vapp1", "vapp2")
+ROUTER = "10.1.4.253"
+DOMAINS = "".join(
+    f'<failoverdomain name="{name}"><failoverdomainnode name="{name}"/></failoverdomain>' for name in NAMES
+)
+CONFIG = f"""<cluster name="edge" config_version="1">
+<clusternodes><clusternode name="vapp1" nodeid="1"/><clusternode name="vapp2" nodeid="2"/></clusternodes>
+<cman two_node="1" expected_votes="1"/>{TOTEM}
+<rm><failoverdomains>{DOMAINS}</failoverdomains>
+<service name="vip" requires="quorum" domain="vapp1"><ip address="{ADDRESS}"/></service>
+<service name="db1" domain="vapp1"><process name="db1" command="/bin/sleep 7001"/></service>
+<service name="db2" domain="vapp2"><process name="db2" command="/bin/sleep 7002"/></service>
+</rm></cluster>
+"""
+
+
+@pytest.fixture
+def rig() -> Iterator[Rig]:
+    need_corosync()
+    with tempfile.TemporaryDirectory(prefix="sf-pair-", dir="/tmp") as name:
+        directory = Path(name)
+        directory.chmod(0o755)
+        (directory / "cluster.conf").write_text(CONFIG)
+        options = LabOptions(directory=directory / "lab", config=directory / "cluster.conf", corosync=True)
+        with Lab.up(options) as lab, report_lab_logs(options.directory):
+            yield Rig(lab, NAMES, ADDRESS)
+
+
+def is_settled(rig: Rig, name: str) -> bool:
+    """Return True if the node sees both members, and each service started on its preferred node."""
+    status = rig.status(name)
+    if status is None or not all(node.manager and not node.victim for node in status.nodes):
+        return False
+    owners = {row.name: row.owner for row in status.services or () if row.state == "started"}
+    return owners == {"service:vip": "vapp1", "service:db1": "vapp1", "service:db2": "vapp2"}
+
+
+def test_takeover_waits_for_the_router_and_the_merge_loses_nothing_silently(rig: Rig) -> None:
+    def run_on_both(command: str) -> list[str]:
+        return [rig.shell(name, command) for name in NAMES]
+
+    eventually(lambda: all(is_settled(rig, name) for name in NAMES))
+    rig.shell("core", f"ip address add {ROUTER}/32 dev eth0")
+    rig.shell("vapp2", f"ip route replace default via {ROUTER}", "standfast node restart-daemon")
+    eventually(lambda: rig.shell("vapp2", f"grep -lsF {ROUTER} /var/lib/standfast/* || true"))
+    eventually(lambda: all(is_settled(rig, name) for name in NAMES))
+    programs = run_on_both("pgrep -f '^/bin/sleep 700'")
+
+    rig.shell("core", f"ip address del {ROUTER}/32 dev eth0")
+    rig.lab.cut(*NAMES)
+    rig.logs("vapp2 can no longer reach its router")
+    run_on_both("standfast service set vip description=from-$(hostname)")
+    assert rig.holders() == ("vapp1",)
+    rig.shell("core", f"ip address add {ROUTER}/32 dev eth0")
+    eventually(lambda: set(rig.holders()) == set(NAMES))
+
+    rig.lab.heal()
+    eventually(lambda: all(is_settled(rig, name) for name in NAMES))
+    assert rig.holders() == ("vapp1",)
+    assert run_on_both("pgrep -f '^/bin/sleep 700'") == programs
+    (active,) = eventually(
+        lambda: len(files := set(run_on_both("cat /etc/cluster/cluster.conf"))) == 1 and files
+    )
+    (loser,) = (name for name in NAMES if f"from-{name}" not in active)
+    assert f"from-{loser}" in rig.shell(loser, "cat /var/lib/standfast/versions/2.*conf")
+    assert "version 2 was replaced" in " ".join(rig.shell(loser, "standfast status || true").split())
