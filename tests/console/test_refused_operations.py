@@ -29,7 +29,7 @@ def test_stale_copy_is_promoted_only_by_force(tmp_path):
         (stale,) = eventually(lambda: index_checked_secondaries(cluster.nodes[0].status()).get("service:db"))
         (node,) = (one for one in cluster.nodes if one.name != stale)
         constraint = f"constraint add db require {stale} --yes"
-        for command in ("node stop", constraint):
+        for command in ("node stop", "leave", constraint):
             assert f"standfast service move db {stale} --force" in run(node, command, 1)
         run(node, f"{constraint} --force -n")
         (draft := tmp_path / "cluster.conf").write_text(node.conf.read_text())

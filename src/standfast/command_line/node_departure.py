@@ -8,11 +8,11 @@ from msgspec.structs import replace
 from standfast.alerting.problem_builder import format_names
 from standfast.command_line.declaration import Invocation
 from standfast.command_line.operation_plan import describe_effects, render_moves
-from standfast.command_line.switchover_risks import check_departure
+from standfast.command_line.switchover_risks import check_own_departure
 from standfast.errors import UnreachableError
 from standfast.linux.control_client import send_daemon_request
 from standfast.text import replace_unprintable
-from standfast.wire.control.protocol import DrainNode, GetStatus, Moves, ServiceStatus, Status
+from standfast.wire.control.protocol import DrainNode, Moves, ServiceStatus, Status
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 
 FORECAST_S_MAX = 5.0
@@ -26,10 +26,7 @@ def list_local_services(status: Status) -> list[ServiceStatus]:
 def check_local_departure(args: Invocation) -> None:
     """Raise StandfastError if the departure of this node would promote a stale copy."""
     path = paths_under(args.environ.get(PREFIX_VARIABLE, "")).control_socket
-    ask = partial(send_daemon_request, socket_path=path)
-    with suppress(UnreachableError):
-        if isinstance(status := ask(GetStatus(local=True), timeout_s=FORECAST_S_MAX), Status):
-            check_departure(ask, status)
+    check_own_departure(partial(send_daemon_request, socket_path=path))
 
 
 def describe_departure(args: Invocation, status: Status) -> str:

@@ -14,6 +14,8 @@ from standfast.wire.control.objections import CALL_S_MAX, GetObjections, Objecti
 from standfast.wire.control.protocol import Answer, DrainNodes, Failure, GetStatus, Move, Moves, Status
 from standfast.wire.control.quorum_loss import leaving_breaks_quorum
 
+STATUS_S_MAX = 5.0
+
 _Ask = Callable[..., Answer]
 
 
@@ -24,6 +26,13 @@ def index_checked_secondaries(status: Status) -> dict[str, list[str]]:
         if row.owner and any(one.checks_replication for one in row.endpoints):
             found.setdefault(row.service, []).append(row.owner)
     return found
+
+
+def check_own_departure(ask: _Ask) -> None:
+    """Raise StandfastError if stopping the node that answers would promote a stale copy."""
+    with suppress(UnreachableError):
+        if isinstance(status := ask(GetStatus(local=True), timeout_s=STATUS_S_MAX), Status):
+            check_departure(ask, status)
 
 
 def check_departure(ask: _Ask, status: Status) -> None:
@@ -42,7 +51,7 @@ def check_departure(ask: _Ask, status: Status) -> None:
     with suppress(UnreachableError):
         call = DrainNodes(nodename=nodes[0], others=nodes[1:], drained=True, plan=True)
         if isinstance(forecast := ask(call, timeout_s=CALL_S_MAX), Moves):
-            _refuse_stale_successors(ask, status, forecast.moves)
+            refuse_stale_successors(ask, status, forecast.moves)
 
 
 def check_config_plan(ask: _Ask, plan: Plan) -> None:
@@ -60,7 +69,7 @@ def check_config_plan(ask: _Ask, plan: Plan) -> None:
         if make_copy_name(get_configured_name(name), step.after) not in changed
     ]
     if moves and isinstance(status := ask(GetStatus(), timeout_s=CALL_S_MAX), Status):
-        _refuse_stale_successors(ask, status, moves)
+        refuse_stale_successors(ask, status, moves)
 
 
 def iter_switchover_risks(ask: _Ask, status: Status, moves: Iterable[Move]) -> Iterator[str]:
@@ -81,14 +90,8 @@ def iter_switchover_risks(ask: _Ask, status: Status, moves: Iterable[Move]) -> I
             )
 
 
-def _check_secondary(ask: _Ask, clone: ServiceName, node: str) -> str:
-    answer = ask(GetObjections(node, promotes=clone), timeout_s=CALL_S_MAX)
-    if not isinstance(answer, Objections):
-        return answer.text if isinstance(answer, Failure) else "its replication check did not run"
-    return ", ".join(one.text for one in answer.objections)
-
-
-def _refuse_stale_successors(ask: _Ask, status: Status, moves: Sequence[Move]) -> None:
+def refuse_stale_successors(ask: _Ask, status: Status, moves: Sequence[Move]) -> None:
+    """Raise StandfastError if a primary would move to a stale copy. For commands without --force."""
     for move in moves:
         for risk in iter_switchover_risks(ask, status, [move]):
             name = shlex.quote(shorten_service_name(get_configured_name(move.service)))
@@ -98,3 +101,10 @@ def _refuse_stale_successors(ask: _Ask, status: Status, moves: Sequence[Move]) -
                 f"standfast service move {name}{target} --force",
                 code="request-failed",
             )
+
+
+def _check_secondary(ask: _Ask, clone: ServiceName, node: str) -> str:
+    answer = ask(GetObjections(node, promotes=clone), timeout_s=CALL_S_MAX)
+    if not isinstance(answer, Objections):
+        return answer.text if isinstance(answer, Failure) else "its replication check did not run"
+    return ", ".join(one.text for one in answer.objections)

@@ -4,6 +4,7 @@ from msgspec import json
 
 from standfast.cli.services.operation_runner import NEVER_ASKS
 from standfast.command_line.declaration import JSON, Command, Invocation
+from standfast.command_line.switchover_risks import check_own_departure
 from standfast.linux.command_wrapper import INTERRUPTED
 from standfast.operations.daemon_client import (
     DaemonRequestSender,
@@ -30,6 +31,7 @@ def main(args: Invocation, ask: DaemonRequestSender | None = None) -> int:
         warning = describe_quorum_loss(extract_status(ask(GetStatus())))
         if warning:
             args.print_message(warning)
+    check_own_departure(ask)
     try:
         answer = ask(LeaveCluster(), progress=lambda text: print(text, file=args.err, flush=True))
     except KeyboardInterrupt:

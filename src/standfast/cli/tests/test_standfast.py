@@ -26,6 +26,7 @@ from standfast.wire.control.protocol import (
     Call,
     Failure,
     GetHistory,
+    GetStatus,
     History,
     HistoryLine,
     LeaveCluster,
@@ -237,7 +238,7 @@ def test_leave_waits_and_says_what_goes_on() -> None:
         )
         == 0
     )
-    assert asked == [LeaveCluster()]
+    assert asked == [GetStatus(local=True), LeaveCluster()]
     assert (out.getvalue(), err.getvalue()) == ("left the cluster\n", "stopping service:VirtualHTTP\n")
 
 
@@ -255,9 +256,12 @@ def test_leave_waits_and_says_what_goes_on() -> None:
     ],
 )
 def test_leave_that_fails_is_told(answer: Answer | BaseException, code: int, text: str) -> None:
+    def ask(call: Call, **_options: object) -> Answer:
+        return asking(answer if isinstance(call, LeaveCluster) else Acknowledged())(call)
+
     err = io.StringIO()
     assert (
-        dispatch_command("standfast leave", [], io.StringIO(), err, ask=asking(answer)),
+        dispatch_command("standfast leave", [], io.StringIO(), err, ask=ask),
         err.getvalue(),
     ) == (code, text)
 

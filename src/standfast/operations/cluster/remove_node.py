@@ -3,7 +3,9 @@
 from collections.abc import Collection
 
 from msgspec import Struct
+from msgspec.structs import replace
 
+from standfast.command_line.switchover_risks import check_departure
 from standfast.conf.edit.refusals import make_edit_error
 from standfast.conf.edit.versions import increment_config_version
 from standfast.conf.instances import get_configured_name
@@ -69,6 +71,8 @@ class RemoveNode(Struct, frozen=True, kw_only=True):
                 context.reporter.warn(f'there is no node "{name}"{hint}')
         else:
             _check_removal(status, node, facts, error)
+            nodes = tuple(replace(one, local=one.name == node.name) for one in status.nodes)
+            check_departure(context.ask, replace(status, nodes=nodes))
             if not facts:
                 context.reporter.warn(
                     f"{name} keeps its files; delete its /etc/cluster before it is connected again"

@@ -6,6 +6,7 @@ from contextlib import suppress
 from msgspec import Struct
 from msgspec.structs import replace
 
+from standfast.command_line.switchover_risks import index_checked_secondaries, refuse_stale_successors
 from standfast.errors import StandfastError
 from standfast.operations.daemon_client import (
     DaemonRequestSender,
@@ -15,7 +16,7 @@ from standfast.operations.daemon_client import (
 from standfast.operations.operation import Context
 from standfast.text import describe_unknown_node, match_node_name
 from standfast.wire.attributes import CLUSTER, AttributeKind, NodeAttribute, SetAttribute
-from standfast.wire.control.protocol import Acknowledged, GetStatus, Move, Moves, PlanAttributes
+from standfast.wire.control.protocol import Acknowledged, GetStatus, Move, Moves, PlanAttributes, Status
 
 ANSWER_S_MAX = 30.0
 
@@ -44,15 +45,18 @@ class ChangeAttribute(Struct, frozen=True, kw_only=True):
 
     def plan(self, context: Context) -> AttributePlan:
         """Return the writes. Raises StandfastError."""
-        node, attributes = fetch_attributes(context.ask, self.node)
-        current = tuple(one for one in attributes if (one.node, one.name) == (node, self.name))
+        status = extract_status(context.ask(GetStatus(), timeout_s=ANSWER_S_MAX))
+        node = _resolve_node(status, self.node)
+        current = tuple(one for one in status.attributes if (one.node, one.name) == (node, self.name))
         writes = self._list_writes(node, current)
-        if self.wants_forecast:
+        moves: tuple[Move, ...] = ()
+        if self.needs_forecast:
+            moves = forecast_writes(context.ask, writes).moves
+        elif self.wants_forecast or index_checked_secondaries(status):
             with suppress(StandfastError):
-                return AttributePlan(writes, current, forecast_writes(context.ask, writes).moves)
-        return AttributePlan(
-            writes, current, forecast_writes(context.ask, writes).moves if self.needs_forecast else ()
-        )
+                moves = forecast_writes(context.ask, writes).moves
+        refuse_stale_successors(context.ask, status, moves)
+        return AttributePlan(writes, current, moves if self.needs_forecast or self.wants_forecast else ())
 
     def _list_writes(self, node: str, current: tuple[NodeAttribute, ...]) -> tuple[NodeAttribute, ...]:
         if self.value is not None:
@@ -79,20 +83,24 @@ class ChangeAttribute(Struct, frozen=True, kw_only=True):
 def fetch_attributes(ask: DaemonRequestSender, node: str | None) -> tuple[str, tuple[NodeAttribute, ...]]:
     """Return the full name of `node` (None: the local one), and the attributes of all nodes. Raises StandfastError."""
     status = extract_status(ask(GetStatus(), timeout_s=ANSWER_S_MAX))
+    return _resolve_node(status, node), status.attributes
+
+
+def _resolve_node(status: Status, node: str | None) -> str:
     if status.services is None:
         raise StandfastError(
             f"cannot read the attributes: {status.unavailable}; see: standfast status", code="request-failed"
         )
     if node is None:
-        return next(one.name for one in status.nodes if one.local), status.attributes
+        return next(one.name for one in status.nodes if one.local)
     if node == CLUSTER:
-        return node, status.attributes
+        return node
     names = [one.name for one in status.nodes]
     removed = [
         one.node for one in status.attributes if one.node
     ]  # an earlier release keeps their durable values
     if name := match_node_name(node, (*names, *removed)):
-        return name, status.attributes
+        return name
     raise StandfastError(describe_unknown_node(node, names), code="node-unknown")
 
 

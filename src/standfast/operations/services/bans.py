@@ -4,6 +4,7 @@ from collections.abc import Sequence
 
 from msgspec import Struct
 
+from standfast.command_line.switchover_risks import refuse_stale_successors
 from standfast.conf.instances import get_configured_name, get_copy_node, is_primary, make_primary_name
 from standfast.errors import StandfastError
 from standfast.ids import ServiceName
@@ -92,6 +93,7 @@ class ClearBans(Struct, frozen=True, kw_only=True):
             bans = tuple(one for one in bans if one.node == node)
         writes = tuple(build_ban_write(one, is_cleared=True) for one in bans)
         moves = forecast_writes(context.ask, writes).moves
+        refuse_stale_successors(context.ask, status, moves)
         writes = tuple(build_ban_write(one, is_cleared=True) for one in sort_targets_first(bans, moves))
         return BanPlan(subject=subject, bans=bans, writes=writes, moves=moves)
 

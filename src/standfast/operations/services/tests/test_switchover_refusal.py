@@ -5,9 +5,11 @@ import pytest
 from standfast.cluster.tests.test_planned_switchover import build_status, start_cluster
 from standfast.errors import StandfastError
 from standfast.operations.operation import Context
+from standfast.operations.services.attributes import ChangeAttribute
+from standfast.operations.services.bans import ClearBans
 from standfast.operations.services.switchover import check_switchovers
-from standfast.wire.control.objections import Objection, Objections
-from standfast.wire.control.protocol import Move
+from standfast.wire.control.objections import GetObjections, Objection, Objections
+from standfast.wire.control.protocol import GetStatus, Move, Moves
 
 
 class Warnings(list):
@@ -40,3 +42,26 @@ def test_promotion_of_a_stale_copy_needs_force(status, target, stale):
     with pytest.raises(StandfastError, match=r"node2 is promoted: no link.*--force"):
         check_move(status, target, stale)
     assert "may lose writes" in check_move(status, target, stale, force=True)[0]
+
+
+def build_context(status, moves):
+    """Return a connection to a daemon that predicts `moves`, and whose secondaries are stale."""
+
+    def ask(call, **_options):
+        if isinstance(call, GetObjections):
+            return Objections((Objection(call.promotes, "no link"),))
+        return status if isinstance(call, GetStatus) else Moves(moves)
+
+    return Context(ask=ask, environ={}, reporter=Warnings())
+
+
+@pytest.mark.parametrize(
+    "operation",
+    [ClearBans(service="service:db"), ChangeAttribute(name="site", value="b", needs_forecast=False)],
+    ids=["ban", "attribute"],
+)
+def test_indirect_switchover_to_a_stale_copy_is_refused(status, operation):
+    switchover = Move(service="primary:db", source="node1", target="node2")
+    with pytest.raises(StandfastError, match="service move db node2 --force"):
+        operation.plan(build_context(status, (switchover,)))
+    assert operation.plan(build_context(status, ())).moves == ()
