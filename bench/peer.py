@@ -1,7 +1,7 @@
 """Compare Standfast with Pacemaker, and for a virtual IP with keepalived, on the same machines with default timers.
 
 Requires root. Downloads Debian's packages and installs them only on the lab machines.
-`STANDFAST_BENCH_PARTS=crash2,crash3,stall2,stall3,three,rest,planning,constraints,keepalived` selects parts.
+`STANDFAST_BENCH_PARTS=crash2,crash3,stall2,stall3,three,rest,planning,constraints,keepalived,nodevice` selects parts.
 """
 
 import math
@@ -21,7 +21,7 @@ from bench.machines.usage import processes, usage
 from bench.managers import keepalived
 from bench.managers.constrained import Scene
 from bench.managers.manager import INTERVAL_S, Command, Manager, Site, Software, must, settle, site_of, start
-from bench.managers.ours import Standfast
+from bench.managers.ours import Standfast, StandfastWithoutFencing
 from bench.managers.pacemaker import Pacemaker, download
 from bench.stalls import measure_longest_stall_s
 from tests.corosync.storm_lab import ADDRESS
@@ -184,6 +184,21 @@ def compare_with_keepalived(folder: Path) -> None:
         print(f"{what:72}" + "".join(_cell(column[what]) for column in columns), flush=True)
 
 
+def compare_without_fence_device(folder: Path) -> None:
+    """Print the failover of an address with requires=quorum beside keepalived's, at the same stall tolerance."""
+    download(folder / "nodevice", keepalived.PACKAGES)
+    programs: list[Software] = [keepalived.Keepalived(folder / "nodevice"), StandfastWithoutFencing()]
+    times_s = []
+    for software in programs:
+        with site_of(software, 2, folder) as site:
+            start(software, site, *site.names)
+            times_s.append(_measure_crashes_s(software, site))
+    theirs, ours = times_s
+    what = "no fence device: from a power loss to the first response, s"
+    print(f"{'':72}{'keepalived':>10}{'Standfast':>10}{'ratio':>10}")
+    print(f"{what:72}{_cell(theirs)}{_cell(ours)}{ours / theirs:10.2f}", flush=True)
+
+
 def three_nodes(manager: Manager, site: Site) -> Figures:
     """What people do and wait for in a cluster that runs."""
     start(manager, site, *site.names)
@@ -314,7 +329,7 @@ def compare_with_pacemaker(folder: Path, parts: list[str]) -> None:
 
 def main() -> int:
     """Run the selected parts."""
-    known = [*PARTS, "keepalived"]
+    known = [*PARTS, "keepalived", "nodevice"]
     parts = os.environ.get("STANDFAST_BENCH_PARTS", ",".join(known)).split(",")
     if not set(known) >= set(parts):
         raise SystemExit(f"STANDFAST_BENCH_PARTS: {','.join(parts)}; choose among {', '.join(known)}")
@@ -328,6 +343,8 @@ def main() -> int:
             compare_with_pacemaker(folder, beside_pacemaker)
         if "keepalived" in parts:
             compare_with_keepalived(folder)
+        if "nodevice" in parts:
+            compare_without_fence_device(folder)
     return 0
 
 

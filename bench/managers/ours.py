@@ -5,7 +5,7 @@ from collections.abc import Iterator, Sequence
 from datetime import datetime
 
 from bench.managers.constrained import NODES, SITES, Scene
-from bench.managers.manager import Command, Site, cluster_conf, must
+from bench.managers.manager import WEB_SCRIPT, Command, Site, cluster_conf, must
 from tests.corosync.storm_lab import configuration
 from tests.corosync.storm_rig import SERVICE
 
@@ -103,6 +103,23 @@ class Standfast:
         before = {service.name: service.node for service in scene.services}
         after = re.findall(r"^(?:service|primary):((?:idle|clone)\d+): on (\w+)$", output, re.MULTILINE)
         return [name for name, node in after if node != before.get(name, NODES[-1])]
+
+
+class StandfastWithoutFencing(Standfast):
+    """Moves only the address, with no fence device. The web servers and the stall tolerance are as for keepalived."""
+
+    name = "no device"
+    daemon = ("/bin/sh", "-ec", f'{WEB_SCRIPT} start; exec "$@"', "sh", *Standfast.daemon)
+    totem = '<totem stall_tolerance="2.6s"/>'
+
+    def install(self, site: Site, node: Node) -> None:
+        """Replace the cluster.conf."""
+        text = re.sub(
+            r"<(fence|fencedevices|script)\b.*?</\1>", "", (site.folder / "cluster.conf").read_text()
+        )
+        path = site.folder / "unfenced.conf"
+        path.write_text(text.replace("<service ", '<service requires="quorum" '))
+        must(node, ("install", "-m", "0640", str(path), "/etc/cluster/cluster.conf"))
 
 
 def _render_scene(scene: Scene) -> Iterator[str]:
