@@ -27,6 +27,7 @@ from standfast.resources.declaration import HANG_S
 from standfast.resources.value_rules import ParameterRole
 from standfast.this_machine.parameter_rules import find_invalid_values
 from standfast.wire.agent_calls import (
+    ADDRESS_IN_USE,
     DEADLINE_VARIABLE,
     PRECAUTION_VARIABLE,
     SHORT,
@@ -66,6 +67,7 @@ class Exit(IntEnum):
     NOT_RUNNING = 7
     RUNNING_PRIMARY = 8
     SHORT = SHORT  # inconclusive: a temporary shortage of memory, processes or descriptors
+    ADDRESS_IN_USE = ADDRESS_IN_USE
     STILL_HERE = (
         150  # of a stop or migration: the resource is certainly on this node, and must not start on another
     )

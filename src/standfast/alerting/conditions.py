@@ -107,7 +107,7 @@ def _assess_row(row: ServiceStatus, lost: frozenset[str], *, is_managed: bool) -
         return replace(row, condition=ServiceCondition.WAITING.value, cause=cause, planned=False)
     if is_caused_by(row, CauseKind.UNCHECKED):
         return replace(row, condition=ServiceCondition.UNKNOWN.value)
-    if is_caused_by(row, CauseKind.IMPAIRMENT) and not row.idle:
+    if (is_caused_by(row, CauseKind.IMPAIRMENT) or is_caused_by(row, CauseKind.ADDRESS)) and not row.idle:
         return replace(row, condition=ServiceCondition.WAITING.value, planned=False)
     if row.is_warming_up and not row.partial:
         return replace(row, condition=ServiceCondition.STARTING.value)

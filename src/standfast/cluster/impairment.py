@@ -110,7 +110,7 @@ def can_be_fenced(state: ClusterState, nodeid: NodeId) -> bool:
 
 
 def find_impairment_cause(record: ServiceRecord, state: ClusterState) -> Cause | None:
-    """Return why a started service cannot be checked, or which impairment blocks its start, stop or probe."""
+    """Return why a started service cannot be checked, or which reported condition blocks its start, stop or probe."""
     if record.frozen or state.maintenance is not None:
         return None
     if record.state is ServiceState.STARTED:
@@ -126,6 +126,12 @@ def find_impairment_cause(record: ServiceRecord, state: ClusterState) -> Cause |
                 text = f"its election waits for {_describe_member(member, remark, state)}"
             elif needs_epoch and remark.check == Check.DISK_FAILURE and not can_store_epoch(state):
                 text = f"it waits for {_describe_member(member, remark, state)}; {_EPOCH_REMEDY}"
+            elif (remark.check, remark.service) == (OverdueAction.START, record.name) and (
+                record.state is ServiceState.STARTING and record.owner == member.nodeid
+            ):
+                return Cause(
+                    kind=CauseKind.ADDRESS.value, text=remark.text, node=state.name_of(member.nodeid)
+                )
             else:
                 continue
             return Cause(kind=CauseKind.IMPAIRMENT.value, text=text, node=state.name_of(member.nodeid))

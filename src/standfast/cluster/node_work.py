@@ -157,6 +157,7 @@ def record_work_result(
     took_ms: int = 0,
     runs: bool = False,
     unchanged: bool = False,
+    is_withdrawn: bool = False,
 ) -> NodeWork:
     """Record that an operation on a service has finished or was abandoned.
 
@@ -164,6 +165,8 @@ def record_work_result(
     """
     work, text = own_work.get_service(service), collapse_to_line(text, REASON_CHARS_MAX)
     match work.phase:
+        case Phase.STARTING if is_withdrawn:
+            phase = Phase.STOPPED
         case Phase.STARTING | Phase.CHANGING:
             phase = Phase.RUNNING if ok else Phase.UNCLEAN
         case Phase.STOPPING | Phase.MIGRATING | Phase.SEEKING:

@@ -567,6 +567,7 @@ def apply_work_event(own_work: NodeWork, event: WorkEvent, local_ms: int) -> Nod
                 took_ms=event.took_ms,
                 runs=event.runs,
                 unchanged=event.unchanged,
+                is_withdrawn=event.is_withdrawn,
             )
         case Survey():
             return node_work.record_survey(own_work, event)

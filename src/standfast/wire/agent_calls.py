@@ -32,6 +32,10 @@ SERVED_FENCE_AGENTS = ("fence_disk", "fence_lab", "fence_manual", "fence_watchdo
 LOOK_AROUND = "look_around"  # not an agent: checks whether clients can reach this node
 CONTAINER_AGENT = "service"  # a no-op, for which the daemon starts no process
 SHORT = 75  # exit status of built-in agents after a transient resource shortage; a retry may succeed
+ADDRESS_IN_USE = (
+    76  # exit status of a start that has added no address, because another machine answers for it
+)
+CONFLICT_VARIABLE = "STANDFAST_REPORT_CONFLICT"  # set to 1 by a caller that understands ADDRESS_IN_USE
 NO_ROOM = frozenset((errno.ENOSPC, errno.EDQUOT, errno.EFBIG))
 LINK_BYTES_MAX = 59
 """Longest symbolic link target that needs no disk block, and so can be written when /run is full.

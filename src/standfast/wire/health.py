@@ -62,6 +62,7 @@ class OverdueAction(StrEnum):
     """The labels of warnings about an agent call of a service."""
 
     MONITOR = "monitor-overdue"  # it has not answered
+    START = "start-overdue"  # it waits, because another machine answers for its address
     STOP = "stop-overdue"  # the node has long lacked the resources to run it
 
 
@@ -128,6 +129,7 @@ class CauseKind(StrEnum):
     DEPENDENCY = "dependency"  # `service` must run first
     STARTUP = "startup"  # it has never run, and other services are still starting
     IMPAIRMENT = "impairment"  # `node` is impaired, and blocks its start, stop or probe
+    ADDRESS = "address"  # its start on `node` waits, because another machine answers for its address
     UNCHECKED = "unchecked"  # it was started on `node`, but its monitor cannot run or does not answer
     OTHER = "other"
 

@@ -303,6 +303,7 @@ def _list_service_notes(service: ServiceSummary, time_s: int) -> Iterator[str]:
     if service.condition == ServiceCondition.WAITING and (cause := service.cause):
         awaited = {
             CauseKind.FENCING.value: f"the {'lost node' if service.requires == 'quorum' else 'fencing of'} {cause.node}",
+            CauseKind.ADDRESS.value: "its address",
             CauseKind.IMPAIRMENT.value: f"the impaired node {cause.node}",
             CauseKind.PROBE.value: "the first probe",
             CauseKind.STARTUP.value: "other services",

@@ -32,7 +32,15 @@ from standfast.ids import NodeId, ServiceName
 from standfast.services.identity_cache import cache_by_identity
 from standfast.services.state.record import ServiceState
 from standfast.services.state.repeated_failures import FAIL_COUNT_EXPIRY_S, FailCount
-from standfast.wire.health import Check, HealthWarning, Problem, ProblemKind, Severity, WarningFields
+from standfast.wire.health import (
+    Check,
+    HealthWarning,
+    OverdueAction,
+    Problem,
+    ProblemKind,
+    Severity,
+    WarningFields,
+)
 from standfast.wire.storage import NodeStorage
 from standfast.wire.storage_overview import group_storage_items, list_disk_mismatches
 
@@ -282,6 +290,8 @@ def _list_store_and_peer_warnings(state: ClusterState, me: NodeId) -> Iterator[P
             warning = WarningFields(f"operators' decisions cannot be stored: {member.store_error}")
             yield build_warning(state.name_of(member.nodeid), warning, topic="store")
         for remark in member.remarks:
+            if remark.check == OverdueAction.START:  # it is the cause of the service's own problem
+                continue
             if remark.service and (member.nodeid != me or remark.check):
                 yield build_remark_problem(remark.service, remark.text, remark.fields)
 

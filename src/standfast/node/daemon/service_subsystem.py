@@ -20,6 +20,7 @@ from standfast.cluster.participant_effects import (
 )
 from standfast.cluster.participant_events import Event
 from standfast.cluster.services.endpoint_recovery import is_interrupted_by_endpoint
+from standfast.cluster.services.floating_addresses import choose_conflict_response, index_possible_holders
 from standfast.cluster.services.start_permission import may_start_resources
 from standfast.cluster.state import ClusterState, MemberStatus
 from standfast.cluster.store.durable_store import FREEZE, select_kind
@@ -103,6 +104,10 @@ class ServiceSubsystem(Subsystem):
         self.service_manager.walker.get_replica_order = self.replicas.get_order
         self.service_manager.walker.may_self_fence = self._may_self_fence
         self.service_manager.walker.get_guest_disks = self._get_guest_disks
+        self.service_manager.walker.get_conflict_response = lambda service: choose_conflict_response(
+            get_participant().session.state, get_participant().own_work.get_service(service)
+        )
+        self._announced_for: dict[ServiceName, object] = {}
         self._links = LinkWatch(
             lambda gone: self.service_manager.check_now(lambda node: is_affected_by_link_change(gone, node))
         )
@@ -123,11 +128,27 @@ class ServiceSubsystem(Subsystem):
         if (state := session.state) is None:
             return
         self._check_pointers_after_membership_change(state)
+        self._announce_after_merge()
         for request in state.requests:
             if isinstance(request, ServiceRequest) and request.operation is Operation.CLEANUP:
                 record = state.service(request.service)
                 if record is not None and record.owner == session.me.nodeid:
                     self.service_manager.get_runner(record.name).end_restart_delays()
+
+    def _announce_after_merge(self) -> None:
+        """Announce the addresses that another node may just have removed, since clients may still send to that node.
+
+        The monitor of a virtual IP announces it.
+        """
+        session = self._get_participant().session
+        if session.state is None or session.view is None or not session.opened:
+            return  # it is not yet known whose state continues
+        holders = index_possible_holders(session.state, session.me.nodeid)
+        earlier = self._announced_for
+        self._announced_for = {name: (session.view.view_id, value) for name, value in holders.items()}
+        for name, value in self._announced_for.items():
+            if earlier.get(name) != value:
+                self.service_manager.get_runner(name).check_now(lambda node: node.type.lower() == "ip")
 
     async def close(self, _exit_reason: ExitReason) -> None:
         """Stop watching the network links."""

@@ -35,6 +35,7 @@ class AgentDelays:
     """The delayed agent calls of one node."""
 
     def __init__(self) -> None:
+        self.address_conflicts: dict[ServiceName, WarningFields] = {}  # of the starts that wait
         self._checks: dict[ServiceName, tuple[RunAgent, float, int]] = {}  # with its start and its limit
         self._shortages: dict[ServiceName | None, _Shortage] = {}  # of each stop; None: of the whole node
 
@@ -65,7 +66,9 @@ class AgentDelays:
         return WarningFields(f"it cannot run agents ({shortage.reason})", SHORTAGE_REMEDY)
 
     def list_overdue(self, now_s: float) -> Iterator[tuple[ServiceName, OverdueAction, WarningFields]]:
-        """Yield a warning for each overdue stop and check."""
+        """Yield a warning for each overdue start, stop and check."""
+        for service, conflict in self.address_conflicts.items():
+            yield service, OverdueAction.START, conflict
         self._drop_ended_shortages(now_s)
         for stopping, shortage in self._shortages.items():
             is_failing = now_s - shortage.last_s <= STOP_GAP_S

@@ -17,6 +17,7 @@ class Outcome(Struct, frozen=True, kw_only=True):
     text: str = ""  # for the log: why it failed, or a warning
     call: AgentFailure | None = None  # the first failed agent call
     is_adopted: bool = False  # a probe has found the service running, and has left it so
+    is_withdrawn: bool = False  # a start was undone, although nothing has failed
 
     @property
     def is_stopped(self) -> bool:

@@ -19,6 +19,7 @@ from standfast.wire.resource_state import ResourceState, find_resource_state
 
 TEXT = "is running but degraded"
 START_WARNING = "start.warning"
+_CONFLICT_REMEDY = "reconnect that machine, or reset it if it hangs (for proxy ARP, set arp_probe=0 with: standfast resource set)"
 
 Note = Callable[[str, str, str], None]
 
@@ -117,6 +118,21 @@ class ResourceWarnings:
     def end_wait(self, service: ServiceName) -> None:
         """Withdraw the warning of `record_wait`, if there is one."""
         if self._waits.pop(service, ()):
+            self.on_state_change()
+
+    def record_address_conflict(self, service: ServiceName, message: str, note: Note | None) -> None:
+        """Show that a start waits for an address. `message` is the agent's, and `note` adds it to the history."""
+        conflict = WarningFields(decode_agent_message(message).problem, _CONFLICT_REMEDY)
+        earlier = self.delays.address_conflicts.get(service)
+        self.delays.address_conflicts[service] = conflict
+        if conflict != earlier:
+            self.on_state_change()
+        if earlier is None and note is not None:
+            note("agent.slow", service, f"the start is waiting: {conflict.problem}")
+
+    def end_address_conflict(self, service: ServiceName) -> None:
+        """Withdraw the warning of `record_address_conflict`, if there is one."""
+        if self.delays.address_conflicts.pop(service, None):
             self.on_state_change()
 
     def find_full_disk_warning(self, service: ServiceName, keys: Collection[ResourceKey]) -> str:

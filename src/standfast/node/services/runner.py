@@ -393,6 +393,7 @@ class ServiceRunner:
             ok=outcome.ok,
             text=outcome.text,
             runs=runs,
+            is_withdrawn=outcome.is_withdrawn,
             agent_failure=outcome.agent_failure,
         )
 
@@ -415,6 +416,10 @@ class ServiceRunner:
     async def start_resources(self, root: ResourceNode, stepped: WalkTransition) -> Outcome:
         """Execute a start walk as part of the current operation, and begin monitoring if it succeeds."""
         walked = await self.walk(root, stepped, self._cancel)
+        if walked.is_withdrawn:
+            stopped = await self._stop()
+            withdrawn = Outcome(ok=False, text="its wait for an address was cancelled", is_withdrawn=True)
+            return withdrawn if stopped.ok else stopped
         outcome = walked.outcome
         if not walked.ok and not walked.cancelled:
             outcome = await self._space_wait.handle_failed_start(root, walked, self._cancel, self._now_ms())

@@ -11,6 +11,7 @@ from typing import Protocol
 from msgspec import Struct, json, structs
 
 from standfast.cluster.explanation.local_ledger_lines import extract_agent_message
+from standfast.cluster.services.floating_addresses import ConflictResponse
 from standfast.cluster.store.fencing_limit import SELF_FENCE
 from standfast.conf.instances import get_configured_name
 from standfast.conf.model import Arguments
@@ -50,7 +51,9 @@ from standfast.services.clones.clone_plan import ClonePlan
 from standfast.services.work.tasks import NotifyCopy
 from standfast.this_machine.site_environment import locate_site_environment
 from standfast.wire.agent_calls import (
+    ADDRESS_IN_USE,
     ADDRESSES_VARIABLE,
+    CONFLICT_VARIABLE,
     DEADLINE_VARIABLE,
     MAY_REPAIR_VARIABLE,
     MEMBERS_VARIABLE,
@@ -69,6 +72,9 @@ TRIES_MAX = 2  # attempts for an agent that is lost when the fork server dies, a
 SHORTAGE_S_MAX = 120.0
 SHORTAGE_PAUSE_S = 1.0  # delay between these retries
 SHORTAGE = "not enough memory, processes or file descriptors to run agents; retrying"
+CONFLICT_PAUSE_S = 0.9  # between the probes for an address that another machine has
+# Added for each position in the node list. Two nodes that probe at the same moment take each other for the holder.
+CONFLICT_OFFSET_S = 0.05
 SLOW_S = 30.0  # an agent that runs longer is logged, to show what the service is waiting for
 
 OCF_TMP_VARIABLE = "HA_RSCTMP"  # state directory of OCF agents under /run; their default may not exist
@@ -145,6 +151,7 @@ class WalkResult(Struct, frozen=True, kw_only=True):
     walk: Walk
     ok: bool
     cancelled: bool = False
+    is_withdrawn: bool = False  # it was cancelled by `ConflictResponse.WITHDRAW`
     failures: tuple[Failure, ...] = ()
     text: str = ""
     call: AgentFailure | None = None  # the first that `text` describes
@@ -189,6 +196,9 @@ class ResourceTreeWalker:
         self.get_replica_order: Callable[[ServiceName], ReplicaOrder] | None = None  # None outside a cluster
         self.may_self_fence: Callable[[ServiceName], bool] = lambda _: True
         self.get_guest_disks: Callable[[ServiceName], tuple[GuestDisks, ...]] = lambda _: ()
+        self.get_conflict_response: Callable[[ServiceName], ConflictResponse] = lambda _: (
+            ConflictResponse.FAIL
+        )
         self.resource_warnings = ResourceWarnings()
         self._slow_s = slow_s
         self._path = append_own_bin_directory(agent_call.AGENT_PATH)
@@ -282,12 +292,19 @@ class ResourceTreeWalker:
                 )
             if await self._is_stop_needless(context, effect):
                 outcome: AgentOutcome | None = AgentOutcome(exit_code=0)
+            elif self._starts_address(effect):
+                outcome = await self._start_address(context, effect)
             else:
                 outcome = await self._call_with_retries(context, effect)
             if context.tracker is not None:
                 context.tracker.record_outcome(effect, history, _get_exit_code(outcome))
             if outcome is None or outcome.cancelled:
-                return WalkResult(walk=walk, ok=False, cancelled=True, text="cancelled")
+                is_withdrawn = bool(
+                    outcome and outcome.exit_code == ADDRESS_IN_USE and not context.cancel.done()
+                )
+                return WalkResult(
+                    walk=walk, ok=False, cancelled=True, is_withdrawn=is_withdrawn, text="cancelled"
+                )
             self.resource_warnings.record_outcome(
                 context.service,
                 effect,
@@ -328,6 +345,31 @@ class ResourceTreeWalker:
                         save_failure_output(
                             self._output_directory, get_configured_name(context.service), text
                         )
+
+    def _starts_address(self, call: RunAgent) -> bool:
+        program = self._programs.get(call.agent.lower())
+        return (
+            call.operation is agent_call.AgentOperation.START and program is not None and program.path == "ip"
+        )
+
+    async def _start_address(self, context: WalkContext, call: RunAgent) -> AgentOutcome | None:
+        """Start a virtual IP, and repeat that while it may wait for another holder. Every attempt passes the gate."""
+        try:
+            while (outcome := await self._call_with_retries(context, call)) and (
+                _get_exit_code(outcome) == ADDRESS_IN_USE
+            ):
+                if self.get_conflict_response(context.service) is ConflictResponse.FAIL:
+                    return structs.replace(outcome, exit_code=1)
+                message = extract_last_line(outcome.output).removeprefix(f"{call.agent}:{call.name}: ")
+                self.resource_warnings.record_address_conflict(context.service, message, context.record_event)
+                position = sum(name < self._nodename for name in self.nodes)
+                # The pause also limits the rate of withdrawals, if the scheduler chooses this node again.
+                await asyncio.wait((context.cancel,), timeout=CONFLICT_PAUSE_S + position * CONFLICT_OFFSET_S)
+                if self.get_conflict_response(context.service) is ConflictResponse.WITHDRAW:
+                    return structs.replace(outcome, cancelled=True)
+            return outcome
+        finally:
+            self.resource_warnings.end_address_conflict(context.service)
 
     async def _is_stop_needless(self, context: WalkContext, call: RunAgent) -> bool:
         """Return True if the call is a precautionary stop of an OCF resource that a probe finds cleanly stopped.
@@ -546,6 +588,8 @@ class ResourceTreeWalker:
                 (MEMBERS_VARIABLE, " ".join(self.members)),
                 (MAY_REPAIR_VARIABLE, "1" if may_repair else ""),
             )
+        if self._starts_address(call):
+            surroundings += ((CONFLICT_VARIABLE, "1"),)
         addresses = " ".join(_list_service_addresses(context.root))
         if addresses:
             surroundings = (*surroundings, (ADDRESSES_VARIABLE, addresses))

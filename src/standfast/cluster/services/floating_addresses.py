@@ -1,0 +1,79 @@
+"""The rules for the virtual IPs of a service with requires=quorum, which an unfenced node may still have.
+
+Pure. See "When another machine has the address" in docs/workloads/virtual-ip.md.
+"""
+
+from enum import Enum, auto
+
+from msgspec.structs import replace
+
+from standfast.cluster.services.scheduler_input import build_scheduler_context
+from standfast.cluster.state import ClusterState, NodeMaintenanceRequest
+from standfast.conf.model import Cluster, Service
+from standfast.ids import NodeId, ServiceName
+from standfast.services.identity_cache import cache_by_identity
+from standfast.services.instance_index import index_instances
+from standfast.services.scheduler.coordinator_decisions import decide_next_step
+from standfast.services.state.proposal import ServiceRequest, Stop
+from standfast.services.state.record import ServiceRecord, ServiceState
+from standfast.services.work.reconcile import ServiceWork
+
+
+class ConflictResponse(Enum):
+    """What a start does when another machine answers for its address."""
+
+    FAIL = auto()
+    WAIT = auto()
+    WITHDRAW = auto()  # stop what has started, and return the service to the scheduler without a failure
+
+
+def choose_conflict_response(state: ClusterState | None, work: ServiceWork) -> ConflictResponse:
+    """Return how this node's start of a service responds to an address conflict now.
+
+    The scheduler leaves a starting service alone, so a wait without a time limit must end when it holds something up.
+    A start that an operator has requested then fails, because the scheduler would only repeat a withdrawn one.
+    """
+    if state is None or (record := state.service(work.name)) is None:
+        return ConflictResponse.FAIL
+    service = index_instances(state.config).get(work.name)
+    if service is None or service.requires_fencing or record.state is not ServiceState.STARTING:
+        return ConflictResponse.FAIL
+    if work.definition == record.definition and not _blocks_other_work(state, record, service):
+        return ConflictResponse.WAIT
+    is_requested = record.intent is not None and record.intent.request is not None
+    return ConflictResponse.FAIL if is_requested else ConflictResponse.WITHDRAW
+
+
+def index_possible_holders(state: ClusterState, me: NodeId) -> dict[ServiceName, object]:
+    """Return a value for each local service with requires=quorum that changes when another holder has stopped it.
+
+    Such a node comes online, restarts its daemon, or reports the stop. The value also changes without a second
+    holder, which costs only a needless announcement.
+    """
+    return {
+        name: (record.may_run_on, [(member.incarnation, member.status) for member in state.members])
+        for name in _list_quorum_services(state.config)
+        if (record := state.service(name)) is not None and record.owner == me
+    }
+
+
+@cache_by_identity
+def _list_quorum_services(config: Cluster) -> list[ServiceName]:
+    return [service.name for service in config.rm.services if not service.requires_fencing]
+
+
+def _blocks_other_work(state: ClusterState, record: ServiceRecord, service: Service) -> bool:
+    """Return True if a request waits for a start to end, or if the service would be stopped as soon as it ran."""
+    own_request = record.intent and record.intent.request
+    for request in state.requests:
+        if isinstance(request, NodeMaintenanceRequest):
+            return True
+        if (
+            isinstance(request, ServiceRequest)
+            and request.service == record.name
+            and request.id != own_request
+        ):
+            return True
+    started = replace(record, state=ServiceState.STARTED, intent=None)
+    context = build_scheduler_context(state, state.now_ms)
+    return isinstance(decide_next_step(started, service, None, context), Stop)
