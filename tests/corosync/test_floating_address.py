@@ -238,7 +238,7 @@ def test_address_leaves_a_node_without_a_link_and_never_moves_to_one(edge: Edge)
     edge.shell("vapp1", "ip link set eth0 up")
     edge.await_merge()
     edge.begin().shell("vapp1", "ip link set eth0 down")
-    edge.logs("vapp1 has no link")
+    edge.logs("takeover.deferred")
     edge.await_responses("vapp2")
     assert edge.list_periods(ADDRESS) == before
 
